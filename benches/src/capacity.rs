@@ -9,7 +9,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::core_meter::{self, Load, SATURATED};
+use crate::core_meter::{self, CoreLoad, MAX_CORE_LOAD};
 use crate::figure::{self, Figure, Limit, Spread};
 use crate::link::{self, Link};
 use crate::node::{self, Node};
@@ -20,17 +20,17 @@ const SWITCH: SocketAddr = SocketAddr::new(IpAddr::V4(link::SWITCH), 5060);
 const CALLERS: SocketAddr = SocketAddr::new(IpAddr::V4(link::CALLERS), 5060);
 const CALLEES: SocketAddr = SocketAddr::new(IpAddr::V4(link::CALLEES), 5060);
 /// Packets per second of one call, in both directions together.
-const CALL_PACKETS: f64 = 100.0;
+const PPS_PER_CALL: f64 = 100.0;
 /// Calls set up per second.
-const SETUP: u64 = 250;
+const SETUP_CPS: u64 = 250;
 /// The time from the last answer to the measurement.
-const SETTLE: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// The most that the core may be busy without a switch.
-const QUIET: f64 = 0.1;
+const MAX_BASELINE_LOAD: f64 = 0.1;
 /// How far the packet rates in a sample may be from the nominal one.
-const TOLERANCE: f64 = 0.05;
+const PACKET_RATE_TOLERANCE: f64 = 0.05;
 /// How often a sample is tried. A stall of the machine can lose a packet.
-const TRIES: usize = 3;
+const MAX_SAMPLE_ATTEMPTS: usize = 3;
 const KERNEL_PACKETS: &str = "tandem_media_kernel_packets_total";
 
 /// The way of a packet through Tandem.
@@ -98,7 +98,7 @@ type Cost = Result<f64, String>;
 struct Window {
     /// The busy share of the switch's core before the switch started.
     baseline: f64,
-    core: Load,
+    core: CoreLoad,
     /// The share of a core that the kernel charged to the switch's processes.
     charged: f64,
     /// The rate at which the parties received packets.
@@ -109,12 +109,12 @@ struct Window {
 
 impl Window {
     fn cost(&self, calls: u64) -> Cost {
-        let nominal = calls as f64 * CALL_PACKETS;
-        let differs = |rate: f64| (rate / nominal - 1.0).abs() > TOLERANCE;
-        if self.baseline > QUIET {
+        let nominal = calls as f64 * PPS_PER_CALL;
+        let differs = |rate: f64| (rate / nominal - 1.0).abs() > PACKET_RATE_TOLERANCE;
+        if self.baseline > MAX_BASELINE_LOAD {
             return Err(format!("other work uses {:.0} % of the core", self.baseline * 100.0));
         }
-        if self.core.busy > SATURATED {
+        if self.core.busy > MAX_CORE_LOAD {
             return Err("the core is saturated".into());
         }
         if differs(self.delivered) {
@@ -133,7 +133,7 @@ impl Bench<'_> {
     fn compare(&self) -> Result<Vec<Figure>> {
         let has_peer = installed("kamailio").and(installed("rtpengine")).is_some();
         if !has_peer {
-            eprintln!("{} is not installed, so there is no peer; run `scripts/install bench`", kamailio::WITH_RELAY);
+            eprintln!("{} is not installed, so there is no peer; run `scripts/install bench`", kamailio::RELAY_LABEL);
         }
         let wanted = |path: &MediaPath| self.options.path.is_empty() || self.options.path.contains(path);
         let mut rows = Vec::new();
@@ -144,7 +144,7 @@ impl Bench<'_> {
         for (srtp, kind) in (0..self.options.repeat).flat_map(|_| [(false, "RTP"), (true, "SRTP")]) {
             let rows = Vec::from_iter(rows.iter_mut().filter(|(path, ..)| path.is_srtp() == srtp));
             if has_peer && !rows.is_empty() {
-                peers[usize::from(srtp)].extend(sample(kamailio::WITH_RELAY, kind, || self.through_peer(srtp))?);
+                peers[usize::from(srtp)].extend(sample(kamailio::RELAY_LABEL, kind, || self.through_peer(srtp))?);
             }
             for (path, keys, costs) in rows {
                 let Some(keys) = keys else { continue };
@@ -211,8 +211,8 @@ impl Bench<'_> {
     fn talk(&self, switch: &Process, srtp: bool, baseline: f64) -> Result<Cost> {
         let calls = self.options.calls;
         let mut load = load::Options::new(CALLERS, Some(CALLEES), SWITCH);
-        (load.rate, load.calls, load.audio, load.srtp) = (SETUP as f64, Some(calls), true, srtp);
-        load.duration = Duration::from_secs(calls / SETUP + 5);
+        (load.rate, load.calls, load.audio, load.srtp) = (SETUP_CPS as f64, Some(calls), true, srtp);
+        load.duration = Duration::from_secs(calls / SETUP_CPS + 5);
         load.hold = load.duration + Duration::from_secs(self.options.seconds + 60);
         let progress = Progress::default();
         thread::scope(|scope| {
@@ -234,7 +234,7 @@ impl Bench<'_> {
 
     fn window(&self, switch: &Process, progress: &Progress, baseline: f64) -> Result<Window> {
         let (cpu_us, received) = (switch.cpu_meter(), || link::received_on(self.options.core));
-        thread::sleep(SETTLE);
+        thread::sleep(SETTLE_TIME);
         let (start, first, cpu_before, received_before) = (Instant::now(), progress.snapshot(), cpu_us(), received()?);
         let core = core_meter::measure(self.options.core, Duration::from_secs(self.options.seconds))?;
         let (seconds, last) = (start.elapsed().as_secs_f64(), progress.snapshot());
@@ -254,9 +254,9 @@ impl Bench<'_> {
     }
 }
 
-/// Measures until a sample counts, at most [`TRIES`] times.
+/// Measures until a sample counts, at most [`MAX_SAMPLE_ATTEMPTS`] times.
 fn sample(switch: &str, what: &str, measure: impl Fn() -> Result<Cost>) -> Result<Option<f64>> {
-    for _ in 0..TRIES {
+    for _ in 0..MAX_SAMPLE_ATTEMPTS {
         eprintln!("  {switch}, {what}:");
         match measure()? {
             Ok(cost) => {
@@ -274,11 +274,11 @@ fn figures(path: MediaPath, ours: &[f64], peer: &[f64]) -> [Figure; 2] {
     let figure = |what: &str, unit, value: fn(&f64) -> f64, limit| {
         let [ours, peer] = [ours, peer].map(|costs| Spread::of(&Vec::from_iter(costs.iter().map(value))));
         let name = format!("{what}, {}", path.name());
-        Figure { name, unit, ours, peer, peer_name: kamailio::WITH_RELAY, pairs: None, limit }
+        Figure { name, unit, ours, peer, peer_name: kamailio::RELAY_LABEL, pairs: None, limit }
     };
     [
         figure("CPU per packet", "µs", |cost| *cost, Limit::Ratio(path.limit())),
-        figure("calls per core", "calls", |cost| 1e6 / (cost * CALL_PACKETS), Limit::None),
+        figure("calls per core", "calls", |cost| 1e6 / (cost * PPS_PER_CALL), Limit::None),
     ]
 }
 
@@ -287,9 +287,9 @@ mod tests {
     use super::*;
 
     /// 500 calls that use half of what the baseline leaves of the core.
-    const HALF: Window = Window {
+    const HALF_CORE_WINDOW: Window = Window {
         baseline: 0.04,
-        core: Load { busy: 0.52, tasks: 0.0 },
+        core: CoreLoad { busy: 0.52, tasks: 0.0 },
         charged: 0.0,
         delivered: 50_000.0,
         received_rate: 50_000.0,
@@ -297,7 +297,7 @@ mod tests {
 
     #[test]
     fn half_a_core_for_500_calls_is_1000_calls_per_core() {
-        let [packet, calls] = figures(MediaPath::Kernel, &[HALF.cost(500).expect("it counts")], &[40.0]);
+        let [packet, calls] = figures(MediaPath::Kernel, &[HALF_CORE_WINDOW.cost(500).expect("it counts")], &[40.0]);
         assert_eq!([&packet, &calls].map(|figure| figure.ours.map(|it| it.median.round())), [Some(10.0), Some(1000.0)]);
         assert!(packet.is_over(), "a quarter of the peer's cost is above the limit");
     }
@@ -305,11 +305,11 @@ mod tests {
     #[test]
     fn a_window_with_a_busy_core_or_a_wrong_packet_rate_does_not_count() {
         for (window, reason) in [
-            (Window { baseline: 0.3, ..HALF }, "other work uses 30 %"),
-            (Window { core: Load { busy: 0.99, tasks: 0.0 }, ..HALF }, "saturated"),
-            (Window { delivered: 25_000.0, ..HALF }, "the parties received 25000"),
-            (Window { received_rate: 0.0, ..HALF }, "core received 0"),
-            (Window { received_rate: 100_000.0, ..HALF }, "core received 100000"),
+            (Window { baseline: 0.3, ..HALF_CORE_WINDOW }, "other work uses 30 %"),
+            (Window { core: CoreLoad { busy: 0.99, tasks: 0.0 }, ..HALF_CORE_WINDOW }, "saturated"),
+            (Window { delivered: 25_000.0, ..HALF_CORE_WINDOW }, "the parties received 25000"),
+            (Window { received_rate: 0.0, ..HALF_CORE_WINDOW }, "core received 0"),
+            (Window { received_rate: 100_000.0, ..HALF_CORE_WINDOW }, "core received 100000"),
         ] {
             assert!(window.cost(500).is_err_and(|output| output.contains(reason)), "{reason}");
         }

@@ -7,19 +7,19 @@ use anyhow::Result;
 use relay::{EngineCommand, Relay, Side, Update};
 use std::net::{Ipv4Addr, UdpSocket};
 use std::time::{Duration, Instant};
-use transcoder::{Codec, Encoding, FRAME_SAMPLES, Leg, Plan, RoomLeg, from_ulaw, to_ulaw};
+use transcoder::{Codec, Encoding, EnginePlan, FRAME_SAMPLES, Leg, RoomLeg, from_ulaw, to_ulaw};
 
 use crate::Options;
 use crate::figure::{Figure, Limit};
 
 /// The percentage of packets that may be wrong or lost.
 const LOSS_LIMIT: f64 = 1.0;
-const FRAME: Duration = Duration::from_millis(20);
+const FRAME_TIME: Duration = Duration::from_millis(20);
 const WARM_UP_FRAMES: u32 = 100;
-const SPEAKERS: [i16; 3] = [1000, 2000, 4000];
+const SPEAKER_LEVELS: [i16; 3] = [1000, 2000, 4000];
 /// Covers the noise and the steps of G.711.
-const TOLERANCE: u16 = 400;
-const HEADER: usize = 12;
+const LEVEL_TOLERANCE: u16 = 400;
+const RTP_HEADER_BYTES: usize = 12;
 
 struct Participant {
     socket: UdpSocket,
@@ -38,12 +38,13 @@ impl Participant {
         handle.update(session.id, Update::new(0, Side::B, None))?;
         let encoding = Some(Encoding { codec: Codec::Pcmu, number: 0, ptime_ms: 20, max_bitrate: None });
         let room = Some(RoomLeg { name: "all".to_owned(), leg: 1, is_muted: false });
-        let plan = Plan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), room, ..Plan::default() };
+        let plan =
+            EnginePlan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), room, ..EnginePlan::default() };
         handle.command_engine(session.id, EngineCommand::Configure(Some(plan)));
-        let level = SPEAKERS.get(index).copied().unwrap_or(0);
+        let level = SPEAKER_LEVELS.get(index).copied().unwrap_or(0);
         let audio: [i16; FRAME_SAMPLES] = std::array::from_fn(|at| level + ((at * 7 + index) % 33) as i16 - 16);
         let packet = [&[0x80, 0, 0, 0, 0, 0, 0, 0][..], &(index as u32).to_be_bytes(), &to_ulaw(&audio)].concat();
-        Ok(Self { socket, packet, expected: SPEAKERS.iter().sum::<i16>() - level })
+        Ok(Self { socket, packet, expected: SPEAKER_LEVELS.iter().sum::<i16>() - level })
     }
 
     /// Sends a frame, and returns how many right ones have arrived.
@@ -51,9 +52,10 @@ impl Participant {
         self.packet[2..4].copy_from_slice(&(frame as u16).to_be_bytes());
         self.packet[4..8].copy_from_slice(&(frame * FRAME_SAMPLES as u32).to_be_bytes());
         self.socket.send(&self.packet)?;
-        let (mut buffer, mut right) = ([0; HEADER + FRAME_SAMPLES], 0);
+        let (mut buffer, mut right) = ([0; RTP_HEADER_BYTES + FRAME_SAMPLES], 0);
         while let Ok(length) = self.socket.recv(&mut buffer) {
-            let is_right = from_ulaw(&buffer[HEADER..]).iter().all(|it| it.abs_diff(self.expected) < TOLERANCE);
+            let is_right =
+                from_ulaw(&buffer[RTP_HEADER_BYTES..]).iter().all(|it| it.abs_diff(self.expected) < LEVEL_TOLERANCE);
             right += u32::from(length == buffer.len() && is_right);
         }
         Ok(right)
@@ -82,7 +84,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         }
         for (index, participant) in (0..).zip(&mut all) {
             // Real phones are not in phase.
-            std::thread::sleep((FRAME * frame + FRAME * index / count).saturating_sub(began.elapsed()));
+            std::thread::sleep((FRAME_TIME * frame + FRAME_TIME * index / count).saturating_sub(began.elapsed()));
             right += participant.exchange(frame)?;
         }
     }

@@ -13,13 +13,13 @@ use std::time::{Duration, Instant};
 use crate::figure::Spread;
 
 /// The most that a core may be busy in a sample. Beyond it, any switch costs the whole core divided by the load.
-pub(crate) const SATURATED: f64 = 0.95;
+pub(crate) const MAX_CORE_LOAD: f64 = 0.95;
 /// Longer than one turn of the loop, and shorter than any interrupt that handles a packet.
 const GAP_NS: u128 = 400;
 
 /// Shares of a core's time, from 0 to 1.
 #[derive(Clone, Copy)]
-pub(crate) struct Load {
+pub(crate) struct CoreLoad {
     /// All work, and the time that a hypervisor took.
     pub(crate) busy: f64,
     /// The part of it in which the scheduler ran a task, or 0 if the kernel keeps no such statistics.
@@ -27,7 +27,7 @@ pub(crate) struct Load {
 }
 
 /// Measures `core` for the next `window`.
-pub(crate) fn measure(core: usize, window: Duration) -> Result<Load> {
+pub(crate) fn measure(core: usize, window: Duration) -> Result<CoreLoad> {
     let meter = std::thread::spawn(move || {
         load::pin_to_core(core).and_then(|()| run_only_when_idle())?;
         let (waited, start, end) = (waited_ns(), Instant::now(), window.as_nanos());
@@ -39,7 +39,7 @@ pub(crate) fn measure(core: usize, window: Duration) -> Result<Load> {
             }
             last = now;
         }
-        io::Result::Ok(Load { busy: taken as f64 / last as f64, tasks: (waited_ns() - waited) / last as f64 })
+        io::Result::Ok(CoreLoad { busy: taken as f64 / last as f64, tasks: (waited_ns() - waited) / last as f64 })
     });
     meter.join().expect("the meter does not panic").with_context(|| format!("cannot measure core {core}"))
 }

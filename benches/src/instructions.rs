@@ -11,7 +11,7 @@ const MAX_INSTRUCTIONS: f64 = 340_000.0;
 /// Callgrind is some fifty times slower than the processor.
 const CPS: f64 = 3.0;
 /// The function below which instructions count.
-const RECEIVE: &str = "*Dispatcher as transport::Inbox>::receive";
+const COUNTED_FUNCTION: &str = "*Dispatcher as transport::Inbox>::receive";
 
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else { return Ok(Vec::new()) };
@@ -20,7 +20,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let callgrind = [
         "valgrind".into(),
         "--tool=callgrind".into(),
-        format!("--toggle-collect={RECEIVE}"),
+        format!("--toggle-collect={COUNTED_FUNCTION}"),
         format!("--callgrind-out-file={}", profile.display()),
     ];
     let node = Node::new(binary, folder.path(), options.core)?.under(&callgrind);
@@ -40,7 +40,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     control("dump")?;
     let text = std::fs::read_to_string(profile.with_extension("1"))?;
     let total = text.lines().find_map(|line| line.strip_prefix("totals: ")?.parse::<f64>().ok());
-    let total = total.filter(|total| *total > 0.0).with_context(|| format!("nothing ran below {RECEIVE}"))?;
+    let total = total.filter(|total| *total > 0.0).with_context(|| format!("nothing ran below {COUNTED_FUNCTION}"))?;
     Ok(vec![Figure::alone(
         "instructions for a call's SIP messages",
         "",

@@ -11,9 +11,9 @@ use crate::rtpengine;
 /// Where the proxy listens.
 pub(crate) const ADDRESS: &str = "127.77.2.1:5060";
 /// The name of [`start_as_switch`] in reports.
-pub(crate) const AS_SWITCH: &str = "kamailio, same job";
+pub(crate) const SWITCH_LABEL: &str = "kamailio, same job";
 /// The name of [`start_with_relay`] in reports.
-pub(crate) const WITH_RELAY: &str = "kamailio + rtpengine";
+pub(crate) const RELAY_LABEL: &str = "kamailio + rtpengine";
 
 /// `None` where it is not installed.
 pub(crate) fn start(core: usize, callee: SocketAddr, folder: &Path) -> Result<Option<Process>> {
@@ -36,7 +36,7 @@ pub(crate) fn start_with_relay(
     folder: &Path,
 ) -> Result<Option<Process>> {
     let Some(relay) = rtpengine::start_at(core, folder, address.ip())? else { return Ok(None) };
-    let define = ["-A".into(), format!("RTPENGINE=\"udp:{}\"", rtpengine::CONTROL)];
+    let define = ["-A".into(), format!("RTPENGINE=\"udp:{}\"", rtpengine::CONTROL_ADDRESS)];
     Ok(start_at(core, address, callee, folder, &define)?.map(|proxy| proxy.with(relay)))
 }
 

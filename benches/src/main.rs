@@ -4,7 +4,6 @@
 //! switch costs a different amount an hour later. What counts is the ratio; absolute figures belong to the machine.
 #![allow(clippy::print_stdout, clippy::print_stderr, reason = "it is a command whose output is its purpose")]
 
-mod beside;
 mod capacity;
 mod conference;
 mod core_meter;
@@ -18,16 +17,17 @@ mod memory;
 mod namespace;
 mod node;
 mod prefixes;
-mod priced;
 mod process;
 mod production;
-mod protection;
+mod rated_calls;
+mod replication_cost;
 mod routing;
 mod rtpengine;
 mod scale;
 mod services;
+mod side_by_side;
 mod signalling;
-mod talk;
+mod speech_calls;
 mod tls;
 
 use anyhow::{Context, Result, ensure};
@@ -83,7 +83,7 @@ enum Benchmark {
 type Measure = fn(&Options) -> Result<Vec<figure::Figure>>;
 
 /// The parts in the order in which they run, each with its benchmark, its name and the smallest set that includes it.
-const PARTS: &[(Benchmark, &str, Benchmark, Measure)] = &[
+const BENCHMARK_PARTS: &[(Benchmark, &str, Benchmark, Measure)] = &[
     (Benchmark::Signalling, "CPU per call", Benchmark::Manual, signalling::measure),
     (Benchmark::Signalling, "peak", Benchmark::All, signalling::peak),
     (Benchmark::Setup, "CPU per relayed call", Benchmark::Manual, signalling::measure_relayed),
@@ -95,21 +95,21 @@ const PARTS: &[(Benchmark, &str, Benchmark, Measure)] = &[
     (Benchmark::Regression, "CPU per call", Benchmark::Manual, services::measure_without),
     (Benchmark::Tls, "CPU per call", Benchmark::Manual, tls::measure),
     (Benchmark::Tls, "new connections", Benchmark::All, tls::connections),
-    (Benchmark::Protection, "CPU per call", Benchmark::Manual, protection::measure),
-    (Benchmark::Protection, "acknowledgements", Benchmark::All, protection::acknowledgements),
+    (Benchmark::Protection, "CPU per call", Benchmark::Manual, replication_cost::measure),
+    (Benchmark::Protection, "acknowledgements", Benchmark::All, replication_cost::acknowledgements),
     (Benchmark::Ladder, "CPU per call", Benchmark::Manual, ladder::measure),
-    (Benchmark::Priced, "CPU per call", Benchmark::Manual, priced::measure),
+    (Benchmark::Priced, "CPU per call", Benchmark::Manual, rated_calls::measure),
     (Benchmark::Instructions, "per call", Benchmark::Manual, instructions::measure),
     (Benchmark::Production, "CPU per call", Benchmark::Manual, production::measure),
     (Benchmark::Webhook, "CPU per call", Benchmark::Manual, production::idle_webhook),
     (Benchmark::Endurance, "CPU per call", Benchmark::All, endurance::measure),
     (Benchmark::Routing, "lookups", Benchmark::Manual, prefixes::measure),
     (Benchmark::Routing, "loading", Benchmark::All, routing::measure),
-    (Benchmark::Scale, "nodes", Benchmark::Manual, |options| scale::measure(options, scale::Part::Nodes)),
-    (Benchmark::Scale, "calls", Benchmark::Manual, |options| scale::measure(options, scale::Part::Calls)),
-    (Benchmark::Scale, "site", Benchmark::Manual, |options| scale::measure(options, scale::Part::Site)),
+    (Benchmark::Scale, "nodes", Benchmark::Manual, |options| scale::measure(options, scale::ScalePart::Nodes)),
+    (Benchmark::Scale, "calls", Benchmark::Manual, |options| scale::measure(options, scale::ScalePart::Calls)),
+    (Benchmark::Scale, "site", Benchmark::Manual, |options| scale::measure(options, scale::ScalePart::Site)),
     (Benchmark::Scale, "registrations", Benchmark::Manual, |options| {
-        scale::measure(options, scale::Part::Registrations)
+        scale::measure(options, scale::ScalePart::Registrations)
     }),
 ];
 
@@ -157,7 +157,7 @@ struct Options {
     #[arg(long)]
     json: bool,
     #[command(flatten, next_help_heading = "Options of `scale`")]
-    scale: scale::Sizes,
+    scale: scale::ScaleOptions,
 }
 
 impl Options {
@@ -184,7 +184,7 @@ fn main() -> Result<ExitCode> {
         eprintln!("no tandem binary (build it with `cargo build --release`, or name it with --tandem): peers alone");
     }
     let (mut figures, mut failures, start) = (Vec::new(), Vec::new(), Instant::now());
-    for &(what, part, set, measure) in PARTS {
+    for &(what, part, set, measure) in BENCHMARK_PARTS {
         if ![what, set, Benchmark::All].iter().any(|name| options.what.contains(name)) {
             continue;
         }

@@ -12,19 +12,19 @@ use crate::process::{Process, descriptors};
 use crate::signalling::{Switch, ends};
 
 /// KB a call.
-const LIMIT: f64 = 16.0;
+const MAX_KB_PER_CALL: f64 = 16.0;
 /// Calls set up per second.
-const SETUP: u64 = 500;
+const SETUP_CPS: u64 = 500;
 
 /// Until the last of the calls is as quiet as held calls are: their ladders are packed after four seconds, and all of them are
 /// looked at within four.
-const QUIET: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// Sockets of a relayed call: RTP and RTCP of two legs.
-const SOCKETS: u64 = 4;
+const SOCKETS_PER_CALL: u64 = 4;
 
 /// The lower end of the step from which the cost of one more call is taken.
-const FEW: u64 = 1000;
+const BASELINE_CALLS: u64 = 1000;
 
 /// What a node uses for all its held calls.
 struct Held {
@@ -41,13 +41,13 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         eprintln!("memory: skipped, no tandem binary");
         return Ok(Vec::new());
     }
-    let fitting = options.held.min(descriptors().saturating_sub(1000) / SOCKETS);
+    let fitting = options.held.min(descriptors().saturating_sub(1000) / SOCKETS_PER_CALL);
     let many = held(options, fitting, "")?;
     let mut figures = Vec::from(figures_of(&many, fitting, "own sockets"));
-    if fitting > FEW {
-        let marginal = (many.kb - held(options, FEW, "")?.kb) / (fitting - FEW) as f64;
-        let name = format!("memory of one more call, {FEW} to {fitting} held");
-        figures.push(Figure::alone(name, "KB PSS", &[marginal], Limit::AtMost(LIMIT)));
+    if fitting > BASELINE_CALLS {
+        let marginal = (many.kb - held(options, BASELINE_CALLS, "")?.kb) / (fitting - BASELINE_CALLS) as f64;
+        let name = format!("memory of one more call, {BASELINE_CALLS} to {fitting} held");
+        figures.push(Figure::alone(name, "KB PSS", &[marginal], Limit::AtMost(MAX_KB_PER_CALL)));
     }
     if has_shared_sockets(options)? {
         figures.extend(figures_of(&held(options, options.held, node::SHARED_SOCKETS)?, options.held, "shared sockets"));
@@ -64,7 +64,7 @@ fn has_shared_sockets(options: &Options) -> Result<bool> {
 fn figures_of(held: &Held, calls: u64, sockets: &str) -> [Figure; 2] {
     let name = |what: &str| format!("{what}, {calls} held, {sockets}");
     [
-        Figure::alone(name("memory per call"), "KB PSS", &[held.kb / calls as f64], Limit::AtMost(LIMIT)),
+        Figure::alone(name("memory per call"), "KB PSS", &[held.kb / calls as f64], Limit::AtMost(MAX_KB_PER_CALL)),
         Figure::alone(name("open files"), "files", &[held.open_files as f64], Limit::None),
     ]
 }
@@ -86,14 +86,14 @@ fn held(options: &Options, calls: u64, keys: &str) -> Result<Held> {
 fn hold(process: &Process, calls: u64) -> Result<Held> {
     let (caller, callee) = ends();
     let mut options = load::Options::new(caller, Some(callee), node::ADDRESS.parse()?);
-    (options.rate, options.max_in_flight, options.on_hold) = (SETUP as f64, calls, true);
-    options.duration = Duration::from_secs(calls / SETUP + 60);
-    options.hold = options.duration + 2 * QUIET;
+    (options.rate, options.max_in_flight, options.on_hold) = (SETUP_CPS as f64, calls, true);
+    options.duration = Duration::from_secs(calls / SETUP_CPS + 60);
+    options.hold = options.duration + 2 * SETTLE_TIME;
     let (progress, before) = (Progress::default(), process.pss_kb());
     std::thread::scope(|scope| {
         let generator = scope.spawn(|| load::run(&options, &progress));
         holds_within(options.duration, || progress.snapshot().answered >= calls || generator.is_finished());
-        std::thread::sleep(QUIET);
+        std::thread::sleep(SETTLE_TIME);
         let (held, seen) =
             (Held { kb: process.pss_kb() - before, open_files: process.open_files() }, progress.snapshot());
         eprintln!(

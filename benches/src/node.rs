@@ -15,7 +15,7 @@ pub(crate) const ADDRESS: &str = "127.77.1.1:5060";
 /// The key of `[media]` that selects shared sockets.
 pub(crate) const SHARED_SOCKETS: &str = "shared_sockets = true\n";
 /// A Raft log that has not grown for this long shows that the leader has no more shards or voters to change.
-pub(crate) const SETTLED: Duration = Duration::from_secs(3);
+pub(crate) const RAFT_SETTLE_TIME: Duration = Duration::from_secs(3);
 /// Nodes of a cluster, each in a site of its own.
 const SITES: u8 = 3;
 
@@ -27,7 +27,7 @@ pub(crate) struct Node {
 
 /// What is seen of a node's calls.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Seen {
+pub(crate) enum Observability {
     /// As it comes.
     All,
     /// No ladder is kept.
@@ -37,7 +37,7 @@ pub(crate) enum Seen {
 }
 
 const WITHOUT_LADDER: &str = "[ladder]\nmessages = 0\n";
-const UNSEEN: &[(&str, &str)] = &[("TANDEM_METRICS", "off"), ("TANDEM_LOG", "off")];
+const NO_TELEMETRY_ENV: &[(&str, &str)] = &[("TANDEM_METRICS", "off"), ("TANDEM_LOG", "off")];
 
 impl Node {
     /// Creates a standalone node and writes its node.toml into `folder`.
@@ -51,11 +51,11 @@ impl Node {
     }
 
     /// A node alone, one of several at addresses of their own, of whose calls so much is seen.
-    pub(crate) fn seen(binary: PathBuf, folder: &Path, core: usize, number: u8, seen: Seen) -> Result<Self> {
+    pub(crate) fn seen(binary: PathBuf, folder: &Path, core: usize, number: u8, seen: Observability) -> Result<Self> {
         let (more, environment) = match seen {
-            Seen::All => ("", &UNSEEN[..0]),
-            Seen::NoLadder => (WITHOUT_LADDER, &UNSEEN[..0]),
-            Seen::Nothing => (WITHOUT_LADDER, UNSEEN),
+            Observability::All => ("", &NO_TELEMETRY_ENV[..0]),
+            Observability::NoLadder => (WITHOUT_LADDER, &NO_TELEMETRY_ENV[..0]),
+            Observability::Nothing => (WITHOUT_LADDER, NO_TELEMETRY_ENV),
         };
         let mut node = Self::at(binary, folder, core, (number, false), more)?;
         node.launcher.environment.extend(environment.iter().map(|&(name, value)| (name.into(), value.into())));

@@ -17,9 +17,9 @@ use crate::Options;
 use crate::figure::{Figure, Limit};
 
 /// Nanoseconds that a lookup may take at the 99th percentile.
-const LIMIT: Limit = Limit::AtMost(1000.0);
-const PREFIXES: usize = 1_000_000;
-const LOOKUPS: usize = 200_000;
+const LOOKUP_P99_LIMIT_NS: Limit = Limit::AtMost(1000.0);
+const PREFIX_COUNT: usize = 1_000_000;
+const LOOKUP_COUNT: usize = 200_000;
 
 /// A small seeded source, so that every run sees the same plan.
 struct SeededRng(u64);
@@ -39,7 +39,7 @@ impl SeededRng {
 fn prefixes() -> Vec<Prefix> {
     let mut rng = SeededRng(7);
     let mut set = BTreeSet::new();
-    while set.len() < PREFIXES {
+    while set.len() < PREFIX_COUNT {
         let country = ["1", "44", "49", "86", "91"][rng.below(5) as usize].to_owned();
         let head = if rng.below(3) == 0 { (10 + rng.below(90)).to_string() } else { country };
         let more = 1 + rng.below(9);
@@ -51,7 +51,7 @@ fn prefixes() -> Vec<Prefix> {
 fn numbers(prefixes: &[Prefix]) -> Vec<String> {
     let mut rng = SeededRng(11);
     let pick = |rng: &mut SeededRng| prefixes[rng.below(prefixes.len() as u64) as usize].to_string();
-    (0..LOOKUPS)
+    (0..LOOKUP_COUNT)
         .map(|_| {
             let mut number = pick(&mut rng);
             number.push_str(&rng.digits(12u64.saturating_sub(number.len() as u64)));
@@ -158,7 +158,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     sample("the clock alone", Limit::None, &|number| {
         black_box(number);
     });
-    sample("longest prefix", LIMIT, &|number| {
+    sample("longest prefix", LOOKUP_P99_LIMIT_NS, &|number| {
         black_box(index.longest(Prefix::leading(number)));
     });
     let origin = Trunk {
@@ -180,7 +180,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     for number in &numbers {
         plan(number).with_context(|| format!("cannot route {number}"))?;
     }
-    sample("a whole call planned", LIMIT, &|number| {
+    sample("a whole call planned", LOOKUP_P99_LIMIT_NS, &|number| {
         drop(black_box(plan(number)));
     });
     Ok(figures)

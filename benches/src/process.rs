@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// Descriptors for the switch: four ports for each of 20,000 calls, and room.
-const DESCRIPTORS: u64 = 200_000;
+const MAX_DESCRIPTORS: u64 = 200_000;
 
 /// A running child, killed when it goes out of scope.
 pub(crate) struct Process {
@@ -107,10 +107,10 @@ pub(crate) fn pinned(core: usize) -> [String; 5] {
 
 /// How many descriptors a switch gets: what it needs, or what this machine allows.
 pub(crate) fn descriptors() -> u64 {
-    let wanted = format!("--nofile={DESCRIPTORS}:{DESCRIPTORS}");
+    let wanted = format!("--nofile={MAX_DESCRIPTORS}:{MAX_DESCRIPTORS}");
     let raised = Command::new("prlimit").args([&wanted, "true"]).stderr(Stdio::null()).status();
     if raised.is_ok_and(|status| status.success()) {
-        return DESCRIPTORS;
+        return MAX_DESCRIPTORS;
     }
     let limits = fs::read_to_string("/proc/self/limits").unwrap_or_default();
     let line = limits.lines().find_map(|line| line.strip_prefix("Max open files"));

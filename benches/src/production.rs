@@ -2,9 +2,9 @@
 
 use crate::figure::{Figure, Limit};
 use crate::node::{self, Node};
-use crate::protection::Group;
+use crate::replication_cost::NodeGroup;
 use crate::signalling::{self, ends};
-use crate::{Benchmark, Options, beside, priced};
+use crate::{Benchmark, Options, rated_calls, side_by_side};
 use anyhow::{Result, ensure};
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
@@ -23,11 +23,11 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let Some(binary) = options.binary() else { return Ok(Vec::new()) };
     let (folder, rate) = (tempfile::tempdir()?, options.rate_of(Benchmark::Production, CPS));
     let ((hook, events), (sink, batches)) = (receiver()?, receiver()?);
-    let tables = priced::tables(ends(), true)
+    let tables = rated_calls::tables(ends(), true)
         .replace("bypass", "relay")
         .replace("sell_deck", &format!("{FRAUD_CONTROL}\nsell_deck"));
     let sink = format!("[[sink]]\nname = 'billing'\nkind = 'http'\nurl = 'http://{sink}/'\nsecret = '{SECRET}'\n");
-    let group = Group::with_tables(
+    let group = NodeGroup::with_tables(
         Node::sites(&binary, folder.path(), options.core)?,
         &(tables + &webhook(hook, "call.ended") + &sink),
     )?;
@@ -42,7 +42,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
             report.offered
         );
         ensure!(events > report.offered * 9 / 10 && batches > 0, "the webhook or the sink is behind");
-        samples.extend(beside::counts(&[report], (own + others) * rate / 1e6).then_some(own + others));
+        samples.extend(side_by_side::counts(&[report], (own + others) * rate / 1e6).then_some(own + others));
     }
     ensure!(!samples.is_empty(), "no sample counted at {rate:.0} CPS; stop other work, or lower --rate");
     Ok(vec![Figure::alone("CPU per call in production, all three nodes", "µs", &samples, Limit::None)])
@@ -54,7 +54,7 @@ pub(crate) fn idle_webhook(options: &Options) -> Result<Vec<Figure>> {
         ([("with a webhook", binary.clone()), ("without", binary)], webhook(receiver()?.0, "balance.low"));
     let tables = |(caller, callee), which| node::tables("bypass", caller, callee) + if which == 0 { &idle } else { "" };
     let load = (options.rate_of(Benchmark::Webhook, 2.0 * CPS), 2 * options.seconds);
-    Ok(vec![beside::compare(options, "with an idle webhook", nodes, tables, load, IDLE_WEBHOOK_LIMIT)?])
+    Ok(vec![side_by_side::compare(options, "with an idle webhook", nodes, tables, load, IDLE_WEBHOOK_LIMIT)?])
 }
 
 fn webhook(to: SocketAddr, event: &str) -> String {

@@ -11,13 +11,13 @@ use crate::node::{self, ADDRESS, Node};
 use crate::signalling::ends;
 
 /// Seconds from the start of the node to its readiness.
-const LIMIT: f64 = 5.0;
+const MAX_STARTUP_SECONDS: f64 = 5.0;
 
 /// Milliseconds that an INVITE may wait while a change is swapped in.
-const WAIT_LIMIT: f64 = 5.0;
+const MAX_INVITE_WAIT_MS: f64 = 5.0;
 /// Calls per second while changes are applied, and the interval between the changes.
-const RATE: f64 = 200.0;
-const PAUSE: Duration = Duration::from_millis(500);
+const CPS: f64 = 200.0;
+const CHANGE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// From the start of a node that has the plan on disk to its readiness.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
@@ -54,7 +54,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
             peer: None,
             peer_name: "",
             pairs: None,
-            limit: Limit::AtMost(LIMIT),
+            limit: Limit::AtMost(MAX_STARTUP_SECONDS),
         },
     ])
 }
@@ -77,7 +77,7 @@ fn waiting(options: &Options, node: &Node) -> Result<Figure> {
         peer: Spread::of(&samples[1]),
         peer_name: "without changes",
         pairs: None,
-        limit: Limit::AtMost(WAIT_LIMIT),
+        limit: Limit::AtMost(MAX_INVITE_WAIT_MS),
     })
 }
 
@@ -85,12 +85,12 @@ fn waiting(options: &Options, node: &Node) -> Result<Figure> {
 fn longest_wait(options: &Options, node: &Node, changes: bool) -> Result<(f64, u32)> {
     let (caller, callee) = ends();
     let mut calls = load::Options::new(caller, Some(callee), ADDRESS.parse()?);
-    (calls.rate, calls.duration) = (RATE, Duration::from_secs(options.seconds));
+    (calls.rate, calls.duration) = (CPS, Duration::from_secs(options.seconds));
     calls.hold = Duration::from_millis(500);
     let generator = std::thread::spawn(move || load::run(&calls, &Progress::default()));
     let mut applied = 0;
     while !generator.is_finished() {
-        std::thread::sleep(PAUSE);
+        std::thread::sleep(CHANGE_INTERVAL);
         if changes && !generator.is_finished() {
             applied += 1;
             node.apply(&node::spare_trunk(applied))?;

@@ -8,23 +8,23 @@ use std::time::Duration;
 
 use crate::kamailio::taken;
 use crate::process::{Process, installed};
-use crate::talk;
+use crate::speech_calls;
 
 /// Where it relays, unless another address is given.
 const HOST: &str = "127.77.3.1";
 /// Where it receives commands.
-pub(crate) const CONTROL: &str = "127.77.3.1:22222";
+pub(crate) const CONTROL_ADDRESS: &str = "127.77.3.1:22222";
 
 /// `None` where it is not installed.
-pub(crate) fn start(core: usize, folder: &Path) -> Result<Option<(Process, Control)>> {
-    start_at(core, folder, HOST.parse()?)?.map(|process| Ok((process, Control::new()?))).transpose()
+pub(crate) fn start(core: usize, folder: &Path) -> Result<Option<(Process, ControlClient)>> {
+    start_at(core, folder, HOST.parse()?)?.map(|process| Ok((process, ControlClient::new()?))).transpose()
 }
 
 /// The daemon alone, relaying at `host`. `None` where it is not installed.
 pub(crate) fn start_at(core: usize, folder: &Path, host: IpAddr) -> Result<Option<Process>> {
     let Some(program) = installed("rtpengine") else { return Ok(None) };
     let interface = format!("--interface={host}");
-    let control = format!("--listen-ng={CONTROL}");
+    let control = format!("--listen-ng={CONTROL_ADDRESS}");
     let arguments = [
         "--config-file=none",
         "--foreground",
@@ -39,20 +39,20 @@ pub(crate) fn start_at(core: usize, folder: &Path, host: IpAddr) -> Result<Optio
         &control,
     ];
     let mut process = Process::start(core, &program, &arguments, &folder.join("rtpengine.log"))?;
-    process.wait_until(Duration::from_secs(20), || taken(CONTROL))?;
+    process.wait_until(Duration::from_secs(20), || taken(CONTROL_ADDRESS))?;
     Ok(Some(process))
 }
 
 /// A client of the control protocol.
-pub(crate) struct Control {
+pub(crate) struct ControlClient {
     socket: UdpSocket,
     cookie: u64,
 }
 
-impl Control {
+impl ControlClient {
     fn new() -> Result<Self> {
         let socket = UdpSocket::bind("127.77.3.2:0")?;
-        socket.connect(CONTROL)?;
+        socket.connect(CONTROL_ADDRESS)?;
         socket.set_read_timeout(Some(Duration::from_secs(3)))?;
         Ok(Self { socket, cookie: 0 })
     }
@@ -68,8 +68,8 @@ impl Control {
         let (command, sdp) = (pair("command", "offer"), pair("sdp", &sdp::audio(caller, sdp::PCMA)));
         let offer = self.ask(&format!("d{id}{command}{sdp}5:flagsl{}:{flag}ee", flag.len()))?;
         let (command, sdp) =
-            (pair("command", "answer"), pair("sdp", &sdp::audio(callee, talk::offered(&offer, codec)?)));
-        talk::media_address(&self.ask(&format!("d{id}{command}{sdp}{}e", pair("to-tag", "b")))?)
+            (pair("command", "answer"), pair("sdp", &sdp::audio(callee, speech_calls::offered(&offer, codec)?)));
+        speech_calls::media_address(&self.ask(&format!("d{id}{command}{sdp}{}e", pair("to-tag", "b")))?)
     }
 
     fn ask(&mut self, body: &str) -> Result<String> {

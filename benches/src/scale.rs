@@ -16,7 +16,7 @@ use crate::namespace::Namespace;
 
 /// A part of the benchmark.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
-pub(crate) enum Part {
+pub(crate) enum ScalePart {
     /// CPU of an idle node and of a call, by cluster size.
     Nodes,
     /// Memory per established call, with few and with many calls on one node.
@@ -29,10 +29,10 @@ pub(crate) enum Part {
 
 /// The parts to run, and their sizes.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct Sizes {
+pub(crate) struct ScaleOptions {
     /// The part to run. Repeatable; all by default.
     #[arg(long, value_enum)]
-    part: Vec<Part>,
+    part: Vec<ScalePart>,
     /// The size of a cluster to compare with three nodes. Repeatable.
     #[arg(long, default_values_t = [9, 30], value_parser = value_parser!(u8).range(4..))]
     nodes: Vec<u8>,
@@ -66,7 +66,7 @@ pub(crate) struct Sizes {
 }
 
 /// Measures one part, unless `--part` leaves it out.
-pub(crate) fn measure(options: &Options, part: Part) -> Result<Vec<Figure>> {
+pub(crate) fn measure(options: &Options, part: ScalePart) -> Result<Vec<Figure>> {
     if !options.scale.part.is_empty() && !options.scale.part.contains(&part) {
         return Ok(Vec::new());
     }
@@ -79,10 +79,10 @@ pub(crate) fn measure(options: &Options, part: Part) -> Result<Vec<Figure>> {
         return Ok(Vec::new());
     }
     match part {
-        Part::Nodes => nodes::measure(options),
-        Part::Calls => calls::memory(options),
-        Part::Site => calls::site_loss(options),
-        Part::Registrations => registrations::measure(options),
+        ScalePart::Nodes => nodes::measure(options),
+        ScalePart::Calls => calls::memory(options),
+        ScalePart::Site => calls::site_loss(options),
+        ScalePart::Registrations => registrations::measure(options),
     }
 }
 

@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use crate::figure::{self, Figure, Limit, Spread};
 use crate::node::Node;
 use crate::signalling::ends;
-use crate::talk::{Parties, Talked, speech};
-use crate::{Benchmark, Options, beside, node, rtpengine};
+use crate::speech_calls::{Parties, SpeechStats, speech};
+use crate::{Benchmark, Options, node, rtpengine, side_by_side};
 
 /// The callee's codec, the number of calls, and the most that a call may cost relative to rtpengine. The calls keep
 /// either switch well below one core.
@@ -16,7 +16,7 @@ const CODECS: [(&str, usize, f64); 3] = [("PCMU", 100, 0.6), ("G722", 50, 0.6), 
 /// The most delay that transcoding may add in one direction.
 const DELAY_LIMIT_MS: f64 = 20.0;
 /// The announcements that one core must be able to play at the same time.
-const ANNOUNCEMENTS: usize = 1000;
+const ANNOUNCEMENTS_PER_CORE: usize = 1000;
 /// The most that a call without services may cost, relative to an earlier build.
 const PLAIN_LIMIT: f64 = 1.01;
 /// The CPS through each of the two builds. Both must fit on one core.
@@ -35,13 +35,13 @@ pub(crate) fn transcoding(options: &Options) -> Result<Vec<Figure>> {
             ours.extend(through_node(options, binary.clone(), codec, calls)?);
             peers.extend(through_rtpengine(options, codec, calls)?);
         }
-        let figure = |name, unit, value: fn(&Talked) -> f64, limit| {
+        let figure = |name, unit, value: fn(&SpeechStats) -> f64, limit| {
             let [ours, peer] = [&ours, &peers].map(|samples| Spread::of(&Vec::from_iter(samples.iter().map(value))));
             Figure { name, unit, ours, peer, peer_name: "rtpengine", pairs: None, limit }
         };
         figures.extend([
             figure(format!("CPU per 20 ms of a call, PCMA to {codec}"), "µs", |it| it.cpu_us, Limit::Ratio(limit)),
-            figure(format!("added delay, PCMA to {codec}"), "ms", Talked::delay_ms, Limit::AtMost(DELAY_LIMIT_MS)),
+            figure(format!("added delay, PCMA to {codec}"), "ms", SpeechStats::delay_ms, Limit::AtMost(DELAY_LIMIT_MS)),
         ]);
     }
     if let Some(figure) = figures.iter().find(|figure| figure.ours.is_none()) {
@@ -60,11 +60,11 @@ pub(crate) fn measure_without(options: &Options) -> Result<Vec<Figure>> {
     let tables = |(caller, callee), _| node::tables("relay", caller, callee);
     let nodes = [("now", binary), ("before", before)];
     let load = (options.rate_of(Benchmark::Regression, PLAIN_RATE), 3 * options.seconds);
-    Ok(vec![beside::compare(options, "without services", nodes, tables, load, PLAIN_LIMIT)?])
+    Ok(vec![side_by_side::compare(options, "without services", nodes, tables, load, PLAIN_LIMIT)?])
 }
 
 /// Starts a node with these tables, and talks in its calls.
-fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<Talked> {
+fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, calls: usize) -> Result<SpeechStats> {
     let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
     let node = Node::new(binary, folder.path(), options.core)?;
     let process = node.start()?;
@@ -76,7 +76,7 @@ fn talk(options: &Options, binary: PathBuf, tables: &str, codec: Option<&str>, c
 }
 
 /// Reports a sample. It counts only if the audio was read and delivered, since a switch that falls behind saves CPU time.
-fn checked(switch: &str, what: &str, talked: Talked) -> Option<Talked> {
+fn checked(switch: &str, what: &str, talked: SpeechStats) -> Option<SpeechStats> {
     let (consumed, delivered) = (talked.consumed * 100.0, talked.delivered * 100.0);
     eprintln!(
         "  {switch}, {what}: {:.1} µs per 20 ms, {consumed:.1} % read, {delivered:.1} % delivered",
@@ -85,14 +85,14 @@ fn checked(switch: &str, what: &str, talked: Talked) -> Option<Talked> {
     (talked.lost_percent() <= LOSS_LIMIT).then_some(talked)
 }
 
-fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Option<Talked>> {
+fn through_node(options: &Options, binary: PathBuf, codec: &str, calls: usize) -> Result<Option<SpeechStats>> {
     let transcodes = format!("name = \"out\"\ncodecs = [\"{codec}\"]\ntranscode = true\n");
     let tables = node::tables("relay", ends().0, ends().1).replacen("name = \"out\"\n", &transcodes, 1);
     Ok(checked("tandem", codec, talk(options, binary, &tables, Some(codec), calls)?))
 }
 
 /// Also `None` where rtpengine is not installed.
-fn through_rtpengine(options: &Options, codec: &str, calls: usize) -> Result<Option<Talked>> {
+fn through_rtpengine(options: &Options, codec: &str, calls: usize) -> Result<Option<SpeechStats>> {
     let (folder, parties) = (tempfile::tempdir()?, Parties::bind()?);
     let Some((process, mut control)) = rtpengine::start(options.core, folder.path())? else { return Ok(None) };
     let media = parties.media()?;
@@ -116,14 +116,20 @@ pub(crate) fn announcements(options: &Options) -> Result<Vec<Figure>> {
     );
     let (mut cpu, mut lost) = (Vec::new(), Vec::new());
     for _ in 0..options.repeat {
-        let talked = talk(options, binary.clone(), &tables, None, ANNOUNCEMENTS)?;
+        let talked = talk(options, binary.clone(), &tables, None, ANNOUNCEMENTS_PER_CORE)?;
         lost.push(talked.lost_percent());
         cpu.extend(
-            checked("tandem", "announcement", talked).map(|it| it.cpu_us * ANNOUNCEMENTS as f64 / 20_000.0 * 100.0),
+            checked("tandem", "announcement", talked)
+                .map(|it| it.cpu_us * ANNOUNCEMENTS_PER_CORE as f64 / 20_000.0 * 100.0),
         );
     }
     Ok(vec![
-        Figure::alone(format!("CPU of {ANNOUNCEMENTS} announcements"), "% of a core", &cpu, Limit::AtMost(100.0)),
+        Figure::alone(
+            format!("CPU of {ANNOUNCEMENTS_PER_CORE} announcements"),
+            "% of a core",
+            &cpu,
+            Limit::AtMost(100.0),
+        ),
         Figure::alone("their audio that was unread or undelivered", "%", &lost, Limit::AtMost(LOSS_LIMIT)),
     ])
 }

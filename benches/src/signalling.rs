@@ -11,32 +11,32 @@ use std::time::Duration;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::Node;
 use crate::process::Process;
-use crate::{Benchmark, Options, beside, kamailio, node};
+use crate::{Benchmark, Options, kamailio, node, side_by_side};
 
 /// A call through ours may cost so many times what it costs through the peer.
-const LIMIT: f64 = 1.8;
+const MAX_CPU_RATIO: f64 = 1.8;
 /// The same against a peer that does a switch's job.
 const SAME_JOB_LIMIT: f64 = 0.95;
 /// The same with relayed media, where both do the same job.
 const RELAYED_LIMIT: f64 = 1.0;
 /// The CPS of the comparison with relayed media, at which both switches together fit on one core.
-const RELAYED: f64 = 100.0;
+const RELAYED_CPS: f64 = 100.0;
 /// The same without media.
-const TOGETHER: f64 = 250.0;
+const SIDE_BY_SIDE_CPS: f64 = 250.0;
 /// The CPS at which every switch is measured.
-const LOW: f64 = 1000.0;
-/// The search for the peak starts here and multiplies by [`STEP`] until a short window fails, then halves the interval
-/// with full windows: [`WARM`] seconds and those of the measurement. A rate that a switch holds only until it has to forget as many
+const BASE_CPS: f64 = 1000.0;
+/// The search for the peak starts here and multiplies by [`SEARCH_FACTOR`] until a short window fails, then halves the interval
+/// with full windows: [`WARM_UP_SECONDS`] seconds and those of the measurement. A rate that a switch holds only until it has to forget as many
 /// calls as it takes is not its peak.
-const FIRST: f64 = 1500.0;
-const STEP: f64 = 1.5;
-const HALVINGS: usize = 3;
+const SEARCH_START_CPS: f64 = 1500.0;
+const SEARCH_FACTOR: f64 = 1.5;
+const BISECTION_STEPS: usize = 3;
 /// Seconds of a short window: enough to see that a rate is far too high.
-const SHORT: u64 = 3;
+const SHORT_WINDOW_SECONDS: u64 = 3;
 /// The factor by which a rate is reduced if it held in a short window but not in full ones.
-const BACK: f64 = 0.85;
+const BACKOFF_FACTOR: f64 = 0.85;
 /// No switch here is slower than this; the search ends.
-const LOWEST: f64 = 100.0;
+const MIN_SEARCH_CPS: f64 = 100.0;
 
 /// A switch under test.
 pub(crate) struct Switch {
@@ -47,7 +47,7 @@ pub(crate) struct Switch {
 
 /// Seconds of calls before a cost is measured: longer than either switch keeps a call after its end, nine seconds here and five
 /// there. Until then each takes memory that it has never had before, and pays the system for clearing it.
-pub(crate) const WARM: u64 = 11;
+pub(crate) const WARM_UP_SECONDS: u64 = 11;
 
 /// Where the calls come from and go to.
 pub(crate) fn ends() -> (SocketAddr, SocketAddr) {
@@ -96,23 +96,23 @@ impl Switch {
     /// The highest rate without a failure or a retransmission in a full window: between it and the lowest rate that was seen
     /// to fail lies an eighth of a step.
     fn peak(&self, seconds: u64) -> Result<f64> {
-        let (mut good, mut bad) = (FIRST / STEP, FIRST);
-        while bad < 100_000.0 && self.clean(bad, SHORT)? {
-            (good, bad) = (bad, bad * STEP);
+        let (mut good, mut bad) = (SEARCH_START_CPS / SEARCH_FACTOR, SEARCH_START_CPS);
+        while bad < 100_000.0 && self.clean(bad, SHORT_WINDOW_SECONDS)? {
+            (good, bad) = (bad, bad * SEARCH_FACTOR);
         }
         let mut confirmed = false;
-        for _ in 0..HALVINGS {
+        for _ in 0..BISECTION_STEPS {
             let middle = (good + bad) / 2.0;
-            if self.clean(middle, WARM + seconds)? {
+            if self.clean(middle, WARM_UP_SECONDS + seconds)? {
                 (good, confirmed) = (middle, true);
             } else {
                 bad = middle;
             }
         }
-        while !confirmed && good > LOWEST {
-            confirmed = self.clean(good, WARM + seconds)?;
+        while !confirmed && good > MIN_SEARCH_CPS {
+            confirmed = self.clean(good, WARM_UP_SECONDS + seconds)?;
             if !confirmed {
-                good *= BACK;
+                good *= BACKOFF_FACTOR;
             }
         }
         Ok(good)
@@ -136,7 +136,7 @@ pub(crate) fn warm(
     seconds: u64,
     spent: impl Fn() -> [f64; 2],
 ) -> Result<([f64; 2], Report)> {
-    let ([cost], report) = spans(address, rate, [(WARM, WARM + seconds)], spent)?;
+    let ([cost], report) = spans(address, rate, [(WARM_UP_SECONDS, WARM_UP_SECONDS + seconds)], spent)?;
     Ok((cost, report))
 }
 
@@ -203,8 +203,8 @@ fn peer(options: &Options, folder: &Path, callee: SocketAddr, job: Job) -> Resul
     let address = kamailio::ADDRESS.parse()?;
     let (name, process) = match job {
         Job::Bypass => ("kamailio", kamailio::start(options.core, callee, folder)?),
-        Job::Switching => (kamailio::AS_SWITCH, kamailio::start_as_switch(options.core, callee, folder)?),
-        Job::Relay => (kamailio::WITH_RELAY, kamailio::start_with_relay(options.core, address, callee, folder)?),
+        Job::Switching => (kamailio::SWITCH_LABEL, kamailio::start_as_switch(options.core, callee, folder)?),
+        Job::Relay => (kamailio::RELAY_LABEL, kamailio::start_with_relay(options.core, address, callee, folder)?),
     };
     if process.is_none() {
         eprintln!("{name} is not installed, so there is no peer; run `scripts/install bench`");
@@ -221,7 +221,7 @@ fn peak_of(switch: Option<Switch>, seconds: u64) -> Result<Option<f64>> {
 /// Starts whichever switches there are and compares them.
 pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
-    let rates = if options.rate.is_empty() { &[TOGETHER] } else { &options.rate[..] };
+    let rates = if options.rate.is_empty() { &[SIDE_BY_SIDE_CPS] } else { &options.rate[..] };
     rates
         .iter()
         .flat_map(|rate| [Job::Bypass, Job::Switching].map(|job| together(options, folder.path(), *rate, job)))
@@ -242,7 +242,7 @@ pub(crate) fn peak(options: &Options) -> Result<Vec<Figure>> {
     let mut figures = vec![figure("clean peak", "calls/s", &[ours_peak, peer_peak], Limit::None)];
     let common = ours_peak.into_iter().chain(peer_peak).fold(f64::MAX, f64::min);
     let (ours, peer) = (ours(options, &second, Job::Bypass)?, peer(options, &second, ends().1, Job::Bypass)?);
-    for (name, rate) in [("1,000/s", LOW), ("half the peak", common / 2.0), ("the peak", common)] {
+    for (name, rate) in [("1,000/s", BASE_CPS), ("half the peak", common / 2.0), ("the peak", common)] {
         if (1.0..f64::MAX).contains(&rate) {
             figures.push(compare(options, ours.as_ref(), peer.as_ref(), name, rate)?);
         }
@@ -258,26 +258,26 @@ pub(crate) fn measure_relayed(options: &Options) -> Result<Vec<Figure>> {
     let folder = tempfile::tempdir()?;
     // `all` passes its rates to the comparison without media, for which they may be much higher.
     let rates =
-        if options.what == [Benchmark::Setup] && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED] };
+        if options.what == [Benchmark::Setup] && !options.rate.is_empty() { &options.rate[..] } else { &[RELAYED_CPS] };
     rates.iter().map(|rate| together(options, folder.path(), *rate, Job::Relay)).collect()
 }
 
-/// Measures both switches on one core under simultaneous load at this rate ([`beside`]), so that machine noise affects
+/// Measures both switches on one core under simultaneous load at this rate ([`side_by_side`]), so that machine noise affects
 /// both equally.
 fn together(options: &Options, folder: &Path, rate: f64, job: Job) -> Result<Figure> {
     let folder = tempfile::tempdir_in(folder)?;
     let ours = ours(options, folder.path(), job)?;
     let missing = usize::from(ours.is_none());
-    let callee = if ours.is_some() { beside::ends_of(1).1 } else { ends().1 };
+    let callee = if ours.is_some() { side_by_side::ends_of(1).1 } else { ends().1 };
     let switches: Vec<Switch> = ours.into_iter().chain(peer(options, folder.path(), callee, job)?).collect();
     let mut samples = [Vec::new(), Vec::new()];
-    for costs in beside::sample(&switches, rate, 2 * options.seconds, options.repeat)? {
+    for costs in side_by_side::sample(&switches, rate, 2 * options.seconds, options.repeat)? {
         samples.iter_mut().skip(missing).zip(costs).for_each(|(samples, cost)| samples.push(cost));
     }
     let (what, peer_name, limit) = match job {
-        Job::Bypass => ("a call, both called at once", "kamailio", LIMIT),
-        Job::Switching => ("per call with the same job", kamailio::AS_SWITCH, SAME_JOB_LIMIT),
-        Job::Relay => ("per call with relay ports", kamailio::WITH_RELAY, RELAYED_LIMIT),
+        Job::Bypass => ("a call, both called at once", "kamailio", MAX_CPU_RATIO),
+        Job::Switching => ("per call with the same job", kamailio::SWITCH_LABEL, SAME_JOB_LIMIT),
+        Job::Relay => ("per call with relay ports", kamailio::RELAY_LABEL, RELAYED_LIMIT),
     };
     Ok(Figure {
         name: format!("CPU {what} ({rate:.0}/s)"),
@@ -308,7 +308,7 @@ fn compare(options: &Options, ours: Option<&Switch>, peer: Option<&Switch>, name
         peer: Spread::of(&samples[1]),
         peer_name: "kamailio",
         pairs: None,
-        limit: Limit::Ratio(LIMIT),
+        limit: Limit::Ratio(MAX_CPU_RATIO),
     })
 }
 
@@ -316,7 +316,7 @@ fn compare(options: &Options, ours: Option<&Switch>, peer: Option<&Switch>, name
 fn steady(options: &Options, ours: &Switch, rate: f64) -> Result<Figure> {
     let mut wrong = Vec::new();
     for _ in 0..options.repeat {
-        let (cost, report) = ours.calls(rate, WARM + 2 * options.seconds)?;
+        let (cost, report) = ours.calls(rate, WARM_UP_SECONDS + 2 * options.seconds)?;
         eprintln!("  {} at {rate:.0}/s: {cost:.1} µs a call, clean: {}", ours.name, report.is_clean());
         let again = report.retransmissions_sent + report.retransmissions_seen;
         wrong.push((report.failed + report.still_open + report.held_back + again) as f64);

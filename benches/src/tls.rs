@@ -17,19 +17,19 @@ use crate::Options;
 use crate::figure::{Figure, Limit, Spread};
 use crate::node::{self, Node};
 use crate::process::Process;
-use crate::signalling::{Switch, WARM, ends};
+use crate::signalling::{Switch, WARM_UP_SECONDS, ends};
 
 /// A call whose caller has a connection open may cost so many times what it costs over UDP.
-const LIMIT: f64 = 1.3;
+const MAX_CPU_RATIO: f64 = 1.3;
 /// Calls per second.
-const RATE: f64 = 400.0;
+const CPS: f64 = 400.0;
 /// The node's TLS address, and the UDP address of the callers' TLS proxy.
-const TLS: &str = "127.77.1.1:5061";
+const TLS_ADDRESS: &str = "127.77.1.1:5061";
 /// New connections per second, and the CPS of the concurrent calls with audio.
-const CONNECTIONS: u64 = 500;
-const BESIDE: f64 = 50.0;
+const CONNECTIONS_PER_SECOND: u64 = 500;
+const BACKGROUND_CPS: f64 = 50.0;
 /// The number of client threads that open connections.
-const CLIENTS: u64 = 10;
+const CLIENT_THREADS: u64 = 10;
 
 /// A node that speaks TLS, and what it is known by.
 struct Tested {
@@ -45,7 +45,7 @@ fn start(options: &Options, folder: &Path, media: &str) -> Result<Option<Tested>
     fs::write(&certificate_file, certificate.pem())?;
     fs::write(&key_file, key.serialize_pem())?;
     let more = format!(
-        "[sip.tls]\nlisten = [\"{TLS}\"]\ncert = \"{}\"\nkey = \"{}\"\n",
+        "[sip.tls]\nlisten = [\"{TLS_ADDRESS}\"]\ncert = \"{}\"\nkey = \"{}\"\n",
         certificate_file.display(),
         key_file.display()
     );
@@ -64,9 +64,9 @@ fn speak_for(
     ready: &mpsc::Sender<()>,
     stops: &AtomicBool,
 ) -> Result<()> {
-    let mut stream = connect_tls(caller.ip(), TLS.parse()?, clients)?;
+    let mut stream = connect_tls(caller.ip(), TLS_ADDRESS.parse()?, clients)?;
     stream.sock.set_nonblocking(true)?;
-    let callers = UdpSocket::bind(TLS)?;
+    let callers = UdpSocket::bind(TLS_ADDRESS)?;
     callers.set_nonblocking(true)?;
     ready.send(())?;
     let (mut datagram, mut piece, mut heard) = (vec![0; 65_536], vec![0; 65_536], Vec::new());
@@ -109,7 +109,7 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         eprintln!("tls: skipped, no tandem binary");
         return Ok(Vec::new());
     };
-    cost(&tested, WARM, true)?;
+    cost(&tested, WARM_UP_SECONDS, true)?;
     let mut samples = [Vec::new(), Vec::new()];
     for _ in 0..options.repeat {
         for (is_tls, costs) in [true, false].into_iter().zip(&mut samples) {
@@ -117,13 +117,13 @@ pub(crate) fn measure(options: &Options) -> Result<Vec<Figure>> {
         }
     }
     Ok(vec![Figure {
-        name: format!("CPU a call over an open TLS connection ({RATE:.0}/s)"),
+        name: format!("CPU a call over an open TLS connection ({CPS:.0}/s)"),
         unit: "µs",
         ours: Spread::of(&samples[0]),
         peer: Spread::of(&samples[1]),
         peer_name: "UDP",
         pairs: Spread::of_pairs(&samples[0], &samples[1]),
-        limit: Limit::Ratio(LIMIT),
+        limit: Limit::Ratio(MAX_CPU_RATIO),
     }])
 }
 
@@ -140,7 +140,7 @@ pub(crate) fn connections(options: &Options) -> Result<Vec<Figure>> {
     }
     Ok(vec![
         Figure::alone(
-            format!("calls harmed by {CONNECTIONS} new TLS connections/s"),
+            format!("calls harmed by {CONNECTIONS_PER_SECOND} new TLS connections/s"),
             "calls",
             &harmed,
             Limit::AtMost(0.0),
@@ -153,13 +153,13 @@ pub(crate) fn connections(options: &Options) -> Result<Vec<Figure>> {
 /// CPU of a call in microseconds.
 fn cost(tested: &Tested, seconds: u64, is_tls: bool) -> Result<f64> {
     let (stops, caller) = (&AtomicBool::new(false), ends().0);
-    let address: SocketAddr = if is_tls { TLS } else { node::ADDRESS }.parse()?;
+    let address: SocketAddr = if is_tls { TLS_ADDRESS } else { node::ADDRESS }.parse()?;
     let before = tested.process.cpu_us();
     let report = std::thread::scope(|scope| {
         let (ready, is_ready) = mpsc::channel();
         let speaks = is_tls.then(|| scope.spawn(move || speak_for(caller, &tested.clients, &ready, stops)));
         let has_way = !is_tls || is_ready.recv().is_ok();
-        let measured = has_way.then(|| Switch::offer(address, RATE, seconds));
+        let measured = has_way.then(|| Switch::offer(address, CPS, seconds));
         stops.store(true, Ordering::Relaxed);
         if let Some(speaks) = speaks {
             speaks.join().ok().context("whoever speaks for the callers has panicked")??;
@@ -168,7 +168,7 @@ fn cost(tested: &Tested, seconds: u64, is_tls: bool) -> Result<f64> {
     })?;
     let cost = (tested.process.cpu_us() - before) / report.offered.max(1) as f64;
     let way = if is_tls { "TLS" } else { "UDP" };
-    eprintln!("  over {way} at {RATE:.0}/s: {cost:.1} µs a call, clean: {}", report.is_clean());
+    eprintln!("  over {way} at {CPS:.0}/s: {cost:.1} µs a call, clean: {}", report.is_clean());
     if !report.is_clean() {
         eprint!("{report}");
     }
@@ -178,22 +178,23 @@ fn cost(tested: &Tested, seconds: u64, is_tls: bool) -> Result<f64> {
 /// Runs calls with audio while connections are opened. Returns the number of impaired calls, the shortfall in
 /// connections per second, and the node's CPU use in percent.
 fn storm(tested: &Tested, seconds: u64) -> Result<[f64; 3]> {
-    let server: SocketAddr = TLS.parse()?;
+    let server: SocketAddr = TLS_ADDRESS.parse()?;
     let (stops, made) = (AtomicBool::new(false), AtomicU64::new(0));
     std::thread::scope(|scope| {
         let (stops, made) = (&stops, &made);
         let calling = scope.spawn(move || {
             let (caller, callee) = ends();
             let mut options = load::Options::new(caller, Some(callee), node::ADDRESS.parse()?);
-            (options.rate, options.audio) = (BESIDE, true);
+            (options.rate, options.audio) = (BACKGROUND_CPS, true);
             (options.duration, options.hold) = (Duration::from_secs(seconds + 2), Duration::from_secs(2));
             Ok::<_, anyhow::Error>(load::run(&options, &Progress::default())?)
         });
         std::thread::sleep(Duration::from_secs(1));
         let (cpu, start) = (tested.process.cpu_us(), Instant::now());
-        for client in 0..CLIENTS {
+        for client in 0..CLIENT_THREADS {
             scope.spawn(move || {
-                let pause = Duration::from_secs(1) * u32::try_from(CLIENTS).unwrap_or(1) / CONNECTIONS as u32;
+                let pause =
+                    Duration::from_secs(1) * u32::try_from(CLIENT_THREADS).unwrap_or(1) / CONNECTIONS_PER_SECOND as u32;
                 for number in 0_u32.. {
                     let due = start + pause * number;
                     std::thread::sleep(due.saturating_duration_since(Instant::now()));
@@ -221,6 +222,6 @@ fn storm(tested: &Tested, seconds: u64) -> Result<[f64; 3]> {
         }
         let again = report.retransmissions_sent + report.retransmissions_seen;
         let harmed = (report.failed + report.still_open + report.held_back + again) as f64;
-        Ok([harmed, (CONNECTIONS as f64 * 0.99 - made / passed).max(0.0), busy])
+        Ok([harmed, (CONNECTIONS_PER_SECOND as f64 * 0.99 - made / passed).max(0.0), busy])
     })
 }

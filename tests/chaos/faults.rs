@@ -3,9 +3,9 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use crate::partners::{Partners, Size};
+use crate::partners::{LoadSize, Partners};
 use crate::verdict::Verdict;
-use local_cluster::{Link, Target};
+use local_cluster::{FaultTarget, Link};
 use tests::cluster::Member;
 use tests::process::{holds_within, report, sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Page, Tool};
@@ -40,21 +40,21 @@ pub(crate) enum Fault {
 /// The host number of a phone.
 const PHONE: u8 = 130;
 /// The site of three nodes.
-const LARGE: &str = "fra";
+const LARGE_SITE_NAME: &str = "fra";
 /// How long a node is paused or a link is cut.
-const LASTS: Duration = Duration::from_secs(10);
+const FAULT_DURATION: Duration = Duration::from_secs(10);
 /// In a restart storm, the time from the kill of a node to its start.
-const DOWNTIME: Duration = Duration::from_millis(500);
+const RESTART_DELAY: Duration = Duration::from_millis(500);
 /// The timeout for all calls to be replicated again.
-const PROTECT_LIMIT: Duration = Duration::from_secs(30);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(30);
 /// A node looks at all of its calls once in so long.
-const ROUND: Duration = Duration::from_secs(3);
+const CALL_SCAN_INTERVAL: Duration = Duration::from_secs(3);
 /// The timeout for CDRs. A restarted node queries the others first.
-const RECORDS_LIMIT: Duration = Duration::from_secs(60);
+const CDR_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the peers keep listening after a fault. A call that goes silent or runs on two nodes gives no signal to
 /// wait for, so this exceeds any takeover, including one from a secondary replica, which waits two seconds for the
 /// primary.
-const SETTLE: Duration = Duration::from_secs(5);
+const OBSERVATION_TIME: Duration = Duration::from_secs(5);
 
 impl Fault {
     const fn name(self) -> &'static str {
@@ -101,7 +101,7 @@ impl Fault {
 
     /// The one site that is called; otherwise all are.
     fn ingress(self) -> Option<&'static str> {
-        (self == Self::KillBoth).then_some(LARGE)
+        (self == Self::KillBoth).then_some(LARGE_SITE_NAME)
     }
 
     /// Injects the fault, and returns what it affected.
@@ -114,15 +114,15 @@ impl Fault {
             Self::Pause => {
                 let calls = calls(cluster, &follower);
                 cluster.pause(&follower);
-                sleep_until(Instant::now() + LASTS);
+                sleep_until(Instant::now() + FAULT_DURATION);
                 cluster.resume(&follower);
                 FaultImpact { carried: calls, ..FaultImpact::default() }
             }
             Self::Cut => {
-                let [one, other] = ["fra", "lon"].map(|site| Target::Site(site.to_owned()));
+                let [one, other] = ["fra", "lon"].map(|site| FaultTarget::Site(site.to_owned()));
                 let link = Link { one, other };
                 cluster.set_cut(&link, true);
-                sleep_until(Instant::now() + LASTS);
+                sleep_until(Instant::now() + FAULT_DURATION);
                 cluster.set_cut(&link, false);
                 FaultImpact::default()
             }
@@ -193,7 +193,7 @@ fn running<'c>(cluster: &'c Cluster<'_>) -> impl Iterator<Item = &'c Member> {
 fn kill_successor(cluster: &mut Cluster<'_>, partners: &Partners, first: String) -> FaultImpact {
     let first = partners.between_setups(|| kill(cluster, first));
     let mut successor = None;
-    wait_until("somebody takes calls over", PROTECT_LIMIT, || {
+    wait_until("somebody takes calls over", REPLICATION_TIMEOUT, || {
         let most = running(cluster).map(|member| (taken(member), member.name())).max();
         successor = most.filter(|(calls, _)| *calls > 0).map(|(calls, name)| (calls, name.to_owned()));
         successor.is_some()
@@ -211,7 +211,7 @@ fn kill_successor(cluster: &mut Cluster<'_>, partners: &Partners, first: String)
 /// Kills a node of the large site and, at the same moment, the remote standby for that site's calls. Half of the first
 /// node's calls then survive only on its neighbours.
 fn kill_both(cluster: &mut Cluster<'_>, leader: &str) -> FaultImpact {
-    let is = |member: &&Member, large: bool| member.name() != leader && (member.site() == LARGE) == large;
+    let is = |member: &&Member, large: bool| member.name() != leader && (member.site() == LARGE_SITE_NAME) == large;
     let one = running(cluster).find(|member| is(member, true)).expect("three are there").name().to_owned();
     let keeps = |member: &Member| member.metric("tandem_checkpoints_kept", "");
     let others = running(cluster).filter(|member| is(member, false));
@@ -235,12 +235,12 @@ fn wait_protected(cluster: &Cluster<'_>, carried: u64) {
     let began = Instant::now();
     let everywhere = |metric| running(cluster).map(|member| member.metric(metric, "")).sum::<f64>();
     // Some of those that the node carried have ended by then.
-    wait_until("the calls are taken over", PROTECT_LIMIT, || {
+    wait_until("the calls are taken over", REPLICATION_TIMEOUT, || {
         running(cluster).map(taken).sum::<u64>() * 2 >= carried && everywhere("tandem_takeover_waiting") == 0.0
     });
     // A node reports the result of its last scan of each call, and some new calls always have a checkpoint in transit.
-    sleep_until(Instant::now() + ROUND);
-    wait_until("all calls had a copy when they were last looked at", PROTECT_LIMIT, || {
+    sleep_until(Instant::now() + CALL_SCAN_INTERVAL);
+    wait_until("all calls had a copy when they were last looked at", REPLICATION_TIMEOUT, || {
         everywhere("tandem_calls_unprotected") == 0.0
     });
     report(&format!("all calls had a copy {:.1} s after the kill", began.elapsed().as_secs_f64()));
@@ -251,12 +251,12 @@ fn storm(cluster: &mut Cluster<'_>, partners: &Partners) -> u64 {
     let mut carried = 0;
     for name in names(cluster) {
         carried += partners.between_setups(|| kill(cluster, name.clone())).carried;
-        sleep_until(Instant::now() + DOWNTIME);
+        sleep_until(Instant::now() + RESTART_DELAY);
         cluster.restart(&name);
         wait_for_leader(cluster, &name);
         // Until then, the next node may have the only copy of a call.
         wait_protected(cluster, 0);
-        wait_until("the calls from before the restart to have an owner", PROTECT_LIMIT, || {
+        wait_until("the calls from before the restart to have an owner", REPLICATION_TIMEOUT, || {
             let pending = ["tandem_cdr_undecided", "tandem_takeover_waiting"];
             running(cluster).all(|member| pending.iter().all(|metric| member.metric(metric, "") == 0.0))
         });
@@ -269,7 +269,7 @@ fn storm(cluster: &mut Cluster<'_>, partners: &Partners) -> u64 {
 fn wait_for_leader(cluster: &Cluster<'_>, name: &str) {
     let knows_leader =
         || cluster.member(name).status().is_some_and(|status| status["leader"].is_string() && status["quorum"] == true);
-    wait_until("the node to know the leader", PROTECT_LIMIT, knows_leader);
+    wait_until("the node to know the leader", REPLICATION_TIMEOUT, knows_leader);
 }
 
 /// The executable of an earlier release.
@@ -319,7 +319,7 @@ fn end_each(cluster: &mut Cluster<'_>) -> u64 {
         cluster.restart(&name);
         cluster.wait_formed();
         let takes_part = |seen: serde_json::Value| seen["state"] == "up" && seen["shards_owned"].as_u64() > Some(0);
-        wait_until("it takes part again by itself", PROTECT_LIMIT, || {
+        wait_until("it takes part again by itself", REPLICATION_TIMEOUT, || {
             cluster.other_than(&name).sees(&name).is_some_and(takes_part)
         });
         let whole = signalled.elapsed().as_secs_f64();
@@ -354,7 +354,7 @@ fn kept(cluster: &Cluster<'_>) -> Vec<String> {
 
 /// Lets it happen while calls are up, and holds what was promised.
 #[track_caller]
-pub(crate) fn survive(size: Size, fault: Fault) {
+pub(crate) fn survive(size: LoadSize, fault: Fault) {
     if fault == Fault::Cut && !tests::has(Tool::Nft) {
         return;
     }
@@ -362,7 +362,7 @@ pub(crate) fn survive(size: Size, fault: Fault) {
     let mut cluster = fault.place(&lab);
     let phone = Agent::bind(&lab, PHONE, 5060);
     let sip = cluster.members()[0].sip();
-    wait_until("the phone is registered", PROTECT_LIMIT, || phone.register(&sip, "alice", "alice-secret") == 200);
+    wait_until("the phone is registered", REPLICATION_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
     let before = kept(&cluster);
     assert!(
         before.iter().all(|signalled| signalled.contains("\"alice\" at ") && *signalled == before[0]),
@@ -370,18 +370,18 @@ pub(crate) fn survive(size: Size, fault: Fault) {
     );
     let partners = Partners::call(&lab, &cluster, size, fault.ingress());
     let met = fault.happen(&mut cluster, &partners);
-    sleep_until(Instant::now() + SETTLE);
+    sleep_until(Instant::now() + OBSERVATION_TIME);
     let heard = partners.end();
     bring_back(&mut cluster, &met.dead);
     let mut after = Vec::new();
-    let is_kept = holds_within(PROTECT_LIMIT, || {
+    let is_kept = holds_within(REPLICATION_TIMEOUT, || {
         after = kept(&cluster);
         fault.forgets_phones() || after == before
     });
     assert!(is_kept, "tables and registrations were {before:?} and are {after:?}\n{}", cluster.logs());
     let mut verdict = Verdict::of(fault.name(), met, heard);
     // Anything still missing then is counted in the result row.
-    holds_within(RECORDS_LIMIT, || {
+    holds_within(CDR_TIMEOUT, || {
         verdict.count(&cluster);
         verdict.has_all_records()
     });

@@ -11,11 +11,11 @@ use tests::process::{holds_within, wait_until};
 use tests::{Cluster, Lab};
 
 /// How long a run may take at all.
-const LONGEST: Duration = Duration::from_secs(600);
+const MAX_RUN_TIME: Duration = Duration::from_secs(600);
 
 /// The amount of traffic.
 #[derive(Clone, Copy)]
-pub(crate) struct Size {
+pub(crate) struct LoadSize {
     /// New calls per second.
     pub(crate) rate: u32,
     /// From answer to BYE.
@@ -26,7 +26,7 @@ pub(crate) struct Size {
     pub(crate) exact: bool,
 }
 
-impl Size {
+impl LoadSize {
     /// Calls that are up or ringing at a time.
     pub(crate) fn open(self) -> u64 {
         u64::from(self.rate) * (self.hold_s * 1_000 + self.ring_ms) / 1_000
@@ -42,7 +42,7 @@ pub(crate) struct Partners {
 impl Partners {
     /// Calls into every site, or into one alone. Returns when as many calls are open as there will be.
     #[track_caller]
-    pub(crate) fn call(lab: &Lab, cluster: &Cluster<'_>, size: Size, site: Option<&str>) -> Self {
+    pub(crate) fn call(lab: &Lab, cluster: &Cluster<'_>, size: LoadSize, site: Option<&str>) -> Self {
         let ingresses = cluster.members().iter().zip(cluster.sip());
         let ingresses = ingresses.filter(|(member, _)| site.is_none_or(|site| member.site() == site));
         let ingresses: Vec<SocketAddr> =
@@ -51,7 +51,7 @@ impl Partners {
         let mut options = Options::new(pbx, Some(carrier), ingresses[0]);
         options.more_targets = ingresses[1..].to_vec();
         options.rate = size.rate.into();
-        options.duration = LONGEST;
+        options.duration = MAX_RUN_TIME;
         options.hold = Duration::from_secs(size.hold_s);
         options.ring = Duration::from_millis(size.ring_ms);
         options.audio = true;

@@ -3,18 +3,18 @@
 use std::collections::BTreeMap;
 
 use crate::faults::{Fault, FaultImpact};
-use crate::partners::Size;
+use crate::partners::LoadSize;
 use load::Report;
 use tests::cluster::Member;
 use tests::process::report;
 use tests::{Cdr, Cluster, timing};
 
 /// The pauses that are allowed, at the median and at p99, in milliseconds.
-const GAPS: (u64, u64) = (1_500, 3_000);
+const AUDIO_GAP_LIMITS_MS: (u64, u64) = (1_500, 3_000);
 /// New calls may fail for so long, in milliseconds.
-const DARK: u64 = 3_000;
+const MAX_OUTAGE_MS: u64 = 3_000;
 /// Of the calls that rang, so many in a hundred get their answer.
-const RESCUED: u64 = 95;
+const MIN_RESCUED_PERCENT: u64 = 95;
 
 /// See the module.
 pub(crate) struct Verdict {
@@ -147,7 +147,7 @@ impl Verdict {
 
     /// Checks the guarantees.
     #[track_caller]
-    pub(crate) fn hold(&self, size: Size, fault: Fault, cluster: &Cluster<'_>) {
+    pub(crate) fn hold(&self, size: LoadSize, fault: Fault, cluster: &Cluster<'_>) {
         let heard = &self.heard;
         let why = || {
             let (failures, callees, refused) = (&heard.failures, &heard.callee.failures, self.refused.join("\n"));
@@ -169,7 +169,7 @@ impl Verdict {
             Fault::Cut | Fault::Rolling | Fault::Upgrade | Fault::Ending => assert_eq!(heard.failed, 0, "{}", why()),
             Fault::KillFollower | Fault::KillLeader | Fault::KillTwo | Fault::KillBoth | Fault::Pause => {
                 let ringing = self.met.carried * size.ring_ms / (size.hold_s * 1_000 + size.ring_ms);
-                let allowed = if size.exact { ringing * (100 - RESCUED) / 100 } else { ringing / 5 + 1 };
+                let allowed = if size.exact { ringing * (100 - MIN_RESCUED_PERCENT) / 100 } else { ringing / 5 + 1 };
                 assert!(heard.failed_ringing <= allowed, "{ringing} rang: {}", why());
                 assert!(self.met.carried == 0 || heard.moved > 0, "nothing moved: {}", why());
                 let led = |member: &Member| member.metric("tandem_takeover_calls_total", "result=\"ringing\"");
@@ -181,10 +181,13 @@ impl Verdict {
             }
         }
         if size.exact {
-            timing::target(self.dark_ms() <= DARK, &format!("new calls failed for {} ms", self.dark_ms()));
+            timing::target(self.dark_ms() <= MAX_OUTAGE_MS, &format!("new calls failed for {} ms", self.dark_ms()));
             let gap = heard.audio.as_ref().map(|audio| audio.moved_gap_ms).unwrap_or_default();
             let waits = matches!(fault, Fault::KillFollower | Fault::KillTwo);
-            timing::target(!waits || (gap.p50 <= GAPS.0 && gap.p99 <= GAPS.1), &format!("audio gaps in ms: {gap:?}"));
+            timing::target(
+                !waits || (gap.p50 <= AUDIO_GAP_LIMITS_MS.0 && gap.p99 <= AUDIO_GAP_LIMITS_MS.1),
+                &format!("audio gaps in ms: {gap:?}"),
+            );
         }
     }
 }

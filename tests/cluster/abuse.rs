@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use tests::agent::Waits;
+use tests::agent::InviteLatencies;
 use tests::cluster::Member;
 use tests::process::{report, wait_until};
 use tests::{Agent, Cluster, Lab};
@@ -15,28 +15,28 @@ use tokio::sync::mpsc::{Sender, channel};
 use tonic::{Code, Status};
 
 use crate::calls::wide;
-use crate::distance::steady;
-use crate::raw::{
-    Answers, Ask, CONTROL, Control, HELLO, Heartbeat, Hello, Identity, MESSAGES, MessageFrame, RAFT, RaftMessage,
-    RaftReply, Raw, Release, ReleasedShard, anonymous, join,
+use crate::raw_grpc::{
+    CONTROL, ControlFrame, HELLO, Heartbeat, Hello, Identity, MESSAGES, MeshRequest, MessageFrame, RAFT, RaftMessage,
+    RaftReply, RawClient, Release, ReleasedShard, ReplyFrame, anonymous, join,
 };
+use crate::wan_latency::steady;
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Whatever has to come by itself comes within this, on a busy machine too.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const EVENT_TIMEOUT: Duration = Duration::from_secs(30);
 /// A live reader takes the next message within this time.
-const TAKEN: Duration = Duration::from_secs(1);
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// A connection that sends nothing valid is closed within this time.
-const CLOSED: Duration = Duration::from_secs(8);
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(8);
 /// More than a node takes at once.
 const CONNECTIONS: usize = 900;
 const STREAMS: usize = 400;
 /// More than a message of gRPC may have.
-const TOO_LARGE: usize = 5 << 20;
+const OVERSIZED_BYTES: usize = 5 << 20;
 /// By how much the abused node may grow, in MB: what all limits allow together is more than it takes here.
-const GROWTH: u64 = 150;
+const MAX_GROWTH_MB: u64 = 150;
 /// The HTTP/2 preface, with empty settings.
-const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
+const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 fn refused(node: &Member, reason: &str) -> f64 {
     node.metric("tandem_mesh_refused_total", &format!("reason=\"{reason}\""))
@@ -53,7 +53,7 @@ fn memory(node: &Member) -> u64 {
 #[track_caller]
 fn is_closed_after(node: &Member, bytes: &[u8]) {
     let mut stream = TcpStream::connect(node.node().mesh).expect("it listens");
-    stream.set_read_timeout(Some(CLOSED)).expect("a time-out can be set");
+    stream.set_read_timeout(Some(CLOSE_TIMEOUT)).expect("a time-out can be set");
     // It may be closed before all is written.
     let _ = stream.write_all(bytes);
     let mut buffer = [0; 4096];
@@ -62,7 +62,7 @@ fn is_closed_after(node: &Member, bytes: &[u8]) {
             Ok(0) => return,
             Ok(_) => {}
             Err(error) if matches!(error.kind(), ErrorKind::WouldBlock | ErrorKind::TimedOut) => {
-                panic!("still open {CLOSED:?} after {:?}…", &bytes[..bytes.len().min(40)]);
+                panic!("still open {CLOSE_TIMEOUT:?} after {:?}…", &bytes[..bytes.len().min(40)]);
             }
             Err(_) => return,
         }
@@ -83,9 +83,9 @@ fn garbage(seed: u64, length: usize) -> Vec<u8> {
 fn no_grpc(node: &Member) {
     for seed in 0..8 {
         is_closed_after(node, &garbage(seed, 1 << 16));
-        is_closed_after(node, &[PREFACE, &garbage(seed, 1 << 16)].concat());
+        is_closed_after(node, &[HTTP2_PREFACE, &garbage(seed, 1 << 16)].concat());
     }
-    is_closed_after(node, &[PREFACE, b"\xff\xff\xff\0\0\0\0\0\x01", &garbage(1, 1 << 20)].concat());
+    is_closed_after(node, &[HTTP2_PREFACE, b"\xff\xff\xff\0\0\0\0\0\x01", &garbage(1, 1 << 20)].concat());
     is_closed_after(node, b"GET / HTTP/1.1\r\nHost: x\r\n\r\n");
 }
 
@@ -98,12 +98,12 @@ fn is(reported: &Status, code: Code, words: &str) {
 }
 
 /// gRPC requests from a client that claims a false identity.
-async fn strangers(raw: &Raw, lon: &Identity) {
+async fn strangers(raw: &RawClient, lon: &Identity) {
     let nothing = raw.ask::<Hello, Hello>("/tandem.v1.Mesh/Nothing", Hello::default()).await.expect_err("no such call");
     is(&nothing, Code::Unimplemented, "");
     let nothing = raw.ask::<Hello, Hello>("/nobody.v9.Other/Hello", Hello::default()).await.expect_err("no such thing");
     is(&nothing, Code::Unimplemented, "");
-    let long = Identity { name: "x".repeat(TOO_LARGE), ..anonymous() };
+    let long = Identity { name: "x".repeat(OVERSIZED_BYTES), ..anonymous() };
     let large =
         raw.ask::<Hello, Hello>(HELLO, Hello { from: Some(long), news: Vec::new() }).await.expect_err("too large");
     is(&large, Code::OutOfRange, "too large");
@@ -111,8 +111,8 @@ async fn strangers(raw: &Raw, lon: &Identity) {
     is(&raw.hello(other).await.expect_err("another cluster"), Code::FailedPrecondition, "belongs to cluster 0123");
     let open = async |me: Identity, path: &'static str| {
         let (to, sent) = channel(1);
-        to.send(Control { opening: Some(me), ..Control::default() }).await.expect("room");
-        raw.stream::<Control, Control>(path, sent).await.map(drop)
+        to.send(ControlFrame { opening: Some(me), ..ControlFrame::default() }).await.expect("room");
+        raw.stream::<ControlFrame, ControlFrame>(path, sent).await.map(drop)
     };
     for path in [CONTROL, MESSAGES] {
         let older = Identity { incarnation: 0, ..lon.clone() };
@@ -133,24 +133,27 @@ async fn strangers(raw: &Raw, lon: &Identity) {
 async fn never_reads(node: &Member, me: &Identity) {
     let full = |queue: &str| node.metric("tandem_queue_full_total", &format!("queue=\"{queue}\""));
     // Do this first, because it is fenced a second after its last heartbeat.
-    let raw = Raw::to(node).await.expect("it listens");
+    let raw = RawClient::to(node).await.expect("it listens");
     let (to, sent): (Sender<MessageFrame>, _) = channel(64);
     to.send(MessageFrame { opening: Some(me.clone()), ..MessageFrame::default() }).await.expect("room");
-    let unread = raw.stream::<_, Answers>(MESSAGES, sent).await.expect("it is admitted");
+    let unread = raw.stream::<_, ReplyFrame>(MESSAGES, sent).await.expect("it is admitted");
     let (mut id, mut is_heard, began) = (0, true, Instant::now());
     while is_heard && full("mesh") < 1.0 {
         for _ in 0..5_000 {
             id += 1;
-            let ask = Ask { id, kind: 6, body: garbage(id, 200) };
+            let ask = MeshRequest { id, kind: 6, body: garbage(id, 200) };
             let sent = to.send(MessageFrame { ask: Some(ask), ..MessageFrame::default() });
-            is_heard = match tokio::time::timeout(TAKEN, sent).await {
+            is_heard = match tokio::time::timeout(READ_TIMEOUT, sent).await {
                 Ok(sent) => sent.is_ok(),
                 // It sends no heartbeats, so if its requests take three seconds it is fenced meanwhile and the node
                 // stops reading. It would then wait forever, because HTTP/2 does not notify a client that leaves
                 // responses unread.
                 Err(_) => {
                     let seen = node.sees(&me.name);
-                    assert!(began.elapsed() < TIMEOUT, "nobody reads question {id} of a member, seen as {seen:?}");
+                    assert!(
+                        began.elapsed() < EVENT_TIMEOUT,
+                        "nobody reads question {id} of a member, seen as {seen:?}"
+                    );
                     seen.is_some_and(|seen| seen["state"] == "up")
                 }
             };
@@ -161,37 +164,40 @@ async fn never_reads(node: &Member, me: &Identity) {
         assert!(id < 500_000, "what is not read is kept somewhere");
     }
     drop(unread);
-    let raw = Raw::to(node).await.expect("it listens");
-    let (to, sent): (Sender<Control>, _) = channel(64);
-    to.send(Control { opening: Some(me.clone()), ..Control::default() }).await.expect("room");
+    let raw = RawClient::to(node).await.expect("it listens");
+    let (to, sent): (Sender<ControlFrame>, _) = channel(64);
+    to.send(ControlFrame { opening: Some(me.clone()), ..ControlFrame::default() }).await.expect("room");
     // A shard that is not its own, and an epoch that never was.
     let shards = (0..1024).map(|shard| ReleasedShard { shard, epoch: 1 << 20 }).collect();
-    to.send(Control { release: Some(Release { shards }), ..Control::default() }).await.expect("room");
-    let unread = raw.stream::<_, Control>(CONTROL, sent).await.expect("it is admitted");
+    to.send(ControlFrame { release: Some(Release { shards }), ..ControlFrame::default() }).await.expect("room");
+    let unread = raw.stream::<_, ControlFrame>(CONTROL, sent).await.expect("it is admitted");
     let (mut sent_us, began) = (0, Instant::now());
     while full("mesh_control") < 1.0 {
         for _ in 0..5_000 {
             sent_us += 1;
-            let beat = Control { heartbeat: Some(Heartbeat { sent_us, news: 0 }), ..Control::default() };
-            if tokio::time::timeout(TAKEN, to.send(beat)).await.is_err() {
+            let beat = ControlFrame { heartbeat: Some(Heartbeat { sent_us, news: 0 }), ..ControlFrame::default() };
+            if tokio::time::timeout(READ_TIMEOUT, to.send(beat)).await.is_err() {
                 break;
             }
         }
         assert!(sent_us < 2_000_000, "what is not read is kept somewhere");
         let seen = node.sees(&me.name);
-        assert!(began.elapsed() < TIMEOUT, "it is not cut off after {sent_us} heartbeats, and is seen as {seen:?}");
+        assert!(
+            began.elapsed() < EVENT_TIMEOUT,
+            "it is not cut off after {sent_us} heartbeats, and is seen as {seen:?}"
+        );
     }
     drop(unread);
     report(&format!("{sent_us} heartbeats and {id} questions, of which no answer was read"));
 }
 
 /// Streams that are opened but stay silent are each ended, although the connection stays up.
-async fn mute_streams(raw: &Raw) {
+async fn mute_streams(raw: &RawClient) {
     let open = |_| {
         let raw = raw.clone();
         tokio::spawn(async move {
-            let (held, sent) = channel::<Control>(1);
-            let reported = raw.stream::<Control, Control>(CONTROL, sent).await;
+            let (held, sent) = channel::<ControlFrame>(1);
+            let reported = raw.stream::<ControlFrame, ControlFrame>(CONTROL, sent).await;
             drop(held);
             reported.map(drop)
         })
@@ -209,30 +215,31 @@ async fn mute_connections(node: &Member) {
     // A full listen backlog would delay a connection by a second, while the node closes the earlier ones.
     let connect = |_| TcpStream::connect_timeout(&node.node().mesh, Duration::from_millis(20)).ok();
     let mut held = Vec::new();
-    wait_until("some are refused", WAIT, || {
+    wait_until("some are refused", WAIT_TIMEOUT, || {
         held.clear();
         held.extend((0..2 * CONNECTIONS).filter_map(connect).take(CONNECTIONS));
         refused(node, "connections") > full
     });
     let began = Instant::now();
     loop {
-        let hello = async { Raw::to(node).await.ok()?.hello(anonymous()).await.ok() };
+        let hello = async { RawClient::to(node).await.ok()?.hello(anonymous()).await.ok() };
         if let Ok(Some(_)) = tokio::time::timeout(Duration::from_secs(1), hello).await {
             break;
         }
-        assert!(began.elapsed() < CLOSED, "no place for anybody while {} connections say nothing", held.len());
+        assert!(began.elapsed() < CLOSE_TIMEOUT, "no place for anybody while {} connections say nothing", held.len());
     }
     report(&format!("{} mute connections: a place for another after {:?}", held.len(), began.elapsed()));
 }
 
 async fn abuse(cluster: &Cluster<'_>, lab: &Lab) {
     let (node, leader) = (cluster.member("fra-1"), cluster.leader().expect("somebody leads"));
-    let raw = Raw::to(node).await.expect("it listens");
-    let lon = Raw::to(cluster.member("lon-1")).await.expect("it listens").hello(anonymous()).await.expect("who it is");
+    let raw = RawClient::to(node).await.expect("it listens");
+    let lon =
+        RawClient::to(cluster.member("lon-1")).await.expect("it listens").hello(anonymous()).await.expect("who it is");
     let before = memory(node);
     no_grpc(node);
     strangers(&raw, &lon).await;
-    let leader = Raw::to(cluster.member(&leader)).await.expect("it listens");
+    let leader = RawClient::to(cluster.member(&leader)).await.expect("it listens");
     let at = format!("{}:7060", lab.host(241));
     let reused = join(&leader, "lon-1", &at).await.refused.expect("the name is taken");
     assert_eq!(reused.reason, 2, "{reused:?}");
@@ -250,7 +257,7 @@ async fn abuse(cluster: &Cluster<'_>, lab: &Lab) {
         if greeted.is_ok() && seen.is_some() {
             break;
         }
-        assert!(began.elapsed() < TIMEOUT, "a new member is greeted with {greeted:?}, and seen as {seen:?}");
+        assert!(began.elapsed() < EVENT_TIMEOUT, "a new member is greeted with {greeted:?}, and seen as {seen:?}");
     }
     never_reads(node, &me).await;
     mute_streams(&raw).await;
@@ -260,20 +267,20 @@ async fn abuse(cluster: &Cluster<'_>, lab: &Lab) {
     }
     let after = memory(node);
     report(&format!("the abused node had {before} MB before and {after} MB after it"));
-    assert!(after < before + GROWTH, "it has grown from {before} MB to {after} MB");
+    assert!(after < before + MAX_GROWTH_MB, "it has grown from {before} MB to {after} MB");
 }
 
 /// Calls and changes at every node until it is over; how long calls took.
 #[track_caller]
-fn meanwhile(cluster: &Cluster<'_>, pbx: &Agent, ended: &AtomicBool) -> Waits {
-    let mut waits = Waits::default();
+fn meanwhile(cluster: &Cluster<'_>, pbx: &Agent, ended: &AtomicBool) -> InviteLatencies {
+    let mut waits = InviteLatencies::default();
     while !ended.load(Ordering::Relaxed) {
         for member in cluster.members() {
             let text = format!("[[account]]\nname = \"of-{}\"\ncurrency = \"EUR\"\n", waits.waits.len());
             let taken = member.put_tables(&text);
             assert!(taken.is_ok(), "a change at {}: {taken:?}\n{}", member.name(), cluster.logs());
             let (began, node) = (Instant::now(), member.sip());
-            let call = pbx.dial(&node, "4420123456", WAIT);
+            let call = pbx.dial(&node, "4420123456", WAIT_TIMEOUT);
             waits.waits.push(began.elapsed());
             let call = call.unwrap_or_else(|code| panic!("{}: {code}\n{}", member.name(), cluster.logs()));
             assert_eq!(pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200));

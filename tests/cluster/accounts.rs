@@ -6,25 +6,25 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::time::{Duration, Instant};
 
-use local_cluster::{Link, Target};
+use local_cluster::{FaultTarget, Link};
 use serde_json::Value;
 use tests::cdr::millionths;
 use tests::cluster::Member;
 use tests::node::finals;
 use tests::process::{holds_within, sleep_until, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
-use tests::timing::{HANG, eventually};
+use tests::timing::{HANG_LIMIT, eventually};
 use tests::{Agent, Cdr, Cluster, Lab, Node, Tool};
 
 use crate::calls::{wide, wide_of};
 use crate::records::{remove, running, wait_copied, written};
 
-const WAIT: Duration = Duration::from_secs(4);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
 /// Records of a node that died are decided on when it is back, and files have been written.
-const SETTLED: Duration = Duration::from_secs(60);
-const LOST: &str = "lon-1";
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+const LOST_NODE: &str = "lon-1";
 /// The host number of the billing system.
-const BILLING: u8 = 60;
+const BILLING_HOST: u8 = 60;
 /// Every second of a call costs another amount with six decimals.
 const PRICES: &str = "
 [[account]]
@@ -59,7 +59,7 @@ fn cost(rows: &[Cdr]) -> i64 {
 /// A call that costs something: one that is over within the same millisecond does not.
 #[track_caller]
 fn talk(pbx: &Agent, node: &Node<'_>) {
-    let call = pbx.dial(&node.sip(), "4420123456", HANG).expect("answered");
+    let call = pbx.dial(&node.sip(), "4420123456", HANG_LIMIT).expect("answered");
     sleep_until(Instant::now() + Duration::from_millis(5));
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
 }
@@ -84,26 +84,26 @@ fn agrees(cluster: &Cluster<'_>, rows: &[Cdr]) {
 
 pub(crate) fn priced(cluster: &Cluster<'_>) {
     let revision = cluster.member("fra-1").put_tables(PRICES).expect("taken");
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
 }
 
 #[test]
-fn every_call_is_charged_once_whichever_node_dies_while_it_books() {
+fn every_call_is_charged_once_whichever_node_dies_while_posting() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     priced(&cluster);
     let mut answered = HashSet::new();
-    for victim in [LOST, "fra-1", LOST] {
+    for victim in [LOST_NODE, "fra-1", LOST_NODE] {
         let offered = cluster.sip().iter().flat_map(|node| (0..8).map(|_| pbx.call(node, "4420123456"))).collect();
-        answered.extend(pbx.settle(offered, WAIT).answered);
+        answered.extend(pbx.settle(offered, WAIT_TIMEOUT).answered);
         // These end while the node books, and dies, at another moment of its second each time.
         (0..12).for_each(|_| pbx.hang_up_one());
-        holds_within(WAIT, || cluster.member(victim).metric("tandem_cdr_pending", "") > 0.0);
+        holds_within(WAIT_TIMEOUT, || cluster.member(victim).metric("tandem_cdr_pending", "") > 0.0);
         cluster.kill(victim);
         cluster.restart(victim);
         cluster.wait_formed();
     }
-    pbx.hang_up_all(WAIT);
+    pbx.hang_up_all(WAIT_TIMEOUT);
     let rows = written(&cluster, &[], &answered);
     agrees(&cluster, &rows);
 }
@@ -118,15 +118,15 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     // A row that is in a file, or about to be, is final and never re-examined.
-    cluster.member(LOST).keep_records(10);
+    cluster.member(LOST_NODE).keep_records(10);
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
     priced(&cluster);
     let offered = cluster.sip().iter().cycle().take(CALLS).map(|node| pbx.call(node, "4420123456")).collect();
-    let calls = pbx.settle(offered, WAIT).answered;
+    let calls = pbx.settle(offered, WAIT_TIMEOUT).answered;
     assert_eq!(calls.len(), CALLS, "{}", cluster.logs());
     let wait_replicated = |cluster: &Cluster<'_>| {
-        wait_until("each call has a replica", SETTLED, || {
+        wait_until("each call has a replica", SETTLE_TIMEOUT, || {
             running(cluster).map(|member| member.metric("tandem_checkpoints_kept", "")).sum::<f64>() >= CALLS as f64
         });
     };
@@ -135,24 +135,26 @@ fn calls_that_end_as_their_node_is_cut_off_are_charged_once() {
     cluster.restart("fra-1");
     cluster.wait_formed();
 
-    let (node, (late, early)) = (cluster.member(LOST).sip(), calls.split_at(3));
+    let (node, (late, early)) = (cluster.member(LOST_NODE).sip(), calls.split_at(3));
     for call in &calls {
-        wait_until("a call goes on", SETTLED, || pbx.ask(call, "INFO", &node).is_some_and(|(code, _)| code == 200));
+        wait_until("a call goes on", SETTLE_TIMEOUT, || {
+            pbx.ask(call, "INFO", &node).is_some_and(|(code, _)| code == 200)
+        });
     }
     // The restarted node has lost its replicas, and the CDR of a call without one is final at once.
     wait_replicated(&cluster);
     for call in early {
         assert_eq!(pbx.ask(call, "BYE", &node).map(|(code, _)| code), Some(200), "{}", cluster.logs());
     }
-    let cut = |other: &str| Link { one: Target::Site("lon".into()), other: Target::Site(other.into()) };
+    let cut = |other: &str| Link { one: FaultTarget::Site("lon".into()), other: FaultTarget::Site(other.into()) };
     ["fra", "ams"].iter().for_each(|other| cluster.set_cut(&cut(other), true));
     late.iter().for_each(|call| pbx.hang_up(call, &node));
-    wait_until("it does not know who closes the last ones", SETTLED, || {
-        cluster.member(LOST).metric("tandem_cdr_undecided", "") > 0.0
+    wait_until("it does not know who closes the last ones", SETTLE_TIMEOUT, || {
+        cluster.member(LOST_NODE).metric("tandem_cdr_undecided", "") > 0.0
     });
     ["fra", "ams"].iter().for_each(|other| cluster.set_cut(&cut(other), false));
     cluster.wait_formed();
-    pbx.hang_up_all(WAIT);
+    pbx.hang_up_all(WAIT_TIMEOUT);
     let rows = written(&cluster, &[], &calls.into_iter().collect());
     assert_eq!(finals(&rows).len(), CALLS);
     agrees(&cluster, &rows);
@@ -164,25 +166,25 @@ fn a_node_that_is_lost_with_its_disk_leaves_no_call_without_its_charge() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     priced(&cluster);
-    let node = cluster.member(LOST).sip();
+    let node = cluster.member(LOST_NODE).sip();
     let (mut answered, mut over) = (HashSet::new(), 0);
-    wait_until("some of its records are in a file", SETTLED, || {
-        let calls = pbx.settle((0..5).map(|_| pbx.call(&node, "4420123456")).collect(), WAIT).answered;
+    wait_until("some of its records are in a file", SETTLE_TIMEOUT, || {
+        let calls = pbx.settle((0..5).map(|_| pbx.call(&node, "4420123456")).collect(), WAIT_TIMEOUT).answered;
         for call in calls.iter().take(3) {
             assert_eq!(pbx.ask(call, "BYE", &node).map(|(code, _)| code), Some(200));
             over += 1;
         }
         answered.extend(calls);
-        !cluster.member(LOST).cdrs().is_empty()
+        !cluster.member(LOST_NODE).cdrs().is_empty()
     });
-    cluster.wait_removable(LOST);
+    cluster.wait_removable(LOST_NODE);
     // A call whose end has no copy yet would live on with another node.
-    wait_copied(cluster.member(LOST), over);
-    cluster.kill(LOST);
-    let collected = cluster.member(LOST).cdrs();
-    fs::remove_dir_all(&cluster.member(LOST).node().data_dir).expect("its folder");
-    remove(&cluster, LOST);
-    pbx.hang_up_all(WAIT);
+    wait_copied(cluster.member(LOST_NODE), over);
+    cluster.kill(LOST_NODE);
+    let collected = cluster.member(LOST_NODE).cdrs();
+    fs::remove_dir_all(&cluster.member(LOST_NODE).node().data_dir).expect("its folder");
+    remove(&cluster, LOST_NODE);
+    pbx.hang_up_all(WAIT_TIMEOUT);
     let rows = written(&cluster, &collected, &answered);
     agrees(&cluster, &rows);
 }
@@ -209,7 +211,7 @@ fn node_with<'lab>(lab: &'lab Lab, prices: &str) -> Node<'lab> {
 #[track_caller]
 fn hooked(listener: &TcpListener) -> Value {
     let mut asked = None;
-    wait_until("the web hook is called", SETTLED, || {
+    wait_until("the web hook is called", SETTLE_TIMEOUT, || {
         asked = listener.accept().ok();
         asked.is_some()
     });
@@ -227,9 +229,9 @@ fn hooked(listener: &TcpListener) -> Value {
 }
 
 #[test]
-fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
+fn low_balance_webhook_fires_during_a_long_call() {
     let lab = Lab::shared();
-    let billing = TcpListener::bind((lab.host(BILLING), 0)).expect("the lab's addresses are free");
+    let billing = TcpListener::bind((lab.host(BILLING_HOST), 0)).expect("the lab's addresses are free");
     billing.set_nonblocking(true).expect("a socket can be asked without waiting");
     let url = format!("http://{}/low", billing.local_addr().expect("it is bound"));
     let warned = format!("prepaid\"\nwarn_below = \"9.50\"\nwarn_url = \"{url}\"");
@@ -237,7 +239,7 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
     let prices = PRICES.replace("1000.00", "10.00").replace("0.6173", "12.00").replace("prepaid\"", &warned);
     let node = node_with(&lab, &prices);
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
-    let call = pbx.dial(&node.sip(), "4420123456", HANG).expect("answered");
+    let call = pbx.dial(&node.sip(), "4420123456", HANG_LIMIT).expect("answered");
     let reported = hooked(&billing);
     assert_eq!(
         (reported["event"].as_str(), reported["account"].as_str()),
@@ -249,14 +251,14 @@ fn a_web_hook_is_called_while_a_long_call_spends_the_money() {
     assert_eq!((pbx.talking(), has()), (1, 10_000_000), "no record says it yet");
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
     let cost = cost(&node.wait_cdrs(1));
-    wait_until("the call is charged", WAIT, || has() == 10_000_000 - cost);
+    wait_until("the call is charged", WAIT_TIMEOUT, || has() == 10_000_000 - cost);
     assert!(billing.accept().is_err(), "once is enough");
 }
 
 #[test]
 fn a_warn_url_that_does_not_respond_delays_no_other() {
     let lab = Lab::shared();
-    let billing = TcpListener::bind((lab.host(BILLING), 0)).expect("the lab's addresses are free");
+    let billing = TcpListener::bind((lab.host(BILLING_HOST), 0)).expect("the lab's addresses are free");
     billing.set_nonblocking(true).expect("a socket can be asked without waiting");
     let url = format!("http://{}/low", billing.local_addr().expect("it is bound"));
     let account = |number| {
@@ -281,7 +283,7 @@ fn run_cli(node: &Node<'_>, words: &[&str], status: i32, parts: &[&str]) {
 }
 
 #[test]
-fn a_payment_is_booked_once_and_what_is_wrong_with_one_is_reported() {
+fn payment_is_posted_once_and_an_invalid_one_is_reported() {
     let lab = Lab::shared();
     let node = node(&lab);
     let pay = |words: &[&'static str]| [&["accounts", "pay"][..], words].concat();
@@ -299,14 +301,14 @@ fn a_payment_is_booked_once_and_what_is_wrong_with_one_is_reported() {
 }
 
 #[test]
-fn no_file_of_tables_changes_what_an_account_has() {
+fn applying_tables_never_changes_a_balance() {
     let lab = Lab::shared();
     let mut node = node(&lab);
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
     talk(&pbx, &node);
     let cost = cost(&node.wait_cdrs(1));
     let has = |node: &Node<'_>| balance(&node.json(&["accounts"]), "acme");
-    wait_until("the call is charged", WAIT, || has(&node) == 1_000_000_000 - cost);
+    wait_until("the call is charged", WAIT_TIMEOUT, || has(&node) == 1_000_000_000 - cost);
     assert!(
         cost > 0
             && millionths(account(&node.json(&["accounts"]), "acme")["spent_today"].as_str().expect("it is told"))
@@ -356,7 +358,7 @@ fn a_backup_brings_the_balances_to_another_cluster_once() {
     run_cli(&first, &["accounts", "pay", "acme", "7.50", "--ref", "SEPA 1"], 0, &["posted"]);
     let has = |node: &Node<'_>| balance(&node.json(&["accounts"]), "acme");
     let left = 1_007_500_000 - cost;
-    wait_until("the call is charged", WAIT, || has(&first) == left);
+    wait_until("the call is charged", WAIT_TIMEOUT, || has(&first) == left);
     run_cli(&first, &["backup", &file], 0, &["rows of revision"]);
     // In the backup's own cluster the ledger is unchanged.
     run_cli(&first, &["accounts", "pay", "acme", "1", "--ref", "SEPA 2"], 0, &["posted"]);
@@ -383,7 +385,7 @@ fn calls_since_the_backup_are_charged_once_after_the_tables_are_lost() {
     talk(&pbx, &node);
     let has = |node: &Node<'_>| balance(&node.json(&["accounts"]), "acme");
     let left = 1_000_000_000 - cost(&node.wait_cdrs(2));
-    wait_until("the calls are charged", WAIT, || has(&node) == left);
+    wait_until("the calls are charged", WAIT_TIMEOUT, || has(&node) == left);
     node.kill();
     fs::remove_dir_all(lab.path("data/tables")).expect("the tables are lost");
     node.restart();
@@ -395,16 +397,16 @@ fn calls_since_the_backup_are_charged_once_after_the_tables_are_lost() {
 
 /// Those who are asked say which they are.
 #[test]
-fn every_node_reports_the_same_of_accounts() {
+fn every_node_reports_the_same_account_state() {
     let lab = Lab::shared();
     let (cluster, _pbx, _carrier) = wide(&lab);
     priced(&cluster);
-    let paid = cluster.member(LOST).cli(&["accounts", "pay", "acme", "1", "--ref", "x"]);
+    let paid = cluster.member(LOST_NODE).cli(&["accounts", "pay", "acme", "1", "--ref", "x"]);
     assert_eq!(paid.0, Some(0), "{}", paid.1);
-    wait_until("all know it", WAIT, || spent(&cluster) == Some(-1_000_000));
+    wait_until("all know it", WAIT_TIMEOUT, || spent(&cluster) == Some(-1_000_000));
     let measured =
         || running(&cluster).filter(|member: &&Member| member.metric("tandem_account_balance", "acme") > 0.0);
-    wait_until("one of them tells it to Prometheus", WAIT, || measured().count() == 1);
+    wait_until("one of them tells it to Prometheus", WAIT_TIMEOUT, || measured().count() == 1);
 }
 
 #[test]
@@ -423,15 +425,15 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
     let (pbx, carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
     let is_routed = |node: &Node<'_>| node.cli(&["route", "pbx", "4420123456"]).0 == Some(0);
     let owed = |node: &Node<'_>| account(&node.json(&["accounts"]), "alpha")["vendor"]["balance"].clone();
-    wait_until("the unpaid carrier is skipped", WAIT, || !is_routed(&node));
+    wait_until("the unpaid carrier is skipped", WAIT_TIMEOUT, || !is_routed(&node));
     run_cli(&node, &["accounts", "pay", "alpha", "1", "--vendor", "--ref", "wire 1"], 0, &["with alpha has 1.00"]);
-    wait_until("the paid carrier is used", WAIT, || is_routed(&node));
+    wait_until("the paid carrier is used", WAIT_TIMEOUT, || is_routed(&node));
     let explained = ["first increment at 1.25", "a call of 6 s loses 1.17757 EUR (sold 1/1, bought 60/60)"];
     run_cli(&node, &["route", "pbx", "4420123456"], 0, &explained);
     talk(&pbx, &node);
     assert_eq!(node.wait_cdrs(1)[0].buy_amount, "1.250000");
-    wait_until("the carrier runs dry", WAIT, || !is_routed(&node));
-    assert_eq!(pbx.dial(&node.sip(), "4420123456", HANG).err(), Some(404));
+    wait_until("the carrier runs dry", WAIT_TIMEOUT, || !is_routed(&node));
+    assert_eq!(pbx.dial(&node.sip(), "4420123456", HANG_LIMIT).err(), Some(404));
     run_cli(&node, &["route", "pbx", "4420123456"], 1, &["our credit with alpha is used up"]);
     assert_eq!(node.metric("tandem_vendor_balance", "account=\"alpha\""), -0.25);
     run_cli(&node, &["accounts"], 0, &["-0.25", "skipped: no credit"]);
@@ -440,7 +442,7 @@ fn a_prepaid_carrier_is_used_only_while_we_have_credit_with_it() {
 
     node.kill();
     node.restart();
-    wait_until("the carrier is still skipped", WAIT, || !is_routed(&node));
+    wait_until("the carrier is still skipped", WAIT_TIMEOUT, || !is_routed(&node));
     assert_eq!((owed(&node), balance(&node.json(&["accounts"]), "alpha")), ("-0.25".into(), 0));
     let path = lab.path("vendors.backup");
     run_cli(&node, &["backup", &path.to_string_lossy()], 0, &["rows of revision"]);

@@ -11,15 +11,15 @@ use crate::calls::wide;
 use crate::runbooks::{answered, tables};
 use crate::sites::{all_is_well, is_settled, registered};
 
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The node that founded the cluster, and the others.
-const NODES: [&str; 3] = [FIRST, OTHERS[0], OTHERS[1]];
-const FIRST: &str = "fra-1";
+const NODES: [&str; 3] = [FOUNDER, OTHERS[0], OTHERS[1]];
+const FOUNDER: &str = "fra-1";
 const OTHERS: [&str; 2] = ["lon-1", "ams-1"];
 /// The host number of the first one when they have moved one after the other, and when they have moved all at once.
-const NEW: [u8; 2] = [241, 245];
+const NEW_HOSTS: [u8; 2] = [241, 245];
 /// The log line about a node whose address changed while the tables could not be updated.
-const MOVED: &str = "found at a different address than the one recorded";
+const ADDRESS_CHANGED_LOG: &str = "found at a different address than the one recorded";
 
 /// Writes new addresses into the files of these nodes, from this host number on, and where the others are then.
 fn readdress(lab: &Lab, cluster: &mut Cluster<'_>, names: &[&str], host: u8) {
@@ -38,7 +38,7 @@ fn readdress(lab: &Lab, cluster: &mut Cluster<'_>, names: &[&str], host: u8) {
 /// Every node knows every other at the address in its node.toml.
 #[track_caller]
 fn all_know_where_all_are(cluster: &Cluster<'_>) {
-    wait_until("all have the new addresses", WAIT, || {
+    wait_until("all have the new addresses", WAIT_TIMEOUT, || {
         cluster.members().iter().all(|node| {
             let place = node.node().mesh.to_string();
             let knows =
@@ -53,14 +53,14 @@ fn nodes_get_new_addresses_one_after_the_other_and_then_all_at_once() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let _phone = registered(&lab, &cluster);
-    let before = tables(cluster.member(FIRST));
+    let before = tables(cluster.member(FOUNDER));
     let commands = Page::read("operate/sites.md").commands("Change IP addresses");
     let [stop, start, status] = &commands[..] else { panic!("{commands:?}") };
 
     let calls: Vec<String> = NODES.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
     for name in NODES {
         cluster.type_at(name, stop, &[]);
-        readdress(&lab, &mut cluster, &[name], NEW[0]);
+        readdress(&lab, &mut cluster, &[name], NEW_HOSTS[0]);
         cluster.type_at(name, start, &[]);
         cluster.wait_formed();
         let output = cluster.type_at(name, status, &[]);
@@ -75,14 +75,15 @@ fn nodes_get_new_addresses_one_after_the_other_and_then_all_at_once() {
         cluster.type_at(name, stop, &[]);
     }
     // The last one would wait for them.
-    assert!(pbx.hang_up_all(WAIT), "each call went on, and ends: {}", cluster.logs());
-    cluster.type_at(FIRST, stop, &[]);
-    readdress(&lab, &mut cluster, &NODES, NEW[1]);
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT), "each call went on, and ends: {}", cluster.logs());
+    cluster.type_at(FOUNDER, stop, &[]);
+    readdress(&lab, &mut cluster, &NODES, NEW_HOSTS[1]);
     // `systemctl start` returns before the node has found any other.
     NODES.iter().for_each(|name| cluster.start(name));
     cluster.wait_formed();
-    let has_looked =
-        |name: &&str| std::fs::read_to_string(lab.path(&format!("{name}.out"))).is_ok_and(|log| log.contains(MOVED));
+    let has_looked = |name: &&str| {
+        std::fs::read_to_string(lab.path(&format!("{name}.out"))).is_ok_and(|log| log.contains(ADDRESS_CHANGED_LOG))
+    };
     assert!(NODES.iter().any(has_looked), "{}", cluster.logs());
     all_know_where_all_are(&cluster);
     assert!(cluster.members().iter().all(|member| tables(member) == before));

@@ -12,14 +12,14 @@ use tests::tables::Tables;
 use tests::{Lab, Node, Page};
 
 use crate::calls::wide;
-use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use crate::media_services::{WAIT_TIMEOUT, hear_each_other, number_of, party, tables};
 
 /// Tables that have nothing in common with the others.
-const OTHER: &str = "[[account]]\nname = \"else\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"";
+const UNRELATED_TABLES: &str = "[[account]]\nname = \"else\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"";
 /// The backup of the page.
-const PRINTED: &str = "/var/backups/tandem/tables-2026-01-01.backup";
+const DOCUMENTED_PATH: &str = "/var/backups/tandem/tables-2026-01-01.backup";
 /// The timeout for a restored revision to reach all nodes.
-const EVERYWHERE: Duration = Duration::from_secs(20);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(20);
 
 fn deck(rates: u32) -> String {
     let mut csv = "prefix,rate,initial,next\n".to_owned();
@@ -44,7 +44,7 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     let node = cluster.other_than(&cluster.leader().expect("somebody leads"));
     node.put_tables("[[deck]]\nname = \"many\"\ncurrency = \"EUR\"\n").expect("a deck");
     node.import_rates("many", &deck(5_000)).expect("rates");
-    cluster.wait_revision(node.revision(), EVERYWHERE);
+    cluster.wait_revision(node.revision(), PROPAGATION_TIMEOUT);
     let whole = done(node.cli(&["export"]));
     let path = lab.path("tables.backup");
     let file = path.to_string_lossy();
@@ -57,7 +57,7 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     // Rows come, change and go.
     let other = "[[account]]\nname = \"new\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\n\
                  [[deck]]\nname = \"many\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n";
-    cluster.wait_revision(node.put_tables(other).expect("a change"), EVERYWHERE);
+    cluster.wait_revision(node.put_tables(other).expect("a change"), PROPAGATION_TIMEOUT);
     let (changed, revision) = (done(node.cli(&["export"])), node.own_revision());
     assert_ne!(changed, whole);
     let output = done(node.cli(&["restore", &file, "--dry-run"]));
@@ -65,14 +65,14 @@ fn a_backup_brings_all_tables_back_as_one_revision() {
     assert_eq!((node.own_revision(), done(node.cli(&["export"]))), (revision, changed));
     let output = done(node.cli(&["restore", &file, "-m", "as it was"]));
     assert!(output.contains("change(s) made"), "{output}");
-    cluster.wait_revision(revision + 1, EVERYWHERE);
+    cluster.wait_revision(revision + 1, PROPAGATION_TIMEOUT);
     for member in cluster.members() {
         assert!(done(member.cli(&["export"])) == whole, "{} has other tables", member.name());
     }
     assert!(done(node.cli(&["restore", &file])).contains("nothing to change"));
     // The restore can itself be rolled back.
     done(node.cli(&["rollback", &revision.to_string()]));
-    cluster.wait_revision(revision + 2, EVERYWHERE);
+    cluster.wait_revision(revision + 2, PROPAGATION_TIMEOUT);
 
     // One byte of a rate.
     let mut bytes = fs::read(&path).expect("readable");
@@ -96,11 +96,11 @@ fn a_backup_is_restored_on_another_cluster() {
     done(first.cli(&["backup", &file]));
     first.stop();
     fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
-    let fresh = Node::start(&lab, &Tables::default().with(OTHER));
+    let fresh = Node::start(&lab, &Tables::default().with(UNRELATED_TABLES));
     assert_ne!(done(fresh.cli(&["export"])), whole);
     let type_in = |command: &String| {
         let words: Vec<&str> = command.split_whitespace().skip(1).collect();
-        let ours = |word| if word == PRINTED { &*file } else { word };
+        let ours = |word| if word == DOCUMENTED_PATH { &*file } else { word };
         done(fresh.cli(&words.into_iter().map(ours).collect::<Vec<_>>()))
     };
     let output: Vec<String> =
@@ -118,7 +118,7 @@ fn complete_backup_restores_calls_recordings_and_credentials_to_an_empty_node() 
         &tables(&lab, "", &[(10, ""), (20, "record = true")]).with("[[storage]]\nname = 'all'\ncdr_keep_days = 900"),
         &config,
     );
-    wait_until("the scheduled backup", WAIT, || node.json(&["backup", "list"])["backups"][0].is_object());
+    wait_until("the scheduled backup", WAIT_TIMEOUT, || node.json(&["backup", "list"])["backups"][0].is_object());
     let (caller, callee) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma));
     assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());
     hear_each_other([(&caller, 10), (&callee, 20)]);
@@ -165,7 +165,7 @@ fn damaged_backup_is_reported_until_a_new_one_is_whole() {
     let (caller, _callee) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma));
     assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());
     assert_eq!(caller.hang_up(), 200);
-    wait_until("a backup has the CDR", WAIT, || node.json(&["backup", "now"])["backup"]["cdrs"] == 1);
+    wait_until("a backup has the CDR", WAIT_TIMEOUT, || node.json(&["backup", "now"])["backup"]["cdrs"] == 1);
     let is_reported = || node.cli(&["doctor"]).1.contains("or damaged");
     assert!(!is_reported());
     // The objects are in SERIES/FOLDER, and the manifests one level higher.
@@ -188,8 +188,8 @@ fn complete_backup_restores_waiting_texts_once() {
     let lab = Lab::shared();
     let config = format!("[backup]\ndirectory = '{}'", lab.path("backups").display());
     let user = "[[user]]\nname = 'ann'\naccount = 'else'\npassword = 'ann-secret'";
-    let node = Node::start_with(&lab, &Tables::default().with(&format!("{OTHER}\n{user}")), &config);
-    wait_until("the scheduled backup", WAIT, || node.json(&["backup", "list"])["backups"][0].is_object());
+    let node = Node::start_with(&lab, &Tables::default().with(&format!("{UNRELATED_TABLES}\n{user}")), &config);
+    wait_until("the scheduled backup", WAIT_TIMEOUT, || node.json(&["backup", "list"])["backups"][0].is_object());
     let url = |node: &Node<'_>| format!("{}/api/v1/accounts/else/messages", node.url());
     let waiting = |node: &Node<'_>| {
         serde_json::from_str::<serde_json::Value>(&send("GET", &url(node), "", "").1).expect("JSON")["messages"].clone()
@@ -210,7 +210,7 @@ fn complete_backup_restores_waiting_texts_once() {
 
 #[test]
 #[ignore = "a million rows, a minute or two"]
-fn a_million_rows_come_back() {
+fn a_million_rows_are_restored() {
     let lab = Lab::shared();
     let deck_head = "[[deck]]\nname = \"many\"\ncurrency = \"EUR\"";
     let node = Node::start(&lab, &Tables::default().with(deck_head));
@@ -223,7 +223,7 @@ fn a_million_rows_come_back() {
     let (saved, bytes) = (began.elapsed(), fs::metadata(&path).expect("it is there").len());
     node.stop();
     fs::remove_dir_all(lab.path("data")).expect("its disk is lost");
-    let fresh = Node::start(&lab, &Tables::default().with(OTHER));
+    let fresh = Node::start(&lab, &Tables::default().with(UNRELATED_TABLES));
     let began = Instant::now();
     let output = done(fresh.cli(&["restore", &file]));
     let restored = began.elapsed();
@@ -239,22 +239,22 @@ fn backups_and_their_alert_outlive_their_node() {
     cluster.member("ams-1").configure(&format!("[backup]\ndirectory = '{}'", lab.path("backups").display()));
     cluster.start_all();
     cluster.wait_formed();
-    cluster.apply("fra-1", OTHER);
+    cluster.apply("fra-1", UNRELATED_TABLES);
     let backs_up = |cluster: &tests::Cluster<'_>, name: &str| cluster.member(name).cli(&["backup", "now"]).0 == Some(0);
-    wait_until("the first backup", EVERYWHERE, || backs_up(&cluster, "ams-1"));
+    wait_until("the first backup", PROPAGATION_TIMEOUT, || backs_up(&cluster, "ams-1"));
     let plan = PathBuf::from(&cluster.member("fra-1").node().data_dir).join("backup-plan");
-    wait_until("the plan is remembered", EVERYWHERE, || plan.exists());
+    wait_until("the plan is remembered", PROPAGATION_TIMEOUT, || plan.exists());
 
     cluster.kill("ams-1");
-    wait_until("another node backs up", EVERYWHERE, || backs_up(&cluster, "fra-1"));
+    wait_until("another node backs up", PROPAGATION_TIMEOUT, || backs_up(&cluster, "fra-1"));
     let remove = ["cluster", "remove", "ams-1", "--force"];
-    wait_until("the removal", EVERYWHERE, || cluster.member("fra-1").cli(&remove).0 == Some(0));
+    wait_until("the removal", PROPAGATION_TIMEOUT, || cluster.member("fra-1").cli(&remove).0 == Some(0));
 
     fs::remove_dir_all(lab.path("backups")).expect("the storage is unmounted");
     for name in ["fra-1", "lon-1"] {
         cluster.kill(name);
         cluster.restart(name);
     }
-    wait_until("the alert", EVERYWHERE, || cluster.member("fra-1").metric("tandem_backup_overdue", "") > 0.0);
+    wait_until("the alert", PROPAGATION_TIMEOUT, || cluster.member("fra-1").metric("tandem_backup_overdue", "") > 0.0);
     assert!(!backs_up(&cluster, "fra-1") && !lab.path("backups").exists());
 }

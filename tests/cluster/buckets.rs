@@ -2,18 +2,18 @@
 
 mod minio;
 
-use recordings::{Bucket, Removal, S3Config};
+use recordings::{Bucket, RemovalOutcome, S3Config};
 use tests::audio::G711::Pcma;
 use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Lab, Node};
 
-use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use crate::media_services::{WAIT_TIMEOUT, hear_each_other, number_of, party, tables};
 use crate::recording::Recording;
 use minio::{Minio, with_minio};
 
-const FAILURES: (&str, &str) = ("tandem_recording_failures_total", "storage=\"bucket\"");
-const DELETING: &str = "[[storage]]\nname = 'all'\ndelete_erased_recordings = true\n";
+const FAILURE_METRIC: (&str, &str) = ("tandem_recording_failures_total", "storage=\"bucket\"");
+const DELETE_ERASED_CONFIG: &str = "[[storage]]\nname = 'all'\ndelete_erased_recordings = true\n";
 
 fn recording_tables(lab: &Lab) -> Tables {
     tables(lab, "", &[(10, ""), (20, "record = true")])
@@ -31,7 +31,7 @@ fn record(lab: &Lab, node: &Node<'_>) -> Recording {
     hear_each_other([(&caller, 10), (&callee, 20)]);
     assert_eq!(caller.hang_up(), 200);
     node.wait_cdrs(1);
-    wait_until("the audio is served", WAIT, || recording.get("/audio", &[]).1.len() > 1000);
+    wait_until("the audio is served", WAIT_TIMEOUT, || recording.get("/audio", &[]).1.len() > 1000);
     recording
 }
 
@@ -51,20 +51,20 @@ fn expired_and_erased_recordings_lose_all_versions_once_their_lock_ends() {
         }
         let config = format!("[recording.s3]\n{}", minio.settings(url));
         let mut node = Node::start_with(lab, &recording_tables(lab), &config);
-        wait_until("the lock is reported", WAIT, || node.log().contains("under Object Lock"));
+        wait_until("the lock is reported", WAIT_TIMEOUT, || node.log().contains("under Object Lock"));
         assert_eq!(minio.count("site/calls/1.1.1/"), [2, 1], "hidden, but kept");
         let recording = record(lab, &node);
-        wait_until("the call is in the bucket", WAIT, || minio.count("site/calls/")[0] >= 5);
-        apply(lab, &node, DELETING);
+        wait_until("the call is in the bucket", WAIT_TIMEOUT, || minio.count("site/calls/")[0] >= 5);
+        apply(lab, &node, DELETE_ERASED_CONFIG);
         assert_eq!(node.cli(&["cdr", "--erase", &number_of(20)]).0, Some(0));
-        wait_until("it is hidden", WAIT, || client(minio, url).list("calls").expect("listed").is_empty());
+        wait_until("it is hidden", WAIT_TIMEOUT, || client(minio, url).list("calls").expect("listed").is_empty());
         assert_eq!(recording.get("", &[]).0, 404);
         assert!(!node.log().contains("X-Amz"));
 
         node.kill();
         minio.unlock();
         node.restart();
-        wait_until("no version is left", WAIT, || {
+        wait_until("no version is left", WAIT_TIMEOUT, || {
             ["site/calls/", "site/days/2020"].map(|it| minio.count(it)) == [[0; 2]; 2]
         });
     });
@@ -116,21 +116,21 @@ fn session_tokens_are_renewed_in_the_tables_and_in_a_file_without_a_restart() {
             let json = serde_json::json!({"AccessKeyId": key, "SecretAccessKey": secret, "SessionToken": token});
             lab.write("keys.json", &json.to_string());
             let keys = format!("s3_access_key = '{key}'\ns3_secret_key = '{secret}'\ns3_session_token = '{token}'");
-            apply(lab, &node, &format!("{DELETING}s3_url = '{url}'\n{keys}"));
+            apply(lab, &node, &format!("{DELETE_ERASED_CONFIG}s3_url = '{url}'\n{keys}"));
         };
         renew("outdated");
-        node.wait_metric(FAILURES.0, FAILURES.1, |failures| failures > 0.0);
+        node.wait_metric(FAILURE_METRIC.0, FAILURE_METRIC.1, |failures| failures > 0.0);
         let recording = record(lab, &node);
         let (status, output) = node.cli(&["backup", "now"]);
         assert!(status != Some(0) && output.contains("InvalidToken") && !output.contains("outdated"), "{output}");
 
         renew(&token);
         let is_uploaded = || std::fs::read_dir(lab.path("data/recordings")).expect("a backlog").next().is_none();
-        wait_until("the backlog is uploaded", WAIT, is_uploaded);
+        wait_until("the backlog is uploaded", WAIT_TIMEOUT, is_uploaded);
         assert!(recording.get("/audio", &[]).1.len() > 1000);
         assert_eq!(node.json(&["backup", "now"])["backup"]["recordings"], 1);
         assert_eq!(node.cli(&["cdr", "--erase", &number_of(20)]).0, Some(0));
-        wait_until("the recording is deleted", WAIT, || minio.count("calls/") == [0; 2]);
+        wait_until("the recording is deleted", WAIT_TIMEOUT, || minio.count("calls/") == [0; 2]);
         assert!(!node.log().contains(&token) && !node.log().contains("X-Amz"));
     });
 }
@@ -146,6 +146,6 @@ fn listings_and_deletions_go_beyond_one_page_and_a_server_is_no_bucket() {
         (0..1010).for_each(|number| bucket.write(&format!("many/{}", number % 1005), b"").expect("stored"));
         let versions = bucket.versions("many/", |_| true).expect("listed");
         assert_eq!((bucket.list("many").expect("listed").len(), versions.len()), (1005, 1010));
-        assert_eq!((bucket.remove(&versions).expect("deleted"), minio.count("")), (Removal::Complete, [0; 2]));
+        assert_eq!((bucket.remove(&versions).expect("deleted"), minio.count("")), (RemovalOutcome::Complete, [0; 2]));
     });
 }

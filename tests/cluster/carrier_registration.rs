@@ -8,7 +8,7 @@ use tests::timing::eventually;
 use tests::{Cluster, Lab, Tool};
 
 /// A refresh, its timeout, and the next node's turn.
-const WAIT: Duration = Duration::from_secs(40);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// A registrar that challenges, and answers only while a test waits for it.
 struct Carrier {
@@ -29,7 +29,7 @@ impl Carrier {
         let register = format!("{{ registrar = '{at}', username = 'us', password = 'our-secret' }}");
         let gateways = format!("[{{ address = '{at}', ping_seconds = 0 }}]");
         let trunk = format!("[[trunk]]\nname = 'itsp'\n[trunk.egress]\ngateways = {gateways}\nregister = {register}\n");
-        cluster.wait_revision(cluster.apply("fra-1", &trunk), WAIT);
+        cluster.wait_revision(cluster.apply("fra-1", &trunk), WAIT_TIMEOUT);
         Self { socket, bindings: Vec::new(), max_bindings, granted: Duration::from_secs(4), fetches: 0 }
     }
 
@@ -71,7 +71,7 @@ impl Carrier {
     #[track_caller]
     fn wait_holder(&mut self, cluster: &Cluster<'_>, former: &str) -> String {
         let mut seen = Vec::new();
-        let is_steady = eventually(WAIT, || {
+        let is_steady = eventually(WAIT_TIMEOUT, || {
             let source = self.serve();
             seen.extend(cluster.members().iter().filter(|it| Some(it.node().ip()) == source).map(|it| it.name()));
             matches!(seen[..], [.., one, other] if one == other && one != former)
@@ -106,7 +106,7 @@ fn an_isolated_site_leaves_the_registration_with_the_majority() {
     let mut carrier = Carrier::new(&lab, &cluster, 2);
     let holder = carrier.wait_holder(&cluster, "");
     carrier.granted = Duration::from_secs(300);
-    assert!(eventually(WAIT, || carrier.serve().is_some()));
+    assert!(eventually(WAIT_TIMEOUT, || carrier.serve().is_some()));
     let isolated = if holder == "fra-1" { "ams-1" } else { "fra-1" };
     let source = cluster.member(isolated).node().ip();
     let others: Vec<_> = cluster.members().iter().map(|it| it.node().ip()).filter(|ip| *ip != source).collect();
@@ -118,7 +118,7 @@ fn an_isolated_site_leaves_the_registration_with_the_majority() {
         cluster.cut_from(node, IpAddr::from([127, 0, 0, 1]));
     }
     // The isolated node decides on its second fetch.
-    let is_renewed = eventually(WAIT, || {
+    let is_renewed = eventually(WAIT_TIMEOUT, || {
         let (has_decided, bound) = (carrier.fetches >= 2, carrier.serve());
         assert_ne!(bound, Some(source), "the isolated node has registered");
         has_decided && bound.is_some()

@@ -6,9 +6,9 @@ use tests::process::report;
 use tests::{Cluster, Lab, timing};
 
 /// The clients per node. Each makes its next change once the previous one is active on its node.
-const CLIENTS: usize = 6;
+const CLIENTS_PER_NODE: usize = 6;
 /// The changes per second required of a release build.
-const RELEASE: f64 = 500.0;
+const MIN_CHANGES_PER_SECOND: f64 = 500.0;
 
 /// A change of one row, identified by its limit.
 fn change(client: &str, number: u32) -> String {
@@ -31,7 +31,7 @@ fn make(cluster: &Cluster<'_>, at: usize, client: &str, until: Instant) -> u32 {
 fn sustained(cluster: &Cluster<'_>, during: Duration) -> f64 {
     let (began, before) = (Instant::now(), cluster.members()[0].own_revision());
     let clients: Vec<(usize, String)> =
-        (0..3).flat_map(|at| (0..CLIENTS).map(move |number| (at, format!("client-{at}-{number}")))).collect();
+        (0..3).flat_map(|at| (0..CLIENTS_PER_NODE).map(move |number| (at, format!("client-{at}-{number}")))).collect();
     let made: Vec<u32> = std::thread::scope(|scope| {
         let work = |at, client| scope.spawn(move || make(cluster, at, client, began + during));
         let clients: Vec<_> = clients.iter().map(|(at, client)| work(*at, client)).collect();
@@ -65,5 +65,5 @@ fn figure_five_hundred_small_changes_a_second() {
     let lab = Lab::alone();
     let cluster = Cluster::three_sites(&lab);
     let rate = sustained(&cluster, Duration::from_secs(10));
-    timing::target(rate >= RELEASE, &format!("{rate:.0} changes per second"));
+    timing::target(rate >= MIN_CHANGES_PER_SECOND, &format!("{rate:.0} changes per second"));
 }

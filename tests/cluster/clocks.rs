@@ -5,20 +5,20 @@ use std::time::{Duration, Instant, SystemTime};
 
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
 use tests::process::{report, sleep_until, wait_until};
-use tests::wall_clock::{HOUR, WallClock};
+use tests::wall_clock::{HOUR_SECONDS, WallClock};
 use tests::{Agent, Cdr, Cluster, Lab};
 
-use crate::distance::steady;
+use crate::wan_latency::steady;
 
 /// The node whose clock jumps.
-const JUMPER: &str = "lon-1";
+const SKEWED_NODE: &str = "lon-1";
 /// How long to observe after a jump: longer than any lease, failure detection or retransmission.
-const WATCH: Duration = Duration::from_secs(4);
+const OBSERVATION_TIME: Duration = Duration::from_secs(4);
 /// Pause between rounds of calls. Unpaced calls starve the nodes of CPU, and a lease then expires without any clock jump.
-const PACE: Duration = Duration::from_millis(100);
-const WAIT: Duration = Duration::from_secs(20);
+const ROUND_INTERVAL: Duration = Duration::from_millis(100);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A record is in a closed file soon after the call.
-const RECORDED: Duration = Duration::from_secs(40);
+const CDR_TIMEOUT: Duration = Duration::from_secs(40);
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
@@ -53,27 +53,27 @@ impl World<'_> {
     /// through all nodes.
     #[track_caller]
     fn goes_on(&self) {
-        let until = Instant::now() + WATCH;
+        let until = Instant::now() + OBSERVATION_TIME;
         while Instant::now() < until {
             for (call, node) in &self.standing {
                 // Packets queued in the sockets when a clock jumps ahead are dropped, because the machine may have been
                 // paused. They are retransmitted.
                 let reported = (0..2).find_map(|_| self.pbx.ask(call, "INFO", node)).map(|(code, _)| code);
                 assert_eq!(reported, Some(200), "a standing call at {node}\n{}", self.cluster.logs());
-                let called = self.pbx.dial(node, NUMBER, WAIT);
+                let called = self.pbx.dial(node, NUMBER, WAIT_TIMEOUT);
                 let called = called.unwrap_or_else(|code| panic!("{node}: {code}\n{}", self.cluster.logs()));
                 assert_eq!(self.pbx.ask(&called, "BYE", node).map(|(code, _)| code), Some(200), "at {node}");
             }
-            sleep_until(Instant::now() + PACE);
+            sleep_until(Instant::now() + ROUND_INTERVAL);
         }
-        assert!(self.phone.talks(0, WAIT), "the phone's calls have ended");
+        assert!(self.phone.talks(0, WAIT_TIMEOUT), "the phone's calls have ended");
     }
 
     /// A short call at the node whose clock jumps, and the true times before and after it, in seconds since 1970.
     #[track_caller]
     fn short_call(&self) -> (String, i64, i64) {
-        let (node, began) = (self.cluster.member(JUMPER).sip(), now());
-        let call = self.pbx.dial(&node, "4420123456", WAIT).expect("answered");
+        let (node, began) = (self.cluster.member(SKEWED_NODE).sip(), now());
+        let call = self.pbx.dial(&node, "4420123456", WAIT_TIMEOUT).expect("answered");
         assert_eq!(self.pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200));
         (call, began, now())
     }
@@ -82,8 +82,8 @@ impl World<'_> {
     #[track_caller]
     fn record(&self, call: &str) -> Cdr {
         let mut record = None;
-        wait_until("the record of a call", RECORDED, || {
-            let mut cdrs = self.cluster.member(JUMPER).cdrs().into_iter();
+        wait_until("the record of a call", CDR_TIMEOUT, || {
+            let mut cdrs = self.cluster.member(SKEWED_NODE).cdrs().into_iter();
             record = cdrs.find(|cdr| cdr.ingress_call_id == call && cdr.last);
             record.is_some()
         });
@@ -95,13 +95,13 @@ impl World<'_> {
 fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
     let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
-    let clock = WallClock::of(&mut cluster, &lab, JUMPER);
+    let clock = WallClock::of(&mut cluster, &lab, SKEWED_NODE);
     cluster.serve();
     let (pbx, phone) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, PHONE, 5060));
     let _carrier = Agent::bind(&lab, ALPHA, CARRIER_PORT);
-    assert_eq!(phone.register(&cluster.member(JUMPER).sip(), "alice", "alice-secret"), 200);
+    assert_eq!(phone.register(&cluster.member(SKEWED_NODE).sip(), "alice", "alice-secret"), 200);
     let began = Instant::now();
-    let stand = |node: String| (pbx.dial(&node, "4420123456", WAIT).expect("answered"), node);
+    let stand = |node: String| (pbx.dial(&node, "4420123456", WAIT_TIMEOUT).expect("answered"), node);
     let standing = cluster.sip().into_iter().map(stand).collect();
     let world = World { cluster: &cluster, pbx, phone, standing, began };
     let ended = AtomicBool::new(false);
@@ -120,12 +120,13 @@ fn a_wall_clock_that_jumps_by_an_hour_changes_nothing() {
 #[track_caller]
 fn jumps(world: &World<'_>, clock: &WallClock) {
     let (mut short, answered) = (Vec::new(), Instant::now());
-    for ahead in [HOUR, -HOUR] {
+    for ahead in [HOUR_SECONDS, -HOUR_SECONDS] {
         clock.set(ahead);
         world.goes_on();
         short.push((world.short_call(), ahead));
     }
-    let (own, node) = &world.standing[world.cluster.members().iter().position(|m| m.name() == JUMPER).expect("there")];
+    let (own, node) =
+        &world.standing[world.cluster.members().iter().position(|m| m.name() == SKEWED_NODE).expect("there")];
     let shortest = answered.elapsed().as_millis();
     assert_eq!(world.pbx.ask(own, "BYE", node).map(|(code, _)| code), Some(200));
     let longest = world.began.elapsed().as_millis();

@@ -12,7 +12,7 @@ use tests::{Lab, Node};
 
 const ACCOUNTS: u32 = 1_000;
 const DESTINATIONS: u32 = 199;
-const HEADER: &str = "id,call_id,attempt,final,started,answered,ended,duration_ms,billed_seconds,ingress_trunk,\
+const CSV_HEADER: &str = "id,call_id,attempt,final,started,answered,ended,duration_ms,billed_seconds,ingress_trunk,\
     ingress_account,payer,egress_trunk,egress_account,caller_in,caller_out,called_in,called_out,called_e164,\
     ingress_call_id,egress_call_id,sip_code,direction,sell_deck,sell_prefix,destination,sell_destination,sell_rate,\
     sell_amount,currency,buy_deck,buy_amount,buy_currency";
@@ -33,7 +33,7 @@ fn accounts() -> String {
 /// Writes one-minute calls over 26 days, in which the accounts alternate, and returns their sum in cents.
 fn write_calls(file: File, first: Timestamp, count: u32) -> std::io::Result<i64> {
     let (mut file, mut sum) = (BufWriter::new(file), 0);
-    writeln!(file, "{HEADER}")?;
+    writeln!(file, "{CSV_HEADER}")?;
     for index in 0..count {
         let at = first + Duration::from_secs(26 * 86_400) / count * index;
         let (ended, id) = (at + Duration::from_secs(60), u64::from(index).wrapping_mul(0x9e37_79b9_7f4a_7c15));

@@ -82,7 +82,7 @@ fn portal_session_over_its_accounts_rate_gets_429() {
 }
 
 #[test]
-fn quality_page_lists_twenty_troubles_and_links_to_the_rest() {
+fn quality_page_lists_twenty_issues_and_links_to_the_rest() {
     let lab = Lab::shared();
     let mut cdrs = "id,call_id,final,started,ended,ingress_trunk,sip_code,q850\n".to_owned();
     // Just enough calls to report each trunk, because the survey reads them at low priority beside other tests.
@@ -107,13 +107,13 @@ const DESTINATIONS: u64 = 500;
 /// The past traffic, which is a million CDRs at 200 calls per second.
 const PAST_SECONDS: u64 = 5_000;
 /// The calls that stay up throughout.
-const HELD: usize = 1_000;
-const MEASURED: Duration = Duration::from_secs(20);
-const TARGET: Duration = Duration::from_millis(100);
+const HELD_CALLS: usize = 1_000;
+const MEASUREMENT_TIME: Duration = Duration::from_secs(20);
+const RESPONSE_TARGET: Duration = Duration::from_millis(100);
 /// How often a console refreshes its page.
-const REFRESH: Duration = Duration::from_secs(2);
+const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
 /// Each is open in two consoles.
-const WATCHED: [&str; 10] = [
+const WATCHED_PAGES: [&str; 10] = [
     "/",
     "/quality",
     "/quality/customers?name=c7",
@@ -125,8 +125,8 @@ const WATCHED: [&str; 10] = [
     "/fraud",
     "/balances",
 ];
-/// These are opened one after the other, [`VISITS`] times each.
-const VISITED: [&str; 23] = [
+/// These are opened one after the other, [`VISITS_PER_PAGE`] times each.
+const VISITED_PAGES: [&str; 23] = [
     "/calls?number=%2B441000000777",
     "/calls?account=c8",
     "/calls?trunk=v8",
@@ -151,10 +151,10 @@ const VISITED: [&str; 23] = [
     "/history",
     "/search?q=c77",
 ];
-const PORTAL: [&str; 5] = ["/portal", "/portal/live", "/portal/calls", "/portal/equipment", "/portal/invoices"];
+const PORTAL_PAGES: [&str; 5] = ["/portal", "/portal/live", "/portal/calls", "/portal/equipment", "/portal/invoices"];
 /// No rollup has these sums for the current day, so they are added up from its CDRs. They are exempt from the target.
-const SCANNING: [&str; 2] = ["/profit?period=week&vendor=v8", "/profit?period=week&destination=d8"];
-const VISITS: usize = 5;
+const CDR_SCAN_PAGES: [&str; 2] = ["/profit?period=week&vendor=v8", "/profit?period=week&destination=d8"];
+const VISITS_PER_PAGE: usize = 5;
 
 /// Past calls between random parties, of which a third find the callee busy. Those of `c7` have failed for ten minutes.
 fn past_calls(rate: u64) -> String {
@@ -205,18 +205,18 @@ fn parties(lab: &Lab) -> Tables {
     (0..VENDORS).fold((0..CUSTOMERS).fold(Tables::usual(lab), customer), vendor)
 }
 
-/// The response times of each of the [`WATCHED`] pages in its two consoles.
+/// The response times of each of the [`WATCHED_PAGES`] pages in its two consoles.
 fn watch(session: &Session, opened: Instant, closed: Instant) -> Vec<Vec<Duration>> {
     let refresh = |page: &str, start: Instant| -> Vec<Duration> {
         let load = |due: Instant| {
             sleep_until(due);
             session.time(page)
         };
-        (0..).map(|count| start + REFRESH * count).take_while(|due| *due < closed).map(load).collect()
+        (0..).map(|count| start + REFRESH_INTERVAL * count).take_while(|due| *due < closed).map(load).collect()
     };
     let times: Vec<_> = std::thread::scope(|scope| {
-        let open = |(page, console)| scope.spawn(move || refresh(page, opened + REFRESH * console / 20));
-        let consoles: Vec<_> = WATCHED.into_iter().flat_map(|page| [page; 2]).zip(0_u32..).map(open).collect();
+        let open = |(page, console)| scope.spawn(move || refresh(page, opened + REFRESH_INTERVAL * console / 20));
+        let consoles: Vec<_> = WATCHED_PAGES.into_iter().flat_map(|page| [page; 2]).zip(0_u32..).map(open).collect();
         consoles.into_iter().map(|console| console.join().expect("every page loads")).collect()
     });
     times.chunks(2).map(<[_]>::concat).collect()
@@ -242,8 +242,8 @@ fn figure_twenty_consoles_on_a_busy_node() {
     let (node, began) = (Node::start(&lab, &parties(&lab)), Instant::now());
     let staff = Session::of_new_login(&node, &["anna", "--role", "admin"]);
     let customer = Session::of_new_login(&node, &["carl", "--role", "customer", "--account", "c8"]);
-    for _ in 0..HELD {
-        let held = holder.settle(vec![holder.call_on_hold(&node.sip(), "4420123456")], MEASURED);
+    for _ in 0..HELD_CALLS {
+        let held = holder.settle(vec![holder.call_on_hold(&node.sip(), "4420123456")], MEASUREMENT_TIME);
         assert_eq!(held.answered.len(), 1, "{held:?}");
     }
     let is_loaded = || node.metric("tandem_history_rows", "") >= (rate * PAST_SECONDS) as f64;
@@ -252,28 +252,29 @@ fn figure_twenty_consoles_on_a_busy_node() {
 
     let every = Duration::from_micros(1_000_000 / rate);
     let pacer = Pacer::start(&lab, (CALLER, PORT), &[node.sip()], "4420123456", every);
-    let alone = Instant::now() + REFRESH;
-    let (opened, closed) = (alone + MEASURED, alone + 2 * MEASURED);
-    let watched = WATCHED.into_iter().zip(watch(&staff, opened, closed));
+    let alone = Instant::now() + REFRESH_INTERVAL;
+    let (opened, closed) = (alone + MEASUREMENT_TIME, alone + 2 * MEASUREMENT_TIME);
+    let watched = WATCHED_PAGES.into_iter().zip(watch(&staff, opened, closed));
     let mut medians: Vec<_> = watched.map(|(page, times)| (page, median(page, times))).collect();
     sleep_until(closed);
     let (before, during) = (pacer.between(alone, opened), pacer.between(opened, closed));
     report(&format!("INVITEs without consoles: {before}\nINVITEs with twenty: {during}"));
-    let visit = |session: &Session, page| (page, median(page, (0..VISITS).map(|_| session.time(page)).collect()));
-    medians.extend(VISITED.map(|page| visit(&staff, page)));
-    medians.extend(PORTAL.map(|page| visit(&customer, page)));
-    for page in SCANNING {
+    let visit =
+        |session: &Session, page| (page, median(page, (0..VISITS_PER_PAGE).map(|_| session.time(page)).collect()));
+    medians.extend(VISITED_PAGES.map(|page| visit(&staff, page)));
+    medians.extend(PORTAL_PAGES.map(|page| visit(&customer, page)));
+    for page in CDR_SCAN_PAGES {
         visit(&staff, page);
     }
 
     // The figures count only if the calls were carried and the pages had their content.
     let calls = pacer.between(alone, closed);
     assert_eq!(calls.codes.get(&200), Some(&calls.waits.len()), "{:?}", calls.codes);
-    assert_eq!(holder.talking(), HELD);
+    assert_eq!(holder.talking(), HELD_CALLS);
     for (page, text) in [("/", "Failed calls from c7 since"), ("/profit?period=week&account=c8", "By destination")] {
         assert!(staff.get(page).body().contains(text), "{page} lacks `{text}`");
     }
-    medians.retain(|(_, median)| *median >= TARGET);
+    medians.retain(|(_, median)| *median >= RESPONSE_TARGET);
     assert!(medians.is_empty(), "{medians:?}");
     assert!(during.quantile(0.99) < before.quantile(0.99) * 2 + Duration::from_millis(5));
 }

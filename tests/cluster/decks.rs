@@ -84,7 +84,7 @@ fn sheet(vendor: u64, prefixes: u64) -> String {
 #[test]
 #[ignore = "a measurement that takes minutes"]
 fn figure_a_sell_deck_is_derived_from_twenty_vendors_of_200_000_prefixes() {
-    const TARGET: Duration = Duration::from_secs(30);
+    const DERIVATION_TARGET: Duration = Duration::from_secs(30);
     let lab = Lab::alone();
     let cluster = Cluster::three_sites(&lab);
     let node = &cluster.members()[0];
@@ -104,7 +104,7 @@ fn figure_a_sell_deck_is_derived_from_twenty_vendors_of_200_000_prefixes() {
         node.json(&["decks", "derive", "sell", "--vendors", &vendors.join(","), "--nth", "2", "--markup", "15%"]);
     let revision = derived["revision"].as_u64().expect("a number");
     for member in cluster.members() {
-        wait_until("the derived deck on every node", TARGET, || member.own_revision() >= revision);
+        wait_until("the derived deck on every node", DERIVATION_TARGET, || member.own_revision() >= revision);
     }
     let took = began.elapsed();
     report(&format!(
@@ -112,5 +112,5 @@ fn figure_a_sell_deck_is_derived_from_twenty_vendors_of_200_000_prefixes() {
         derived["rates"]
     ));
     assert!(derived["rates"].as_u64() > Some(900_000), "{}", derived["rates"]);
-    assert!(took < TARGET, "{took:?}");
+    assert!(took < DERIVATION_TARGET, "{took:?}");
 }

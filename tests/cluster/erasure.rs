@@ -7,7 +7,7 @@ use tests::process::wait_until;
 use tests::{Lab, Node};
 
 use crate::events::clients::{Receiver, Stream};
-use crate::media_services::{WAIT, hear_each_other, number_of, party, tables};
+use crate::media_services::{WAIT_TIMEOUT, hear_each_other, number_of, party, tables};
 
 #[test]
 fn erased_number_leaves_files_searches_events_traces_and_recordings() {
@@ -18,7 +18,7 @@ fn erased_number_leaves_files_searches_events_traces_and_recordings() {
     let (caller, callee, number) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma), number_of(20));
     assert_eq!(caller.call(&node.sip(), &number), 200, "{}", node.log());
     hear_each_other([(&caller, 10), (&callee, 20)]);
-    wait_until("the call has an event", WAIT, || !live.events().is_empty());
+    wait_until("the call has an event", WAIT_TIMEOUT, || !live.events().is_empty());
     let before_the_end = live.last_id();
     assert_eq!(caller.hang_up(), 200);
 
@@ -26,25 +26,27 @@ fn erased_number_leaves_files_searches_events_traces_and_recordings() {
     let get = |path: &str| send("GET", &format!("{}/api/v1/{path}", node.url()), "", "");
     let events = || {
         let stream = Stream::open(&node.url(), "", &[("Last-Event-ID", &before_the_end)]).expect("resumes");
-        wait_until("the CDR's event", WAIT, || stream.events().iter().any(|event| event["type"] == "cdr.written"));
+        wait_until("the CDR's event", WAIT_TIMEOUT, || {
+            stream.events().iter().any(|event| event["type"] == "cdr.written")
+        });
         serde_json::Value::from(stream.events()).to_string()
     };
     let served = || {
         let texts = [get("cdrs").1, get("cdrs/search").1, get(&call).1, events()];
         (texts.map(|text| text.contains(&number)), get(&format!("{call}/recording")).0)
     };
-    wait_until("everything has the number", WAIT, || served() == ([true; 4], 200));
+    wait_until("everything has the number", WAIT_TIMEOUT, || served() == ([true; 4], 200));
     assert_eq!(node.cli(&["cdr", "--erase", &number]).0, Some(0));
     assert_eq!(served(), ([false; 4], 404));
     assert!(get("cdrs").1.contains("erased"), "the row stays, for its amounts");
 
     let folder = lab.path("data").join(call.replace("calls", "recordings"));
-    wait_until("the recording is marked", WAIT, || folder.join("party.erased").exists());
+    wait_until("the recording is marked", WAIT_TIMEOUT, || folder.join("party.erased").exists());
     let file = lab.path("storage.toml");
     std::fs::write(&file, "[[storage]]\nname = 'all'\ndelete_erased_recordings = true").expect("written");
     let (status, output) = node.cli(&["apply", "--yes", "-f", &file.to_string_lossy()]);
     assert_eq!(status, Some(0), "{output}");
-    wait_until("the recording is deleted", WAIT, || !folder.exists());
+    wait_until("the recording is deleted", WAIT_TIMEOUT, || !folder.exists());
 }
 
 #[test]
@@ -56,17 +58,19 @@ fn erasure_covers_the_recording_of_a_party_that_joined_the_call() {
     assert_eq!(caller.call(&node.sip(), &number_of(20)), 200, "{}", node.log());
     hear_each_other([(&caller, 10), (&callee, 20)]);
     assert_eq!(third.join(&node.sip(), &caller), 200);
-    wait_until("the third party records", WAIT, || lab.path("data/recordings").exists());
+    wait_until("the third party records", WAIT_TIMEOUT, || lab.path("data/recordings").exists());
     assert_eq!(third.hang_up(), 200);
     let call = node.wait_cdrs(1)[0].call_id.clone();
     assert_eq!(caller.hang_up(), 200);
 
     let get = |path: &str| send("GET", &format!("{}/api/v1/{path}", node.url()), "", "");
     let status = || get(&format!("calls/{call}/recording")).0;
-    wait_until("both calls are stored", WAIT, || get("cdrs/search").1.contains(&number_of(20)) && status() == 200);
+    wait_until("both calls are stored", WAIT_TIMEOUT, || {
+        get("cdrs/search").1.contains(&number_of(20)) && status() == 200
+    });
     assert_eq!(node.cli(&["cdr", "--erase", &number_of(20)]).0, Some(0));
     assert_eq!(status(), 404);
-    wait_until("the recording is marked", WAIT, || {
+    wait_until("the recording is marked", WAIT_TIMEOUT, || {
         lab.path("data/recordings").join(&call).join("party.erased").exists()
     });
 }
@@ -80,17 +84,17 @@ fn erased_number_leaves_queued_webhooks_and_the_backlog_of_a_sink() {
     let webhook = receiver.row() + "events = ['call.started', 'cdr.written']";
     let node = Node::start(&lab, &tables(&lab, "", &[(10, ""), (20, "")]).with(&sink).with(&webhook));
     let get = |path: &str| send("GET", &format!("{}/{path}", node.url()), "", "").1;
-    wait_until("the sink is open", WAIT, || get("metrics").contains("sink=\"portal\""));
+    wait_until("the sink is open", WAIT_TIMEOUT, || get("metrics").contains("sink=\"portal\""));
     let (caller, _callee, number) = (party(&lab, 10, Pcma), party(&lab, 20, Pcma), number_of(20));
     assert_eq!((caller.call(&node.sip(), &number), caller.hang_up()), (200, 200), "{}", node.log());
-    wait_until("the event is queued", WAIT, || get("api/v1/deliveries").contains("call.started"));
-    wait_until("the CDR is written", WAIT, || get("api/v1/cdrs/search").contains(&number));
+    wait_until("the event is queued", WAIT_TIMEOUT, || get("api/v1/deliveries").contains("call.started"));
+    wait_until("the CDR is written", WAIT_TIMEOUT, || get("api/v1/cdrs/search").contains(&number));
     assert_eq!(node.cli(&["cdr", "--erase", &number]).0, Some(0));
 
     receiver.refuses.store(false, Ordering::Relaxed);
     for kind in ["call.started", "cdr.written", "cdr.batch"] {
         let received = || receiver.events().into_iter().find(|event| event["type"] == kind);
-        wait_until(kind, WAIT, || received().is_some());
+        wait_until(kind, WAIT_TIMEOUT, || received().is_some());
         let text = received().expect("received").to_string();
         assert!(text.contains("erased") && !text.contains(&number), "{text}");
     }

@@ -16,10 +16,10 @@ use tests::{Agent, Lab, Node, Page};
 use crate::calls::wide;
 use crate::records::{remove, wait_copied};
 
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Covers the takeover of a removed node's CDRs, and pings that time out.
-const LONG: Duration = Duration::from_secs(60);
-const OF_A_CALL: [&str; 4] = ["call.started", "call.answered", "call.ended", "cdr.written"];
+const LONG_TIMEOUT: Duration = Duration::from_secs(60);
+const CALL_EVENTS: [&str; 4] = ["call.started", "call.answered", "call.ended", "cdr.written"];
 const PHONE: u8 = 130;
 
 /// The types of a call's events in order of first delivery, after de-duplication by ID.
@@ -34,7 +34,7 @@ fn types_of(events: &[Value], call: &str) -> Vec<String> {
 #[track_caller]
 fn wait_event(stream: &Stream, kind: &str) -> Value {
     let find = || stream.events().into_iter().find(|event| event["type"] == kind);
-    assert!(holds_within(LONG, || find().is_some()), "no {kind} in {:#?}", stream.events());
+    assert!(holds_within(LONG_TIMEOUT, || find().is_some()), "no {kind} in {:#?}", stream.events());
     find().expect("found")["data"].clone()
 }
 
@@ -44,9 +44,9 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let receiver = Receiver::start(&lab);
     receiver.refuses.store(true, Ordering::Relaxed);
-    cluster.wait_revision(cluster.apply("fra-1", &receiver.row()), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &receiver.row()), WAIT_TIMEOUT);
     let mut failed = Value::Null;
-    wait_until("a failed delivery", WAIT, || {
+    wait_until("a failed delivery", WAIT_TIMEOUT, || {
         failed = cluster.member("fra-1").json(&["deliveries", "portal", "--failed"])["deliveries"][0].clone();
         !failed.is_null()
     });
@@ -56,7 +56,7 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     let (survivor_url, survivor_sip) = (survivor.node().url(), survivor.sip());
     let first = Stream::open(&victim.node().url(), "", &[]).expect("opens");
 
-    let dial = |node: &str| pbx.dial(node, "4420123456", WAIT).expect("answered");
+    let dial = |node: &str| pbx.dial(node, "4420123456", WAIT_TIMEOUT).expect("answered");
     let whole_call = |node: &str| {
         let call = dial(node);
         assert_eq!(pbx.ask(&call, "BYE", node).map(|(code, _)| code), Some(200));
@@ -68,7 +68,7 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     // The node dies before it has stored or replicated the events of the last ones.
     let held: Vec<String> = (0..5).map(|_| dial(&victim.sip())).collect();
     cluster.kill(&lost);
-    wait_until("the stream breaks", WAIT, || first.has_ended());
+    wait_until("the stream breaks", WAIT_TIMEOUT, || first.has_ended());
     remove(&cluster, &lost);
     calls.extend((0..5).map(|_| whole_call(&survivor_sip)));
     for call in &held {
@@ -81,7 +81,7 @@ fn stream_and_webhook_lose_nothing_when_their_node_is_lost_with_its_disk() {
     let streamed = || [first.events(), second.events()].concat();
     for (name, events) in [("stream", &streamed as &dyn Fn() -> Vec<Value>), ("webhook", &|| receiver.events())] {
         let all = || calls.iter().map(|call| types_of(&events(), call)).collect::<Vec<_>>();
-        let is_complete = holds_within(LONG, || all().iter().all(|types| *types == OF_A_CALL));
+        let is_complete = holds_within(LONG_TIMEOUT, || all().iter().all(|types| *types == CALL_EVENTS));
         assert!(is_complete, "{name}: {:#?}\n{}", all(), cluster.logs());
         assert!(events().iter().all(|event| event["type"] != "gap"), "{name}");
     }
@@ -94,14 +94,14 @@ fn last_site_delivers_its_emergency_call_without_a_quorum() {
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let receiver = Receiver::start(&lab);
     let screen = "[[screen]]\nname = 'sos'\n[[screen.emergency]]\nnumber = '112'\ntrunks = ['alpha']\n";
-    cluster.wait_revision(cluster.apply("fra-1", &(receiver.row() + screen)), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &(receiver.row() + screen)), WAIT_TIMEOUT);
     cluster.kill_together(&["fra-1", "lon-1"]);
     let last = cluster.member("ams-1");
-    wait_until("the node is isolated", WAIT, || last.log().contains("this node is isolated"));
-    let call = pbx.dial(&last.sip(), "112", WAIT).expect("answered");
+    wait_until("the node is isolated", WAIT_TIMEOUT, || last.log().contains("this node is isolated"));
+    let call = pbx.dial(&last.sip(), "112", WAIT_TIMEOUT).expect("answered");
     pbx.hang_up(&call, &last.sip());
     for kind in ["call.emergency", "cdr.written"] {
-        wait_until(kind, WAIT, || receiver.events().iter().any(|event| event["type"] == kind));
+        wait_until(kind, WAIT_TIMEOUT, || receiver.events().iter().any(|event| event["type"] == kind));
     }
 }
 
@@ -119,7 +119,7 @@ fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
             .with(&receiver.row())
     };
     let node = Node::start(&lab, &tables("secret", "1"));
-    wait_until("the webhook gets its own creation", WAIT, || !receiver.events().is_empty());
+    wait_until("the webhook gets its own creation", WAIT_TIMEOUT, || !receiver.events().is_empty());
     let stream = Stream::open(&node.url(), "", &[]).expect("opens");
     assert_eq!(Agent::bind(&lab, PHONE, PORT).register(&node.sip(), "alice", "secret"), 200);
     let added = wait_event(&stream, "registration.added");
@@ -129,10 +129,12 @@ fn each_type_is_delivered_and_the_manual_verifies_the_signature() {
     assert_eq!(wait_event(&stream, "registration.lost")["contact"], added["contact"]);
     assert_eq!(wait_event(&stream, "balance.low")["balance"], "5.00");
     let has = |kind: &str| receiver.events().iter().any(|event| event["type"] == kind);
-    wait_until("the trunk is down", LONG, || has("trunk.down"));
+    wait_until("the trunk is down", LONG_TIMEOUT, || has("trunk.down"));
     let _gateway = Agent::bind(&lab, PHONE + 1, PORT);
     assert_eq!(wait_event(&stream, "trunk.up")["trunk"], "spare");
-    wait_until("the webhook has all", WAIT, || stream.events().iter().all(|event| receiver.events().contains(event)));
+    wait_until("the webhook has all", WAIT_TIMEOUT, || {
+        stream.events().iter().all(|event| receiver.events().contains(event))
+    });
     assert!(!format!("{}{}", node.cli(&["export"]).1, node.log()).contains(&SECRET[6..]));
 
     let manual = Page::read("integrate/events.md");
@@ -180,15 +182,15 @@ fn account_token_gets_only_its_own_leg_until_it_is_revoked() {
     let (own, other) = (open("acme", ""), open("other", ""));
     let staff = Stream::open(&node.url(), "?account=acme&types=cdr.written", &[]).expect("opens");
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
-    let call = pbx.dial(&node.sip(), "4420123456", WAIT).expect("answered");
+    let call = pbx.dial(&node.sip(), "4420123456", WAIT_TIMEOUT).expect("answered");
     assert_eq!(wait_event(&own, "call.answered")["called_in"], "4420123456");
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
     assert_eq!(wait_event(&own, "cdr.written")["sell_rate"], wait_event(&staff, "cdr.written")["buy_rate"]);
-    assert_eq!((types_of(&own.events(), &call), staff.events().len()), (OF_A_CALL.map(String::from).to_vec(), 1));
+    assert_eq!((types_of(&own.events(), &call), staff.events().len()), (CALL_EVENTS.map(String::from).to_vec(), 1));
     let seen = json!(own.events()).to_string();
     assert!(["alpha", "buy_", "profit", "egress"].iter().all(|word| !seen.contains(word)), "{seen}");
     assert_eq!(node.cli(&["tokens", "revoke", "acme"]).0, Some(0));
-    wait_until("the revoked token's stream ends", WAIT, || own.has_ended());
+    wait_until("the revoked token's stream ends", WAIT_TIMEOUT, || own.has_ended());
     assert_eq!((other.events(), other.has_ended()), (vec![], false));
 }
 
@@ -207,5 +209,5 @@ fn streams_are_limited_refuse_bad_input_and_end_at_shutdown() {
     let streams: Vec<Stream> = (0..48).map(|_| Stream::open(&node.url(), "", &[]).expect("opens")).collect();
     assert_eq!((refusal("", &[]).0, node.cli(&["trunks"]).0), (503, Some(0)));
     node.stop();
-    wait_until("the streams end", WAIT, || streams.iter().all(Stream::has_ended));
+    wait_until("the streams end", WAIT_TIMEOUT, || streams.iter().all(Stream::has_ended));
 }

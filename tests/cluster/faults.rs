@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use local_cluster::{Link, Plan, Target};
+use local_cluster::{FaultPlan, FaultTarget, Link};
 use tests::cluster::{BETA, CARRIER_PORT};
 use tests::process::{sleep_until, wait_until};
 use tests::{Agent, Cluster, Lab, Tool};
 
-fn plan(name: &str) -> Plan {
+fn plan(name: &str) -> FaultPlan {
     local_cluster::bundled::fault(name).expect("valid").unwrap_or_else(|| panic!("no plan {name}"))
 }
 
@@ -46,11 +46,11 @@ fn one_site_after_the_other_is_restarted() {
 }
 
 /// Trunks of one channel each, so many that every node leads the limits of some.
-pub(crate) const NARROW: usize = 24;
-const WAIT: Duration = Duration::from_secs(20);
+pub(crate) const ONE_CHANNEL_TRUNKS: usize = 24;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A PBX without a limit, so that a call waits for its narrow trunk alone.
-pub(crate) const WIDE: u8 = 140;
+pub(crate) const UNLIMITED_PBX: u8 = 140;
 
 /// The number that is called over a narrow trunk.
 pub(crate) fn number(trunk: usize) -> String {
@@ -59,7 +59,7 @@ pub(crate) fn number(trunk: usize) -> String {
 
 /// Narrow trunks to the carrier of ten channels, and a PBX whose plan leads to them, with this `cps`.
 pub(crate) fn narrow(cluster: &Cluster<'_>, lab: &Lab, cps: u32) {
-    let (carrier, wide) = (lab.host(BETA), lab.host(WIDE));
+    let (carrier, wide) = (lab.host(BETA), lab.host(UNLIMITED_PBX));
     let trunk = |index| {
         format!(
             "[[trunk]]\nname = \"narrow-{index}\"\naccount = \"beta\"\nchannels = 1\n[trunk.egress]\ngateways = \
@@ -67,8 +67,8 @@ pub(crate) fn narrow(cluster: &Cluster<'_>, lab: &Lab, cps: u32) {
         )
     };
     let route = |index| format!("[[plan.route]]\nprefix = \"491{index:02}\"\ntrunks = [\"narrow-{index}\"]\n");
-    let trunks: String = (0..NARROW).map(trunk).collect();
-    let routes: String = (0..NARROW).map(route).collect();
+    let trunks: String = (0..ONE_CHANNEL_TRUNKS).map(trunk).collect();
+    let routes: String = (0..ONE_CHANNEL_TRUNKS).map(route).collect();
     let pbx = format!(
         "[[trunk]]\nname = \"wide\"\naccount = \"acme\"\ncps = {cps}\n[trunk.ingress]\nfrom = [\"{wide}/32\"]\nplan = \"narrow\"\n\
          caller_policy = \"pass\"\n[[plan]]\nname = \"narrow\"\norder = \"priority\"\n"
@@ -78,11 +78,11 @@ pub(crate) fn narrow(cluster: &Cluster<'_>, lab: &Lab, cps: u32) {
 }
 
 #[test]
-fn a_node_that_stood_still_for_ten_seconds_lends_nothing_as_it_wakes_and_comes_back() {
+fn node_stalled_for_ten_seconds_grants_no_quota_on_resuming_and_rejoins() {
     let lab = Lab::shared();
     let cluster = Cluster::serving(&lab);
     narrow(&cluster, &lab, 0);
-    let (pbx, carrier) = (Agent::bind(&lab, WIDE, 5060), Agent::bind(&lab, BETA, CARRIER_PORT));
+    let (pbx, carrier) = (Agent::bind(&lab, UNLIMITED_PBX, 5060), Agent::bind(&lab, BETA, CARRIER_PORT));
     let witness = cluster.other_than("lon-1");
     let owned = |name: &str| witness.sees(name).and_then(|node| node["shards_owned"].as_u64());
     let (sleeper, began) = (cluster.member("lon-1").sip(), Instant::now());
@@ -93,24 +93,24 @@ fn a_node_that_stood_still_for_ten_seconds_lends_nothing_as_it_wakes_and_comes_b
     // The paused node's quota stays counted for three more seconds.
     sleep_until(Instant::now() + Duration::from_secs(5));
     // Every channel is taken at another node, and wanted by a call that waits in the socket of the one that sleeps.
-    let offer = |node: &str| (0..NARROW).map(|trunk| pbx.call(node, &number(trunk))).collect();
-    let taken = pbx.settle(offer(&witness.sip()), WAIT);
-    assert_eq!(taken.answered.len(), NARROW, "{taken:?}\n{}", cluster.logs());
+    let offer = |node: &str| (0..ONE_CHANNEL_TRUNKS).map(|trunk| pbx.call(node, &number(trunk))).collect();
+    let taken = pbx.settle(offer(&witness.sip()), WAIT_TIMEOUT);
+    assert_eq!(taken.answered.len(), ONE_CHANNEL_TRUNKS, "{taken:?}\n{}", cluster.logs());
     let queued = offer(&sleeper);
     sleep_until(began + Duration::from_secs(10));
     cluster.resume("lon-1");
     let offered = pbx.settle(queued, Duration::from_secs(8));
     assert!(offered.answered.is_empty(), "calls over channels that others have: {offered:?}\n{}", cluster.logs());
-    assert_eq!(carrier.talking(), NARROW, "no call came from the one that slept, and none was ended");
+    assert_eq!(carrier.talking(), ONE_CHANNEL_TRUNKS, "no call came from the one that slept, and none was ended");
     cluster.wait_formed();
-    assert!(pbx.hang_up_all(WAIT) && carrier.talks(0, WAIT), "the calls end on both sides");
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT) && carrier.talks(0, WAIT_TIMEOUT), "the calls end on both sides");
     // It does its part again: channels at it, and limits that it leads.
-    let again = pbx.settle(offer(&sleeper), WAIT);
-    assert_eq!(again.answered.len(), NARROW, "{again:?}\n{}", cluster.logs());
+    let again = pbx.settle(offer(&sleeper), WAIT_TIMEOUT);
+    assert_eq!(again.answered.len(), ONE_CHANNEL_TRUNKS, "{again:?}\n{}", cluster.logs());
 }
 
 #[test]
-fn between_two_sites_that_both_reach_the_third_no_node_dies() {
+fn link_cut_between_two_sites_that_reach_the_third_fences_no_node() {
     if !tests::has(Tool::Nft) {
         return;
     }
@@ -123,7 +123,7 @@ fn between_two_sites_that_both_reach_the_third_no_node_dies() {
     let epochs =
         |cluster: &Cluster<'_>| cluster.member("ams-1").sees("lon-1").expect("a member")["shards_owned"].clone();
     let before = epochs(&cluster);
-    let [one, other] = ["fra", "lon"].map(|site| Target::Site(site.to_owned()));
+    let [one, other] = ["fra", "lon"].map(|site| FaultTarget::Site(site.to_owned()));
     let link = Link { one, other };
     cluster.set_cut(&link, true);
     // Longer than any lease and any detection: what would happen has happened.

@@ -10,18 +10,18 @@ use tests::page::Page;
 use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::timing::eventually;
-use tests::wall_clock::{HOUR, WallClock};
+use tests::wall_clock::{HOUR_SECONDS, WallClock};
 use tests::{Agent, Cdr, Cluster, Lab, Node};
 
 use crate::accounts::balance;
 use crate::calls::wide_of;
 use crate::records::{running, written};
 
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
 /// 2031-01-31T20:00:00Z, three hours before February begins in Berlin.
-const EVENING: i64 = 22_310 * 24 * HOUR + 20 * HOUR;
-const OPENING: i64 = 1_000_000_000;
+const MONTH_END_EVENING: i64 = 22_310 * 24 * HOUR_SECONDS + 20 * HOUR_SECONDS;
+const OPENING_BALANCE: i64 = 1_000_000_000;
 /// A call within the bundle of `acme`, and one to a toll-free number that `bolt` forwards.
 const CALLED: [&str; 2] = ["4420123456", "448001230000"];
 
@@ -122,7 +122,7 @@ fn bundle_credit(rows: &[Cdr]) -> i64 {
 fn call_through_each_node(cluster: &Cluster<'_>, pbx: &Agent) -> Vec<String> {
     let nodes = cluster.sip();
     let offered = nodes.iter().flat_map(|node| CALLED.iter().cycle().take(6).map(|called| pbx.call(node, called)));
-    pbx.settle(offered.collect(), WAIT).answered
+    pbx.settle(offered.collect(), WAIT_TIMEOUT).answered
 }
 
 #[test]
@@ -130,14 +130,14 @@ fn balances_equal_entries_minus_cdrs_through_node_failures_and_an_outage_at_the_
     let lab = Lab::shared();
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
-    let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
+    let ahead = MONTH_END_EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
     clock.set(ahead);
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let gateway = format!("{}:{}", lab.host(tests::cluster::ALPHA), tests::cluster::CARRIER_PORT);
     let revision = cluster.apply(NODES[0], &(TABLES.replace("GATEWAY", &gateway) + &spare_number("acme")));
-    cluster.wait_revision(revision, WAIT);
-    wait_until("the first fees are posted", WAIT, || fees(cluster.member(NODES[0]), "acme").len() == 2);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
+    wait_until("the first fees are posted", WAIT_TIMEOUT, || fees(cluster.member(NODES[0]), "acme").len() == 2);
 
     // The leader fails with a change of fees and the CDRs of some calls still to post. Then another node fails.
     let mut answered = HashSet::new();
@@ -151,13 +151,13 @@ fn balances_equal_entries_minus_cdrs_through_node_failures_and_an_outage_at_the_
         cluster.restart(&victim);
         cluster.wait_formed();
     }
-    pbx.hang_up_all(WAIT);
+    pbx.hang_up_all(WAIT_TIMEOUT);
     NODES.iter().for_each(|name| cluster.kill(name));
-    clock.set(ahead + 3 * HOUR);
+    clock.set(ahead + 3 * HOUR_SECONDS);
     cluster.start_all();
     cluster.wait_formed();
     answered.extend(call_through_each_node(&cluster, &pbx));
-    pbx.hang_up_all(WAIT);
+    pbx.hang_up_all(WAIT_TIMEOUT);
     assert_eq!(cluster.member(NODES[1]).cli(&["accounts", "pay", "bolt", "5.00", "--ref", "1"]).0, Some(0));
 
     let explained = cluster.member(NODES[0]).cli(&["route", "wide", CALLED[0]]).1;
@@ -165,12 +165,12 @@ fn balances_equal_entries_minus_cdrs_through_node_failures_and_an_outage_at_the_
     let rows = written(&cluster, &[], &answered);
     let cost: i64 = rows.iter().filter(|row| !row.buy_amount.is_empty()).map(|row| millionths(&row.buy_amount)).sum();
     let (acme, bolt) = (bundle_credit(&rows) - 41_600_000, 5_000_000 - 400_000);
-    let wanted = [acme, OPENING + acme - charged(&rows, "acme"), bolt, bolt - charged(&rows, "bolt"), -cost];
+    let wanted = [acme, OPENING_BALANCE + acme - charged(&rows, "acme"), bolt, bolt - charged(&rows, "bolt"), -cost];
     assert!(cost > 0 && charged(&rows, "bolt") > 0, "{rows:#?}");
     for member in running(&cluster) {
         let listed = |account| entries(&member.json(&["accounts", "entries", account])).iter().map(amount).sum::<i64>();
         let mut found = [0; 5];
-        let agrees = eventually(WAIT, || {
+        let agrees = eventually(WAIT_TIMEOUT, || {
             let all = member.json(&["accounts"]);
             let alpha = all["accounts"].as_array().into_iter().flatten().find(|account| account["name"] == "alpha");
             let owed = alpha.and_then(|alpha| alpha["vendor"]["balance"].as_str()).map_or(0, millionths);
@@ -193,7 +193,7 @@ fn fees_of_the_manual_are_listed_and_a_restore_does_not_charge_them_again() {
     let path = lab.path("fees.backup");
     let (file, listing) = (path.to_string_lossy(), ["accounts", "entries", "acme"]);
     let first = Node::start(&lab, &Tables::default().with(&page.blocks("")[0]));
-    wait_until("the fees are posted", WAIT, || entries(&first.json(&listing)).len() == 2);
+    wait_until("the fees are posted", WAIT_TIMEOUT, || entries(&first.json(&listing)).len() == 2);
     let typed = |command: &String| first.cli(&command.split(' ').skip(1).collect::<Vec<_>>()).1;
     let shown: String = page.commands("").iter().map(typed).collect();
     for part in ["40.00", "uk-fixed", "1000:00", "10 x 2.00 per channel"] {
@@ -211,7 +211,7 @@ fn fees_of_the_manual_are_listed_and_a_restore_does_not_charge_them_again() {
 
     // The operator applies the tables first, so the new cluster has charged the same days.
     let fresh = Node::start(&lab, &Tables::default().with(&page.blocks("")[0]));
-    wait_until("the fees are posted", WAIT, || entries(&fresh.json(&listing)).len() == 2);
+    wait_until("the fees are posted", WAIT_TIMEOUT, || entries(&fresh.json(&listing)).len() == 2);
     for _ in 0..2 {
         assert_eq!(fresh.cli(&["restore", &file]).0, Some(0));
         let restored = entries(&fresh.json(&listing));

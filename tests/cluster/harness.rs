@@ -67,7 +67,7 @@ async fn shortest(from: IpAddr, to: SocketAddr) -> [Duration; 2] {
 }
 
 #[tokio::test]
-async fn a_long_link_takes_its_time_both_ways_and_others_do_not() {
+async fn delayed_link_adds_latency_both_ways_and_others_do_not() {
     if !tests::has(Tool::Nft) {
         return;
     }

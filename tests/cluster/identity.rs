@@ -10,7 +10,7 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Cluster, Lab};
 
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The customer `acme` with its PBX and three phones, and the carrier trunk `alpha`, which has no account.
 fn serving(lab: &Lab) -> Cluster<'_> {
@@ -24,8 +24,8 @@ fn serving(lab: &Lab) -> Cluster<'_> {
     let tables = (1..=3).fold(tables.with(&alpha).plan("retail", &["alpha"]), |tables, at| {
         tables.user(&format!("phone{at}"), "a-long-enough-password", &format!("+44207123000{at}"))
     });
-    cluster.wait_revision(cluster.apply("fra-1", tables.text()), SOON);
-    wait_until("all nodes take calls", SOON, || cluster.members().iter().all(Member::is_ready));
+    cluster.wait_revision(cluster.apply("fra-1", tables.text()), WAIT_TIMEOUT);
+    wait_until("all nodes take calls", WAIT_TIMEOUT, || cluster.members().iter().all(Member::is_ready));
     cluster
 }
 
@@ -50,7 +50,7 @@ fn customer_token_works_on_every_node_shows_only_its_account_and_stays_revoked()
         assert_eq!(phone.register(&lon.sip(), &format!("phone{at}"), "a-long-enough-password"), 200);
     }
     for called in ["+442079460000", "+442071230001"] {
-        pbx.dial(&fra.sip(), called, SOON).expect("answered");
+        pbx.dial(&fra.sip(), called, WAIT_TIMEOUT).expect("answered");
     }
     let calls = rows(ams, &acme, "calls");
     assert!(calls.len() == 2 && calls.iter().any(|call| call["egress_user"] == "phone1"), "{calls:?}");
@@ -58,9 +58,9 @@ fn customer_token_works_on_every_node_shows_only_its_account_and_stays_revoked()
     assert!(rows(ams, &rival, "calls").is_empty() && rows(ams, &rival, "registrations").is_empty());
     let id = calls[0]["id"].as_str().expect("an ID");
     assert_eq!(ams.cli(&["calls", "hangup", id, "--token", &rival]).0, Some(2));
-    assert!(pbx.hang_up_all(SOON));
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT));
     let cdrs = |token: &str| ams.cli(&["cdr", "--json", "--token", token]).1;
-    wait_until("both CDRs are written", SOON, || cdrs(&acme).lines().count() == 2);
+    wait_until("both CDRs are written", WAIT_TIMEOUT, || cdrs(&acme).lines().count() == 2);
     assert!(!cdrs(&acme).contains("alpha") && cdrs(&rival).is_empty(), "{}", cdrs(&acme));
 
     let page = |after: &str| ams.json(&["registrations", "--account", "acme", "--limit", "2", "--after", after]);
@@ -74,10 +74,12 @@ fn customer_token_works_on_every_node_shows_only_its_account_and_stays_revoked()
 
     cluster.kill("ams-1");
     let lon = cluster.member("lon-1");
-    wait_until("the token is revoked", SOON, || lon.cli(&["tokens", "revoke", "acme"]).0 == Some(0));
+    wait_until("the token is revoked", WAIT_TIMEOUT, || lon.cli(&["tokens", "revoke", "acme"]).0 == Some(0));
     cluster.restart("ams-1");
     for member in cluster.members() {
-        wait_until("the node rejects it", SOON, || member.cli(&["accounts", "--token", &acme]).1.contains("revoked"));
+        wait_until("the node rejects it", WAIT_TIMEOUT, || {
+            member.cli(&["accounts", "--token", &acme]).1.contains("revoked")
+        });
         assert_eq!(rows(member, &rival, "accounts").len(), 1);
         assert!(!member.log().contains(&acme));
     }
@@ -96,18 +98,20 @@ fn followed_cdrs_continue_at_another_node_and_resume_from_the_cursor_file() {
         follow.stdout(File::create(&output).expect("writable")).stderr(Stdio::null()).spawn().expect("it starts"),
     );
     let saved = || std::fs::read_to_string(&cursor).unwrap_or_default();
-    wait_until("it follows", SOON, || !saved().is_empty());
+    wait_until("it follows", WAIT_TIMEOUT, || !saved().is_empty());
     let start = saved();
     let printed = || std::fs::read_to_string(&output).expect("readable");
     let call = |count: usize| {
-        pbx.dial(&sip, "+442079460000", SOON).expect("answered");
-        assert!(pbx.hang_up_all(SOON));
-        wait_until("its CDR is printed", SOON, || printed().lines().count() == count);
+        pbx.dial(&sip, "+442079460000", WAIT_TIMEOUT).expect("answered");
+        assert!(pbx.hang_up_all(WAIT_TIMEOUT));
+        wait_until("its CDR is printed", WAIT_TIMEOUT, || printed().lines().count() == count);
     };
     call(1);
     cluster.kill("ams-1");
     let lon = cluster.member("lon-1");
-    wait_until("the others have taken over", SOON, || lon.sees("ams-1").is_some_and(|node| node["state"] == "fenced"));
+    wait_until("the others have taken over", WAIT_TIMEOUT, || {
+        lon.sees("ams-1").is_some_and(|node| node["state"] == "fenced")
+    });
     call(2);
     drop(follower);
     assert_eq!(

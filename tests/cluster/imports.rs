@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
 
-use tests::agent::{Echo, Pacer};
+use tests::agent::{LatencyProbe, Pacer};
 use tests::cluster::Member;
 use tests::process::{report, sleep_until, wait_until};
 use tests::{Cluster, Lab};
@@ -11,20 +11,20 @@ use tests::{Cluster, Lab};
 use crate::calls::wide;
 
 /// Rates of the file.
-const RATES: u32 = 1_000_000;
+const RATE_COUNT: u32 = 1_000_000;
 /// The time limit from the first byte until the rates are active on all nodes.
-const IMPORTED: Duration = Duration::from_secs(60);
+const IMPORT_TARGET: Duration = Duration::from_secs(60);
 /// How much longer an INVITE may wait for its first response during the import.
-const LONGER: Duration = Duration::from_millis(5);
+const MAX_ADDED_LATENCY: Duration = Duration::from_millis(5);
 /// Watched before: as long as an import may take, of which as much is compared as it took.
-const BEFORE: Duration = Duration::from_secs(30);
+const BASELINE_TIME: Duration = Duration::from_secs(30);
 /// The bytes allocated to measure the cost of fresh memory.
-const FRESH: usize = 1 << 29;
-const PAGE: usize = 4096;
+const PROBE_ALLOCATION_BYTES: usize = 1 << 29;
+const PAGE_BYTES: usize = 4096;
 /// Between two calls.
-const PACE: Duration = Duration::from_millis(10);
+const CALL_INTERVAL: Duration = Duration::from_millis(10);
 /// The host of the threads that are idle.
-const ECHO: u8 = 141;
+const ECHO_HOST: u8 = 141;
 /// The host of the PBX without a limit, and a port of it.
 const PBX: (u8, u16) = (140, 5070);
 
@@ -52,16 +52,16 @@ fn used_by_all(cluster: &Cluster<'_>) -> [f64; 3] {
 /// Measures the cost of fresh memory: microseconds per page, and the longest wait for one. On a VM whose host has
 /// reclaimed its free memory, each new page stalls the CPU, which must be known before judging an import.
 fn fresh_memory() -> (f64, Duration) {
-    let mut memory = vec![0u8; FRESH];
+    let mut memory = vec![0u8; PROBE_ALLOCATION_BYTES];
     let began = Instant::now();
     let (mut last, mut longest) = (began, Duration::ZERO);
-    for page in memory.chunks_mut(PAGE) {
+    for page in memory.chunks_mut(PAGE_BYTES) {
         page[0] = 1;
         let now = Instant::now();
         (longest, last) = (longest.max(now - last), now);
     }
     std::hint::black_box(&memory);
-    ((last - began).as_secs_f64() * 1e6 / (FRESH / PAGE) as f64, longest)
+    ((last - began).as_secs_f64() * 1e6 / (PROBE_ALLOCATION_BYTES / PAGE_BYTES) as f64, longest)
 }
 
 /// Imports so many rates at one node while calls are made at all of them.
@@ -74,8 +74,8 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
     let csv = file(rates);
     let (page, longest) = fresh_memory();
     report(&format!("this machine gives a page of memory in {page:.2} us, at the longest in {longest:?}"));
-    let pacer = Pacer::start(lab, PBX, &cluster.sip(), "4420123456", PACE);
-    let echo = Echo::start(lab, ECHO, PACE);
+    let pacer = Pacer::start(lab, PBX, &cluster.sip(), "4420123456", CALL_INTERVAL);
+    let echo = LatencyProbe::start(lab, ECHO_HOST, CALL_INTERVAL);
     sleep_until(Instant::now() + before);
     let (began, before_it) = (Instant::now(), used_by_all(&cluster));
     let imported = importer.import_rates("many", &csv);
@@ -84,7 +84,7 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
     assert_eq!(imported["added"], rates, "{imported}");
     let revision = imported["revision"].as_u64().expect("a number");
     for member in cluster.members() {
-        wait_until("the rates, everywhere", IMPORTED, || member.own_revision() >= revision);
+        wait_until("the rates, everywhere", IMPORT_TARGET, || member.own_revision() >= revision);
     }
     let ended = Instant::now();
     let (took, after_it) = (ended - began, used_by_all(&cluster));
@@ -97,7 +97,7 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
     let [own, kernel, pages] = std::array::from_fn(|at| after_it[at] - before_it[at]);
     report(&format!(
         "the three nodes used {own:.1} s of CPU and {kernel:.1} s of the kernel for it, and were given {:.0} MB",
-        pages * PAGE as f64 / 1e6
+        pages * PAGE_BYTES as f64 / 1e6
     ));
     report(&format!("the {compared:?} before: an INVITE waited for its first answer: {quiet}"));
     report(&format!("the {compared:?} before: a datagram between two idle threads: {}", machine[0]));
@@ -110,8 +110,8 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
         assert_eq!(waits.codes.keys().copied().collect::<Vec<_>>(), [200], "{:?}", waits.codes);
         assert_eq!(waits.open, 0, "each has an answer");
     }
-    assert!(took < IMPORTED, "in force everywhere after {took:?}");
-    let allowed = quiet.quantile(1.0) + LONGER;
+    assert!(took < IMPORT_TARGET, "in force everywhere after {took:?}");
+    let allowed = quiet.quantile(1.0) + MAX_ADDED_LATENCY;
     let longest = busy.quantile(1.0);
     assert!(
         longest <= allowed,
@@ -122,5 +122,5 @@ fn calls_go_on(lab: &Lab, rates: u32, before: Duration) {
 #[test]
 #[ignore = "a figure of a release build"]
 fn figure_a_million_rates_while_calls_are_made() {
-    calls_go_on(&Lab::alone(), RATES, BEFORE);
+    calls_go_on(&Lab::alone(), RATE_COUNT, BASELINE_TIME);
 }

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tests::process::{Process, holds_within, wait_until};
 use tests::{Lab, Page, Tool, node, page};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A loopback address with its own configuration and data directories.
 struct Host {
@@ -68,7 +68,7 @@ impl Drop for Host {
     fn drop(&mut self) {
         let Some(pid) = self.pid else { return };
         Command::new("sh").args(["-c", &format!("kill -9 {pid}")]).status().expect("sh runs");
-        holds_within(WAIT, || std::net::TcpListener::bind((self.address.as_str(), 8060)).is_ok());
+        holds_within(WAIT_TIMEOUT, || std::net::TcpListener::bind((self.address.as_str(), 8060)).is_ok());
     }
 }
 
@@ -96,7 +96,7 @@ fn one_command_per_host_forms_a_cluster_that_outlives_its_founder() {
         let nodes = host.json(&commands[3])["nodes"].as_array().expect("a list").clone();
         nodes.iter().filter(|node| node["state"] == "up" && node["role"] != "learner").count()
     };
-    wait_until("all vote", WAIT, || [&fra, &lon, &ams].map(voters) == [3; 3]);
+    wait_until("all vote", WAIT_TIMEOUT, || [&fra, &lon, &ams].map(voters) == [3; 3]);
     fra.assert_refused(&commands[0], "holds a node's data");
     let findings = lon.json(&commands[4])["findings"].to_string();
     assert!(
@@ -105,7 +105,7 @@ fn one_command_per_host_forms_a_cluster_that_outlives_its_founder() {
     );
 
     drop(fra);
-    wait_until("the others have taken over", WAIT, || lon.json(&commands[3]).to_string().contains("fenced"));
+    wait_until("the others have taken over", WAIT_TIMEOUT, || lon.json(&commands[3]).to_string().contains("fenced"));
     let token = lon.json(&page.commands("Add a host later")[0]);
     witness.install(&format!("tandem join {} --name ber-1 --witness", text(&token["token"])));
     assert_eq!(witness.json(&commands[3])["id"], ams.json(&commands[3])["id"]);
@@ -120,7 +120,7 @@ fn refused_join_writes_nothing() {
     let [brief, revoked] = ["1s", "7d"].map(|time| first.json(&format!("tandem cluster token --expires {time}")));
     first.assert_refused("tandem cluster token --expires 8d", "up to a week");
     first.json(&format!("tandem tokens revoke {}", text(&revoked["name"])));
-    wait_until("a token expires", WAIT, || first.json("tandem tokens").to_string().contains("expired"));
+    wait_until("a token expires", WAIT_TIMEOUT, || first.json("tandem tokens").to_string().contains("expired"));
     second.assert_refused(&join(text(&brief["token"]), "lon-1"), "has expired");
     second.assert_refused(&join(text(&revoked["token"]), "lon-1"), "was revoked");
     second.assert_refused(&join(&text(&valid)[..200], "lon-1"), "not a complete join token");
@@ -133,7 +133,7 @@ fn refused_join_writes_nothing() {
     first.assert_refused(&format!("tandem nodes --token {}", token.secret), "scope");
     let secret = text(&first.json("tandem tokens create viewer --role viewer")["token"]).to_owned();
     second.assert_refused(&join(&enrolment::JoinToken { secret, ..token.clone() }.encode(), "lon-1"), "is unknown");
-    let ca = enrolment::Authority::generate().expect("a CA").certificate;
+    let ca = enrolment::SigningCa::generate().expect("a CA").certificate;
     second.assert_refused(
         &join(&enrolment::JoinToken { ca, ..token }.encode(), "lon-1"),
         "mistyped or from another node",
@@ -166,13 +166,15 @@ fn running_node_renews_its_certificate_and_admits_hosts_beside_a_public_one() {
     fs::write(first.etc.join("node.toml"), format!("{before}[http.tls]\ncert = {cert:?}\nkey = {key:?}\n"))
         .expect("writable");
     let process = Process::start(&mut first.command("tandem node"), lab.dir(), "node");
-    wait_until("the node serves", WAIT, || process.output().contains("takes calls"));
+    wait_until("the node serves", WAIT_TIMEOUT, || process.output().contains("takes calls"));
 
-    let next = enrolment::Authority::generate().expect("a CA");
+    let next = enrolment::SigningCa::generate().expect("a CA");
     fs::write(first.etc.join("ca.pem"), &next.trusted).expect("writable");
     fs::write(first.etc.join("ca.key"), next.key_pem()).expect("writable");
     process.signal("HUP");
-    wait_until("both listeners reload", WAIT, || process.output().matches("new certificates are in use").count() >= 2);
+    wait_until("both listeners reload", WAIT_TIMEOUT, || {
+        process.output().matches("new certificates are in use").count() >= 2
+    });
     let token = first.json(&format!("tandem cluster token --ca {}", cert.display()));
     second.install(&format!("tandem join {} --name lon-1", text(&token["token"])));
     assert_eq!((second.read("ca.pem"), second.read("secrets.key")), (next.trusted, kept_key));
@@ -182,7 +184,7 @@ fn running_node_renews_its_certificate_and_admits_hosts_beside_a_public_one() {
 /// its interface, and `await` polls a command.
 #[track_caller]
 fn on_own_host(script: &str) -> String {
-    const HOST: &str = r#"set -e
+    const HOST_SETUP_SCRIPT: &str = r#"set -e
         for dir in /etc /var/lib; do
             mkdir -p /mnt$dir.new /mnt$dir.work
             mount -t overlay -o lowerdir=$dir,upperdir=/mnt$dir.new,workdir=/mnt$dir.work none $dir
@@ -199,8 +201,10 @@ fn on_own_host(script: &str) -> String {
         await() { for _ in $(seq 150); do "$@" && return; sleep 0.2; done; cat /var/lib/tandem/node.log; false; }
         uplink
         "#;
-    let output =
-        page::world(&format!("{HOST}{script}")).env("EXECUTABLE", node::executable()).output().expect("it starts");
+    let output = page::world(&format!("{HOST_SETUP_SCRIPT}{script}"))
+        .env("EXECUTABLE", node::executable())
+        .output()
+        .expect("it starts");
     assert!(output.status.success(), "{output:?}");
     String::from_utf8_lossy(&output.stdout).into_owned()
 }
@@ -234,7 +238,7 @@ fn packaged_host_detects_its_address_and_is_joined_by_name() {
 
 #[test]
 fn kernel_forwarding_resumes_on_an_interface_that_is_created_again() {
-    if !tests::has(Tool::World) || !tests::need::has_fast_path() {
+    if !tests::has(Tool::World) || !tests::prerequisites::has_fast_path() {
         return;
     }
     let printed = on_own_host(

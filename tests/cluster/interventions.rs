@@ -12,7 +12,7 @@ use tests::{Agent, Cdr, Cluster, Lab, Page};
 
 use carrier::Carrier;
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The hosts of acme's PBX, and of a carrier that delivers calls to DIDs.
 const PBX: u8 = 151;
 const INBOUND: u8 = 152;
@@ -21,7 +21,7 @@ const LONDON: &str = "442079460000";
 const PREMIUM: &str = "8821300000";
 /// DIDs of acme: one at its PBX, and one that forwards to [`PREMIUM`].
 const OFFICE: &str = "442071230100";
-const FORWARDING: &str = "442071230101";
+const FORWARDING_DID: &str = "442071230101";
 const PORTED: &str = "442079460123";
 
 /// The bundled cluster, with a PBX that also receives calls.
@@ -36,13 +36,13 @@ fn serving(lab: &Lab) -> Cluster<'_> {
          egress = {{ gateways = ['{pbx}:5060'] }}\n\
          [[trunk]]\nname = 'inbound'\ningress = {{ from = ['{inbound}'], plan = 'retail', caller_policy = 'pass' }}\n\
          [[number]]\nnumber = '+{OFFICE}'\naccount = 'acme'\nto = 'trunk:acme-pbx'\n\
-         [[number]]\nnumber = '+{FORWARDING}'\naccount = 'acme'\nto = 'number:+{PREMIUM}'\n\
+         [[number]]\nnumber = '+{FORWARDING_DID}'\naccount = 'acme'\nto = 'number:+{PREMIUM}'\n\
          [[plan]]\nname = 'retail'\n\
          route = [{{ prefix = '44', trunks = ['alpha', 'beta'] }}, {{ prefix = '', trunks = ['beta'] }}]\n\
          [[ported]]\nnumber = '+{PORTED}'\nlrn = '+442079469999'\n\
          [[screen]]\nname = 'emergency'\nemergency = [{{ number = '999', trunks = ['alpha', 'beta'] }}]\n"
     );
-    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT_TIMEOUT);
     cluster
 }
 
@@ -64,11 +64,15 @@ impl Peers {
     #[track_caller]
     fn carry(&self, calls: [usize; 2]) {
         let has = || [self.alpha.talking(), self.beta.talking()];
-        assert!(self.alpha.talks(calls[0], WAIT) && self.beta.talks(calls[1], WAIT), "{:?} are not {calls:?}", has());
+        assert!(
+            self.alpha.talks(calls[0], WAIT_TIMEOUT) && self.beta.talks(calls[1], WAIT_TIMEOUT),
+            "{:?} are not {calls:?}",
+            has()
+        );
     }
 
     fn hang_up(&self) {
-        assert!(self.inbound.hang_up_all(WAIT) && self.pbx.hang_up_all(WAIT));
+        assert!(self.inbound.hang_up_all(WAIT_TIMEOUT) && self.pbx.hang_up_all(WAIT_TIMEOUT));
         self.carry([0, 0]);
     }
 }
@@ -78,7 +82,7 @@ impl Peers {
 fn follow(cluster: &mut Cluster<'_>, heading: &str, instead: &[(&str, &str)]) -> String {
     let commands = Page::read("operate/interventions.md").commands(heading);
     let output = commands.iter().map(|command| cluster.type_at("lon-1", command, instead)).collect();
-    cluster.wait_revision(cluster.member("lon-1").revision(), WAIT);
+    cluster.wait_revision(cluster.member("lon-1").revision(), WAIT_TIMEOUT);
     output
 }
 
@@ -90,7 +94,7 @@ fn refuses(node: &Member, command: &str, because: &str) {
 
 #[track_caller]
 fn wait_cdr(cluster: &Cluster<'_>, what: &str, is_it: impl Fn(&Cdr) -> bool) {
-    wait_until(what, WAIT, || {
+    wait_until(what, WAIT_TIMEOUT, || {
         let rows: Vec<Cdr> = cluster.members().iter().flat_map(Member::cdrs).collect();
         finals(&rows).values().any(|row| is_it(row))
     });
@@ -99,36 +103,42 @@ fn wait_cdr(cluster: &Cluster<'_>, what: &str, is_it: impl Fn(&Cdr) -> bool) {
 fn suspend(cluster: &mut Cluster<'_>, peers: &Peers) {
     let nodes = cluster.sip();
     for node in &nodes {
-        peers.pbx.dial(node, LONDON, WAIT).expect("answered");
+        peers.pbx.dial(node, LONDON, WAIT_TIMEOUT).expect("answered");
     }
-    peers.inbound.dial(&nodes[0], FORWARDING, WAIT).expect("forwarded at acme's cost");
-    peers.inbound.dial(&nodes[1], "4930123456", WAIT).expect("not a call of acme");
-    peers.pbx.dial(&nodes[2], "999", WAIT).expect("answered");
+    peers.inbound.dial(&nodes[0], FORWARDING_DID, WAIT_TIMEOUT).expect("forwarded at acme's cost");
+    peers.inbound.dial(&nodes[1], "4930123456", WAIT_TIMEOUT).expect("not a call of acme");
+    peers.pbx.dial(&nodes[2], "999", WAIT_TIMEOUT).expect("answered");
     peers.carry([4, 2]);
 
     let output = follow(cluster, "Suspend an account", &[]);
     assert!(output.contains("4 call(s) of acme") && output.contains("1 emergency call(s) continue"), "{output}");
     peers.carry([1, 1]);
     for node in &nodes {
-        assert_eq!(peers.pbx.dial(node, LONDON, WAIT), Err(403));
-        assert_eq!([OFFICE, FORWARDING].map(|did| peers.inbound.dial(node, did, WAIT)), [Err(480), Err(480)]);
-        assert!(["999", "112"].iter().all(|number| peers.pbx.dial(node, number, WAIT).is_ok()));
+        assert_eq!(peers.pbx.dial(node, LONDON, WAIT_TIMEOUT), Err(403));
+        assert_eq!(
+            [OFFICE, FORWARDING_DID].map(|did| peers.inbound.dial(node, did, WAIT_TIMEOUT)),
+            [Err(480), Err(480)]
+        );
+        assert!(["999", "112"].iter().all(|number| peers.pbx.dial(node, number, WAIT_TIMEOUT).is_ok()));
     }
     assert!(cluster.member("ams-1").cli(&["accounts"]).1.contains("suspended: acme"));
     wait_cdr(cluster, "the reason", |row| row.reason == "account suspended");
 
     follow(cluster, "Resume an account", &[]);
-    assert!(peers.pbx.dial(&nodes[0], LONDON, WAIT).is_ok() && peers.inbound.dial(&nodes[1], OFFICE, WAIT).is_ok());
+    assert!(
+        peers.pbx.dial(&nodes[0], LONDON, WAIT_TIMEOUT).is_ok()
+            && peers.inbound.dial(&nodes[1], OFFICE, WAIT_TIMEOUT).is_ok()
+    );
     refuses(cluster.member("fra-1"), "accounts suspend acne", "there is no account acne");
     peers.hang_up();
 }
 
 fn disable(cluster: &mut Cluster<'_>, peers: &Peers) {
     let nodes = cluster.sip();
-    peers.pbx.dial(&nodes[0], LONDON, WAIT).expect("answered");
+    peers.pbx.dial(&nodes[0], LONDON, WAIT_TIMEOUT).expect("answered");
     follow(cluster, "Disable a trunk", &[]);
-    assert!(nodes.iter().all(|node| peers.pbx.dial(node, LONDON, WAIT).is_ok()));
-    peers.pbx.dial(&nodes[0], "999", WAIT).expect("the trunk in service is tried first");
+    assert!(nodes.iter().all(|node| peers.pbx.dial(node, LONDON, WAIT_TIMEOUT).is_ok()));
+    peers.pbx.dial(&nodes[0], "999", WAIT_TIMEOUT).expect("the trunk in service is tried first");
     peers.carry([1, 4]);
     let fra = cluster.member("fra-1");
     assert!(fra.cli(&["trunks"]).1.contains("DISABLED until 20"));
@@ -137,15 +147,15 @@ fn disable(cluster: &mut Cluster<'_>, peers: &Peers) {
     let began = Instant::now();
     let (_, output) = fra.cli(&["trunks", "disable", "beta", "--for", "3s"]);
     assert!(output.contains("plan retail has no trunk in service"), "{output}");
-    assert_eq!(peers.pbx.dial(&fra.sip(), LONDON, WAIT), Err(503));
-    peers.pbx.dial(&fra.sip(), "999", WAIT).expect("an emergency call uses a disabled trunk");
-    wait_until("beta to return", WAIT, || peers.pbx.dial(&fra.sip(), LONDON, WAIT).is_ok());
+    assert_eq!(peers.pbx.dial(&fra.sip(), LONDON, WAIT_TIMEOUT), Err(503));
+    peers.pbx.dial(&fra.sip(), "999", WAIT_TIMEOUT).expect("an emergency call uses a disabled trunk");
+    wait_until("beta to return", WAIT_TIMEOUT, || peers.pbx.dial(&fra.sip(), LONDON, WAIT_TIMEOUT).is_ok());
     assert!(began.elapsed() >= Duration::from_secs(3));
-    wait_until("the key to be removed", WAIT, || fra.cli(&["export"]).1.matches("disabled_until").count() == 1);
+    wait_until("the key to be removed", WAIT_TIMEOUT, || fra.cli(&["export"]).1.matches("disabled_until").count() == 1);
     refuses(fra, "trunks disable alpha --until 2020-01-01T00:00:00Z", "in the future");
 
     follow(cluster, "Enable a trunk", &[]);
-    peers.pbx.dial(&nodes[2], LONDON, WAIT).expect("answered");
+    peers.pbx.dial(&nodes[2], LONDON, WAIT_TIMEOUT).expect("answered");
     peers.carry([3, 5]);
     peers.hang_up();
 }
@@ -153,9 +163,9 @@ fn disable(cluster: &mut Cluster<'_>, peers: &Peers) {
 fn end_calls(cluster: &mut Cluster<'_>, peers: &Peers) {
     let nodes = cluster.sip();
     for (node, number) in nodes.iter().zip([&format!("+{PREMIUM}"), &format!("00{PREMIUM}"), LONDON]) {
-        peers.pbx.dial(node, number, WAIT).expect("answered");
+        peers.pbx.dial(node, number, WAIT_TIMEOUT).expect("answered");
     }
-    peers.inbound.dial(&nodes[0], PREMIUM, WAIT).expect("not a call of acme");
+    peers.inbound.dial(&nodes[0], PREMIUM, WAIT_TIMEOUT).expect("not a call of acme");
     let output = follow(cluster, "End calls", &[]);
     assert!(
         output.contains("3 call(s) to 882 would be") && output.contains("2 call(s) of acme to 882 are"),
@@ -174,7 +184,7 @@ fn divert(cluster: &mut Cluster<'_>, peers: &Peers) {
     let nodes = cluster.sip();
     follow(cluster, "Divert a customer", &[]);
     assert!(cluster.member("fra-1").cli(&["numbers"]).1.contains("DIVERTED to number:+447700900123"));
-    assert!([OFFICE, FORWARDING].iter().all(|did| peers.inbound.dial(&nodes[2], did, WAIT).is_ok()));
+    assert!([OFFICE, FORWARDING_DID].iter().all(|did| peers.inbound.dial(&nodes[2], did, WAIT_TIMEOUT).is_ok()));
     peers.carry([2, 0]);
     assert_eq!(peers.pbx.talking(), 0);
     peers.hang_up();
@@ -183,8 +193,8 @@ fn divert(cluster: &mut Cluster<'_>, peers: &Peers) {
     refuses(cluster.member("fra-1"), "accounts divert acme 07700900123", "not an international number");
 
     follow(cluster, "End a diversion", &[]);
-    peers.inbound.dial(&nodes[0], OFFICE, WAIT).expect("answered");
-    assert!(peers.pbx.talks(1, WAIT));
+    peers.inbound.dial(&nodes[0], OFFICE, WAIT_TIMEOUT).expect("answered");
+    assert!(peers.pbx.talks(1, WAIT_TIMEOUT));
 }
 
 /// A script applies rows from version control, which know nothing of the interventions.
@@ -205,8 +215,8 @@ fn apply_over_interventions(cluster: &mut Cluster<'_>, peers: &Peers) {
     }
     let undo = output.rsplit('`').nth(1).expect("a command");
     cluster.type_at("lon-1", undo, &[]);
-    cluster.wait_revision(cluster.member("lon-1").revision(), WAIT);
-    assert_eq!(peers.pbx.dial(&cluster.sip()[0], LONDON, WAIT), Err(403));
+    cluster.wait_revision(cluster.member("lon-1").revision(), WAIT_TIMEOUT);
+    assert_eq!(peers.pbx.dial(&cluster.sip()[0], LONDON, WAIT_TIMEOUT), Err(403));
 }
 
 #[test]
@@ -251,32 +261,32 @@ fn scheduled_change_is_made_once_although_the_leader_dies() {
     let began = Instant::now();
     follow(&mut cluster, "Schedule a change", &[("2036-03-01T09:00:00Z", "2s")]);
     let leader = cluster.leader().expect("a leader");
-    peers.inbound.dial(&cluster.other_than(&leader).sip(), PORTED, WAIT).expect("answered");
+    peers.inbound.dial(&cluster.other_than(&leader).sip(), PORTED, WAIT_TIMEOUT).expect("answered");
     peers.carry([1, 0]);
     cluster.kill(&leader);
     let node = cluster.other_than(&leader);
-    wait_until("the cut-over", WAIT, || node.cli(&["export"]).1.matches("[[ported]]").count() == 0);
+    wait_until("the cut-over", WAIT_TIMEOUT, || node.cli(&["export"]).1.matches("[[ported]]").count() == 0);
     report(&format!("a change due after 2 s was made after {:.1?}, across a leader change", began.elapsed()));
     assert!(began.elapsed() >= Duration::from_secs(2));
-    peers.inbound.dial(&node.sip(), PORTED, WAIT).expect("answered");
-    assert!(peers.pbx.talks(1, WAIT));
+    peers.inbound.dial(&node.sip(), PORTED, WAIT_TIMEOUT).expect("answered");
+    assert!(peers.pbx.talks(1, WAIT_TIMEOUT));
 
     let (status, output) = node.cli(&["calls", "hangup", "--account", "acme"]);
     assert!(status == Some(1) && output.contains(&format!("no answer from {leader}")), "{output}");
-    assert!(peers.pbx.talks(0, WAIT), "a failed node keeps no call of another one up");
+    assert!(peers.pbx.talks(0, WAIT_TIMEOUT), "a failed node keeps no call of another one up");
 
     let errors = |node: &Member| schedules(node).iter().map(|row| row["error"].clone()).collect::<Vec<_>>();
-    wait_until("the failure", WAIT, || errors(node) == [json!(format!("there is no ported +{PORTED}"))]);
+    wait_until("the failure", WAIT_TIMEOUT, || errors(node) == [json!(format!("there is no ported +{PORTED}"))]);
     cluster.start_all();
     cluster.wait_formed();
     let failed = || cluster.members().iter().map(|node| node.metric("tandem_schedules_failed", "")).sum::<f64>();
-    wait_until("the metric", WAIT, || (failed() - 1.0).abs() < 0.5);
+    wait_until("the metric", WAIT_TIMEOUT, || (failed() - 1.0).abs() < 0.5);
 
     let node = cluster.member(&leader);
     let [made] = cut_overs(node)[..] else { panic!("{}", node.cli(&["history"]).1) };
     let (status, output) = node.cli(&["rollback", &made.to_string(), "--only"]);
     assert_eq!(status, Some(0), "{output}");
-    wait_until("the schedule to be refused", WAIT, || {
+    wait_until("the schedule to be refused", WAIT_TIMEOUT, || {
         errors(node)[0] == format!("it has already run, as revision {made}")
     });
     assert_eq!(cut_overs(node), [made]);
@@ -334,7 +344,8 @@ fn test_call_reports_what_the_carrier_did() {
         assert_eq!(status, Some(i32::from(result["passed"] != true)), "{output}");
         result
     };
-    let behaviours = [carrier::REPORTS, carrier::RECEIVES_NOTHING, carrier::MUTE, carrier::BUSY, carrier::RINGS];
+    let behaviours =
+        [carrier::REPORTS_LOSS, carrier::RECEIVES_NOTHING, carrier::MUTE, carrier::BUSY, carrier::NEVER_ANSWERS];
     let results = std::thread::scope(|scope| {
         behaviours.map(|behaviour| scope.spawn(move || test(behaviour))).map(|call| call.join().expect("no panic"))
     });
@@ -349,7 +360,10 @@ fn test_call_reports_what_the_carrier_did() {
     ];
     assert_eq!(results.each_ref().map(verdict), expected, "{results:#?}");
     let [pdd, answer] = ["pdd_ms", "answer_ms"].map(|key| Duration::from_millis(results[0][key].as_u64().expect(key)));
-    assert!(pdd >= carrier::DELAY && answer >= 2 * carrier::DELAY && pdd < answer, "{pdd:?} {answer:?}");
+    assert!(
+        pdd >= carrier::RESPONSE_DELAY && answer >= 2 * carrier::RESPONSE_DELAY && pdd < answer,
+        "{pdd:?} {answer:?}"
+    );
     assert_eq!(results[0]["audio"]["reported_lost"], 2);
     assert!(results.iter().all(|one| one["call"]["state"] == "ended"), "{results:#?}");
     assert_eq!(beta.most(), 0, "a test call never fails over");
@@ -360,9 +374,9 @@ fn test_call_reports_what_the_carrier_did() {
         lab.host(ALPHA)
     );
     cluster.apply(node.name(), &transcoding);
-    assert_eq!(verdict(&test(carrier::REPORTS)), json!([true, 200, "sound", "unconfirmed"]));
+    assert_eq!(verdict(&test(carrier::REPORTS_LOSS)), json!([true, 200, "sound", "unconfirmed"]));
 
-    let lossy = test(carrier::LOSES);
+    let lossy = test(carrier::LOSSY_ECHO);
     let loss = &lossy["gateways"][0]["checks"][4];
     assert!(loss["verdict"] == "failed" && loss["value"].as_f64().map(f64::round) == Some(10.0), "{lossy:#}");
 

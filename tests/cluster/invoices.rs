@@ -9,17 +9,17 @@ use tests::cluster::Member;
 use tests::page::Page;
 use tests::process::wait_until;
 use tests::tables::Tables;
-use tests::wall_clock::{HOUR, WallClock};
+use tests::wall_clock::{HOUR_SECONDS, WallClock};
 use tests::{Cluster, Lab, Node};
 
 use crate::accounts::balance;
 use crate::calls::wide_of;
 use crate::records::{running, written};
 
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
 /// 2031-01-31T20:00:00Z, three hours before February begins in Berlin.
-const EVENING: i64 = 22_310 * 24 * HOUR + 20 * HOUR;
+const MONTH_END_EVENING: i64 = 22_310 * 24 * HOUR_SECONDS + 20 * HOUR_SECONDS;
 const CALLS: i64 = 6;
 
 /// The accounts of the page, and a deck by which each call costs `fee`.
@@ -56,23 +56,23 @@ fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
     let (lab, page) = (Lab::shared(), Page::read("billing/invoices.md"));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
-    let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
+    let ahead = MONTH_END_EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
     clock.set(ahead);
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let revision = cluster.apply(NODES[0], &tables(&page, "1.111111"));
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     let offered = cluster.sip().iter().cycle().take(CALLS as usize).map(|node| pbx.call(node, "4420123456")).collect();
-    let answered: HashSet<String> = pbx.settle(offered, WAIT).answered.into_iter().collect();
+    let answered: HashSet<String> = pbx.settle(offered, WAIT_TIMEOUT).answered.into_iter().collect();
     assert_eq!(cluster.member(NODES[0]).cli(&["invoices", "close", "2031-01", "--account", "acme"]).0, Some(2));
-    pbx.hang_up_all(WAIT);
+    pbx.hang_up_all(WAIT_TIMEOUT);
     written(&cluster, &[], &answered);
     let owed = |member: &Member| -balance(&member.json(&["accounts"]), "acme");
-    wait_until("the calls are charged", WAIT, || owed(cluster.member(NODES[0])) == CALLS * 1_111_111);
+    wait_until("the calls are charged", WAIT_TIMEOUT, || owed(cluster.member(NODES[0])) == CALLS * 1_111_111);
 
-    clock.set(ahead + 4 * HOUR);
+    clock.set(ahead + 4 * HOUR_SECONDS);
     let is_ready = |member: &Member| member.cli(&["invoices", "close", "2031-01", "--dry-run"]).0 == Some(0);
-    wait_until("the store is complete", WAIT, || NODES.iter().all(|name| is_ready(cluster.member(name))));
+    wait_until("the store is complete", WAIT_TIMEOUT, || NODES.iter().all(|name| is_ready(cluster.member(name))));
     let urls = NODES.map(|name| cluster.member(name).node().url());
     let results = std::thread::scope(|scope| {
         let close = |url: &String| tests::node::run(&["invoices", "close", "2031-01", "--node", url]).1;
@@ -89,16 +89,18 @@ fn a_month_is_invoiced_once_on_any_node_then_rerated_and_restored() {
     assert!(typed(cluster.member(NODES[2]), &page, "Statements").contains("-7.94"));
 
     let revision = cluster.apply(NODES[0], &tables(&page, "1"));
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     assert!(typed(cluster.member(NODES[0]), &page, "Re-rating").contains("INV-000002"));
     cluster.kill(NODES[2]);
     cluster.restart(NODES[2]);
     cluster.wait_formed();
-    wait_until("the store is complete", WAIT, || cluster.member(NODES[2]).cli(&["rerate", "2031-01"]).0 == Some(0));
+    wait_until("the store is complete", WAIT_TIMEOUT, || {
+        cluster.member(NODES[2]).cli(&["rerate", "2031-01"]).0 == Some(0)
+    });
     assert!(!typed(cluster.member(NODES[2]), &page, "Re-rating").contains("INV-"));
     // Paid, so that its status is the same by the true clock of the restored node.
     cluster.member(NODES[0]).json(&["accounts", "pay", "acme", "10.00", "--ref", "INV-000001"]);
-    wait_until("all nodes have the payment", WAIT, || NODES.iter().all(|name| owed(cluster.member(name)) < 0));
+    wait_until("all nodes have the payment", WAIT_TIMEOUT, || NODES.iter().all(|name| owed(cluster.member(name)) < 0));
     let listing = cluster.member(NODES[0]).json(&["invoices"]);
     let total = |invoice: &Value| millionths(invoice["total"].as_str().expect("a total"));
     let totals: Vec<i64> = listing["invoices"].as_array().expect("a list").iter().map(total).collect();
@@ -176,7 +178,9 @@ fn one_off_charges_are_invoiced_corrected_paid_and_closed_automatically() {
     type_twice("One-off charges");
     run("accounts charge acme 100 Setup --date 2020-10-05 --ref setup");
     run("accounts charge us 7 Rent --date 2020-12-05 --ref rent");
-    wait_until("the store is complete", WAIT, || node.cli(&["invoices", "close", "2020-12", "--dry-run"]).0 == Some(0));
+    wait_until("the store is complete", WAIT_TIMEOUT, || {
+        node.cli(&["invoices", "close", "2020-12", "--dry-run"]).0 == Some(0)
+    });
     let left = run("invoices close 2020-12")["uninvoiced"].take();
     let left: Vec<_> =
         left.as_array().expect("a list").iter().map(|it| [it["cause"].clone(), it["amount"].clone()]).collect();
@@ -197,7 +201,7 @@ fn one_off_charges_are_invoiced_corrected_paid_and_closed_automatically() {
     run("invoices close 2020-10");
     run("accounts charge acme 10 Support --date 2021-01-05 --ref support");
     configure(&page.blocks("Close periods automatically").concat(), "");
-    wait_until("the month closes by itself", WAIT, || documents(&node).len() == corrected.len() + 2);
+    wait_until("the month closes by itself", WAIT_TIMEOUT, || documents(&node).len() == corrected.len() + 2);
     assert!(run("accounts pay us 11.90 --ref SEPA/INV-000007")["warning"].is_string(), "it is the invoice of acme");
     run("accounts pay acme 11.90 --ref SEPA/INV-000007");
     assert_eq!(documents(&node)[corrected.len()..], ["119.00 open", "11.90 paid"]);

@@ -8,11 +8,11 @@ use tests::{Cluster, Lab};
 
 use crate::calls::wide;
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for a takeover, including detecting the node's failure.
-const MOVED: Duration = Duration::from_secs(15);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// The columns of an operator's terminal.
-const TERMINAL: usize = 80;
+const TERMINAL_WIDTH: usize = 80;
 
 /// The only call, as a node explains it.
 #[track_caller]
@@ -39,7 +39,7 @@ fn a_call_that_was_moved_twice_is_reported_in_parts_and_what_is_lost_is_named() 
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let fra = cluster.member("fra-1").sip();
-    pbx.dial(&fra, "4420123456", WAIT).expect("it is answered");
+    pbx.dial(&fra, "4420123456", WAIT_TIMEOUT).expect("it is answered");
     let id = only(&cluster, "lon-1");
     let call = explained(&cluster, "ams-1", &id);
     assert!(call["node"] == "fra-1" && call["moves"].is_null() && call["missing"].is_null(), "{call}");
@@ -72,7 +72,7 @@ fn a_call_that_was_moved_twice_is_reported_in_parts_and_what_is_lost_is_named() 
                 .any(|what| what.starts_with("taken over from fra-1, which is drained"))
         );
     }
-    wait_until("its parties have followed", MOVED, || {
+    wait_until("its parties have followed", TAKEOVER_TIMEOUT, || {
         reported(&explained(&cluster, &successor, &id), &successor, "note")
             .iter()
             .filter(|what| what.ends_with("follows"))
@@ -83,7 +83,7 @@ fn a_call_that_was_moved_twice_is_reported_in_parts_and_what_is_lost_is_named() 
     cluster.member("lon-1").cli(&["cluster", "undrain", "fra-1"]);
     cluster.kill(&successor);
     let asked = if successor == "ams-1" { "lon-1" } else { "ams-1" };
-    wait_until("another node has it", MOVED, || {
+    wait_until("another node has it", TAKEOVER_TIMEOUT, || {
         let (status, shown) = cluster.member(asked).cli(&["calls", "show", &id, "--json"]);
         let call: Value = serde_json::from_str(&shown).unwrap_or_default();
         status == Some(0) && call["state"] == "connected" && call["node"] != *successor
@@ -94,7 +94,7 @@ fn a_call_that_was_moved_twice_is_reported_in_parts_and_what_is_lost_is_named() 
     assert_eq!(call["missing"][0]["node"], *successor, "its part is gone with it: {call}");
     let (status, drawn) = cluster.member(asked).cli(&["calls", "show", &id]);
     assert_eq!(status, Some(0), "{drawn}");
-    assert!(drawn.lines().all(|line| line.chars().count() <= TERMINAL), "{drawn}");
+    assert!(drawn.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH), "{drawn}");
     let words = [
         format!("⇄ taken over from {successor}, which is lost"),
         format!("{successor} also carried it but does not respond"),

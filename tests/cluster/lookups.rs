@@ -14,8 +14,8 @@ use tests::{Agent, Cdr, Cluster, Lab, Node, timing};
 use crate::events::clients::Stream;
 use servers::Server;
 
-const WAIT: Duration = Duration::from_secs(20);
-const TIMEOUT: Duration = Duration::from_secs(2);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
 /// The route of this number is beta, and that of all others alpha.
 const LRN: &str = "+13035550000";
 /// The caller ID of an [`Agent`].
@@ -29,7 +29,7 @@ fn tables(lab: &Lab, server: &Server) -> Tables {
         .egress("beta", lab.host(SECOND_GATEWAY), "udp")
         .with("[[plan]]\nname = 'retail'\nroute = [{ prefix = '', trunks = 'alpha' }, { prefix = '1303', trunks = 'beta' }]")
         .with(&format!("[[lookup]]\nname = 'lrn'\nurl = '{}'\nprovides = 'lrn'\ncache_seconds = 600", server.url()))
-        .with(&format!("timeout_ms = {}", TIMEOUT.as_millis()))
+        .with(&format!("timeout_ms = {}", LOOKUP_TIMEOUT.as_millis()))
 }
 
 /// A node with one lookup, and its peers.
@@ -52,10 +52,10 @@ impl<'lab> Rig<'lab> {
     /// Waits until a call is answered, ends it and checks its CDR. Returns the CDR.
     #[track_caller]
     fn ends(&self, call: &str, trunk: &str, outcome: &str) -> Cdr {
-        assert_eq!(self.pbx.settle(vec![call.to_owned()], WAIT).answered.len(), 1, "{}", self.node.log());
+        assert_eq!(self.pbx.settle(vec![call.to_owned()], WAIT_TIMEOUT).answered.len(), 1, "{}", self.node.log());
         self.pbx.hang_up(call, &self.node.sip());
         let find = || self.node.cdrs().into_iter().find(|row| row.ingress_call_id == call);
-        wait_until("the CDR", WAIT, || find().is_some());
+        wait_until("the CDR", WAIT_TIMEOUT, || find().is_some());
         let row = find().expect("found");
         assert_eq!((&*row.egress_trunk, &*row.lookups), (trunk, &*format!("lrn={outcome}")), "{}", self.node.log());
         row
@@ -65,61 +65,61 @@ impl<'lab> Rig<'lab> {
 fn is_right_wrong_slow_and_back<'lab>(lab: &'lab Lab, server: &Server) -> Rig<'lab> {
     let rig = Rig::start(lab, server);
     let call = rig.call("12025550100");
-    server.query("12025550100", WAIT).expect("queried").ported();
+    server.query("12025550100", WAIT_TIMEOUT).expect("queried").ported();
     let id = rig.ends(&call, "beta", "answered").call_id;
     let (_, trace) = rig.node.cli(&["calls", "show", &id]);
     assert!(trace.contains(&format!("lookup lrn: answered, LRN {LRN}")), "{trace}");
 
     let call = rig.call("12025550101");
-    server.query("12025550101", WAIT).expect("queried").answer("+8821300000");
+    server.query("12025550101", WAIT_TIMEOUT).expect("queried").answer("+8821300000");
     rig.ends(&call, "alpha", "invalid");
 
     let began = Instant::now();
     let slow: Vec<String> = (2..7).map(|last| rig.call(&format!("1202555010{last}"))).collect();
-    assert_eq!(rig.pbx.settle(slow.clone(), WAIT).answered.len(), 5);
+    assert_eq!(rig.pbx.settle(slow.clone(), WAIT_TIMEOUT).answered.len(), 5);
     let waited = began.elapsed();
-    assert!(waited >= TIMEOUT, "{waited:?}");
+    assert!(waited >= LOOKUP_TIMEOUT, "{waited:?}");
     rig.ends(&slow[4], "alpha", "timeout");
-    server.query("12025550106", WAIT).expect("queried").ported();
+    server.query("12025550106", WAIT_TIMEOUT).expect("queried").ported();
 
-    wait_until("the breaker opens", WAIT, || rig.node.log().contains("calls no longer wait for it"));
+    wait_until("the breaker opens", WAIT_TIMEOUT, || rig.node.log().contains("calls no longer wait for it"));
     let delay = rig.ends(&rig.call("12025550107"), "alpha", "breaker_open").pdd_ms.expect("measured");
     report(&format!("{}: five calls waited {waited:.2?} for the dead server, the next {delay} ms", server.url()));
-    timing::within("PDD with an open breaker", Duration::from_millis(delay), TIMEOUT / 2);
+    timing::within("PDD with an open breaker", Duration::from_millis(delay), LOOKUP_TIMEOUT / 2);
     rig.ends(&rig.call("12025550100"), "beta", "cached");
 
-    wait_until("a probe closes the breaker", WAIT, || {
+    wait_until("a probe closes the breaker", WAIT_TIMEOUT, || {
         rig.call("12025550108");
-        server.query("12025550108", TIMEOUT / 8).into_iter().for_each(servers::Query::ported);
+        server.query("12025550108", LOOKUP_TIMEOUT / 8).into_iter().for_each(servers::Query::ported);
         rig.node.log().contains("the server responds again")
     });
     let call = rig.call("12025550109");
-    server.query("12025550109", WAIT).expect("queried").ported();
+    server.query("12025550109", WAIT_TIMEOUT).expect("queried").ported();
     rig.ends(&call, "beta", "answered");
     assert!(rig.node.metric("tandem_lookups_total", "outcome=\"timeout\"") >= 5.0);
     rig
 }
 
 #[test]
-fn sip_server_is_right_wrong_slow_and_back() {
+fn sip_lookup_handles_valid_invalid_and_slow_replies_and_recovers() {
     let lab = Lab::shared();
     let server = Server::sip(&lab);
     let rig = is_right_wrong_slow_and_back(&lab, &server);
     assert!(server.receives("ACK"));
 
     let call = rig.call("12025550110");
-    server.query("12025550110", WAIT).expect("queried").respond("200 OK\r\nContact: <sip:h>");
+    server.query("12025550110", WAIT_TIMEOUT).expect("queried").respond("200 OK\r\nContact: <sip:h>");
     assert!(server.receives("BYE"));
     rig.ends(&call, "alpha", "error");
 
     let call = rig.call("12025550111");
-    server.query("12025550111", WAIT).expect("queried").respond("100 Trying");
+    server.query("12025550111", WAIT_TIMEOUT).expect("queried").respond("100 Trying");
     assert!(server.receives("CANCEL"));
     rig.ends(&call, "alpha", "timeout");
 }
 
 #[test]
-fn http_server_is_right_wrong_slow_back_and_down() {
+fn http_lookup_handles_valid_invalid_and_slow_replies_and_an_outage() {
     let lab = Lab::shared();
     let server = Server::http(&lab);
     let rig = is_right_wrong_slow_and_back(&lab, &server);
@@ -128,7 +128,7 @@ fn http_server_is_right_wrong_slow_back_and_down() {
 }
 
 #[test]
-fn enum_server_is_right_wrong_slow_and_back() {
+fn enum_lookup_handles_valid_invalid_and_slow_replies_and_recovers() {
     let lab = Lab::shared();
     is_right_wrong_slow_and_back(&lab, &Server::dns(&lab));
 }
@@ -152,38 +152,38 @@ fn pending_lookup_and_expected_callback_survive_their_node() {
          location = {{ country = 'GB', city = 'London', street = 'High St', house_number = '1' }}\n",
         server.url()
     );
-    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT_TIMEOUT);
     let (victim, survivor) = (cluster.member("lon-1").sip(), cluster.member("fra-1").sip());
-    assert_eq!(pbx.dial(&survivor, DID, WAIT), Err(480));
+    assert_eq!(pbx.dial(&survivor, DID, WAIT_TIMEOUT), Err(480));
 
     let events = Stream::open(&cluster.member("fra-1").node().url(), "", &[]).expect("opens");
-    let call = office.dial(&victim, "999", WAIT).expect("answered");
+    let call = office.dial(&victim, "999", WAIT_TIMEOUT).expect("answered");
     let event = || events.events().into_iter().find(|event| event["type"] == "call.emergency");
-    wait_until("the notification", WAIT, || event().is_some());
+    wait_until("the notification", WAIT_TIMEOUT, || event().is_some());
     let data = event().expect("found")["data"].clone();
     assert_eq!([&data["emergency_location"], &data["caller_out"]], ["1 High St, London, GB", &*format!("+{DID}")]);
     office.hang_up(&call, &victim);
-    assert!(e911.talks(0, WAIT));
+    assert!(e911.talks(0, WAIT_TIMEOUT));
 
     let kept = |cluster: &Cluster<'_>| {
         cluster.members().iter().map(|node| node.metric("tandem_checkpoints_kept", "")).sum::<f64>()
     };
-    wait_until("no call is replicated", WAIT, || kept(&cluster) < 1.0);
+    wait_until("no call is replicated", WAIT_TIMEOUT, || kept(&cluster) < 1.0);
     let call = pbx.call(&victim, "12025550100");
-    server.query("12025550100", WAIT).expect("queried").respond("100 Trying");
-    wait_until("the waiting call is replicated", WAIT, || kept(&cluster) >= 1.0);
+    server.query("12025550100", WAIT_TIMEOUT).expect("queried").respond("100 Trying");
+    wait_until("the waiting call is replicated", WAIT_TIMEOUT, || kept(&cluster) >= 1.0);
     cluster.kill("lon-1");
-    wait_until("the new node's lookup routes the call", WAIT, || {
+    wait_until("the new node's lookup routes the call", WAIT_TIMEOUT, || {
         server.query("12025550100", Duration::from_millis(100)).into_iter().for_each(servers::Query::ported);
         beta.talking() == 1
     });
-    assert_eq!(pbx.settle(vec![call], WAIT).answered.len(), 1, "{}", cluster.logs());
+    assert_eq!(pbx.settle(vec![call], WAIT_TIMEOUT).answered.len(), 1, "{}", cluster.logs());
 
     for _ in 0..2 {
-        pbx.dial(&survivor, DID, WAIT).expect("a callback passes the suspension and the channel limits");
+        pbx.dial(&survivor, DID, WAIT_TIMEOUT).expect("a callback passes the suspension and the channel limits");
     }
-    assert!(office.talks(2, WAIT) && pbx.hang_up_all(WAIT));
-    wait_until("the CDRs", WAIT, || {
+    assert!(office.talks(2, WAIT_TIMEOUT) && pbx.hang_up_all(WAIT_TIMEOUT));
+    wait_until("the CDRs", WAIT_TIMEOUT, || {
         let rows: Vec<Cdr> = cluster.members().iter().flat_map(Member::cdrs).collect();
         let count = |is_it: fn(&Cdr) -> bool| finals(&rows).values().filter(|row| is_it(row)).count();
         count(|row| row.lookups == "lrn=answered" && row.node != "lon-1") == 1

@@ -6,18 +6,18 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 use tests::cluster::Member;
-use tests::need::{self, Tool};
 use tests::page::Page;
+use tests::prerequisites::{self, Tool};
 use tests::process::{Process, wait_until};
-use tests::wall_clock::{HOUR, WallClock};
+use tests::wall_clock::{HOUR_SECONDS, WallClock};
 use tests::{Cluster, Lab, Node};
 
 use crate::sign_in::{accept, send};
 
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
 /// 2031-01-31T22:00:00Z
-const EVENING: i64 = 22_310 * 24 * HOUR + 22 * HOUR;
+const MONTH_END_EVENING: i64 = 22_310 * 24 * HOUR_SECONDS + 22 * HOUR_SECONDS;
 const LOGIN: &str = "username = 'tandem'\npassword = 'correct horse'";
 const ACCOUNTS: &str = r#"
 [[account]]
@@ -58,13 +58,13 @@ impl Server {
         let host = lab.host(last);
         let made = rcgen::generate_simple_self_signed([host.to_string()]).expect("a certificate");
         lab.write("smtp.pem", &(made.cert.pem() + &made.signing_key.serialize_pem()));
-        let mut command = Command::new(need::python());
+        let mut command = Command::new(prerequisites::python());
         command
             .arg(concat!(env!("CARGO_MANIFEST_DIR"), "/cluster/mail/server.py"))
             .arg(host.to_string())
             .arg(lab.dir());
         let process = Process::start(&mut command, lab.dir(), &format!("smtp-{last}"));
-        wait_until("the SMTP server listens", WAIT, || process.output().contains("listening"));
+        wait_until("the SMTP server listens", WAIT_TIMEOUT, || process.output().contains("listening"));
         Self { process, host, certificate: made.cert.pem() }
     }
 
@@ -106,14 +106,14 @@ fn typed(member: &Member, page: &str, heading: &str) -> String {
 
 #[test]
 fn mail_is_encrypted_retried_and_survives_the_leader() {
-    if !need::has(Tool::Smtp) {
+    if !prerequisites::has(Tool::Smtp) {
         return;
     }
     let lab = Lab::shared();
     let (server, untrusted) = (Server::start(&lab, 201), Server::start(&lab, 202));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     let [clock, ..] = NODES.map(|name| WallClock::of(&mut cluster, &lab, name));
-    let ahead = EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
+    let ahead = MONTH_END_EVENING - SystemTime::UNIX_EPOCH.elapsed().expect("after 1970").as_secs().cast_signed();
     clock.set(ahead);
     for name in NODES {
         cluster.set_variable(name, "SSL_CERT_FILE", &lab.write("trusted.pem", &server.certificate).to_string_lossy());
@@ -122,32 +122,32 @@ fn mail_is_encrypted_retried_and_survives_the_leader() {
     cluster.wait_formed();
     only_safe_settings_deliver(&cluster, &server, &untrusted);
 
-    cluster.wait_revision(cluster.apply(NODES[0], ACCOUNTS), WAIT);
-    wait_until("the fee is posted", WAIT, || run(cluster.member(NODES[0]), "accounts").contains("-10"));
+    cluster.wait_revision(cluster.apply(NODES[0], ACCOUNTS), WAIT_TIMEOUT);
+    wait_until("the fee is posted", WAIT_TIMEOUT, || run(cluster.member(NODES[0]), "accounts").contains("-10"));
     let greylisted = lab.write("ap@acme.example", "451 4.7.1 Greylisted");
     let unknown = lab.write("gone@acme.example", "550 5.1.1 No such user");
-    clock.set(ahead + 3 * HOUR);
-    wait_until("the month has closed by itself, and both mails are refused", WAIT, || {
+    clock.set(ahead + 3 * HOUR_SECONDS);
+    wait_until("the month has closed by itself, and both mails are refused", WAIT_TIMEOUT, || {
         cluster.members().iter().all(|it| statuses(it) == "failed retrying")
     });
     let shown = run(cluster.member(NODES[1]), "mail --failed");
     assert!(shown.contains("451 Greylisted") && shown.contains("550 No such user"), "{shown}");
     let unclosed = |member: &Member| member.metric("tandem_accounts_unclosed", "");
-    wait_until("the incomplete invoice is held back", WAIT, || {
+    wait_until("the incomplete invoice is held back", WAIT_TIMEOUT, || {
         cluster.members().iter().map(unclosed).sum::<f64>() == 1.0
     });
     let failed = |member: &Member| member.metric("tandem_mail_unsent", "status=\"failed\"");
-    wait_until("the metric shows it", WAIT, || cluster.members().iter().map(failed).sum::<f64>() == 1.0);
+    wait_until("the metric shows it", WAIT_TIMEOUT, || cluster.members().iter().map(failed).sum::<f64>() == 1.0);
 
     let leader = cluster.leader().expect("a leader");
     cluster.kill(&leader);
     std::fs::remove_file(greylisted).and(std::fs::remove_file(unknown)).expect("removed");
-    wait_until("the next leader sends it", WAIT, || statuses(cluster.other_than(&leader)) == "failed sent");
+    wait_until("the next leader sends it", WAIT_TIMEOUT, || statuses(cluster.other_than(&leader)) == "failed sent");
     cluster.restart(&leader);
     cluster.wait_formed();
     let member = cluster.member(&leader);
     run(member, "mail retry");
-    wait_until("the failed one is sent", WAIT, || statuses(member) == "sent sent");
+    wait_until("the failed one is sent", WAIT_TIMEOUT, || statuses(member) == "sent sent");
     invoice_has_arrived_once(&lab, member, &server);
     notice_and_warning_arrive(&lab, &cluster, &server);
     assert!(!cluster.logs().contains("correct horse"));
@@ -194,7 +194,8 @@ fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
         assert!(std::fs::read(lab.path(&format!("INV-000001.{format}"))).expect("attached") == downloaded, "{format}");
     }
     let validator = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/billing/documents/tests/documents/validate.py");
-    let report = Command::new(need::python()).arg(validator).arg(lab.path("INV-000001.xml")).output().expect("it runs");
+    let report =
+        Command::new(prerequisites::python()).arg(validator).arg(lab.path("INV-000001.xml")).output().expect("it runs");
     assert!(report.status.success() && report.stdout.is_empty(), "{report:?}");
     run(member, "accounts pay acme 11.90 --ref bank-1");
     let journal = typed(member, "billing/invoice-formats.md", "Journal");
@@ -218,10 +219,10 @@ fn notice_and_warning_arrive(lab: &Lab, cluster: &Cluster<'_>, server: &Server) 
     typed(member, "billing/mail.md", "");
     typed(member, "billing/mail.md", "What is sent");
     run(member, "mail notice retail");
-    wait_until("each is sent once", WAIT, || statuses(member) == ["sent"; 5].join(" "));
+    wait_until("each is sent once", WAIT_TIMEOUT, || statuses(member) == ["sent"; 5].join(" "));
     lab.write("gone@acme.example", "550 5.1.1 No such user");
     cluster.apply(NODES[0], &ACCOUNTS.replace("email =", "warn_below = '5'\nemail ="));
-    wait_until("one warning fails", WAIT, || statuses(member).starts_with("failed sent"));
+    wait_until("one warning fails", WAIT_TIMEOUT, || statuses(member).starts_with("failed sent"));
     typed(member, "billing/mail.md", "Failed mail");
     assert!(statuses(member).starts_with("cancelled sent"));
     let (notices, warnings) =
@@ -233,7 +234,7 @@ fn notice_and_warning_arrive(lab: &Lab, cluster: &Cluster<'_>, server: &Server) 
 
 #[test]
 fn colleague_is_invited_and_resets_a_forgotten_password_by_mail() {
-    if !need::has(Tool::Smtp) {
+    if !prerequisites::has(Tool::Smtp) {
         return;
     }
     let lab = Lab::shared();
@@ -245,7 +246,7 @@ fn colleague_is_invited_and_resets_a_forgotten_password_by_mail() {
     let at = |path: &str| format!("{}{path}", node.url());
     let mailed_link = |to: &str, subject: &str| {
         let find = || server.received(subject).into_iter().find(|mail| mail["to"] == to);
-        wait_until(subject, WAIT, || find().is_some());
+        wait_until(subject, WAIT_TIMEOUT, || find().is_some());
         let mail = find().expect("it has arrived");
         let mut words = mail["body"].as_str().expect("text").split_whitespace();
         at(words.find_map(|word| word.strip_prefix("https://portal.test")).expect("the configured address"))

@@ -3,14 +3,14 @@
 use std::time::{Duration, Instant};
 
 use tests::audio::{self, G711::Pcma};
-use tests::handset::{Dtmf, Options};
+use tests::handset::{Dtmf, HandsetOptions};
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Cluster, Handset, Lab, Node};
 
 use crate::accounts::balance;
 
-const WAIT: Duration = Duration::from_secs(15);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 const MENU: &str = "442071230000";
 const GROUP: &str = "442071230001";
 /// The tones of the two prompts, and of the built-in ringback.
@@ -70,19 +70,23 @@ fn tables(lab: &Lab) -> Tables {
 }
 
 fn members(lab: &Lab) -> [Handset; 2] {
-    MEMBERS.map(|host| Handset::bind(lab, host, PORT, Options { responds: 180, ..Options::new(Pcma, tone_of(host)) }))
+    MEMBERS.map(|host| {
+        Handset::bind(lab, host, PORT, HandsetOptions { responds: 180, ..HandsetOptions::new(Pcma, tone_of(host)) })
+    })
 }
 
 /// Waits until each member has received `invites` INVITEs, lets the second one answer, and ends the call.
 #[track_caller]
 fn second_member_answers((caller, host): (&Handset, u8), members: &[Handset; 2], invites: usize) {
-    wait_until("both members ring", WAIT, || members.iter().all(|member| member.requests("INVITE").len() == invites));
+    wait_until("both members ring", WAIT_TIMEOUT, || {
+        members.iter().all(|member| member.requests("INVITE").len() == invites)
+    });
     members[1].answer();
     caller.wait_tone(tone_of(MEMBERS[1]));
     members[1].wait_tone(tone_of(host));
-    wait_until("the first member stops ringing", WAIT, || members[0].requests("CANCEL").len() == invites);
+    wait_until("the first member stops ringing", WAIT_TIMEOUT, || members[0].requests("CANCEL").len() == invites);
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the member's call ends", WAIT, || !members[1].is_talking());
+    wait_until("the member's call ends", WAIT_TIMEOUT, || !members[1].is_talking());
 }
 
 #[test]
@@ -92,8 +96,11 @@ fn digits_of_each_method_lead_through_a_submenu_to_a_ring_group() {
     let members = members(&lab);
     let methods: [&[Dtmf]; 3] = [&[Dtmf::Events], &[Dtmf::Info], &[Dtmf::Tones]];
     for ((host, methods), calls) in (10..).zip(methods).zip(1..) {
-        let options =
-            Options { events: methods != [Dtmf::Tones], srtp: host == 10, ..Options::new(Pcma, tone_of(host)) };
+        let options = HandsetOptions {
+            events: methods != [Dtmf::Tones],
+            srtp: host == 10,
+            ..HandsetOptions::new(Pcma, tone_of(host))
+        };
         let caller = Handset::bind(&lab, host, PORT, options);
         assert_eq!(caller.call(&node.sip(), MENU), 200, "{}", node.log());
         caller.wait_tone(MAIN_HZ);
@@ -119,7 +126,7 @@ fn a_call_takes_one_channel_of_the_account_from_the_menu_to_the_phone() {
     let node = Node::start(&lab, &Tables::default().with(&limited).with(&carrier));
     let members = members(&lab);
     let [first, second, third] =
-        [13, 14, 15].map(|host| Handset::bind(&lab, host, PORT, Options::new(Pcma, tone_of(host))));
+        [13, 14, 15].map(|host| Handset::bind(&lab, host, PORT, HandsetOptions::new(Pcma, tone_of(host))));
     assert_eq!(first.call(&node.sip(), MENU), 200, "{}", node.log());
     first.wait_tone(MAIN_HZ);
     assert_eq!(second.call(&node.sip(), MENU), 503);
@@ -143,7 +150,7 @@ fn a_call_through_a_menu_is_rounded_once_when_it_is_charged_and_when_it_is_rerat
         )));
     };
     set_rate("0.06");
-    let (members, caller) = (members(&lab), Handset::bind(&lab, 13, PORT, Options::new(Pcma, tone_of(13))));
+    let (members, caller) = (members(&lab), Handset::bind(&lab, 13, PORT, HandsetOptions::new(Pcma, tone_of(13))));
     assert_eq!(caller.call(&node.sip(), MENU), 200, "{}", node.log());
     caller.wait_tone(MAIN_HZ);
     caller.press("142", &[Dtmf::Events]);
@@ -152,12 +159,12 @@ fn a_call_through_a_menu_is_rounded_once_when_it_is_charged_and_when_it_is_rerat
     let last = node.wait_cdrs(1).into_iter().find(|cdr| cdr.last).expect("a final CDR");
     let period = format!("{}..{}", &node.cdrs()[0].started[..10], &last.ended[..10]);
     let rerate = || node.json(&["rerate", &period, "--account", "acme"])["accounts"][0]["result"].clone();
-    wait_until("the store has both legs", WAIT, || rerate()["calls"] == 2);
+    wait_until("the store has both legs", WAIT_TIMEOUT, || rerate()["calls"] == 2);
     assert_eq!([&rerate()["charged"], &rerate()["rerated"]], ["0.07", "0.07"]);
     set_rate("0.12");
     node.json(&["rerate", &period, "--account", "acme", "--post", "wrong deck"]);
     assert_eq!([&rerate()["rerated"], &rerate()["difference"]], ["0.13", "0.00"]);
-    wait_until("the ledger has the new price", WAIT, || balance(&node.json(&["accounts"]), "acme") == -130_000);
+    wait_until("the ledger has the new price", WAIT_TIMEOUT, || balance(&node.json(&["accounts"]), "acme") == -130_000);
 }
 
 #[test]
@@ -166,10 +173,10 @@ fn a_menu_keeps_its_digits_and_a_group_rings_again_when_their_node_is_killed() {
     let lab = Lab::shared();
     let mut cluster = Cluster::three_sites(&lab);
     let revision = cluster.apply("fra-1", tables(&lab).text());
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     let (members, ingress) = (members(&lab), cluster.member("lon-1").sip());
     let [waiting, dialling, listening] =
-        [10, 11, 12].map(|host| Handset::bind(&lab, host, PORT, Options::new(Pcma, tone_of(host))));
+        [10, 11, 12].map(|host| Handset::bind(&lab, host, PORT, HandsetOptions::new(Pcma, tone_of(host))));
     waiting.dial(&ingress, GROUP);
     for caller in [&dialling, &listening] {
         assert_eq!(caller.call(&ingress, MENU), 200);
@@ -179,11 +186,11 @@ fn a_menu_keeps_its_digits_and_a_group_rings_again_when_their_node_is_killed() {
     }
     dialling.press("4", &[Dtmf::Events]);
     let kept = || ["fra-1", "ams-1"].map(|name| cluster.member(name).metric("tandem_checkpoints_kept", ""));
-    wait_until("all calls have a standby", WAIT, || kept().iter().sum::<f64>() >= 3.0);
+    wait_until("all calls have a standby", WAIT_TIMEOUT, || kept().iter().sum::<f64>() >= 3.0);
 
     let killed = Instant::now();
     cluster.kill("lon-1");
-    wait_until("the group rings again", WAIT, || members[0].requests("INVITE").len() == 2);
+    wait_until("the group rings again", WAIT_TIMEOUT, || members[0].requests("INVITE").len() == 2);
     let ringing = killed.elapsed();
     listening.wait_tone(SUB_HZ);
     report(&format!(
@@ -192,7 +199,7 @@ fn a_menu_keeps_its_digits_and_a_group_rings_again_when_their_node_is_killed() {
     ));
     second_member_answers((&waiting, 10), &members, 2);
 
-    wait_until("the caller has moved", WAIT, || !dialling.requests("INVITE").is_empty());
+    wait_until("the caller has moved", WAIT_TIMEOUT, || !dialling.requests("INVITE").is_empty());
     dialling.press("2", &[Dtmf::Events]);
     dialling.wait_tone(RINGBACK_HZ);
     second_member_answers((&dialling, 11), &members, 3);

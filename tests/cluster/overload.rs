@@ -13,16 +13,16 @@ use std::time::{Duration, Instant};
 
 use load::{Options, Progress, Report};
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX};
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::process::{holds_within, report, wait_until};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Cluster, Lab, Node, timing};
 
 /// A second calling trunk, which sends little.
-const OTHER: u8 = 11;
+const OTHER_CALLER: u8 = 11;
 /// The longest wait for overload control to start, and for the backlog of its first second to drain.
-const SETTLE: Duration = Duration::from_secs(6);
-const RECOVERY: Duration = Duration::from_secs(5);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(6);
+const RECOVERY_TARGET: Duration = Duration::from_secs(5);
 /// The most calls per second that a trial offers.
 const MAX_RATE: f64 = 100_000.0;
 /// How often the throughput is measured at each load.
@@ -74,7 +74,7 @@ impl<'lab> Trial<'lab> {
         Tables::default()
             .account("acme", "retail")
             .ingress("pbx", lab.host(CALLER), "")
-            .ingress("other", lab.host(OTHER), "")
+            .ingress("other", lab.host(OTHER_CALLER), "")
             .egress("alpha", lab.host(GATEWAY), "udp")
             .egress("beta", lab.host(GATEWAY + 1), "udp")
             .egress("absent", lab.host(GATEWAY + 2), "udp")
@@ -108,7 +108,7 @@ impl<'lab> Trial<'lab> {
 
     /// Five calls per second from the other trunk, with audio. They last long enough to span the start of a flood.
     fn bystander(&self) -> Generator {
-        let mut options = self.options((OTHER, GATEWAY + 1), 5.0, Duration::from_secs(300));
+        let mut options = self.options((OTHER_CALLER, GATEWAY + 1), 5.0, Duration::from_secs(300));
         (options.audio, options.hold) = (true, Duration::from_secs(2));
         options.called_numbers.first = "+493000000000".to_owned();
         Generator::start(options, load::run)
@@ -135,19 +135,23 @@ impl<'lab> Trial<'lab> {
         let calls = self.flood(rate, Duration::from_secs(120));
         let metric = |name| self.node.metric(name, "");
         // A load just above the peak may never start overload control.
-        holds_within(SETTLE, || metric("tandem_overload_level") > 0.0 && metric("tandem_queue_delay_seconds") < 0.1);
+        holds_within(SETTLE_TIMEOUT, || {
+            metric("tandem_overload_level") > 0.0 && metric("tandem_queue_delay_seconds") < 0.1
+        });
         let answered = calls.answer_rate(time);
         during();
         calls.progress.stop();
         let stopped = Instant::now();
-        wait_until("overload control to end", 2 * RECOVERY, || self.node.metric("tandem_overload_level", "") == 0.0);
+        wait_until("overload control to end", 2 * RECOVERY_TARGET, || {
+            self.node.metric("tandem_overload_level", "") == 0.0
+        });
         let (recovery, calls) = (stopped.elapsed(), calls.finish());
         report(&format!(
             "offered {rate:.0}/s: answered {answered:.0}/s, normal after {recovery:.1?}, failures {:?}",
             calls.failures
         ));
         assert_eq!(calls.failed_answered, 0, "established calls failed");
-        timing::within("recovery from overload", recovery, RECOVERY);
+        timing::within("recovery from overload", recovery, RECOVERY_TARGET);
         answered
     }
 
@@ -159,7 +163,7 @@ impl<'lab> Trial<'lab> {
 
     /// Sends INVITEs for `number` from the flooding trunk's address, and returns the 503s among the responses.
     fn rejections(&self, number: &str, via_params: &str) -> Vec<String> {
-        let socket = Datagrams::bind(self.lab, CALLER, 0);
+        let socket = DatagramSocket::bind(self.lab, CALLER, 0);
         let send = |nth| {
             let call_id = format!("probe{number}x{}x{nth}", via_params.len());
             let invite = request("INVITE", &self.node.sip(), socket.address(), &call_id);
@@ -170,7 +174,7 @@ impl<'lab> Trial<'lab> {
         let mut open: Vec<String> = (0..10).map(send).collect();
         let mut rejections = Vec::new();
         while !open.is_empty() {
-            let response = socket.receive_start("SIP/2.0 ", RECOVERY).expect("every INVITE gets a response");
+            let response = socket.receive_start("SIP/2.0 ", RECOVERY_TARGET).expect("every INVITE gets a response");
             open.retain(|call_id| !response.contains(call_id));
             rejections.extend(response.starts_with("SIP/2.0 503").then_some(response));
         }

@@ -2,30 +2,30 @@
 
 use std::time::{Duration, Instant};
 
-use local_cluster::{Link, Target};
+use local_cluster::{FaultTarget, Link};
 use tests::cluster::{PBX, row};
 use tests::process::{report, wait_until};
 use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab, Tool};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
 /// The number of a line that is kept where alice's is.
-const BESIDE: &str = "442071230003";
+const COLOCATED_NUMBER: &str = "442071230003";
 /// A call waits at most five seconds for a node that may be alone.
-const SETTLED: Duration = Duration::from_secs(8);
+const DIAL_TIMEOUT: Duration = Duration::from_secs(8);
 /// A node that starts looks for the others for ten seconds.
-const ALONE: Duration = Duration::from_secs(30);
+const ISOLATED_START_TIMEOUT: Duration = Duration::from_secs(30);
 /// A failed owner is detected within a second, fenced within another, and its shards move at once.
-const BACK: Duration = Duration::from_secs(6);
+const FAILOVER_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// The node that keeps the phone's registration.
 #[track_caller]
 fn owner(cluster: &Cluster<'_>) -> String {
     let mut owner = None;
-    wait_until("a node that lists the registration as its own", WAIT, || {
+    wait_until("a node that lists the registration as its own", WAIT_TIMEOUT, || {
         let listings = cluster.members().iter().map(|member| (member, member.json(&["registrations"])));
         owner = listings.filter_map(|(_, listing)| Some(row(&listing, "alice")?["node"].as_str()?.to_owned())).next();
         owner.is_some()
@@ -40,7 +40,7 @@ fn parts(cluster: &Cluster<'_>) -> [String; 3] {
     let held = |name: &str| cluster.member(name).metric("tandem_registrations_backed_up", "");
     let others = || cluster.members().iter().map(|member| member.name().to_owned()).filter(|name| *name != owner);
     let (mut backup, mut third) = (Vec::new(), Vec::new());
-    wait_until("one node backs it up, and one does not", WAIT, || {
+    wait_until("one node backs it up, and one does not", WAIT_TIMEOUT, || {
         (backup, third) = others().partition(|name| held(name) > 0.0);
         backup.len() == 1
     });
@@ -61,8 +61,8 @@ fn add_beside_alice(cluster: &Cluster<'_>) -> String {
     let shard = |name: &str| placement::shard_of(&format!("sip:{name}@user.invalid"));
     let mut names = (0..).map(|number| format!("line{number}"));
     let name = names.find(|name| shard(name) == shard("alice")).expect("there are more names than shards");
-    let revision = cluster.apply("fra-1", &line(&name, BESIDE));
-    cluster.wait_revision(revision, WAIT);
+    let revision = cluster.apply("fra-1", &line(&name, COLOCATED_NUMBER));
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     name
 }
 
@@ -72,9 +72,9 @@ fn rings(pbx: &Agent, phone: &Agent, node: &str) -> Result<(), u16> {
 }
 
 fn rings_at(number: &str, pbx: &Agent, phone: &Agent, node: &str) -> Result<(), u16> {
-    pbx.dial(node, number, SETTLED)?;
-    let rang = phone.talks(1, WAIT);
-    assert!(pbx.hang_up_all(WAIT) && phone.talks(0, WAIT), "the call ends on both sides");
+    pbx.dial(node, number, DIAL_TIMEOUT)?;
+    let rang = phone.talks(1, WAIT_TIMEOUT);
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT) && phone.talks(0, WAIT_TIMEOUT), "the call ends on both sides");
     if rang { Ok(()) } else { Err(0) }
 }
 
@@ -99,7 +99,9 @@ fn a_phone_registers_at_a_node_that_starts_when_all_others_are_gone_and_is_calle
     }
     cluster.start("ams-1");
     let node = cluster.member("ams-1").sip();
-    wait_until("the phone is registered", ALONE, || phone.register(&node, "alice", "alice-secret") == 200);
+    wait_until("the phone is registered", ISOLATED_START_TIMEOUT, || {
+        phone.register(&node, "alice", "alice-secret") == 200
+    });
     assert_eq!(rings(&pbx, &phone, &node), Ok(()), "{}", cluster.logs());
 }
 
@@ -121,7 +123,7 @@ fn outlives(at_owner: bool) {
     let began = Instant::now();
     for node in cluster.sip() {
         let mut last = Err(0);
-        let rang = eventually(BACK, || {
+        let rang = eventually(FAILOVER_TIMEOUT, || {
             last = rings(&pbx, &phone, &node);
             last == Ok(())
         });
@@ -131,20 +133,20 @@ fn outlives(at_owner: bool) {
         "registered at {edge}, kept by {owner}: called through both others {:?} after its death",
         began.elapsed()
     ));
-    wait_until("it registers anew", BACK, || register(&cluster, cluster.other_than(&owner).name()) == 200);
+    wait_until("it registers anew", FAILOVER_TIMEOUT, || register(&cluster, cluster.other_than(&owner).name()) == 200);
     cluster.restart(&owner);
     cluster.wait_formed();
     is_called_through_all(&cluster, &pbx, &phone);
 }
 
 #[test]
-fn a_phone_is_called_through_every_site_and_outlives_the_node_that_keeps_and_reaches_it() {
+fn phone_is_reachable_from_every_site_and_survives_the_loss_of_its_owner_and_edge_node() {
     outlives(true);
 }
 
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn a_phone_is_called_through_every_site_and_outlives_the_node_that_only_keeps_it() {
+fn phone_is_reachable_from_every_site_and_survives_the_loss_of_its_owner_node() {
     outlives(false);
 }
 
@@ -161,7 +163,7 @@ fn a_node_that_is_started_again_at_once_has_its_registrations_back() {
     cluster.restart(&owner);
     let began = Instant::now();
     for node in cluster.sip() {
-        let rang = eventually(BACK, || rings(&pbx, &phone, &node) == Ok(()));
+        let rang = eventually(FAILOVER_TIMEOUT, || rings(&pbx, &phone, &node) == Ok(()));
         assert!(rang, "called through {node} after {owner}, the owner, was started again\n{}", cluster.logs());
     }
     report(&format!("called through all {:?} after the owner answered again", began.elapsed()));
@@ -184,17 +186,19 @@ fn registration_made_during_a_link_cut_survives_its_owner() {
         [owner, backup].map(|node| cluster.member(node).metric("tandem_registrations_lacking", "")).iter().sum()
     };
 
-    let link = Link { one: Target::Node(owner.clone()), other: Target::Node(backup.clone()) };
+    let link = Link { one: FaultTarget::Node(owner.clone()), other: FaultTarget::Node(backup.clone()) };
     cluster.set_cut(&link, true);
     assert_eq!(phone.register(&cluster.member(third).sip(), "alice", "alice-secret"), 200, "it does not wait for ever");
-    wait_until("the registration reaches the standby through the third node", BACK, || lacking(&cluster) == 0.0);
+    wait_until("the registration reaches the standby through the third node", FAILOVER_TIMEOUT, || {
+        lacking(&cluster) == 0.0
+    });
     cluster.set_cut(&link, false);
 
     cluster.kill(owner);
     // The first phone has gone without a word.
     drop(first);
     let node = cluster.member(third).sip();
-    let rang = eventually(BACK, || rings(&pbx, &phone, &node) == Ok(()));
+    let rang = eventually(FAILOVER_TIMEOUT, || rings(&pbx, &phone, &node) == Ok(()));
     assert!(rang, "called through {third} after {owner}, the owner, was killed\n{}", cluster.logs());
 }
 
@@ -202,7 +206,7 @@ fn registration_made_during_a_link_cut_survives_its_owner() {
 #[track_caller]
 fn is_called(number: &str, pbx: &Agent, phone: &Agent, cluster: &Cluster<'_>, node: &str) {
     let mut last = Err(0);
-    let rang = eventually(ALONE, || {
+    let rang = eventually(ISOLATED_START_TIMEOUT, || {
         last = rings_at(number, pbx, phone, node);
         last == Ok(())
     });
@@ -212,7 +216,7 @@ fn is_called(number: &str, pbx: &Agent, phone: &Agent, cluster: &Cluster<'_>, no
 /// Both nodes that kept its registration are gone.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn a_site_that_is_left_alone_calls_the_phones_that_had_registered_there() {
+fn isolated_site_calls_the_phones_that_had_registered_there() {
     let lab = Lab::shared();
     let mut cluster = Cluster::serving(&lab);
     let (pbx, first, phone) =
@@ -222,16 +226,16 @@ fn a_site_that_is_left_alone_calls_the_phones_that_had_registered_there() {
     let (line, node) = (add_beside_alice(&cluster), cluster.member(left).sip());
     assert_eq!(phone.register(&node, &line, "secret"), 200);
     let owned = || cluster.member(owner).metric("tandem_registrations", "");
-    wait_until("the owner has looked who has to hear of it", WAIT, || owned() == 2.0);
-    is_called(BESIDE, &pbx, &phone, &cluster, &node);
+    wait_until("the owner has looked who has to hear of it", WAIT_TIMEOUT, || owned() == 2.0);
+    is_called(COLOCATED_NUMBER, &pbx, &phone, &cluster, &node);
     for name in [owner, backup] {
         cluster.kill(name);
     }
-    is_called(BESIDE, &pbx, &phone, &cluster, &node);
+    is_called(COLOCATED_NUMBER, &pbx, &phone, &cluster, &node);
 }
 
 #[test]
-fn who_registers_at_a_site_that_is_cut_off_is_called_from_the_others_once_it_is_back() {
+fn phone_registered_at_a_partitioned_site_is_reachable_after_the_partition_heals() {
     if !tests::has(Tool::Nft) {
         return;
     }
@@ -242,31 +246,31 @@ fn who_registers_at_a_site_that_is_cut_off_is_called_from_the_others_once_it_is_
     assert_eq!(first.register(&cluster.member("lon-1").sip(), "alice", "alice-secret"), 200);
     let [owner, backup, cut] = &parts(&cluster);
     let (line, node) = (add_beside_alice(&cluster), cluster.member(cut).sip());
-    let links =
-        [owner, backup].map(|other| Link { one: Target::Node(cut.clone()), other: Target::Node(other.clone()) });
+    let links = [owner, backup]
+        .map(|other| Link { one: FaultTarget::Node(cut.clone()), other: FaultTarget::Node(other.clone()) });
     links.iter().for_each(|link| cluster.set_cut(link, true));
-    wait_until("the phone is registered", ALONE, || phone.register(&node, &line, "secret") == 200);
+    wait_until("the phone is registered", ISOLATED_START_TIMEOUT, || phone.register(&node, &line, "secret") == 200);
     links.iter().for_each(|link| cluster.set_cut(link, false));
-    is_called(BESIDE, &pbx, &phone, &cluster, &cluster.member(owner).sip());
+    is_called(COLOCATED_NUMBER, &pbx, &phone, &cluster, &cluster.member(owner).sip());
 }
 
 /// Of six lines some are kept by none of the two.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn two_nodes_that_are_left_alone_call_the_phones_of_each_other() {
+fn two_nodes_without_quorum_call_each_others_phones() {
     let lab = Lab::shared();
     let mut cluster = Cluster::five_nodes(&lab);
     let (pbx, phone) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, PHONE, 5060));
     let lines = [10, 11, 12, 13, 14, 15].map(|last| (format!("line{last}"), format!("4420712300{last}")));
     let tables: String = lines.iter().map(|(name, number)| line(name, number)).collect();
     let revision = cluster.apply("fra-1", &tables);
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     for name in ["lon-1", "lon-2", "ams-1"] {
         cluster.kill(name);
     }
     let [one, other] = ["fra-1", "fra-2"].map(|name| cluster.member(name).sip());
     for (name, _) in &lines {
-        wait_until("the phone is registered", ALONE, || phone.register(&one, name, "secret") == 200);
+        wait_until("the phone is registered", ISOLATED_START_TIMEOUT, || phone.register(&one, name, "secret") == 200);
     }
     for (_, number) in &lines {
         is_called(number, &pbx, &phone, &cluster, &other);
@@ -275,7 +279,7 @@ fn two_nodes_that_are_left_alone_call_the_phones_of_each_other() {
 
 /// The number of phones in one account, and of concurrent clients that register them.
 const PHONES: usize = 20_000;
-const HANDS: u8 = 4;
+const CONCURRENT_CLIENTS: u8 = 4;
 
 /// No phone registers again here, so the survivors must already have the registrations or get them from each other.
 #[test]
@@ -286,7 +290,8 @@ fn figure_twenty_thousand_registrations_outlive_their_node() {
     let name = |phone: usize| format!("many{phone}");
     let user = |phone| format!("[[user]]\nname = \"{}\"\naccount = \"acme\"\npassword = \"secret\"\n", name(phone));
     // A configured address has a higher rate limit than an unknown one.
-    let from = (0..HANDS).map(|hand| format!("\"{}/32\"", lab.host(PHONE + hand))).collect::<Vec<_>>().join(", ");
+    let from =
+        (0..CONCURRENT_CLIENTS).map(|hand| format!("\"{}/32\"", lab.host(PHONE + hand))).collect::<Vec<_>>().join(", ");
     let access = format!(
         "[[trunk]]\nname = \"access\"\naccount = \"acme\"\n[trunk.ingress]\nfrom = [{from}]\nplan = \"retail\"\n"
     );
@@ -295,10 +300,10 @@ fn figure_twenty_thousand_registrations_outlive_their_node() {
 
     let (nodes, began) = (cluster.sip(), Instant::now());
     std::thread::scope(|scope| {
-        for hand in 0..HANDS {
+        for hand in 0..CONCURRENT_CLIENTS {
             let (agent, nodes) = (Agent::bind(&lab, PHONE + hand, 5060), &nodes);
             scope.spawn(move || {
-                for phone in (usize::from(hand)..PHONES).step_by(usize::from(HANDS)) {
+                for phone in (usize::from(hand)..PHONES).step_by(usize::from(CONCURRENT_CLIENTS)) {
                     assert_eq!(agent.register(&nodes[phone % nodes.len()], &name(phone), "secret"), 200, "{phone}");
                 }
             });
@@ -314,18 +319,22 @@ fn figure_twenty_thousand_registrations_outlive_their_node() {
     let is_kept_twice = |cluster: &Cluster<'_>, but: &str| {
         ["tandem_registrations", "tandem_registrations_backed_up"].iter().all(|metric| sum(cluster, metric, but) == all)
     };
-    wait_until("each is known to two nodes", WAIT, || is_kept_twice(&cluster, ""));
+    wait_until("each is known to two nodes", WAIT_TIMEOUT, || is_kept_twice(&cluster, ""));
 
     cluster.kill("fra-1");
     let began = Instant::now();
-    wait_until("the others know all of them", BACK, || sum(&cluster, "tandem_registrations", "fra-1") == all);
+    wait_until("the others know all of them", FAILOVER_TIMEOUT, || {
+        sum(&cluster, "tandem_registrations", "fra-1") == all
+    });
     let known = began.elapsed();
-    wait_until("and each is known to both", BACK, || is_kept_twice(&cluster, "fra-1"));
+    wait_until("and each is known to both", FAILOVER_TIMEOUT, || is_kept_twice(&cluster, "fra-1"));
     report(&format!(
         "{PHONES} phones registered in {registering:?}; their owner killed: all known after {known:?}, by two nodes after {:?}",
         began.elapsed()
     ));
     cluster.restart("fra-1");
     cluster.wait_formed();
-    wait_until("all are known when it is back", 2 * BACK, || sum(&cluster, "tandem_registrations", "") == all);
+    wait_until("all are known when it is back", 2 * FAILOVER_TIMEOUT, || {
+        sum(&cluster, "tandem_registrations", "") == all
+    });
 }

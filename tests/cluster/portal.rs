@@ -14,7 +14,7 @@ use tests::{Agent, Cluster, Lab, pjsua};
 use crate::calls::wide;
 use crate::records::written;
 
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const CUSTOMERS: usize = 30;
 /// The host number of the portal.
 const PORTAL: u8 = 61;
@@ -93,7 +93,7 @@ fn sign_up(portal: &str, customer: usize, key: &str) -> (u16, String) {
 /// Places a few charged calls at each of these nodes, and returns their Call-IDs.
 fn talk(pbx: &Agent, nodes: &[String]) -> Vec<String> {
     let one = |node: &String| {
-        let call = pbx.dial(node, "4420123456", WAIT).expect("answered");
+        let call = pbx.dial(node, "4420123456", WAIT_TIMEOUT).expect("answered");
         // A call that ends in the millisecond of its answer is free.
         sleep_until(Instant::now() + Duration::from_millis(5));
         assert_eq!(pbx.ask(&call, "BYE", node).map(|(code, _)| code), Some(200));
@@ -120,7 +120,7 @@ fn forwarding_is_changed_once(portal: &str) {
 fn the_example_portal_and_billing_job_lose_and_duplicate_nothing_when_their_node_is_killed() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
-    cluster.wait_revision(cluster.apply("fra-1", PRICES), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", PRICES), WAIT_TIMEOUT);
     generate_client(&lab, &cluster.member("fra-1").node().url());
     let lost = cluster.leader().expect("a leader");
     let example = examples(&lab, &cluster, &lost);
@@ -133,7 +133,7 @@ fn the_example_portal_and_billing_job_lose_and_duplicate_nothing_when_their_node
     let arguments = ["--listen", &address, "--plan", "retail", "--deck", "sell"];
     let server = Process::start(example("portal.py").args(arguments), lab.dir(), "portal");
     let job = Process::start(&mut billing("follow"), lab.dir(), "billing");
-    assert!(holds_within(WAIT, || TcpStream::connect(&address).is_ok()), "{}", server.output());
+    assert!(holds_within(WAIT_TIMEOUT, || TcpStream::connect(&address).is_ok()), "{}", server.output());
     let portal = format!("http://{address}/");
 
     let (before, done) = (cluster.member(&lost).revision(), AtomicUsize::new(0));
@@ -150,13 +150,13 @@ fn the_example_portal_and_billing_job_lose_and_duplicate_nothing_when_their_node
                 }
             });
         }
-        wait_until("the first sign-ups", WAIT, || done.load(Ordering::Relaxed) >= 3);
+        wait_until("the first sign-ups", WAIT_TIMEOUT, || done.load(Ordering::Relaxed) >= 3);
         cluster.kill(&lost);
     });
     assert_eq!(sign_up(&portal, 0, "key-0").0, 303, "a form that is submitted again, now at another node");
     assert_eq!(sign_up(&portal, 0, "another-key").0, 409);
     let survivor = cluster.other_than(&lost);
-    cluster.wait_revision(before + CUSTOMERS as u64, WAIT);
+    cluster.wait_revision(before + CUSTOMERS as u64, WAIT_TIMEOUT);
     assert_eq!(survivor.revision(), before + CUSTOMERS as u64, "one revision per customer");
     let accounts = survivor.json(&["accounts"]).to_string();
     assert_eq!(accounts.matches("\"customer-").count(), CUSTOMERS);
@@ -168,7 +168,7 @@ fn the_example_portal_and_billing_job_lose_and_duplicate_nothing_when_their_node
     let total: i64 = rows.iter().map(|row| millionths(&row.sell_amount)).sum();
     let expected = format!("acme {} {}.{:06} EUR\n", calls.len(), total / 1_000_000, total % 1_000_000);
     let mut report = String::new();
-    let agrees = holds_within(WAIT, || {
+    let agrees = holds_within(WAIT_TIMEOUT, || {
         report = run(&mut billing("report"));
         report == expected
     });

@@ -6,12 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use serde_json::{Value, json};
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::process::{Process, wait_until};
 use tests::tables::Tables;
 use tests::{Cluster, Lab, Node, Tool};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const SERVER: u8 = 140;
 const DID: &str = "+442079460555";
 
@@ -41,17 +41,19 @@ impl Phone {
     #[track_caller]
     fn shows(&self, line: &str) {
         let subject = line.split(' ').next().unwrap_or(line);
-        wait_until(line, WAIT, || self.process.output().lines().rfind(|it| it.starts_with(subject)) == Some(line));
+        wait_until(line, WAIT_TIMEOUT, || {
+            self.process.output().lines().rfind(|it| it.starts_with(subject)) == Some(line)
+        });
     }
 }
 
 /// Reports new voice messages as an external server does.
-fn report(server: &Datagrams, node: &str, user: &str, new: u32) {
+fn report(server: &DatagramSocket, node: &str, user: &str, new: u32) {
     let body = format!("Messages-Waiting: yes\r\nVoice-Message: {new}/0\r\n");
     let empty = request("NOTIFY", node, server.address(), &format!("{user}{new}")).replace("441234", user);
     let headers = "Event: message-summary\r\nContent-Type: application/simple-message-summary\r\nContent-Length";
     let notify = empty.replace("Content-Length: 0", &format!("{headers}: {}", body.len())) + &body;
-    wait_until("the report is accepted", WAIT, || {
+    wait_until("the report is accepted", WAIT_TIMEOUT, || {
         server.send(node, notify.as_bytes());
         server.receive_start("SIP/2.0 200", Duration::from_secs(6)).is_some()
     });
@@ -69,7 +71,7 @@ fn subscriptions_and_stored_texts_survive_their_site() {
         return;
     }
     let lab = Lab::shared();
-    let (mut cluster, server) = (Cluster::serving(&lab), Datagrams::bind(&lab, SERVER, 5060));
+    let (mut cluster, server) = (Cluster::serving(&lab), DatagramSocket::bind(&lab, SERVER, 5060));
     let user = |name| format!("[[user]]\nname = '{name}'\naccount = 'office'\npassword = '{name}-secret'\n");
     let tables = format!(
         "[[account]]\nname = 'office'\ncurrency = 'EUR'\nnumbering = {{ country = 'GB' }}\n{}\
@@ -78,7 +80,7 @@ fn subscriptions_and_stored_texts_survive_their_site() {
         ["ann", "ben", "cat"].map(user).concat(),
         lab.host(SERVER)
     );
-    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT_TIMEOUT);
     let [fra, ams, lon] = ["fra-1", "ams-1", "lon-1"].map(|name| cluster.member(name).sip());
     let (ann, ben) =
         (Phone::start(&lab, ("ann", 141), &fra, "subscribed"), Phone::start(&lab, ("ben", 142), &ams, "subscribed"));
@@ -99,7 +101,7 @@ fn subscriptions_and_stored_texts_survive_their_site() {
     ann.shows("subscribed 2/0 (0/0)");
     let expected = json!({ "user": "ann", "status": "away", "note": "lunch", "new_voicemails": 2 });
     let listed = || api(&cluster, "GET", "presence", "").1["users"][0].clone();
-    wait_until("the API's node has applied the report", WAIT, || listed()["new_voicemails"] == 2);
+    wait_until("the API's node has applied the report", WAIT_TIMEOUT, || listed()["new_voicemails"] == 2);
     assert_eq!(listed(), expected);
 
     let send =
@@ -112,7 +114,9 @@ fn subscriptions_and_stored_texts_survive_their_site() {
         let cat = Phone::start(&lab, ("cat", host), node, "unsolicited");
         cat.shows("unsolicited 4/0 (0/0)");
         ann.shows("cat online");
-        wait_until("the text is delivered", WAIT, || api(&cluster, "GET", "messages", "").1["messages"] == json!([]));
+        wait_until("the text is delivered", WAIT_TIMEOUT, || {
+            api(&cluster, "GET", "messages", "").1["messages"] == json!([])
+        });
         cat.run("unregister");
         ann.shows("cat offline");
         assert_eq!(cat.process.output().lines().filter(|line| line.starts_with("text")).collect::<Vec<_>>(), [text]);
@@ -123,7 +127,7 @@ fn subscriptions_and_stored_texts_survive_their_site() {
 #[test]
 fn text_is_refunded_after_its_node_crashes() {
     let lab = Lab::shared();
-    let [pbx, carrier] = [141, 142].map(|host| Datagrams::bind(&lab, host, 5060));
+    let [pbx, carrier] = [141, 142].map(|host| DatagramSocket::bind(&lab, host, 5060));
     let rows = format!(
         "[[account]]\nname = 'office'\ncurrency = 'EUR'\nmessage_price = '0.05'\n\
          [[plan]]\nname = 'all'\nroute = [{{ prefix = '44', trunks = ['carrier'] }}]\n\
@@ -137,11 +141,11 @@ fn text_is_refunded_after_its_node_crashes() {
     let empty = request("MESSAGE", &node.sip(), pbx.address(), "text").replace("441234", "+447700900123");
     let text = empty.replace("Content-Length: 0", "Content-Type: text/plain\r\nContent-Length: 2") + "hi";
     pbx.send(&node.sip(), text.as_bytes());
-    assert!(carrier.receive_start("MESSAGE", WAIT).is_some(), "{}", node.log());
+    assert!(carrier.receive_start("MESSAGE", WAIT_TIMEOUT).is_some(), "{}", node.log());
     node.kill();
     node.restart();
     for (balance, spent) in [("-0.05", "0.05"), ("0.00", "0.00")] {
-        wait_until(&format!("a balance of {balance}"), WAIT * 6, || {
+        wait_until(&format!("a balance of {balance}"), WAIT_TIMEOUT * 6, || {
             let account = node.json(&["accounts"])["accounts"][0].clone();
             account["balance"] == balance && account["spent_today"] == spent
         });

@@ -7,7 +7,7 @@ use tests::process::wait_until;
 use tests::{Baresip, Cluster, Lab, timing};
 
 use crate::bridges::is_mix;
-use crate::media_services::{WAIT, party, tables, tone_of};
+use crate::media_services::{WAIT_TIMEOUT, party, tables, tone_of};
 
 const QUEUE: &str = "442071230000";
 const ROOM: &str = "442071230001";
@@ -24,7 +24,7 @@ fn start(lab: &Lab) -> Cluster<'_> {
     );
     let cluster = Cluster::three_sites(lab);
     let revision = cluster.apply("fra-1", tables(lab, "", &HOSTS.map(|host| (host, ""))).with(&rows).text());
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     cluster
 }
 
@@ -38,7 +38,7 @@ fn api(cluster: &Cluster<'_>, node: &str, method: &str, path: &str, body: &str) 
 #[track_caller]
 fn wait_calls(cluster: &Cluster<'_>, node: &str, (venue, list): (&str, &str), count: usize) -> Vec<String> {
     let mut status = Value::Null;
-    let is_complete = timing::eventually(WAIT, || {
+    let is_complete = timing::eventually(WAIT_TIMEOUT, || {
         status = api(cluster, node, "GET", &format!("{venue}/status"), "").1;
         status[list].as_array().is_some_and(|calls| calls.len() == count)
     });
@@ -55,11 +55,11 @@ fn phone(lab: &Lab, host: u8) -> Baresip {
 /// Waits for new audio with the tones of these hosts, and nothing else.
 #[track_caller]
 fn hears(phone: &Baresip, hosts: &[u8]) {
-    const SAMPLES: usize = 10 * audio::FRAME;
+    const SAMPLES: usize = 10 * audio::FRAME_SAMPLES;
     let fresh = phone.heard() + 4 * SAMPLES as u64;
     let is_right =
         || phone.heard() >= fresh && phone.last_heard(1).rchunks(SAMPLES).take(1).any(|it| is_mix(it, hosts));
-    assert!(timing::eventually(WAIT, is_right), "no mix of {hosts:?}\n{}", phone.account());
+    assert!(timing::eventually(WAIT_TIMEOUT, is_right), "no mix of {hosts:?}\n{}", phone.account());
 }
 
 /// The nodes, the coordinator first. It is found with a call that abandons the queue.
@@ -68,7 +68,7 @@ fn nodes(lab: &Lab, cluster: &Cluster<'_>) -> [&'static str; 3] {
     let is_coordinator = |node: &str| cluster.member(node).metric("tandem_coordinated_calls", "") > 0.0;
     let caller = party(lab, 35, Pcma);
     assert_eq!(caller.call(&cluster.member(nodes[0]).sip(), QUEUE), 200);
-    wait_until("a node coordinates the call", WAIT, || nodes.into_iter().any(is_coordinator));
+    wait_until("a node coordinates the call", WAIT_TIMEOUT, || nodes.into_iter().any(is_coordinator));
     nodes.sort_by_cached_key(|node| !is_coordinator(node));
     assert_eq!(caller.hang_up(), 200);
     wait_calls(cluster, nodes[0], ("queues/support", "callers"), 0);
@@ -97,7 +97,7 @@ fn callers_keep_their_places_when_the_first_one_and_the_coordinator_lose_their_s
         assert_eq!(wait_calls(&cluster, nodes[1], queue, 2 - at), order[at + 1..]);
         caller.hang_up();
     }
-    wait_until("the CDRs are counted", WAIT, || {
+    wait_until("the CDRs are counted", WAIT_TIMEOUT, || {
         let all = api(&cluster, nodes[1], "GET", "queues/support/statistics", "").1;
         ["answered", "abandoned", "overflowed"].map(|kind| all[kind]["calls"].as_u64()) == [3, 1, 0].map(Some)
     });
@@ -111,7 +111,7 @@ fn conference_continues_when_a_participant_and_the_coordinator_lose_their_site()
     let (mut phones, mut calls) = ([10, 20, 26].map(|host| phone(&lab, host)), Vec::new());
     for (phone, node) in phones.iter_mut().zip(nodes) {
         phone.dial(ROOM, &cluster.member(node).sip());
-        wait_until("the prompt plays", WAIT, || phone.heard() > 1_000);
+        wait_until("the prompt plays", WAIT_TIMEOUT, || phone.heard() > 1_000);
         "135792#".chars().for_each(|key| phone.press(key));
         calls = wait_calls(&cluster, node, room, calls.len() + 1);
     }
@@ -136,6 +136,6 @@ fn conference_continues_when_a_participant_and_the_coordinator_lose_their_site()
     "*6".chars().for_each(|key| phones[0].press(key));
     hear_each_other(&phones);
     assert_eq!([(); 2].map(|()| api(&cluster, nodes[2], "DELETE", &first, "").0), [204, 404]);
-    wait_until("the removed call ends", WAIT, || !phones[0].is_talking());
+    wait_until("the removed call ends", WAIT_TIMEOUT, || !phones[0].is_talking());
     hears(&phones[2], &[20]);
 }

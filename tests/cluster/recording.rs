@@ -11,7 +11,7 @@ use tests::process::{report, wait_until};
 use tests::{Cluster, Lab, Node, Page};
 
 use crate::consoles::Session;
-use crate::media_services::{WAIT, hear_each_other, number_of, party, tables, tone_of};
+use crate::media_services::{WAIT_TIMEOUT, hear_each_other, number_of, party, tables, tone_of};
 
 const DOCUMENTED_URL: &str = "http://127.0.0.1:8060/api/v1/calls/1f.1.9c2e5d10a4b7f368/recording";
 const NOTICE_HZ: u32 = 2000;
@@ -65,7 +65,7 @@ impl Recording {
             // The notice is mixed with a party's tone.
             let least = |hz: u32| if hz == NOTICE_HZ { 0.4 } else { 0.9 };
             let tone = |part: &[i16]| known.into_iter().find(|hz| audio::tone_share(part, *hz) > least(*hz));
-            let mut tones: Vec<_> = samples.chunks_exact(2 * audio::FRAME).filter_map(tone).collect();
+            let mut tones: Vec<_> = samples.chunks_exact(2 * audio::FRAME_SAMPLES).filter_map(tone).collect();
             tones.dedup();
             tones
         })
@@ -102,7 +102,7 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
     // What the caller said during the pause is missing, and only the new party hears the second notice.
     let (a, b, c) = (tone_of(10), tone_of(20), tone_of(21));
     let cdr = node.wait_cdrs(1).into_iter().find(|cdr| cdr.last).expect("a final row");
-    wait_until("the end is stored", WAIT, || recording.tones()[0].ends_with(&[NOTICE_HZ, a, NOTICE_HZ, a]));
+    wait_until("the end is stored", WAIT_TIMEOUT, || recording.tones()[0].ends_with(&[NOTICE_HZ, a, NOTICE_HZ, a]));
     let from_notice =
         recording.tones().map(|tones| Vec::from_iter(tones.into_iter().skip_while(|hz| *hz != NOTICE_HZ)));
     assert_eq!(from_notice, [vec![NOTICE_HZ, a, NOTICE_HZ, a], vec![NOTICE_HZ, b, c]]);
@@ -117,7 +117,7 @@ fn recording_has_each_leg_through_notice_pause_hold_and_transfer() {
 
     let page = format!("/calls/{}", cdr.call_id);
     let admin = Session::of_new_login(&node, &["anna", "--role", "admin"]);
-    wait_until("the call's page has a player", WAIT, || admin.get(&page).body().contains("<audio"));
+    wait_until("the call's page has a player", WAIT_TIMEOUT, || admin.get(&page).body().contains("<audio"));
     let viewer = Session::of_new_login(&node, &["vic", "--role", "viewer"]);
     assert_eq!(viewer.get(&format!("{page}/recording")).status(), 403);
     let audit = admin.get("/audit").into_body();
@@ -136,7 +136,7 @@ fn recording_on_disk_is_served_while_the_bucket_fails() {
     let recording = Recording::of_live_call(&node.url());
     hear_each_other([(&caller, 10), (&callee, 20)]);
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the audio is served", WAIT, || recording.tones() == [[tone_of(10)], [tone_of(20)]]);
+    wait_until("the audio is served", WAIT_TIMEOUT, || recording.tones() == [[tone_of(10)], [tone_of(20)]]);
     assert!(String::from_utf8_lossy(&recording.get("", &[]).1).contains(r#""missing":[{"node":"bucket""#));
 }
 
@@ -168,7 +168,7 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     let mut cluster = Cluster::three_sites(&lab);
     let trunks = [(10, "record = true"), (11, "record = true"), (20, ""), (21, "")];
     let revision = cluster.apply("fra-1", tables(&lab, "", &trunks).text());
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     let [caller, paying, callee, agent] = [10, 11, 20, 21].map(|host| party(&lab, host, Pcma));
     let (ingress, api) = (cluster.member("lon-1").sip(), cluster.member("ams-1").node().url());
     assert_eq!(caller.call(&ingress, &number_of(20)), 200);
@@ -178,7 +178,7 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     let calls = cluster.member("ams-1").json(&["calls"]);
     let mut urls = calls["calls"].as_array().expect("calls").iter().filter_map(id_of);
     let paused = Recording(urls.find(|url| *url != running.0).expect("a second call"));
-    wait_until("the first seconds are stored", WAIT, || running.tones() == [[tone_of(10)], [tone_of(20)]]);
+    wait_until("the first seconds are stored", WAIT_TIMEOUT, || running.tones() == [[tone_of(10)], [tone_of(20)]]);
 
     assert_eq!(paused.set_paused(true), 204);
     let killed = Instant::now();
@@ -192,7 +192,7 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     hear_each_other([(&caller, 10), (&callee, 20)]);
     assert_eq!([caller.hang_up(), paying.hang_up()], [200; 2]);
 
-    wait_until("the end is stored", WAIT, || running.tones()[0] == [tone_of(10), NOTICE_HZ, tone_of(10)]);
+    wait_until("the end is stored", WAIT_TIMEOUT, || running.tones()[0] == [tone_of(10), NOTICE_HZ, tone_of(10)]);
     let gaps = running.gaps();
     report(&format!("silence for the caller: {silence:.2?}; gaps in the recording: {gaps:?}"));
     // Beyond the silence, only the audio in the dead node's memory is lost.
@@ -200,6 +200,6 @@ fn recordings_continue_and_stay_paused_when_their_node_is_killed() {
     assert!(matches!(&gaps[..], [(reason, ms)] if reason == "takeover" && *ms < most), "{gaps:?}");
     // The node may have failed before it stored the start of the pause, which then follows a takeover gap.
     let ends_paused = || paused.gaps().last().is_some_and(|(reason, ms)| reason == "paused" && *ms >= 1000);
-    wait_until("the new node's part is stored", WAIT, ends_paused);
+    wait_until("the new node's part is stored", WAIT_TIMEOUT, ends_paused);
     assert!(ends_paused() && !paused.tones()[0].contains(&NOTICE_HZ), "{:?}", paused.gaps());
 }

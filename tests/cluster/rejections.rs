@@ -6,23 +6,27 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tests::cluster::{ALPHA, CARRIER_PORT, PBX, row};
-use tests::datagram::Datagrams;
+use tests::datagram::DatagramSocket;
 use tests::process::wait_until;
 use tests::timing::eventually;
 use tests::{Agent, Cluster, Lab};
 
-const WAIT: Duration = Duration::from_secs(15);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 /// Host numbers: a PBX whose address is not in the tables, an office with phones, a dialler and its silent carrier.
-const MOVED: u8 = 61;
+const MOVED_PBX: u8 = 61;
 const OFFICE: u8 = 62;
 const DIALLER: u8 = 63;
-const SILENT: u8 = 64;
+const SILENT_CARRIER: u8 = 64;
 
 /// Waits until the sum of a metric over all nodes is exactly `expected`.
 #[track_caller]
 fn expect(cluster: &Cluster<'_>, name: &str, labels: &str, expected: u32) {
     let sum = || cluster.members().iter().map(|node| node.metric(name, labels)).sum::<f64>();
-    assert!(eventually(WAIT, || sum() == f64::from(expected)), "{name}{{{labels}}} is {}, not {expected}", sum());
+    assert!(
+        eventually(WAIT_TIMEOUT, || sum() == f64::from(expected)),
+        "{name}{{{labels}}} is {}, not {expected}",
+        sum()
+    );
 }
 
 /// Places `calls` calls with audio from a host, and waits for their end.
@@ -40,7 +44,7 @@ fn every_rejected_call_is_counted_and_its_source_is_listed() {
     let lab = Lab::shared();
     let cluster = Cluster::serving(&lab);
     let _carrier = Agent::bind(&lab, ALPHA, CARRIER_PORT);
-    let [moved, office, pbx] = [MOVED, OFFICE, PBX].map(|host| Agent::bind(&lab, host, 5060));
+    let [moved, office, pbx] = [MOVED_PBX, OFFICE, PBX].map(|host| Agent::bind(&lab, host, 5060));
     let login = |username: &str, password: &str| {
         let credentials = Credentials { username: username.into(), password: password.into() };
         move |options: &mut Options| options.credentials = Some(credentials)
@@ -49,12 +53,12 @@ fn every_rejected_call_is_counted_and_its_source_is_listed() {
     assert_eq!(place(&lab, &cluster, OFFICE, 4, login("bob", "old")).answered, 0);
     assert_eq!(place(&lab, &cluster, OFFICE, 1, login("bob-secret", "bob")).answered, 0);
     for node in cluster.sip() {
-        assert_eq!(moved.dial(&node, "+447700900000", WAIT), Err(401));
-        assert_eq!(pbx.dial(&node, "+33123456789", WAIT), Err(404));
+        assert_eq!(moved.dial(&node, "+447700900000", WAIT_TIMEOUT), Err(401));
+        assert_eq!(pbx.dial(&node, "+33123456789", WAIT_TIMEOUT), Err(404));
     }
     assert_eq!(office.register(&cluster.sip()[1], "bob", "old"), 403);
     assert_eq!(office.register(&cluster.sip()[1], "alice", "alice-secret"), 200);
-    assert_eq!(pbx.dial(&cluster.sip()[0], "+442071230002", WAIT), Err(480));
+    assert_eq!(pbx.dial(&cluster.sip()[0], "+442071230002", WAIT_TIMEOUT), Err(480));
 
     for (labels, calls) in [
         (r#"account="acme",trunk="",reason="unknown_source""#, 3),
@@ -77,7 +81,7 @@ fn every_rejected_call_is_counted_and_its_source_is_listed() {
         let [address, method, reason, user] = ["address", "method", "reason", "user"].map(|key| source[key].as_str());
         [address, method, reason, user, Some(&source["count"].to_string())].map(Option::unwrap_or_default).join(" ")
     };
-    let (moved, office) = (lab.host(MOVED), lab.host(OFFICE));
+    let (moved, office) = (lab.host(MOVED_PBX), lab.host(OFFICE));
     let expected = [
         format!("{office} REGISTER wrong_password bob 1"),
         format!("{moved} INVITE unknown_source  3"),
@@ -87,7 +91,9 @@ fn every_rejected_call_is_counted_and_its_source_is_listed() {
     assert_eq!(listed["rejections"].as_array().expect("a list").iter().map(summary).collect::<Vec<_>>(), expected);
     let (_, table) = node.cli(&["rejections", "--account", "acme"]);
     assert!(table.contains("+442071230000") && !table.contains("unknown_user"), "{table}");
-    wait_until("the history is available", WAIT, || node.cli(&["cdr", "--erase", "+442071230000"]).0 == Some(0));
+    wait_until("the history is available", WAIT_TIMEOUT, || {
+        node.cli(&["cdr", "--erase", "+442071230000"]).0 == Some(0)
+    });
     let (_, table) = node.cli(&["rejections", "--account", "acme"]);
     assert!(table.contains("unknown_source") && !table.contains("+442071230000"), "{table}");
 }
@@ -105,17 +111,18 @@ fn ringing_calls_use_channels_and_active_calls_have_a_running_cost() {
             {{ name = "silent", egress = {{ gateways = [{{ address = "{}:5060" }}], timeout_seconds = 30 }} }},
         ]"#,
         lab.host(DIALLER),
-        lab.host(SILENT)
+        lab.host(SILENT_CARRIER)
     );
-    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT);
-    let (_carrier, _silent) = (Agent::bind(&lab, ALPHA, CARRIER_PORT), Datagrams::bind(&lab, SILENT, 5060));
+    cluster.wait_revision(cluster.apply("fra-1", &tables), WAIT_TIMEOUT);
+    let (_carrier, _silent) =
+        (Agent::bind(&lab, ALPHA, CARRIER_PORT), DatagramSocket::bind(&lab, SILENT_CARRIER, 5060));
     let (dialler, nodes) = (Agent::bind(&lab, DIALLER, 5060), cluster.sip());
     for (calls, node) in (1..).zip(&nodes[..2]) {
-        dialler.dial(node, "+447700900000", WAIT).expect("it is answered");
+        dialler.dial(node, "+447700900000", WAIT_TIMEOUT).expect("it is answered");
         dialler.call(node, "+33123456789");
         expect(&cluster, "tandem_channels_used", r#"trunk="dialler""#, 2 * calls);
     }
-    assert_eq!(dialler.dial(&nodes[2], "+447700900000", WAIT), Err(503));
+    assert_eq!(dialler.dial(&nodes[2], "+447700900000", WAIT_TIMEOUT), Err(503));
 
     expect(&cluster, "tandem_calls_active", r#"trunk="dialler""#, 2);
     expect(&cluster, "tandem_account_channels_used", r#"account="dialler""#, 4);
@@ -124,7 +131,7 @@ fn ringing_calls_use_channels_and_active_calls_have_a_running_cost() {
     let accounts = node.json(&["accounts"]);
     let cost = |name| row(&accounts, name).and_then(|account| account["running_cost"].as_str()?.parse::<f64>().ok());
     assert_eq!((cost("dialler"), cost("acme")), (Some(12.0), Some(0.0)), "two first minutes: {accounts}");
-    wait_until("the calls in setup show their age", WAIT, || {
+    wait_until("the calls in setup show their age", WAIT_TIMEOUT, || {
         let calls = node.json(&["calls"]);
         calls["calls"]
             .as_array()
@@ -152,7 +159,7 @@ fn one_way_audio_is_detected_in_a_call_of_three_seconds() {
 
     let node = &cluster.members()[0];
     let mut cdrs = Vec::new();
-    wait_until("three CDRs", WAIT, || {
+    wait_until("three CDRs", WAIT_TIMEOUT, || {
         cdrs = node
             .cli(&["cdr", "--json"])
             .1

@@ -8,8 +8,8 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node};
 
-const WAIT: Duration = Duration::from_secs(20);
-const STORED: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
+const STORE_TIMEOUT: Duration = Duration::from_secs(30);
 
 fn node(lab: &Lab) -> Node<'_> {
     let prices = format!(
@@ -52,17 +52,17 @@ fn ended_calls_are_reported_and_reconciled_and_a_failed_one_keeps_its_trace_over
     let lab = Lab::shared();
     let mut node = node(&lab);
     let (pbx, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
-    let call = pbx.dial(&node.sip(), "4420123456", WAIT).expect("answered");
+    let call = pbx.dial(&node.sip(), "4420123456", WAIT_TIMEOUT).expect("answered");
     let lasts = || node.json(&["calls"])["calls"][0]["state"] == "connected";
-    wait_until("the call is connected", WAIT, lasts);
+    wait_until("the call is connected", WAIT_TIMEOUT, lasts);
     assert_eq!(pbx.ask(&call, "BYE", &node.sip()).map(|(code, _)| code), Some(200));
-    pbx.dial(&node.sip(), "3312345678", WAIT).expect_err("there is no route");
+    pbx.dial(&node.sip(), "3312345678", WAIT_TIMEOUT).expect_err("there is no route");
     let cdrs = node.wait_cdrs(2);
     let find = |is_answered: bool| cdrs.iter().find(|cdr| cdr.answered.is_empty() != is_answered).expect("a CDR");
     let (answered, failed) = (find(true), find(false));
 
     let total = |kind: &str| node.json(&["report", kind, "--since", "1h"])["totals"][0].clone();
-    wait_until("the store has both calls", STORED, || total("traffic")["attempts"] == 2);
+    wait_until("the store has both calls", STORE_TIMEOUT, || total("traffic")["attempts"] == 2);
     assert_eq!(total("traffic")["asr"], 50.0);
     assert_eq!(total("profit")["profit"], "0.040000");
     let by = "account,ingress_trunk,vendor,trunk,destination,hour";
@@ -89,7 +89,7 @@ fn ended_calls_are_reported_and_reconciled_and_a_failed_one_keeps_its_trace_over
     let (status, text) = node.cli(&["reconcile", &file.to_string_lossy(), "--vendor", "telco"]);
     assert!(status == Some(1) && text.contains("in dispute  0.005000 EUR"), "{text}");
 
-    wait_until("the trace is on disk", STORED, || node.metric("tandem_ladders_saved_total", "written") >= 1.0);
+    wait_until("the trace is on disk", STORE_TIMEOUT, || node.metric("tandem_ladders_saved_total", "written") >= 1.0);
     let before = node.json(&["calls", "show", &failed.call_id]);
     node.kill();
     node.restart();

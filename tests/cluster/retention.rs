@@ -4,10 +4,10 @@ use std::fs;
 use std::time::Duration;
 
 use tests::process::wait_until;
-use tests::wall_clock::{HOUR, WallClock};
+use tests::wall_clock::{HOUR_SECONDS, WallClock};
 use tests::{Cluster, Lab};
 
-const WAIT: Duration = Duration::from_secs(40);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(40);
 const NODES: [&str; 3] = ["fra-1", "lon-1", "ams-1"];
 
 #[test]
@@ -20,7 +20,7 @@ fn added_archive_is_masked_by_the_longest_period_and_the_majoritys_time() {
     cluster.wait_formed();
     let first = cluster.member(NODES[0]);
     let data = std::path::Path::new(&first.node().data_dir);
-    wait_until("the history has loaded its files", WAIT, || data.join("history/csv-loaded").exists());
+    wait_until("the history has loaded its files", WAIT_TIMEOUT, || data.join("history/csv-loaded").exists());
     let row = |days: i64| {
         format!("{days},+442079460000,{:.3}\n", jiff::Timestamp::now() - jiff::SignedDuration::from_hours(24 * days))
     };
@@ -31,16 +31,18 @@ fn added_archive_is_masked_by_the_longest_period_and_the_majoritys_time() {
             |name| tests::node::send("GET", &format!("{}/{path}", cluster.member(name).node().url()), "", "").1;
         NODES.map(|name| search(name).matches("+442079460000").count()) == [rows; 3]
     };
-    wait_until("the settings differ", WAIT, || first.metric("tandem_storage_warnings", "check=\"retention\"") == 1.0);
+    wait_until("the settings differ", WAIT_TIMEOUT, || {
+        first.metric("tandem_storage_warnings", "check=\"retention\"") == 1.0
+    });
     fs::write(data.join("cdr/old-1-20200101T000000Z-000000000001.csv"), archive).expect("writable");
-    wait_until("the archive is loaded", WAIT, || found(3));
+    wait_until("the archive is loaded", WAIT_TIMEOUT, || found(3));
 
-    clock.set(100 * 24 * HOUR);
+    clock.set(100 * 24 * HOUR_SECONDS);
     let sink = format!("[[sink]]\nname = 'db'\nkind = 'postgres'\nurl = 'postgres://tandem@{}:9/cdr'", lab.host(200));
     cluster.apply(NODES[1], &format!("[[storage]]\nname = 'all'\ncdr_mask_days = 30\n{sink}"));
-    wait_until("only the oldest call is masked", WAIT, || found(2));
+    wait_until("only the oldest call is masked", WAIT_TIMEOUT, || found(2));
     let has_sink = |name| cluster.member(name).cli(&["actors"]).1.contains("sink:db");
-    wait_until("every node runs the sink", WAIT, || NODES.into_iter().all(has_sink));
+    wait_until("every node runs the sink", WAIT_TIMEOUT, || NODES.into_iter().all(has_sink));
     assert!(found(2));
 }
 
@@ -54,5 +56,5 @@ fn damaged_state_file_is_reported_until_it_is_deleted() {
     assert!(findings.contains("retention.damaged"), "{findings}");
     node.wait_metric("tandem_storage_warnings", "check=\"state_files\"", |count| count > 0.0);
     std::fs::remove_file(lab.path("data/retention.damaged")).expect("it was set aside");
-    wait_until("the warning ends", WAIT, || !node.cli(&["doctor"]).1.contains("retention.damaged"));
+    wait_until("the warning ends", WAIT_TIMEOUT, || !node.cli(&["doctor"]).1.contains("retention.damaged"));
 }

@@ -8,7 +8,7 @@ use tests::cluster::{ALPHA, CARRIER_PORT, Member, PBX};
 use tests::process::{report, wait_until};
 use tests::{Agent, Cluster, Lab};
 
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const PASSWORD: &str = "twelve letters";
 
 /// Sends `request`, a method and a path below `/api/v1/`. A string `body` is sent as CSV.
@@ -54,12 +54,12 @@ fn idempotency_key_holds_on_another_node_after_the_leader_dies(cluster: &mut Clu
     expect(200, cluster.member(&leader), "POST accounts/new/suspend", json!({}));
     cluster.kill(&leader);
     let (survivor, mut again) = (cluster.other_than(&leader), (0, Value::Null));
-    wait_until("another node answers", 3 * WAIT, || {
+    wait_until("another node answers", 3 * WAIT_TIMEOUT, || {
         again = send(survivor, "POST accounts", Some("order-1"), &row);
         again.0 != 503
     });
     assert_eq!(again, first);
-    wait_until("a new key is executed", 3 * WAIT, || {
+    wait_until("a new key is executed", 3 * WAIT_TIMEOUT, || {
         again = send(survivor, "POST accounts", Some("order-2"), &row);
         again.0 != 503
     });
@@ -119,7 +119,7 @@ impl Phone {
     #[track_caller]
     fn receive(&self, start: &str, part: &str) {
         let fits = |text: &String| text.starts_with(start) && text.contains(part);
-        assert!(self.agent.wait(WAIT, |_, inbox| inbox.0.iter().any(fits)), "no {start} with {part}");
+        assert!(self.agent.wait(WAIT_TIMEOUT, |_, inbox| inbox.0.iter().any(fits)), "no {start} with {part}");
     }
 
     /// Sends a request, and returns its From tag. Without a password it answers no challenge.
@@ -156,7 +156,7 @@ fn two_customers_both_have_a_reception() {
     expect(201, at, "POST users?account=acme", json!({ "name": "sales@acme.test", "password": PASSWORD }));
     expect(201, at, "POST users?account=zeta", json!({ "name": "reception@zeta.test", "password": PASSWORD }));
     expect(201, at, "POST users?account=zeta", json!({ "name": "sales@zeta.test", "password": PASSWORD }));
-    cluster.wait_revision(at.own_revision(), WAIT);
+    cluster.wait_revision(at.own_revision(), WAIT_TIMEOUT);
     let phone = |host, node: usize, domain| Phone::new(&lab, host, &cluster.members()[node], domain);
     let own = ("reception", "reception");
     let customers =
@@ -190,7 +190,7 @@ fn call_of_a_user_in_a_domain_is_taken_over() {
     let at = &cluster.members()[0];
     expect(200, at, "PATCH accounts/acme", json!({ "domain": "acme.test" }));
     expect(201, at, "POST users?account=acme", json!({ "name": "sales@acme.test", "password": PASSWORD }));
-    cluster.wait_revision(at.own_revision(), WAIT);
+    cluster.wait_revision(at.own_revision(), WAIT_TIMEOUT);
     let sales = Phone::new(&lab, 130, at, "acme.test");
     sales.request("INVITE", ("sales", "+442079460000"), Some(PASSWORD), "");
     sales.receive("SIP/2.0 200", "CSeq: 2 INVITE");
@@ -199,11 +199,11 @@ fn call_of_a_user_in_a_domain_is_taken_over() {
         let calls = send(at, "GET calls", None, &Value::Null).1["calls"].as_array().cloned().unwrap_or_default();
         calls.into_iter().find(|call| call["answered"].is_string()).unwrap_or_default()
     };
-    wait_until("the call is connected", WAIT, || call(at)["state"] == "connected");
+    wait_until("the call is connected", WAIT_TIMEOUT, || call(at)["state"] == "connected");
     let owner = at.name().to_owned();
     cluster.kill(&owner);
     let survivor = cluster.other_than(&owner);
-    wait_until("another node has the call of that user", 2 * WAIT, || {
+    wait_until("another node has the call of that user", 2 * WAIT_TIMEOUT, || {
         let call = call(survivor);
         call["ingress_user"] == "sales@acme.test" && call["ingress_account"] == "acme"
     });
@@ -237,13 +237,13 @@ fn figure_rows_among_a_million_numbers() {
     let csv: String = (10_000_000..11_000_000).map(|digits| format!("+4930{digits}\n")).collect();
     let request = "POST import/numbers?account=acme&to=trunk:acme-pbx";
     let imported = expect(200, &cluster.members()[0], request, format!("number\n{csv}").into());
-    cluster.wait_revision(imported["revision"].as_u64().expect("a revision"), 6 * WAIT);
+    cluster.wait_revision(imported["revision"].as_u64().expect("a revision"), 6 * WAIT_TIMEOUT);
     let (members, nodes) = (cluster.members(), cluster.sip());
     let at = |step: u32| &members[step as usize % 3];
     let calls = || {
         paced(500, Duration::from_millis(20), |step| {
             let node = &nodes[step as usize % 3];
-            pbx.hang_up(&pbx.dial(node, "442079460000", WAIT).expect("the call is answered"), node);
+            pbx.hang_up(&pbx.dial(node, "442079460000", WAIT_TIMEOUT).expect("the call is answered"), node);
         })
     };
     let reads = paced(1000, Duration::from_millis(5), |step| {

@@ -12,19 +12,19 @@ use tests::process::{holds_within, report, wait_until};
 use tests::{Agent, Cdr, Cluster, Lab, Page};
 
 use crate::calls::wide;
+use crate::foreign_nodes::stranger;
 use crate::sites::registered;
-use crate::strangers::stranger;
 
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Rows of nodes that are gone become files after all others have been asked.
-const WRITTEN: Duration = Duration::from_secs(40);
+const CDR_TIMEOUT: Duration = Duration::from_secs(40);
 /// Calls at each node.
 const CALLS: usize = 10;
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
 /// The node that founded the cluster, and the others, as the pages call them too.
-const FIRST: &str = "fra-1";
+const FOUNDER: &str = "fra-1";
 const OTHERS: [&str; 2] = ["lon-1", "ams-1"];
 
 /// A node's tables, without the header line with their revision.
@@ -39,20 +39,20 @@ pub(crate) fn tables(member: &Member) -> String {
 #[track_caller]
 pub(crate) fn answered(cluster: &Cluster<'_>, pbx: &Agent, name: &str) -> Vec<String> {
     let member = cluster.member(name);
-    let offered = pbx.settle((0..CALLS).map(|_| pbx.call_on_hold(&member.sip(), "4420123456")).collect(), WAIT);
+    let offered = pbx.settle((0..CALLS).map(|_| pbx.call_on_hold(&member.sip(), "4420123456")).collect(), WAIT_TIMEOUT);
     assert_eq!(offered.answered.len(), CALLS, "{offered:?}\n{}", cluster.logs());
-    wait_until("the calls have a copy", WAIT, || member.metric("tandem_calls_unprotected", "") == 0.0);
+    wait_until("the calls have a copy", WAIT_TIMEOUT, || member.metric("tandem_calls_unprotected", "") == 0.0);
     offered.answered
 }
 
 /// The metrics for a node's unwritten CDRs: its own, those of removed nodes, and those whose owner is undecided.
-pub(crate) const LEFT: [&str; 3] = ["tandem_cdr_pending", "tandem_cdr_legacies", "tandem_cdr_undecided"];
+pub(crate) const CDR_BACKLOG_METRICS: [&str; 3] = ["tandem_cdr_pending", "tandem_cdr_legacies", "tandem_cdr_undecided"];
 
 /// All rows, once each call has its final one and these nodes have nothing left of what is named.
 #[track_caller]
 pub(crate) fn written(members: &[&Member], calls: &[String], left: &[&str]) -> Vec<Cdr> {
     let mut rows = Vec::new();
-    let whole = holds_within(WRITTEN, || {
+    let whole = holds_within(CDR_TIMEOUT, || {
         let is_done = members.iter().all(|member| left.iter().all(|left| member.metric(left, "") == 0.0));
         rows = members.iter().flat_map(|member| member.cdrs()).collect();
         let known: HashSet<&str> = rows.iter().filter(|row| row.last).map(|row| row.ingress_call_id.as_str()).collect();
@@ -64,101 +64,103 @@ pub(crate) fn written(members: &[&Member], calls: &[String], left: &[&str]) -> V
 }
 
 #[test]
-fn most_nodes_are_lost_for_good_and_the_one_that_is_left_goes_on_with_all_it_has() {
+fn last_node_continues_with_its_data_after_the_majority_is_lost_for_good() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let phone = Agent::bind(&lab, PHONE, 5060);
-    let sip = cluster.member(FIRST).sip();
-    wait_until("the phone is registered", WAIT, || phone.register(&sip, "alice", "alice-secret") == 200);
-    let before = tables(cluster.member(FIRST));
+    let sip = cluster.member(FOUNDER).sip();
+    wait_until("the phone is registered", WAIT_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
+    let before = tables(cluster.member(FOUNDER));
     let lost: Vec<String> = OTHERS.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
-    let own = answered(&cluster, &pbx, FIRST);
-    wait_until("it has a copy of what one of them has", WAIT, || {
-        cluster.member(FIRST).metric("tandem_cdr_kept", "") >= CALLS as f64
+    let own = answered(&cluster, &pbx, FOUNDER);
+    wait_until("it has a copy of what one of them has", WAIT_TIMEOUT, || {
+        cluster.member(FOUNDER).metric("tandem_cdr_kept", "") >= CALLS as f64
     });
     cluster.kill_together(&OTHERS);
     for name in OTHERS {
         std::fs::remove_dir_all(&cluster.member(name).node().data_dir).expect("its folder");
     }
-    let quorum = |cluster: &Cluster<'_>| cluster.member(FIRST).status().is_some_and(|status| status["quorum"] == true);
-    wait_until("it knows that it is left alone", WAIT, || !quorum(&cluster));
+    let quorum =
+        |cluster: &Cluster<'_>| cluster.member(FOUNDER).status().is_some_and(|status| status["quorum"] == true);
+    wait_until("it knows that it is left alone", WAIT_TIMEOUT, || !quorum(&cluster));
     // The lease can end before the last node is declared dead, and a rescue is refused until then.
-    let is_down = |name: &&str| cluster.member(FIRST).sees(name).is_some_and(|node| node["state"] == "down");
-    wait_until("it sees the others as down", WAIT, || OTHERS.iter().all(is_down));
+    let is_down = |name: &&str| cluster.member(FOUNDER).sees(name).is_some_and(|node| node["state"] == "down");
+    wait_until("it sees the others as down", WAIT_TIMEOUT, || OTHERS.iter().all(is_down));
 
     for command in Page::read("operate/lose-a-site.md").commands("Permanent loss of quorum") {
-        report(&format!("{command}: {}", cluster.type_at(FIRST, &command, &[]).trim_end()));
-        let fenced = |name: &&str| cluster.member(FIRST).sees(name).is_none_or(|node| node["shards_owned"] == 0);
-        wait_until("the others own nothing", WAIT, || OTHERS.iter().all(fenced));
+        report(&format!("{command}: {}", cluster.type_at(FOUNDER, &command, &[]).trim_end()));
+        let fenced = |name: &&str| cluster.member(FOUNDER).sees(name).is_none_or(|node| node["shards_owned"] == 0);
+        wait_until("the others own nothing", WAIT_TIMEOUT, || OTHERS.iter().all(fenced));
     }
     assert!(quorum(&cluster), "{}", cluster.logs());
     for call in &own {
         assert_eq!(pbx.ask(call, "INFO", &sip).map(|(code, _)| code), Some(200), "its calls go on");
         assert_eq!(pbx.ask(call, "BYE", &sip).map(|(code, _)| code), Some(200));
     }
-    let rows = written(&[cluster.member(FIRST)], &own, &LEFT);
+    let rows = written(&[cluster.member(FOUNDER)], &own, &CDR_BACKLOG_METRICS);
     let finals = finals(&rows);
     assert!(own.iter().all(|call| finals[call.as_str()].ended_by == "caller"), "{finals:#?}");
     // Some of the others' calls go on here, and end now. Of the rest it has records where it kept the copies of their node, of one at least.
     let is_found = |row: &Cdr| row.last && row.is_answered() && lost.contains(&row.ingress_call_id);
-    let found = || cluster.member(FIRST).cdrs().iter().filter(|row| is_found(row)).count();
-    wait_until("those of one node have their records", WRITTEN, || {
+    let found = || cluster.member(FOUNDER).cdrs().iter().filter(|row| is_found(row)).count();
+    wait_until("those of one node have their records", CDR_TIMEOUT, || {
         lost.iter().for_each(|call| pbx.hang_up(call, &sip));
         found() >= CALLS
     });
     report(&format!("{} of {} calls of the lost nodes have their record", found(), lost.len()));
 
-    let first = cluster.member(FIRST);
+    let first = cluster.member(FOUNDER);
     assert_eq!(tables(first), before);
     assert!(row(&first.json(&["registrations"]), "alice").is_some(), "the phone is still registered");
     let mut new = stranger(&lab, &cluster, "lon-1", "lon-2");
     new.start();
     new.wait_ready();
-    wait_until("the new node carries its share", WAIT, || {
+    wait_until("the new node carries its share", WAIT_TIMEOUT, || {
         first.sees("lon-2").is_some_and(|node| node["state"] == "up" && node["shards_owned"].as_u64() > Some(0))
     });
     assert_eq!(tables(&new), before);
     for node in [first.sip(), new.sip()] {
-        let call = pbx.dial(&node, NUMBER, WAIT).unwrap_or_else(|code| panic!("{code} at {node}:\n{}", new.log()));
+        let call =
+            pbx.dial(&node, NUMBER, WAIT_TIMEOUT).unwrap_or_else(|code| panic!("{code} at {node}:\n{}", new.log()));
         assert_eq!(pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200));
     }
 }
 
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
+fn tables_lost_on_all_nodes_are_restored_from_the_nightly_backup() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let phone = Agent::bind(&lab, PHONE, 5060);
-    let sip = cluster.member(FIRST).sip();
-    wait_until("the phone is registered", WAIT, || phone.register(&sip, "alice", "alice-secret") == 200);
-    let (before, page) = (tables(cluster.member(FIRST)), Page::read("operate/backup.md"));
+    let sip = cluster.member(FOUNDER).sip();
+    wait_until("the phone is registered", WAIT_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
+    let (before, page) = (tables(cluster.member(FOUNDER)), Page::read("operate/backup.md"));
     let file = lab.path("tables.backup").to_string_lossy().into_owned();
     let with_file = |cluster: &mut Cluster<'_>, command: &str| {
         assert!(page.mentions().iter().any(|mentioned| mentioned == command), "the page lacks `{command}`");
-        cluster.type_at(FIRST, command, &[("FILE", &file)])
+        cluster.type_at(FOUNDER, command, &[("FILE", &file)])
     };
     with_file(&mut cluster, "tandem backup FILE");
 
     // Some end long before, others when the first nodes have gone, so that there are records in files and in no file yet.
     let mut calls: Vec<String> = OTHERS.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
-    calls.extend(answered(&cluster, &pbx, FIRST));
+    calls.extend(answered(&cluster, &pbx, FOUNDER));
     let commands = page.commands("Restore after losing the tables on all nodes");
     let [is_stopped, status] = &commands[..] else { panic!("{commands:?}") };
     for name in OTHERS {
         cluster.type_at(name, "systemctl stop tandem", &[]);
     }
-    assert!(pbx.hang_up_all(WAIT), "each call went on, and ends: {}", cluster.logs());
-    cluster.type_at(FIRST, "systemctl stop tandem", &[]);
-    for name in [FIRST].iter().chain(&OTHERS) {
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT), "each call went on, and ends: {}", cluster.logs());
+    cluster.type_at(FOUNDER, "systemctl stop tandem", &[]);
+    for name in [FOUNDER].iter().chain(&OTHERS) {
         cluster.type_at(name, is_stopped, &[]);
         let tables = Path::new(&cluster.member(name).node().data_dir).join("tables");
         std::fs::remove_dir_all(tables).expect("its tables");
     }
-    cluster.type_at(FIRST, "systemctl start tandem", &[]);
+    cluster.type_at(FOUNDER, "systemctl start tandem", &[]);
     let leads = |status: serde_json::Value| status["quorum"] == true;
-    wait_until("it is a cluster of one", WAIT, || cluster.member(FIRST).status().is_some_and(leads));
-    let output = cluster.type_at(FIRST, status, &[]);
+    wait_until("it is a cluster of one", WAIT_TIMEOUT, || cluster.member(FOUNDER).status().is_some_and(leads));
+    let output = cluster.type_at(FOUNDER, status, &[]);
     assert!(output.contains("1 of 1 nodes up"), "{output}");
     for name in OTHERS {
         cluster.type_at(name, "systemctl start tandem", &[]);
@@ -166,15 +168,17 @@ fn all_nodes_lose_their_tables_and_have_those_of_last_night_back() {
     cluster.wait_formed();
 
     report(&with_file(&mut cluster, "tandem restore FILE"));
-    wait_until("each node has the tables", WAIT, || cluster.members().iter().all(|member| tables(member) == before));
+    wait_until("each node has the tables", WAIT_TIMEOUT, || {
+        cluster.members().iter().all(|member| tables(member) == before)
+    });
     let members: Vec<&Member> = cluster.members().iter().collect();
-    let rows = written(&members, &calls, &LEFT);
+    let rows = written(&members, &calls, &CDR_BACKLOG_METRICS);
     let finals = finals(&rows);
     assert!(calls.iter().all(|call| finals[call.as_str()].ended_by == "caller"), "{finals:#?}");
     // Phones register again, as often as they do.
-    wait_until("it is registered again", WAIT, || phone.register(&sip, "alice", "alice-secret") == 200);
+    wait_until("it is registered again", WAIT_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
     for node in cluster.sip() {
-        assert!(pbx.dial(&node, NUMBER, WAIT).is_ok(), "called through {node}: {}", cluster.logs());
+        assert!(pbx.dial(&node, NUMBER, WAIT_TIMEOUT).is_ok(), "called through {node}: {}", cluster.logs());
     }
 }
 
@@ -186,21 +190,21 @@ fn copy(from: &Path, to: &Path) {
 
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn machines_are_put_back_to_images_and_go_on_from_the_newest() {
+fn nodes_restored_from_disk_images_continue_from_the_newest() {
     let lab = Lab::shared();
     let (mut cluster, pbx, _carrier) = wide(&lab);
     let phone = registered(&lab, &cluster);
-    let calls = answered(&cluster, &pbx, FIRST);
-    assert!(pbx.hang_up_all(WAIT), "{}", cluster.logs());
-    written(&cluster.members().iter().collect::<Vec<_>>(), &calls, &LEFT);
+    let calls = answered(&cluster, &pbx, FOUNDER);
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT), "{}", cluster.logs());
+    written(&cluster.members().iter().collect::<Vec<_>>(), &calls, &CDR_BACKLOG_METRICS);
     // The others have images too, which are older than the last change.
-    let revision = cluster.apply(FIRST, "[[account]]\nname = \"last\"\ncurrency = \"EUR\"\n");
-    cluster.wait_revision(revision, WAIT);
-    let before = tables(cluster.member(FIRST));
-    let (data, image) = (PathBuf::from(&cluster.member(FIRST).node().data_dir), lab.path("image"));
-    cluster.pause(FIRST);
+    let revision = cluster.apply(FOUNDER, "[[account]]\nname = \"last\"\ncurrency = \"EUR\"\n");
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
+    let before = tables(cluster.member(FOUNDER));
+    let (data, image) = (PathBuf::from(&cluster.member(FOUNDER).node().data_dir), lab.path("image"));
+    cluster.pause(FOUNDER);
     copy(&data, &image);
-    for name in [FIRST].iter().chain(&OTHERS) {
+    for name in [FOUNDER].iter().chain(&OTHERS) {
         cluster.kill(name);
         std::fs::remove_dir_all(&cluster.member(name).node().data_dir).expect("its folder");
     }
@@ -208,7 +212,7 @@ fn machines_are_put_back_to_images_and_go_on_from_the_newest() {
 
     let page = Page::read("operate/backup.md");
     for command in page.commands("Recover from machine images") {
-        report(&format!("{command}: {}", cluster.type_at(FIRST, &command, &[]).trim_end()));
+        report(&format!("{command}: {}", cluster.type_at(FOUNDER, &command, &[]).trim_end()));
     }
     for name in OTHERS {
         for command in page.commands("Replace a node's disk") {
@@ -218,12 +222,12 @@ fn machines_are_put_back_to_images_and_go_on_from_the_newest() {
     cluster.wait_formed();
     assert!(cluster.members().iter().all(|member| tables(member) == before));
     // The image's replicas of other nodes' CDRs wait an hour for those nodes.
-    let rows = written(&cluster.members().iter().collect::<Vec<_>>(), &calls, &LEFT[..1]);
+    let rows = written(&cluster.members().iter().collect::<Vec<_>>(), &calls, &CDR_BACKLOG_METRICS[..1]);
     assert_eq!(finals(&rows).len(), calls.len(), "{rows:#?}");
     // One of the others may have been the only one that knew the phone.
-    let sip = cluster.member(FIRST).sip();
-    wait_until("it is registered again", WAIT, || phone.register(&sip, "alice", "alice-secret") == 200);
+    let sip = cluster.member(FOUNDER).sip();
+    wait_until("it is registered again", WAIT_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
     for node in cluster.sip() {
-        assert!(pbx.dial(&node, NUMBER, WAIT).is_ok(), "called through {node}: {}", cluster.logs());
+        assert!(pbx.dial(&node, NUMBER, WAIT_TIMEOUT).is_ok(), "called through {node}: {}", cluster.logs());
     }
 }

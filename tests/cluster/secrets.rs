@@ -9,7 +9,7 @@ use tests::cluster::Member;
 use tests::tables::Tables;
 use tests::{Cluster, Lab, Node, Page};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Passwords without repeated parts, which compression would hide from a search.
 const PASSWORDS: [&str; 3] = ["Qz7vKp2xWm9dRt4L", "Hb8nYc3fJs6gUe5A", "Vo1iXk0wZq7TyD2P"];
 /// The path of the key file in the documentation.
@@ -21,7 +21,7 @@ fn set_password(cluster: &Cluster<'_>, lab: &Lab, password: &str) {
         "[[trunk]]\nname = 'gamma'\n[trunk.egress]\ngateways = ['{carrier}']\n\
          register = {{ registrar = '{carrier}', username = 'us', password = '{password}' }}\n"
     );
-    cluster.wait_revision(cluster.apply("fra-1", &trunk), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &trunk), WAIT_TIMEOUT);
 }
 
 /// Whether a file, or any file below a directory, contains one of the passwords.

@@ -6,16 +6,16 @@ use std::time::{Duration, Instant};
 
 use primitives::clock::Wall;
 use sip_agent::{DialogId, Endpoint, Message, Script, UserAgent};
-use srtp::{Keys, Progress, Suite, Unprotector};
+use srtp::{IndexSnapshot, Keys, Suite, Unprotector};
 use tests::agent::endpoint;
 use tests::audio::G711::{Pcma, Pcmu};
 use tests::audio::{self, G711};
-use tests::handset::Options;
+use tests::handset::HandsetOptions;
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Cluster, Handset, Lab, Node, timing};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The hosts of the parties. Each sends a tone of 50 Hz times its number.
 const CALLER: u8 = 10;
 const CALLEE: u8 = 20;
@@ -75,7 +75,7 @@ impl Recorder {
             let samples: Vec<i16> = recent.flat_map(|packet| packet.samples.iter().copied()).collect();
             samples.last_chunk::<1600>().is_some_and(|last| audio::tone_share(last, tone_of(hosts[stream])) > 0.9)
         };
-        wait_until(&format!("the recorder receives the parties {hosts:?}"), WAIT, || carries(0) && carries(1));
+        wait_until(&format!("the recorder receives the parties {hosts:?}"), WAIT_TIMEOUT, || carries(0) && carries(1));
     }
 }
 
@@ -98,7 +98,7 @@ impl Script for Received {
             self.openers = keys
                 .iter()
                 .filter_map(key)
-                .map(|keys| Unprotector::new(&keys, &Progress::default(), Wall(0)))
+                .map(|keys| Unprotector::new(&keys, &IndexSnapshot::default(), Wall(0)))
                 .collect();
         }
         endpoint.respond(id, 200, &answer);
@@ -141,7 +141,7 @@ fn tone_of(host: u8) -> u32 {
 }
 
 fn party(lab: &Lab, host: u8, codec: G711) -> Handset {
-    Handset::bind(lab, host, PORT, Options::new(codec, tone_of(host)))
+    Handset::bind(lab, host, PORT, HandsetOptions::new(codec, tone_of(host)))
 }
 
 /// A trunk for each party, reached by `44` and its host number. The caller's is recorded, and the recorder's has the
@@ -187,7 +187,7 @@ fn a_recorder_receives_each_leg_as_one_stream_through_hold_pause_and_transfer() 
     recorder.wait_for([CALLER, CALLEE]);
 
     set_paused(&node.url(), &recorder, true);
-    wait_until("the streams are inactive", WAIT, || recorder.bodies("INVITE").concat().contains("a=inactive"));
+    wait_until("the streams are inactive", WAIT_TIMEOUT, || recorder.bodies("INVITE").concat().contains("a=inactive"));
     // The parties still hear each other, and the recorder has time to read what was in flight.
     caller.wait_tone(tone_of(CALLEE));
     let paused = recorder.streams().each_ref().map(Vec::len);
@@ -201,7 +201,7 @@ fn a_recorder_receives_each_leg_as_one_stream_through_hold_pause_and_transfer() 
     let last = recorder.bodies("INVITE").pop().unwrap_or_default();
     assert!(metadata(&last).contains("4421123456") && last.contains("<disassociate-time>"), "{last}");
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the session ends", WAIT, || recorder.bodies("BYE").len() == 1);
+    wait_until("the session ends", WAIT_TIMEOUT, || recorder.bodies("BYE").len() == 1);
     for stream in &recorder.streams() {
         assert!(stream.iter().all(|packet| packet.ssrc == stream[0].ssrc));
         assert!(stream.windows(2).all(|pair| pair[1].sequence == pair[0].sequence.wrapping_add(1)));
@@ -216,12 +216,12 @@ fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
     let lab = Lab::shared();
     let (recorder, mut cluster) = (Recorder::start(&lab), Cluster::three_sites(&lab));
     let revision = cluster.apply("fra-1", tables(&lab, "srtp = \"required\"").text());
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     let (caller, callee) = (party(&lab, CALLER, Pcma), party(&lab, CALLEE, Pcma));
     assert_eq!(caller.call(&cluster.member("lon-1").sip(), "4420123456"), 200);
     recorder.wait_for([CALLER, CALLEE]);
     let kept = || ["fra-1", "ams-1"].map(|name| cluster.member(name).metric("tandem_checkpoints_kept", ""));
-    wait_until("the call has a standby", WAIT, || kept().iter().sum::<f64>() >= 1.0);
+    wait_until("the call has a standby", WAIT_TIMEOUT, || kept().iter().sum::<f64>() >= 1.0);
 
     let killed = Instant::now();
     cluster.kill("lon-1");
@@ -237,7 +237,7 @@ fn an_encrypted_recording_session_continues_when_its_site_is_killed() {
     timing::within("the gap in the recording", lost[0].max(lost[1]), heard + Duration::from_secs(5));
 
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the session ends", WAIT, || recorder.bodies("BYE").len() == 1);
+    wait_until("the session ends", WAIT_TIMEOUT, || recorder.bodies("BYE").len() == 1);
     let invites = recorder.bodies("INVITE");
     assert_eq!(metadata(&invites[0]), metadata(&invites[1]));
     let keys: BTreeSet<_> =
@@ -254,12 +254,12 @@ fn a_recorder_that_is_down_is_counted_and_joins_the_call_when_it_returns() {
     let (caller, callee) = (party(&lab, CALLER, Pcma), party(&lab, CALLEE, Pcma));
     assert_eq!(caller.call(&node.sip(), "4420123456"), 200);
     let failures = |result: &str| node.metric("tandem_siprec_sessions_total", &format!("result=\"{result}\""));
-    wait_until("two attempts fail", WAIT, || failures("timeout") + failures("unreachable") >= 2.0);
+    wait_until("two attempts fail", WAIT_TIMEOUT, || failures("timeout") + failures("unreachable") >= 2.0);
     assert!(node.log().contains("siprec: recording session failed"), "{}", node.log());
     callee.wait_tone(tone_of(CALLER));
 
     let (recorder, returned) = (Recorder::start(&lab), Instant::now());
-    wait_until("a new session", 5 * WAIT, || !recorder.bodies("INVITE").is_empty());
+    wait_until("a new session", 5 * WAIT_TIMEOUT, || !recorder.bodies("INVITE").is_empty());
     recorder.wait_for([CALLER, CALLEE]);
     report(&format!("recording began {:.2?} after the recorder returned", returned.elapsed()));
     assert_eq!(caller.hang_up(), 200);

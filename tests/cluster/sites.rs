@@ -5,24 +5,24 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use local_cluster::{Link, Node, Target};
+use local_cluster::{FaultTarget, Link, Node};
 use tests::cluster::{Member, moved, row};
 use tests::node::finals;
 use tests::process::{report, sleep_until, wait_until};
-use tests::wall_clock::{HOUR, WallClock, library};
+use tests::wall_clock::{HOUR_SECONDS, WallClock, library};
 use tests::{Agent, Cluster, Lab, Page, Tool, page};
 
 use crate::calls::wide_of;
-use crate::runbooks::{LEFT, answered, tables, written};
+use crate::runbooks::{CDR_BACKLOG_METRICS, answered, tables, written};
 
-const WAIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The phone's host number, and its number of the tables.
 const PHONE: u8 = 130;
 const NUMBER: &str = "442071230001";
 /// Name, site and address of each node in a topology. The page is about the first, which founds the cluster.
 const NODES: [[&str; 3]; 3] =
     [["fra-1", "fra", "127.0.1.1"], ["lon-1", "lon", "127.0.2.1"], ["ams-1", "ams", "127.0.3.1"]];
-const FIRST: &str = NODES[0][0];
+const FOUNDER: &str = NODES[0][0];
 const OTHERS: [&str; 2] = [NODES[1][0], NODES[2][0]];
 /// The machine of the second one once more, under another name.
 const REPLACEMENT: [&str; 3] = ["lon-2", NODES[1][1], NODES[1][2]];
@@ -30,11 +30,11 @@ const REPLACEMENT: [&str; 3] = ["lon-2", NODES[1][1], NODES[1][2]];
 const TOKENS: [&str; 2] =
     ["8f14e45fceea167a5a36dedd4bea2543aab3238922bcc25a", "c9f0f895fb98ab9159f51fd0297e236d04d1c4ca4238a0b9"];
 /// The log line after a certificate reload.
-const RENEWED: &str = "new certificates are in use";
+const CERT_RELOAD_LOG: &str = "new certificates are in use";
 /// The validity of a node's certificate, in seconds.
-const GOOD: i64 = 1825 * 86_400;
+const CERT_VALIDITY_SECONDS: i64 = 1825 * 86_400;
 /// A connection without a sign of life is given up by then.
-const BROKEN: Duration = Duration::from_secs(7);
+const DEAD_CONNECTION_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// The `/etc/tandem` of a node's machine.
 fn etc(lab: &Lab, name: &str) -> PathBuf {
@@ -46,7 +46,7 @@ fn printed(lab: &Lab, page: &Page, [name, site, address]: [&str; 3]) -> String {
     let blocks = page.blocks("");
     let with = |section: &str| blocks.iter().position(|block| block.contains(section)).expect("the page has it");
     let text = blocks[with("[node]")..=with("[http]")].concat();
-    let text = if name == FIRST { text } else { text.replace("join = []", "join = [\"127.0.1.1:7060\"]") };
+    let text = if name == FOUNDER { text } else { text.replace("join = []", "join = [\"127.0.1.1:7060\"]") };
     let (site, etc) = (format!("site = \"{site}\""), etc(lab, name).to_string_lossy().into_owned());
     let swaps = [("192.0.2.11", address), ("site = \"fra\"", &*site), ("fra-1", name), ("/etc/tandem", &*etc)];
     let text = swaps.iter().fold(text, |text, (printed, ours)| text.replace(printed, ours));
@@ -76,7 +76,7 @@ fn prepared<'lab>(lab: &'lab Lab, page: &Page) -> Cluster<'lab> {
 fn certify(cluster: &mut Cluster<'_>, names: &[&str]) {
     let (all, names) = (NODES.map(|[name, ..]| name).join(" "), names.join(" "));
     for command in Page::read("operate/certificates.md").commands("Create the CA and node certificates") {
-        cluster.type_at(FIRST, &command, &[(&*all, &*names)]);
+        cluster.type_at(FOUNDER, &command, &[(&*all, &*names)]);
     }
 }
 
@@ -91,12 +91,12 @@ fn install(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: &str) {
             if is_witness {
                 continue;
             }
-            wait_until("it is ready", WAIT, || cluster.member(name).is_ready());
+            wait_until("it is ready", WAIT_TIMEOUT, || cluster.member(name).is_ready());
         }
         let at_certs = if command.starts_with("install") { "cd certs && " } else { "" };
         if command.contains("status") {
             let leads = |status: serde_json::Value| status["quorum"] == true;
-            wait_until("it takes part", WAIT, || cluster.member(name).status().is_some_and(leads));
+            wait_until("it takes part", WAIT_TIMEOUT, || cluster.member(name).status().is_some_and(leads));
         }
         let instead = [("-g tandem ", ""), ("fra-1", name), ("/etc/tandem", &*etc), ("http://192.0.2.11:8060", &*url)];
         let output = cluster.type_at(name, &format!("{at_certs}{command}"), &instead);
@@ -109,7 +109,7 @@ fn install(lab: &Lab, cluster: &mut Cluster<'_>, page: &Page, name: &str) {
 fn add(lab: &Lab, cluster: &mut Cluster<'_>, [sites, installing]: [&Page; 2], name: &str) {
     // The last step but one is a call through it, the rest is for Prometheus and partners.
     for command in sites.commands("Add a site").iter().filter(|command| !command.contains('…')) {
-        let output = cluster.type_at(FIRST, command, &[("ams-1", name)]);
+        let output = cluster.type_at(FOUNDER, command, &[("ams-1", name)]);
         report(&format!("{command}: {}", output.lines().last().unwrap_or_default()));
         if command.contains("certs") {
             install(lab, cluster, installing, name);
@@ -132,8 +132,8 @@ fn remove(cluster: &mut Cluster<'_>, sites: &Page, name: &str, stays: &str) {
 #[track_caller]
 pub(crate) fn registered(lab: &Lab, cluster: &Cluster<'_>) -> Agent {
     let phone = Agent::bind(lab, PHONE, 5060);
-    let sip = cluster.member(FIRST).sip();
-    wait_until("the phone is registered", WAIT, || phone.register(&sip, "alice", "alice-secret") == 200);
+    let sip = cluster.member(FOUNDER).sip();
+    wait_until("the phone is registered", WAIT_TIMEOUT, || phone.register(&sip, "alice", "alice-secret") == 200);
     phone
 }
 
@@ -143,9 +143,9 @@ pub(crate) fn all_is_well(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String]) 
     let sip = carrier(cluster).sip();
     for call in calls {
         let asked = || pbx.ask(call, "INFO", &sip).is_some_and(|(code, _)| code == 200);
-        wait_until("a call goes on", WAIT, asked);
+        wait_until("a call goes on", WAIT_TIMEOUT, asked);
     }
-    assert!(pbx.hang_up_all(WAIT), "{}", cluster.logs());
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT), "{}", cluster.logs());
     is_settled(cluster, pbx, calls);
 }
 
@@ -159,12 +159,12 @@ fn carrier<'a>(cluster: &'a Cluster<'_>) -> &'a Member {
 #[track_caller]
 pub(crate) fn is_settled(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String]) {
     let members: Vec<&Member> = cluster.members().iter().collect();
-    let rows = written(&members, calls, &LEFT);
+    let rows = written(&members, calls, &CDR_BACKLOG_METRICS);
     let finals = finals(&rows);
     assert!(calls.iter().all(|call| finals[call.as_str()].ended_by == "caller"), "{finals:#?}");
     assert!(row(&carrier(cluster).json(&["registrations"]), "alice").is_some(), "the phone is registered");
     for node in cluster.sip() {
-        assert!(pbx.dial(&node, NUMBER, WAIT).is_ok(), "called through {node}: {}", cluster.logs());
+        assert!(pbx.dial(&node, NUMBER, WAIT_TIMEOUT).is_ok(), "called through {node}: {}", cluster.logs());
     }
 }
 
@@ -172,7 +172,7 @@ pub(crate) fn is_settled(cluster: &Cluster<'_>, pbx: &Agent, calls: &[String]) {
 /// systemd for `systemctl` to query.
 #[test]
 fn without_the_package_its_files_are_put_in_place_by_hand() {
-    const ROOT: &str = "for dir in /etc /usr/lib; do
+    const ROOT_SETUP_SCRIPT: &str = "for dir in /etc /usr/lib; do
             mkdir -p /mnt$dir.new /mnt$dir.work; mount -t overlay -o lowerdir=$dir,upperdir=/mnt$dir.new,workdir=/mnt$dir.work none $dir
         done
         set -e
@@ -183,7 +183,7 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
     }
     let blocks = Page::read("deploy/install-manually.md").blocks("");
     let by_hand = blocks.iter().find(|block| block.contains("deploy/systemd")).expect("the page has them");
-    let mut shell = page::world(&format!("{ROOT}{by_hand}id tandem"));
+    let mut shell = page::world(&format!("{ROOT_SETUP_SCRIPT}{by_hand}id tandem"));
     let output = shell.current_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/..")).output().expect("it starts");
     let printed = [output.stdout, output.stderr].map(|text| String::from_utf8_lossy(&text).into_owned()).concat();
     assert!(output.status.success(), "{printed}");
@@ -196,32 +196,34 @@ fn without_the_package_its_files_are_put_in_place_by_hand() {
 /// witness is the machine of the node that went, under another name: as one whose key was out.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
+fn sites_are_added_and_removed_and_with_a_witness_either_of_two_may_fail() {
     let lab = Lab::shared();
     let [installing, sites] = ["deploy/install-manually.md", "operate/sites.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
     let [goes, comes] = OTHERS;
-    certify(&mut cluster, &[FIRST, goes]);
-    [FIRST, goes].iter().for_each(|name| install(&lab, &mut cluster, &installing, name));
+    certify(&mut cluster, &[FOUNDER, goes]);
+    [FOUNDER, goes].iter().for_each(|name| install(&lab, &mut cluster, &installing, name));
     let text = cluster.topology().tables.as_ref().expect("it has tables").text.clone();
-    cluster.apply(FIRST, &text);
+    cluster.apply(FOUNDER, &text);
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let carries = |cluster: &Cluster<'_>, name: &str| {
-        let seen = cluster.member(FIRST).sees(name);
+        let seen = cluster.member(FOUNDER).sees(name);
         seen.is_some_and(|node| node["state"] == "up" && node["shards_owned"].as_u64() > Some(0))
     };
-    wait_until("both carry their share", WAIT, || [FIRST, goes].iter().all(|name| carries(&cluster, name)));
+    wait_until("both carry their share", WAIT_TIMEOUT, || [FOUNDER, goes].iter().all(|name| carries(&cluster, name)));
     let _phone = registered(&lab, &cluster);
-    let before = tables(cluster.member(FIRST));
-    let mut calls = [answered(&cluster, &pbx, FIRST), answered(&cluster, &pbx, goes)].concat();
+    let before = tables(cluster.member(FOUNDER));
+    let mut calls = [answered(&cluster, &pbx, FOUNDER), answered(&cluster, &pbx, goes)].concat();
 
     add(&lab, &mut cluster, [&sites, &installing], comes);
-    wait_until("it votes", WAIT, || cluster.member(FIRST).sees(comes).is_some_and(|node| node["role"] != "learner"));
+    wait_until("it votes", WAIT_TIMEOUT, || {
+        cluster.member(FOUNDER).sees(comes).is_some_and(|node| node["role"] != "learner")
+    });
     assert_eq!(tables(cluster.member(comes)), before);
     calls.extend(answered(&cluster, &pbx, comes));
 
-    remove(&mut cluster, &sites, goes, FIRST);
-    let left = cluster.member(FIRST).status().expect("it answers");
+    remove(&mut cluster, &sites, goes, FOUNDER);
+    let left = cluster.member(FOUNDER).status().expect("it answers");
     assert_eq!(left["nodes"].as_array().map(Vec::len), Some(2), "{left}");
     assert_eq!(tables(cluster.member(comes)), before);
 
@@ -234,17 +236,17 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
     topology.nodes = vec![founder, written_down(&lab, REPLACEMENT[0], &text)];
     cluster.reinstall(goes, moved(&lab, topology).nodes.pop().expect("two"));
     add(&lab, &mut cluster, [&sites, &installing], REPLACEMENT[0]);
-    wait_until("both sites vote, and the witness", WAIT, || {
-        let votes = |name| cluster.member(FIRST).sees(name).is_some_and(|node| node["role"] != "learner");
-        votes(FIRST) && votes(comes)
+    wait_until("both sites vote, and the witness", WAIT_TIMEOUT, || {
+        let votes = |name| cluster.member(FOUNDER).sees(name).is_some_and(|node| node["role"] != "learner");
+        votes(FOUNDER) && votes(comes)
     });
-    wait_until("each call has a copy", WAIT, || {
+    wait_until("each call has a copy", WAIT_TIMEOUT, || {
         cluster.carriers().all(|member| member.metric("tandem_calls_unprotected", "") == 0.0)
     });
     cluster.wait_removable(&voter);
     cluster.kill(&voter);
     let stays = carrier(&cluster).name().to_owned();
-    wait_until("the other has taken over", WAIT, || {
+    wait_until("the other has taken over", WAIT_TIMEOUT, || {
         cluster.member(&stays).sees(&voter).is_some_and(|node| node["shards_owned"] == 0)
     });
     let lost = Page::read("operate/lose-a-site.md").commands("");
@@ -263,17 +265,17 @@ fn sites_come_and_go_and_beside_a_witness_either_of_two_may_die() {
 #[track_caller]
 fn renew(lab: &Lab, cluster: &mut Cluster<'_>, name: &str, files: &[(&str, &str)]) {
     let log = lab.path(&format!("{name}.out"));
-    let renewed = || fs::read_to_string(&log).expect("it logs").matches(RENEWED).count();
+    let renewed = || fs::read_to_string(&log).expect("it logs").matches(CERT_RELOAD_LOG).count();
     let before = renewed();
     for (from, to) in files {
         fs::copy(lab.path(from), etc(lab, name).join(to)).expect("both are there");
     }
     cluster.type_at(name, "systemctl reload tandem", &[]);
-    wait_until("new certificates are in use", WAIT, || renewed() > before);
+    wait_until("new certificates are in use", WAIT_TIMEOUT, || renewed() > before);
 }
 
 #[test]
-fn certificates_and_then_their_authority_are_renewed() {
+fn certificates_and_then_their_ca_are_renewed() {
     let lab = Lab::shared();
     let [installing, page] = ["deploy/install-manually.md", "operate/certificates.md"].map(Page::read);
     let mut cluster = prepared(&lab, &installing);
@@ -283,13 +285,13 @@ fn certificates_and_then_their_authority_are_renewed() {
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let _phone = registered(&lab, &cluster);
-    let before = tables(cluster.member(FIRST));
+    let before = tables(cluster.member(FOUNDER));
     let calls: Vec<String> = names.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
 
     names.iter().for_each(|name| replace_certificate(&lab, &mut cluster, &page, name));
 
     for command in page.commands("Replace a leaked key") {
-        cluster.type_at(FIRST, &command, &[]);
+        cluster.type_at(FOUNDER, &command, &[]);
     }
     names.iter().for_each(|name| renew(&lab, &mut cluster, name, &[("both.pem", "ca.pem")]));
     for name in names {
@@ -308,7 +310,7 @@ fn certificates_and_then_their_authority_are_renewed() {
     cluster.start(ends);
     cluster.wait_formed();
     let commands = page.commands("Replace an expired certificate");
-    let output: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
+    let output: Vec<String> = commands.iter().map(|command| cluster.type_at(FOUNDER, command, &[])).collect();
     assert!(output.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{output:?}");
     assert!(cluster.members().iter().all(|member| tables(member) == before));
     all_is_well(&cluster, &pbx, &calls);
@@ -318,7 +320,7 @@ fn certificates_and_then_their_authority_are_renewed() {
 /// The certificates of all nodes have ended, which shows when connections break. One node has a new one by then, and does not know the others.
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_one() {
+fn calls_continue_while_all_certificates_expire_and_are_replaced() {
     if !tests::has(Tool::Nft) {
         return;
     }
@@ -328,9 +330,13 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
     let names = NODES.map(|[name, ..]| name);
     let [clock, ..] = names.map(|name| WallClock::of(&mut cluster, &lab, name));
     // As they were made when they have an hour left.
-    let then = format!("env LD_PRELOAD={} FAKETIME=-{} \"$TANDEM\" ", library().display(), GOOD - HOUR);
+    let then = format!(
+        "env LD_PRELOAD={} FAKETIME=-{} \"$TANDEM\" ",
+        library().display(),
+        CERT_VALIDITY_SECONDS - HOUR_SECONDS
+    );
     for command in page.commands("Create the CA and node certificates") {
-        cluster.type_at(FIRST, &command, &[("tandem ", &*then)]);
+        cluster.type_at(FOUNDER, &command, &[("tandem ", &*then)]);
     }
     names.iter().for_each(|name| install(&lab, &mut cluster, &installing, name));
     cluster.serve();
@@ -338,16 +344,18 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
     let _phone = registered(&lab, &cluster);
     let calls: Vec<String> = names.iter().flat_map(|name| answered(&cluster, &pbx, name)).collect();
 
-    clock.set(2 * HOUR);
+    clock.set(2 * HOUR_SECONDS);
     let cut = Instant::now();
     set_apart(&mut cluster, true);
-    replace_certificate(&lab, &mut cluster, &page, FIRST);
-    sleep_until(cut + BROKEN);
+    replace_certificate(&lab, &mut cluster, &page, FOUNDER);
+    sleep_until(cut + DEAD_CONNECTION_TIMEOUT);
     set_apart(&mut cluster, false);
-    wait_until("it lets the others in no more", WAIT, || cluster.member(FIRST).log().contains("is out of date"));
+    wait_until("it lets the others in no more", WAIT_TIMEOUT, || {
+        cluster.member(FOUNDER).log().contains("is out of date")
+    });
     for name in OTHERS {
         for node in cluster.sip() {
-            let call = pbx.dial(&node, "4420123456", WAIT);
+            let call = pbx.dial(&node, "4420123456", WAIT_TIMEOUT);
             let call = call.unwrap_or_else(|code| panic!("a call at {node} got {code}\n{}", cluster.logs()));
             assert_eq!(pbx.ask(&call, "BYE", &node).map(|(code, _)| code), Some(200), "{}", cluster.logs());
         }
@@ -355,7 +363,7 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
     }
     cluster.wait_formed();
     let commands = page.commands("Replace an expired certificate");
-    let output: Vec<String> = commands.iter().map(|command| cluster.type_at(FIRST, command, &[])).collect();
+    let output: Vec<String> = commands.iter().map(|command| cluster.type_at(FOUNDER, command, &[])).collect();
     assert!(output.last().is_some_and(|status| status.contains("3 of 3 nodes up")), "{output:?}");
     all_is_well(&cluster, &pbx, &calls);
 }
@@ -365,7 +373,7 @@ fn all_certificates_end_at_once_and_calls_go_on_until_the_last_node_has_its_new_
 fn set_apart(cluster: &mut Cluster<'_>, apart: bool) {
     let [one, two, three] = NODES.map(|[_, site, _]| site);
     for ends in [[one, two], [two, three], [three, one]] {
-        let [one, other] = ends.map(|site| Target::Site(site.into()));
+        let [one, other] = ends.map(|site| FaultTarget::Site(site.into()));
         cluster.set_cut(&Link { one, other }, apart);
     }
 }
@@ -416,7 +424,7 @@ fn end_certificate(lab: &Lab, cluster: &mut Cluster<'_>, name: &str) {
 fn change_token(cluster: &mut Cluster<'_>, page: &Page) {
     let [old, new] = TOKENS;
     let takes = |cluster: &Cluster<'_>, token| {
-        let (status, _) = cluster.member(FIRST).cli(&["cluster", "status", "--token", token]);
+        let (status, _) = cluster.member(FOUNDER).cli(&["cluster", "status", "--token", token]);
         status == Some(0)
     };
     let tokens = |cluster: &mut Cluster<'_>, tokens: &[&str]| {
@@ -424,20 +432,20 @@ fn change_token(cluster: &mut Cluster<'_>, page: &Page) {
             toml::Table::from_iter([("token".to_owned(), (*token).into()), ("scopes".to_owned(), vec!["admin"].into())])
         };
         let tokens: Vec<toml::Table> = tokens.iter().map(token).collect();
-        let node = cluster.member(FIRST).node().clone().with("http", "tokens", tokens.into()).expect("tokens");
-        cluster.reinstall(FIRST, node);
+        let node = cluster.member(FOUNDER).node().clone().with("http", "tokens", tokens.into()).expect("tokens");
+        cluster.reinstall(FOUNDER, node);
     };
     tokens(cluster, &[old]);
-    cluster.type_at(FIRST, "systemctl reload tandem", &[]);
-    wait_until("the old one is needed", WAIT, || !takes(cluster, new) && takes(cluster, old));
+    cluster.type_at(FOUNDER, "systemctl reload tandem", &[]);
+    wait_until("the old one is needed", WAIT_TIMEOUT, || !takes(cluster, new) && takes(cluster, old));
     let commands = page.commands("Rotate an API token");
     let [both, alone] = &commands[..] else { panic!("{commands:?}") };
     tokens(cluster, &[old, new]);
-    cluster.type_at(FIRST, both, &[]);
-    wait_until("both are taken", WAIT, || takes(cluster, new));
+    cluster.type_at(FOUNDER, both, &[]);
+    wait_until("both are taken", WAIT_TIMEOUT, || takes(cluster, new));
     assert!(takes(cluster, old), "nobody is refused meanwhile");
     tokens(cluster, &[new]);
-    cluster.type_at(FIRST, alone, &[]);
-    wait_until("the old one is refused", WAIT, || !takes(cluster, old));
+    cluster.type_at(FOUNDER, alone, &[]);
+    wait_until("the old one is refused", WAIT_TIMEOUT, || !takes(cluster, old));
     assert!(takes(cluster, new));
 }

@@ -3,11 +3,11 @@
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(60);
 
 #[test]
 fn datagrams_that_were_queued_during_startup_are_discarded() {
@@ -17,12 +17,12 @@ fn datagrams_that_were_queued_during_startup_are_discarded() {
         .egress("alpha", lab.host(GATEWAY), "udp")
         .plan("retail", &["alpha"]);
     let mut node = Node::start(&lab, &tables);
-    let (peer, sip, is_ready) = (Datagrams::bind(&lab, CALLER, 0), node.sip(), AtomicBool::new(false));
+    let (peer, sip, is_ready) = (DatagramSocket::bind(&lab, CALLER, 0), node.sip(), AtomicBool::new(false));
     node.kill();
     std::thread::scope(|scope| {
         scope.spawn(|| {
             let began = Instant::now();
-            while !is_ready.load(Relaxed) && began.elapsed() < LIMIT {
+            while !is_ready.load(Relaxed) && began.elapsed() < STARTUP_TIMEOUT {
                 peer.send(&sip, request("INVITE", &sip, peer.address(), "early").as_bytes());
                 std::thread::sleep(Duration::from_millis(2));
             }

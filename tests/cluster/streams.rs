@@ -5,14 +5,14 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use serde_json::{Value, json};
 use tests::audio::G711::{Pcma, Pcmu};
-use tests::audio::{self, FRAME};
-use tests::handset::{Dtmf, Options};
+use tests::audio::{self, FRAME_SAMPLES};
+use tests::handset::{Dtmf, HandsetOptions};
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::voice_service::{Transcript, VoiceService};
 use tests::{Cluster, Handset, Lab, Node, timing};
 
-const WAIT: Duration = Duration::from_secs(15);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 const NUMBER: &str = "442071239999";
 /// The hosts of the caller, the service and the person who takes the calls that the service does not.
 const CALLER: u8 = 10;
@@ -51,7 +51,7 @@ fn tables(lab: &Lab, url: &str, more: &str) -> Tables {
 }
 
 fn caller(lab: &Lab) -> Handset {
-    Handset::bind(lab, CALLER, PORT, Options { srtp: true, ..Options::new(Pcma, CALLER_HZ) })
+    Handset::bind(lab, CALLER, PORT, HandsetOptions { srtp: true, ..HandsetOptions::new(Pcma, CALLER_HZ) })
 }
 
 /// Sends a tone in pieces that are not whole frames, followed by a mark with its frequency as the name.
@@ -74,14 +74,14 @@ fn hear_caller(service: &VoiceService, index: usize) -> Value {
         let payload = transcript.bodies("media").last().and_then(|media| media["payload"].as_str());
         let ulaw = BASE64_STANDARD.decode(payload.unwrap_or_default()).expect("Base64");
         let samples: Vec<i16> = ulaw.into_iter().map(|byte| Pcmu.decode(byte)).collect();
-        samples.len() == FRAME && audio::tone_share(&samples, CALLER_HZ) > 0.9
+        samples.len() == FRAME_SAMPLES && audio::tone_share(&samples, CALLER_HZ) > 0.9
     };
     service.wait(index, "the service hears the caller", has_tone).bodies("start").next().expect("a start").clone()
 }
 
 /// The milliseconds of a tone that a handset has received in this call.
 fn heard_ms(handset: &Handset, hz: u32) -> usize {
-    handset.heard().chunks_exact(FRAME).filter(|frame| audio::tone_share(frame, hz) > 0.9).count() * 20
+    handset.heard().chunks_exact(FRAME_SAMPLES).filter(|frame| audio::tone_share(frame, hz) > 0.9).count() * 20
 }
 
 #[test]
@@ -97,7 +97,7 @@ fn a_service_exchanges_audio_digits_and_marks_with_a_caller() {
     play_audio(&service, 1000, 600);
     service.wait(0, "the mark", |it| has_mark(it, "1000"));
     assert!(began.elapsed() > Duration::from_millis(560), "the mark returned before its audio had left");
-    wait_until("the caller has heard all of it", WAIT, || heard_ms(&caller, 1000) >= 560);
+    wait_until("the caller has heard all of it", WAIT_TIMEOUT, || heard_ms(&caller, 1000) >= 560);
 
     play_audio(&service, 1500, 30_000);
     caller.wait_tone(1500);
@@ -148,7 +148,7 @@ fn a_lost_connection_returns_and_a_normal_closure_ends_the_call() {
 
     play_audio(&service, 1000, 500);
     service.close(1000);
-    wait_until("the node hangs up", WAIT, || !caller.is_talking());
+    wait_until("the node hangs up", WAIT_TIMEOUT, || !caller.is_talking());
     assert!(heard_ms(&caller, 1000) >= 460, "the last words were cut off");
     assert_eq!(node.wait_cdrs(1)[0].reason, "stream ended");
 }
@@ -164,7 +164,7 @@ fn a_call_ends_when_its_service_rejects_it_or_keeps_failing() {
             hear_caller(&service, index);
             service.close(status);
         }
-        wait_until("the node hangs up", WAIT, || !caller.is_talking());
+        wait_until("the node hangs up", WAIT_TIMEOUT, || !caller.is_talking());
     }
     assert!(node.wait_cdrs(2).iter().all(|cdr| cdr.reason == "stream unreachable"));
 }
@@ -173,7 +173,7 @@ fn a_call_ends_when_its_service_rejects_it_or_keeps_failing() {
 fn agent_finishes_its_sentence_and_hands_its_caller_to_an_allowed_person() {
     let lab = Lab::shared();
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
-    let person = Handset::bind(&lab, PERSON, PORT, Options::new(Pcma, PERSON_HZ));
+    let person = Handset::bind(&lab, PERSON, PORT, HandsetOptions::new(Pcma, PERSON_HZ));
     let node = Node::start(&lab, &tables(&lab, &service.url(), "transfer_to = ['trunk:person']"));
     let transfer = |to: &str| service.send(&json!({ "event": "transfer", "transfer": { "to": to } }));
     assert_eq!(caller.call(&node.sip(), NUMBER), 200, "{}", node.log());
@@ -184,7 +184,7 @@ fn agent_finishes_its_sentence_and_hands_its_caller_to_an_allowed_person() {
     transfer("trunk:person");
     caller.wait_tone(PERSON_HZ);
     person.wait_tone(CALLER_HZ);
-    assert!(caller.heard().chunks_exact(FRAME).any(|frame| audio::tone_share(frame, 1500) > 0.9));
+    assert!(caller.heard().chunks_exact(FRAME_SAMPLES).any(|frame| audio::tone_share(frame, 1500) > 0.9));
     service.wait(0, "stop", |transcript| transcript.bodies("stop").count() == 1);
 }
 
@@ -192,14 +192,14 @@ fn agent_finishes_its_sentence_and_hands_its_caller_to_an_allowed_person() {
 fn calls_fall_back_when_the_service_is_unreachable_or_its_address_is_forbidden() {
     let lab = Lab::shared();
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
-    let person = Handset::bind(&lab, PERSON, PORT, Options::new(Pcma, PERSON_HZ));
+    let person = Handset::bind(&lab, PERSON, PORT, HandsetOptions::new(Pcma, PERSON_HZ));
     let node =
         Node::start(&lab, &tables(&lab, &service.url(), "reconnect_seconds = 1\non_disconnect = 'trunk:person'"));
     let talk_to_person = || {
         caller.wait_tone(PERSON_HZ);
         person.wait_tone(CALLER_HZ);
         assert_eq!(caller.hang_up(), 200);
-        wait_until("the person's call ends", WAIT, || !person.is_talking());
+        wait_until("the person's call ends", WAIT_TIMEOUT, || !person.is_talking());
     };
     assert_eq!(caller.call(&node.sip(), NUMBER), 200, "{}", node.log());
     hear_caller(&service, 0);
@@ -208,7 +208,7 @@ fn calls_fall_back_when_the_service_is_unreachable_or_its_address_is_forbidden()
 
     assert_eq!(caller.call(&node.sip(), NUMBER), 200);
     talk_to_person();
-    wait_until("the attempt's CDR", WAIT, || node.cdrs().iter().any(|cdr| cdr.reason == "stream unreachable"));
+    wait_until("the attempt's CDR", WAIT_TIMEOUT, || node.cdrs().iter().any(|cdr| cdr.reason == "stream unreachable"));
 
     node.apply(&tables(&lab, &node.url().replace("http", "ws"), ""));
     assert_eq!(caller.call(&node.sip(), NUMBER), 200);
@@ -221,13 +221,13 @@ fn calls_fall_back_when_the_service_is_unreachable_or_its_address_is_forbidden()
 fn a_call_falls_back_when_the_service_accepts_connections_but_hangs() {
     let lab = Lab::shared();
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
-    let person = Handset::bind(&lab, PERSON, PORT, Options::new(Pcma, PERSON_HZ));
+    let person = Handset::bind(&lab, PERSON, PORT, HandsetOptions::new(Pcma, PERSON_HZ));
     let node =
         Node::start(&lab, &tables(&lab, &service.url(), "reconnect_seconds = 1\non_disconnect = 'trunk:person'"));
     service.hang();
     assert_eq!(caller.call(&node.sip(), NUMBER), 200, "{}", node.log());
     // Each of two connections takes 8 s to miss its pings.
-    wait_until("the person is called", 2 * WAIT, || person.is_talking());
+    wait_until("the person is called", 2 * WAIT_TIMEOUT, || person.is_talking());
     caller.wait_tone(PERSON_HZ);
     assert_eq!(node.metric("tandem_stream_connections_total", "result=\"lost\""), 2.0);
 }
@@ -257,11 +257,11 @@ fn a_stream_continues_with_the_same_ids_when_its_node_is_killed() {
     let (service, caller) = (VoiceService::bind(&lab, SERVICE), caller(&lab));
     let mut cluster = Cluster::three_sites(&lab);
     let revision = cluster.apply("fra-1", tables(&lab, &service.url(), "").text());
-    cluster.wait_revision(revision, WAIT);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     assert_eq!(caller.call(&cluster.member("lon-1").sip(), NUMBER), 200);
     let start = hear_caller(&service, 0);
     let kept = || ["fra-1", "ams-1"].map(|name| cluster.member(name).metric("tandem_checkpoints_kept", ""));
-    wait_until("the call has a standby", WAIT, || kept().iter().sum::<f64>() >= 1.0);
+    wait_until("the call has a standby", WAIT_TIMEOUT, || kept().iter().sum::<f64>() >= 1.0);
 
     let killed = Instant::now();
     cluster.kill("lon-1");

@@ -8,7 +8,7 @@ use tests::timing::eventually;
 use tests::{Cluster, Lab, timing};
 
 /// A change must be active on all nodes within this time.
-const VISIBLE: Duration = Duration::from_secs(1);
+const PROPAGATION_TARGET: Duration = Duration::from_secs(1);
 
 fn account(name: &str) -> String {
     format!("[[account]]\nname = \"{name}\"\ncurrency = \"EUR\"\n")
@@ -40,8 +40,8 @@ fn a_change_at_any_node_is_in_force_at_all(cluster: &Cluster<'_>) {
     for name in &names {
         let began = Instant::now();
         let revision = cluster.apply(name, &account(&format!("of-{name}")));
-        cluster.wait_revision(revision, VISIBLE);
-        timing::within(&format!("a change at {name} to reach all nodes"), began.elapsed(), VISIBLE);
+        cluster.wait_revision(revision, PROPAGATION_TARGET);
+        timing::within(&format!("a change at {name} to reach all nodes"), began.elapsed(), PROPAGATION_TARGET);
     }
     let exported: Vec<String> = cluster.members().iter().map(|member| member.cli(&["export"]).1).collect();
     assert!(exported.iter().all(|text| *text == exported[0]), "{exported:#?}");
@@ -53,7 +53,7 @@ fn a_change_at_any_node_is_in_force_at_all(cluster: &Cluster<'_>) {
     assert!(revisions.iter().all(|one| one["who"].is_string() && one["at"].is_string()), "{revisions:#?}");
     let (status, output) = cluster.members()[1].cli(&["rollback", "1"]);
     assert_eq!(status, Some(0), "{output}");
-    cluster.wait_revision(revisions.len() as u64 + 1, VISIBLE);
+    cluster.wait_revision(revisions.len() as u64 + 1, PROPAGATION_TARGET);
     assert!(!cluster.members()[2].cli(&["export"]).1.contains(&names[2]), "the last change is taken back everywhere");
 }
 
@@ -88,7 +88,7 @@ fn write_on(lab: &Lab, name: &str, url: &str, written: &AtomicUsize) -> Vec<Stri
 }
 
 #[test]
-fn every_acknowledged_change_outlives_the_death_of_all() {
+fn acknowledged_changes_survive_a_crash_of_all_nodes() {
     let lab = Lab::shared();
     let mut cluster = Cluster::three_sites(&lab);
     let nodes: Vec<(String, String)> =
@@ -119,7 +119,7 @@ fn without_a_quorum_no_change_is_taken_and_the_last_tables_stay() {
     let lab = Lab::shared();
     let mut cluster = Cluster::three_sites(&lab);
     let revision = cluster.apply("fra-1", &account("last"));
-    cluster.wait_revision(revision, VISIBLE);
+    cluster.wait_revision(revision, PROPAGATION_TARGET);
     cluster.kill("lon-1");
     cluster.kill("ams-1");
     let (status, output) = cluster.try_apply("fra-1", &account("never"));

@@ -4,16 +4,16 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tests::process::wait_until;
-use tests::traces::{Span, Tracer};
+use tests::traces::{OtlpCollector, Span};
 use tests::{Cluster, Lab};
 
 use crate::calls::wide_of;
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// The timeout for a takeover, including detecting the node's failure.
-const MOVED: Duration = Duration::from_secs(15);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(15);
 /// Spans are exported a second after they end.
-const SOON: Duration = Duration::from_secs(10);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The collector's host number.
 const COLLECTOR: u8 = 60;
 
@@ -24,14 +24,16 @@ fn named<'s>(spans: &'s [Span], name: &str) -> Vec<&'s Span> {
 #[test]
 fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
     let lab = Lab::shared();
-    let tracer = Tracer::start(lab.host(COLLECTOR));
+    let tracer = OtlpCollector::start(lab.host(COLLECTOR));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&tracer.section(100)));
     cluster.serve();
     let (mut cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let former = "fra-1";
-    let call = pbx.dial(&cluster.member(former).sip(), "4420123456", WAIT).expect("it is answered");
-    wait_until("the node that answered it has told of that", SOON, || !named(&tracer.spans(), "attempt").is_empty());
+    let call = pbx.dial(&cluster.member(former).sip(), "4420123456", WAIT_TIMEOUT).expect("it is answered");
+    wait_until("the node that answered it has told of that", EXPORT_TIMEOUT, || {
+        !named(&tracer.spans(), "attempt").is_empty()
+    });
     cluster.kill(former);
     let holder = || {
         let asked = cluster.members().iter().filter(|member| member.is_started());
@@ -39,14 +41,16 @@ fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
         calls.and_then(|calls| calls["calls"][0]["node"].as_str().map(str::to_owned))
     };
     let mut successor = String::new();
-    wait_until("another node has it", MOVED, || {
+    wait_until("another node has it", TAKEOVER_TIMEOUT, || {
         successor = holder().filter(|node| node != former).unwrap_or_default();
         !successor.is_empty()
     });
     let sip = cluster.member(&successor).sip();
-    wait_until("its caller ends it there", MOVED, || pbx.ask(&call, "BYE", &sip).is_some_and(|(code, _)| code == 200));
+    wait_until("its caller ends it there", TAKEOVER_TIMEOUT, || {
+        pbx.ask(&call, "BYE", &sip).is_some_and(|(code, _)| code == 200)
+    });
     let mut spans = Vec::new();
-    wait_until("the whole call has come", SOON, || {
+    wait_until("the whole call has come", EXPORT_TIMEOUT, || {
         spans = tracer.spans();
         !named(&spans, "call").is_empty()
     });
@@ -78,23 +82,23 @@ fn a_call_that_is_taken_over_is_one_trace_with_one_root() {
 #[test]
 fn a_call_that_is_drained_away_is_reported_by_both_nodes() {
     let lab = Lab::shared();
-    let tracer = Tracer::start(lab.host(COLLECTOR));
+    let tracer = OtlpCollector::start(lab.host(COLLECTOR));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&tracer.section(100)));
     cluster.serve();
     let (cluster, pbx, _carrier) = wide_of(&lab, cluster);
     let former = "fra-1";
-    pbx.dial(&cluster.member(former).sip(), "4420123456", WAIT).expect("it is answered");
+    pbx.dial(&cluster.member(former).sip(), "4420123456", WAIT_TIMEOUT).expect("it is answered");
     let (status, output) = cluster.member("lon-1").cli(&["cluster", "drain", former]);
     assert_eq!(status, Some(0), "{output}");
-    wait_until("the former node has told its part", SOON, || !named(&tracer.spans(), "carried").is_empty());
+    wait_until("the former node has told its part", EXPORT_TIMEOUT, || !named(&tracer.spans(), "carried").is_empty());
     let calls = cluster.member("lon-1").json(&["calls"]);
     let (id, successor) =
         (calls["calls"][0]["id"].as_str().expect("a call"), calls["calls"][0]["node"].as_str().expect("a node"));
-    wait_until("it is ended by the operator", MOVED, || {
+    wait_until("it is ended by the operator", TAKEOVER_TIMEOUT, || {
         cluster.member(successor).cli(&["calls", "hangup", id]).0 == Some(0)
     });
-    wait_until("the whole call has come", SOON, || !named(&tracer.spans(), "call").is_empty());
+    wait_until("the whole call has come", EXPORT_TIMEOUT, || !named(&tracer.spans(), "call").is_empty());
     let spans = tracer.spans();
     let root = named(&spans, "call")[0];
     let parts = named(&spans, "carried");

@@ -12,13 +12,16 @@ const DECK: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"";
 
 /// An XLSX file with one rate and this style sheet.
 fn xlsx(styles: &str) -> Vec<u8> {
-    const OFFICE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+    const OOXML_NAMESPACE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
     let link = |kind: &str, target: &str| {
-        format!("<Relationships><Relationship Id=\"r\" Type=\"{OFFICE}/{kind}\" Target=\"{target}\"/></Relationships>")
+        format!(
+            "<Relationships><Relationship Id=\"r\" Type=\"{OOXML_NAMESPACE}/{kind}\" Target=\"{target}\"/></Relationships>"
+        )
     };
     let text = |text: &str| format!("<c t=\"inlineStr\"><is><t>{text}</t></is></c>");
     let rows = format!("<row>{}{}</row><row><c><v>48</v></c><c><v>0.03</v></c></row>", text("Code"), text("Rate"));
-    let tabs = format!("<workbook xmlns:r=\"{OFFICE}\"><sheets><sheet name=\"a\" r:id=\"r\"/></sheets></workbook>");
+    let tabs =
+        format!("<workbook xmlns:r=\"{OOXML_NAMESPACE}\"><sheets><sheet name=\"a\" r:id=\"r\"/></sheets></workbook>");
     let mut archive = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in [
         ("_rels/.rels", link("officeDocument", "xl/workbook.xml")),

@@ -12,9 +12,9 @@ use tests::{Cluster, Lab, Sipp, timing};
 /// A phone's host number.
 const PHONE: u8 = 30;
 /// The columns of an operator's terminal.
-const TERMINAL: usize = 100;
+const TERMINAL_WIDTH: usize = 100;
 /// The timeout for steps that should be immediate.
-const SOON: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Three sites with tables, all of which take calls.
 #[track_caller]
@@ -23,10 +23,10 @@ fn three_sites(lab: &Lab) -> Cluster<'_> {
     let tables =
         Tables::usual(lab).user("alice", "alice-secret", "+442071230001").user("bob", "bob-secret", "+442071230002");
     let revision = cluster.apply("fra-1", tables.text());
-    cluster.wait_revision(revision, SOON);
+    cluster.wait_revision(revision, WAIT_TIMEOUT);
     for member in cluster.members() {
         let ready = format!("{}/readyz", member.node().url());
-        wait_until("it takes calls", SOON, || ureq::get(&ready).call().is_ok());
+        wait_until("it takes calls", WAIT_TIMEOUT, || ureq::get(&ready).call().is_ok());
     }
     cluster
 }
@@ -44,7 +44,7 @@ fn whole(member: &Member, listing: &str) -> Vec<Value> {
 fn reads_well(member: &Member, command: &[&str]) -> String {
     let (status, output) = member.cli(command);
     assert_eq!(status, Some(0), "{command:?}: {output}");
-    assert!(output.lines().all(|line| line.chars().count() <= TERMINAL), "{command:?} is too wide:\n{output}");
+    assert!(output.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH), "{command:?} is too wide:\n{output}");
     output
 }
 
@@ -62,7 +62,7 @@ fn a_call_at_one_site_is_seen_from_the_others_and_ended_from_there(lab: &Lab, cl
     let [fra, lon, ams] = ["fra-1", "lon-1", "ams-1"].map(|name| cluster.member(name));
     let callee = Sipp::new(lab, GATEWAY, "callee").set("ring", "0").serve(1);
     let caller = Sipp::new(lab, CALLER, "caller_hung_up").call(&fra.sip(), "441234");
-    wait_until("the call is up", SOON, || !caller.logged().is_empty());
+    wait_until("the call is up", WAIT_TIMEOUT, || !caller.logged().is_empty());
     let calls = whole(lon, "calls");
     assert_eq!(calls.len(), 1, "{calls:?}");
     let (call, id) = (&calls[0], calls[0]["id"].as_str().expect("an id"));
@@ -83,7 +83,7 @@ fn a_call_at_one_site_is_seen_from_the_others_and_ended_from_there(lab: &Lab, cl
     assert_eq!(status, Some(0), "{output}");
     caller.done();
     callee.done();
-    wait_until("nobody shows it any more", SOON, || {
+    wait_until("nobody shows it any more", WAIT_TIMEOUT, || {
         cluster.members().iter().all(|member| member.json(&["calls"])["calls"].as_array().is_some_and(Vec::is_empty))
     });
     let (status, output) = lon.cli(&["calls", "hangup", id]);
@@ -172,17 +172,17 @@ fn a_killed_node_is_named_as_missing_and_what_others_know_is_shown() {
     }
     assert_eq!(missing(&fra.status().expect("it answers")).map(|(node, _)| node), Some("lon-1"));
     // Whichever node served alice, another one has her registration by now.
-    wait_until("alice is known", SOON, || fra.json(&["numbers"])["numbers"][0]["state"] == "registered");
-    wait_until("her registration is listed", SOON, || {
+    wait_until("alice is known", WAIT_TIMEOUT, || fra.json(&["numbers"])["numbers"][0]["state"] == "registered");
+    wait_until("her registration is listed", WAIT_TIMEOUT, || {
         row(&fra.json(&["registrations"])["registrations"], "alice").is_some()
     });
     let lon = || row(&fra.json(&["nodes"])["nodes"], "lon-1").cloned().expect("it is a member still");
-    wait_until("it is not taken for up", SOON, || lon()["state"] != "up");
+    wait_until("it is not taken for up", WAIT_TIMEOUT, || lon()["state"] != "up");
     assert!(lon()["calls"].is_null() && lon()["site"] == "lon", "{}", lon());
     cluster.restart("lon-1");
     cluster.wait_formed();
     let fra = cluster.member("fra-1");
-    wait_until("nobody is missing any more", SOON, || {
+    wait_until("nobody is missing any more", WAIT_TIMEOUT, || {
         fra.json(&["nodes"])["missing"].as_array().is_some_and(Vec::is_empty)
     });
     assert_eq!(whole(fra, "nodes").len(), 3);

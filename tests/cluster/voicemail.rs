@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tests::audio::{self, G711::Pcma};
-use tests::handset::{Dtmf, Options};
-use tests::need::{self, Tool};
+use tests::handset::{Dtmf, HandsetOptions};
 use tests::node::send;
+use tests::prerequisites::{self, Tool};
 use tests::process::{report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Baresip, Cluster, Handset, Lab, Node};
 
 use crate::mail::Server;
 
-const WAIT: Duration = Duration::from_secs(45);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(45);
 const DID: &str = "+442071230000";
 const TONE_HZ: u32 = 600;
 const NO_RESERVE: &str = "[recording]\nreserve_mb = 0\n";
@@ -47,7 +47,7 @@ impl Mailbox {
     #[track_caller]
     fn wait(&self, count: usize) -> Vec<String> {
         let messages = || self.state()["messages"].as_array().cloned().expect("a mailbox");
-        wait_until(&format!("{count} messages"), WAIT, || messages().len() == count);
+        wait_until(&format!("{count} messages"), WAIT_TIMEOUT, || messages().len() == count);
         messages().iter().map(|it| it["id"].as_str().expect("an ID").to_owned()).collect()
     }
 
@@ -74,7 +74,7 @@ fn stored(data_dir: impl AsRef<Path>) -> usize {
 #[track_caller]
 fn enter(phone: &Handset, node: &str, keys: &str) {
     assert_eq!(phone.call(node, DID), 200);
-    wait_until("the greeting", WAIT, || audio::peak(&phone.heard()) > 1000);
+    wait_until("the greeting", WAIT_TIMEOUT, || audio::peak(&phone.heard()) > 1000);
     phone.press(keys, &[Dtmf::Events]);
 }
 
@@ -83,19 +83,19 @@ fn enter(phone: &Handset, node: &str, keys: &str) {
 fn record(phone: &Handset, node: &str, data_dir: impl AsRef<Path>, keys: &str) {
     let before = stored(&data_dir);
     enter(phone, node, keys);
-    wait_until("the audio is stored", WAIT, || stored(&data_dir) >= before + 2);
+    wait_until("the audio is stored", WAIT_TIMEOUT, || stored(&data_dir) >= before + 2);
     assert_eq!(phone.hang_up(), 200);
 }
 
 fn three_sites<'l>(lab: &'l Lab, more: &str) -> Cluster<'l> {
     let cluster = Cluster::three_sites(lab);
-    cluster.wait_revision(cluster.apply("fra-1", tables(lab).with(more).text()), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", tables(lab).with(more).text()), WAIT_TIMEOUT);
     cluster
 }
 
 #[test]
 fn baresip_leaves_one_message_while_its_site_is_killed() {
-    if !need::has(Tool::Smtp) {
+    if !prerequisites::has(Tool::Smtp) {
         return;
     }
     let lab = Lab::shared();
@@ -109,25 +109,27 @@ fn baresip_leaves_one_message_while_its_site_is_killed() {
     let mut phone = Baresip::start(&lab, 10, "+447700900555", 1);
     phone.set_audio(&Vec::from_iter(pitches().flat_map(|hz| audio::tone(hz, 1000))));
     phone.dial(DID, &cluster.member("lon-1").sip());
-    wait_until("another site has the start", WAIT, || seconds().iter().any(|count| *count >= 3));
+    wait_until("another site has the start", WAIT_TIMEOUT, || seconds().iter().any(|count| *count >= 3));
     cluster.kill("lon-1");
     let enough = seconds().map(|count| count + 3);
-    wait_until("the recording continues", WAIT, || seconds().into_iter().zip(enough).all(|(now, least)| now >= least));
+    wait_until("the recording continues", WAIT_TIMEOUT, || {
+        seconds().into_iter().zip(enough).all(|(now, least)| now >= least)
+    });
     phone.hang_up();
 
     let samples = mailbox.audio(&mailbox.wait(1)[0]);
     let second = |part: &[i16]| pitches().position(|hz| audio::tone_share(part, hz) > 0.8);
-    let mut heard: Vec<usize> = samples.chunks_exact(2 * audio::FRAME).filter_map(second).collect();
+    let mut heard: Vec<usize> = samples.chunks_exact(2 * audio::FRAME_SAMPLES).filter_map(second).collect();
     heard.dedup();
     report(&format!("the message has {} ms, from these seconds of the call: {heard:?}", samples.len() / 8));
     assert!(heard.len() >= 6 && heard.is_sorted(), "{heard:?}");
     assert_eq!(seconds()[0], seconds()[1], "it has two copies when it is announced");
-    wait_until("the mail", WAIT, || smtp.received("Voicemail from +447700900555").len() == 1);
+    wait_until("the mail", WAIT_TIMEOUT, || smtp.received("Voicemail from +447700900555").len() == 1);
     assert!(audio::read_wav(&lab.path("voicemail.wav")) == samples);
 
     assert_eq!(cluster.member("fra-1").cli(&["cdr", "--erase", "+447700900555"]).0, Some(0));
     mailbox.wait(0);
-    wait_until("the audio is gone", WAIT, || seconds() == [0, 0]);
+    wait_until("the audio is gone", WAIT_TIMEOUT, || seconds() == [0, 0]);
 }
 
 #[test]
@@ -136,17 +138,17 @@ fn message_left_without_a_quorum_is_delivered_after_its_node_has_crashed() {
     let lab = Lab::shared();
     let mut cluster = three_sites(&lab, "");
     let (node, sip) = (cluster.member("lon-1").node().clone(), cluster.member("lon-1").sip());
-    let phone = Handset::bind(&lab, 10, PORT, Options::new(Pcma, TONE_HZ));
+    let phone = Handset::bind(&lab, 10, PORT, HandsetOptions::new(Pcma, TONE_HZ));
     enter(&phone, &sip, "");
     cluster.kill_together(&["fra-1", "ams-1"]);
     phone.press("#", &[Dtmf::Events]);
-    wait_until("the audio is stored", WAIT, || stored(&node.data_dir) >= 2);
+    wait_until("the audio is stored", WAIT_TIMEOUT, || stored(&node.data_dir) >= 2);
     cluster.kill("lon-1");
     cluster.start_all();
     let mailbox = Mailbox(format!("http://{}", cluster.member("fra-1").node().http));
     let ids = mailbox.wait(1);
     cluster.kill("lon-1");
-    assert!(audio::tone_share(&mailbox.audio(&ids[0])[audio::RATE..], TONE_HZ) > 0.8);
+    assert!(audio::tone_share(&mailbox.audio(&ids[0])[audio::SAMPLE_RATE..], TONE_HZ) > 0.8);
 }
 
 #[test]
@@ -155,22 +157,22 @@ fn owner_listens_deletes_and_records_a_greeting_until_guesses_lock_the_pin() {
     let node = Node::start_with(&lab, &tables(&lab), NO_RESERVE);
     let (mailbox, sip, data) = (Mailbox(node.url()), node.sip(), lab.path("data"));
     let [caller, owner] =
-        [(10, TONE_HZ), (11, 2000)].map(|(host, hz)| Handset::bind(&lab, host, PORT, Options::new(Pcma, hz)));
+        [(10, TONE_HZ), (11, 2000)].map(|(host, hz)| Handset::bind(&lab, host, PORT, HandsetOptions::new(Pcma, hz)));
     record(&owner, &sip, &data, "*2718#3#");
-    wait_until("the greeting is saved", WAIT, || mailbox.state()["greeting"].is_object());
+    wait_until("the greeting is saved", WAIT_TIMEOUT, || mailbox.state()["greeting"].is_object());
     record(&caller, &sip, &data, "");
-    assert!(caller.heard().chunks_exact(2 * audio::FRAME).any(|part| audio::tone_share(part, 2000) > 0.9));
+    assert!(caller.heard().chunks_exact(2 * audio::FRAME_SAMPLES).any(|part| audio::tone_share(part, 2000) > 0.9));
     mailbox.wait(1);
 
     for keys in ["*1#2#3#", "*4#5#6#", "*2718#1"] {
         enter(&caller, &sip, keys);
-        wait_until("the mailbox hangs up", WAIT, || !caller.is_talking());
+        wait_until("the mailbox hangs up", WAIT_TIMEOUT, || !caller.is_talking());
     }
     assert!(mailbox.state()["locked"] == true && mailbox.state()["messages"][0]["heard"] == false);
     mailbox.patch_user(r#"{"voicemail_pin":"3141"}"#);
     enter(&owner, &sip, "*3141#1");
     owner.wait_tone(TONE_HZ);
-    wait_until("the message is heard", WAIT, || mailbox.state()["messages"][0]["heard"] == true);
+    wait_until("the message is heard", WAIT_TIMEOUT, || mailbox.state()["messages"][0]["heard"] == true);
     owner.press("7", &[Dtmf::Events]);
     mailbox.wait(0);
 }
@@ -180,14 +182,14 @@ fn restore_returns_each_message_once_and_nothing_to_a_reused_name() {
     let lab = Lab::shared();
     let (config, data) = (format!("{NO_RESERVE}{}", tests::node::backup_section(&lab)), lab.path("data"));
     let node = Node::start_with(&lab, &tables(&lab), &config);
-    let (mailbox, caller) = (Mailbox(node.url()), Handset::bind(&lab, 10, PORT, Options::new(Pcma, TONE_HZ)));
+    let (mailbox, caller) = (Mailbox(node.url()), Handset::bind(&lab, 10, PORT, HandsetOptions::new(Pcma, TONE_HZ)));
     record(&caller, &node.sip(), &data, "#");
     mailbox.wait(1);
     // A message in progress takes the last place.
     enter(&caller, &node.sip(), "#");
-    let late = Handset::bind(&lab, 11, PORT, Options::new(Pcma, TONE_HZ));
+    let late = Handset::bind(&lab, 11, PORT, HandsetOptions::new(Pcma, TONE_HZ));
     enter(&late, &node.sip(), "#");
-    wait_until("the late caller is turned away", WAIT, || !late.is_talking());
+    wait_until("the late caller is turned away", WAIT_TIMEOUT, || !late.is_talking());
     assert_eq!(caller.hang_up(), 200);
     let ids = mailbox.wait(2);
     let newest = mailbox.url(&format!("/{}", ids[0]));
@@ -221,7 +223,7 @@ fn message_is_hidden_from_other_accounts_and_expires() {
     let both = tables(&lab).with("[[account]]\nname = 'other'\ncurrency = 'EUR'");
     let mut node = Node::start_with(&lab, &both, NO_RESERVE);
     let (mailbox, data) = (Mailbox(node.url()), lab.path("data"));
-    record(&Handset::bind(&lab, 10, PORT, Options::new(Pcma, TONE_HZ)), &node.sip(), &data, "#");
+    record(&Handset::bind(&lab, 10, PORT, HandsetOptions::new(Pcma, TONE_HZ)), &node.sip(), &data, "#");
     let audio = format!("/{}/audio", mailbox.wait(1)[0]);
     for (account, status) in [("acme", 200), ("other", 404)] {
         let created = node.json(&["tokens", "create", account, "--role", "customer", "--account", account]);
@@ -235,5 +237,5 @@ fn message_is_hidden_from_other_accounts_and_expires() {
     // This confirms the new time.
     let _ = fs::remove_file(data.join("clock"));
     mailbox.wait(0);
-    wait_until("the audio is gone", WAIT, || stored(&data) == 0);
+    wait_until("the audio is gone", WAIT_TIMEOUT, || stored(&data) == 0);
 }

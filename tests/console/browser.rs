@@ -1,6 +1,6 @@
 //! A user at the console: opens pages, presses buttons, fills in fields and reads.
 
-use crate::devtools::{LIMIT, Tab};
+use crate::devtools::{STEP_TIMEOUT, Tab};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use serde_json::{Value, json};
@@ -10,9 +10,9 @@ use tests::Lab;
 use tests::browser::npm_package;
 use tests::process::holds_within;
 
-const USER: &str = include_str!("user.js");
+const USER_SCRIPT: &str = include_str!("user.js");
 /// The tallest screenshot, in pixels.
-const TALLEST: u64 = 2400;
+const MAX_SCREENSHOT_HEIGHT: u64 = 2400;
 
 /// Where to save the picture of this name, if it is wanted.
 pub(crate) fn screenshot_directory(name: &str) -> Option<PathBuf> {
@@ -75,13 +75,13 @@ impl Browser {
     fn wait_loaded(&self) {
         let is_loaded =
             || self.tab.evaluate("!window.isLeaving && document.readyState == 'complete'") == Ok(true.into());
-        assert!(holds_within(LIMIT, is_loaded), "no new page has loaded: {}", self.describe());
+        assert!(holds_within(STEP_TIMEOUT, is_loaded), "no new page has loaded: {}", self.describe());
     }
 
     /// Calls a function of `user.js`.
     #[track_caller]
     fn act(&self, function: &str, arguments: &Value) -> Value {
-        let result = self.tab.evaluate(&format!("{USER}.{function}(...{arguments})"));
+        let result = self.tab.evaluate(&format!("{USER_SCRIPT}.{function}(...{arguments})"));
         match result {
             Ok(value) => {
                 let is_click = matches!(function, "click" | "upload") || (function == "fill" && value == true);
@@ -159,7 +159,11 @@ impl Browser {
     pub(crate) fn expect(&self, text: &str) {
         let is_live = self.read("document.querySelector('[data-live], [data-filter]') !== null") == "true";
         let is_shown = || self.text().contains(text);
-        assert!(is_shown() || is_live && holds_within(LIMIT, is_shown), "`{text}` is not shown {}", self.describe());
+        assert!(
+            is_shown() || is_live && holds_within(STEP_TIMEOUT, is_shown),
+            "`{text}` is not shown {}",
+            self.describe()
+        );
     }
 
     /// Opens a page again and again until it shows this text.
@@ -169,7 +173,7 @@ impl Browser {
             self.open(url);
             self.text().contains(text)
         };
-        assert!(holds_within(LIMIT, is_shown), "`{text}` is not shown {}", self.describe());
+        assert!(holds_within(STEP_TIMEOUT, is_shown), "`{text}` is not shown {}", self.describe());
     }
 
     /// Checks that this text is nowhere in the page's HTML.
@@ -197,7 +201,10 @@ impl Browser {
 
     fn save(&self, file: PathBuf) {
         let (width, height) = self.screen.get();
-        self.resize((width, self.read("document.documentElement.scrollHeight").parse().unwrap_or(height).min(TALLEST)));
+        self.resize((
+            width,
+            self.read("document.documentElement.scrollHeight").parse().unwrap_or(height).min(MAX_SCREENSHOT_HEIGHT),
+        ));
         let shot = self.tab.call("Page.captureScreenshot", json!({ "format": "webp", "quality": 82 }));
         self.resize((width, height));
         let image = STANDARD.decode(shot["data"].as_str().unwrap_or_default()).expect("an image");

@@ -99,28 +99,31 @@ fn second_editor_sees_conflict(demo: &Demo<'_>) {
 }
 
 fn rows_are_added_listed_exported_and_deleted(demo: &Demo<'_>) {
-    const TEXT: &str = "=1+2<script>alert(1)</script>";
+    const INJECTION_TEXT: &str = "=1+2<script>alert(1)</script>";
     let browser = &demo.browser;
     browser.open("/config/number");
     browser.click("Add number");
     browser.click("More settings");
-    for (label, value) in
-        [("Number", "+493023129999"), ("Calls go to", "Phone alice"), ("Account", "acme"), ("External ID", TEXT)]
-    {
+    for (label, value) in [
+        ("Number", "+493023129999"),
+        ("Calls go to", "Phone alice"),
+        ("Account", "acme"),
+        ("External ID", INJECTION_TEXT),
+    ] {
         browser.fill(label, value);
     }
     browser.click("Preview change");
     browser.expect("+ number +493023129999: External ID =1+2");
     browser.expect("Calls go to Phone alice; Account acme");
     browser.click("Apply");
-    browser.expect(TEXT);
+    browser.expect(INJECTION_TEXT);
     browser.check("rows");
     let first = || browser.read("document.querySelector('tbody a').innerText");
     browser.click("Number");
     browser.click("Number");
     assert_eq!(first(), "+493023129999");
     browser.fill("Filter number", "BOB");
-    tests::process::wait_until("the list is filtered", crate::devtools::LIMIT, || first() == "+442071230002");
+    tests::process::wait_until("the list is filtered", crate::devtools::STEP_TIMEOUT, || first() == "+442071230002");
     let (_, csv) = browser.fetch("/config/number?export=number&number.q=script");
     assert!(csv.lines().count() == 2 && csv.contains("\n+493023129999,%3D1+2<script>"), "{csv}");
 
@@ -195,7 +198,7 @@ fn times_are_local(demo: &Demo<'_>) {
     set_zone("Asia/Tokyo");
     browser.open("/history");
     let title = || browser.read("document.querySelector('time').title");
-    let is_local = tests::process::holds_within(crate::devtools::LIMIT, || title().ends_with("JST"));
+    let is_local = tests::process::holds_within(crate::devtools::STEP_TIMEOUT, || title().ends_with("JST"));
     set_zone("");
     browser.open("/history");
     assert!(is_local, "{}", title());

@@ -1,7 +1,7 @@
 //! The cluster of `tandem demo --console` on a lab's addresses, with a browser at its first node.
 
 use crate::browser::Browser;
-use crate::devtools::LIMIT;
+use crate::devtools::STEP_TIMEOUT;
 use std::cell::RefCell;
 use std::process::Command;
 use tests::process::{Process, holds_within};
@@ -24,7 +24,7 @@ struct Running(Process);
 impl Drop for Running {
     fn drop(&mut self) {
         self.0.signal("TERM");
-        holds_within(LIMIT * 2, || !self.0.runs());
+        holds_within(STEP_TIMEOUT * 2, || !self.0.runs());
     }
 }
 
@@ -36,7 +36,7 @@ impl<'lab> Demo<'lab> {
         let url = format!("http://{}:8060", lab.host(11));
         let browser = Browser::start(lab, url.clone());
         let announced = format!("kill a site yourself: {url}/");
-        holds_within(LIMIT * 4, || process.0.output().contains(&announced) || !process.0.runs());
+        holds_within(STEP_TIMEOUT * 4, || process.0.output().contains(&announced) || !process.0.runs());
         assert!(process.0.output().contains(&announced), "{}", process.0.output());
         Self { browser, lab, logins: RefCell::default(), process }
     }

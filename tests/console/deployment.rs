@@ -2,7 +2,7 @@
 
 use crate::browser::Browser;
 use crate::demo::PASSWORD;
-use crate::devtools::LIMIT;
+use crate::devtools::STEP_TIMEOUT;
 use serde_json::{Value, json};
 use std::fs;
 use std::net::TcpStream;
@@ -36,7 +36,7 @@ fn start_provider(lab: &Lab, algorithm: &str, authentication: &str, console: &st
     command.arg(lab.write("provider.mjs", include_str!("provider.mjs"))).arg(npm_package("oidc-provider"));
     command.arg(issuer(lab)).args([algorithm, authentication, SECRET]).arg(format!("{console}/login/oidc/callback"));
     let process = Process::start(&mut command, lab.dir(), "provider");
-    wait_until("the provider listens", LIMIT, || TcpStream::connect((lab.host(PROVIDER), 9000)).is_ok());
+    wait_until("the provider listens", STEP_TIMEOUT, || TcpStream::connect((lab.host(PROVIDER), 9000)).is_ok());
     process
 }
 
@@ -126,7 +126,7 @@ fn single_sign_on_works_across_nodes() {
     at(first, "other", callback).expect(403, "started elsewhere");
     let injected = callback.replace(&state(callback), &state(other.headers("location").next().unwrap()));
     at(first, "other", &injected).expect(503, "Single sign-on has failed");
-    wait_until("the reason is logged", LIMIT, || cluster.members()[0].log().contains("invalid_grant"));
+    wait_until("the reason is logged", STEP_TIMEOUT, || cluster.members()[0].log().contains("invalid_grant"));
 
     sign_in("removed", &anna("others")).expect(403, "no role");
     at(second, "anna", &format!("{console}/profile")).expect(200, "Continue with single sign-on");
@@ -175,7 +175,7 @@ fn start_nginx(lab: &Lab, node: &mut Node<'_>) -> Process {
     let mut command = Command::new("/usr/sbin/nginx");
     command.args(["-e", "stderr", "-p", &format!("{dir}/"), "-c"]).arg(lab.write("nginx.conf", &config));
     let process = Process::start(&mut command, lab.dir(), "nginx");
-    wait_until("nginx listens", LIMIT, || TcpStream::connect((lab.host(PORTAL), 8443)).is_ok());
+    wait_until("nginx listens", STEP_TIMEOUT, || TcpStream::connect((lab.host(PORTAL), 8443)).is_ok());
     process
 }
 

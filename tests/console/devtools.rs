@@ -6,14 +6,14 @@ use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 use tests::Lab;
-use tests::need::{is_root, program};
+use tests::prerequisites::{is_root, program};
 use tests::process::{Process, wait_until};
 use tokio_tungstenite::tungstenite::{Message, WebSocket, client};
 
 /// The timeout of any step. It is long because other tests share the machine.
-pub(crate) const LIMIT: Duration = Duration::from_secs(30);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(30);
 
-const OPTIONS: [&str; 12] = [
+const CHROMIUM_FLAGS: [&str; 12] = [
     // A page that comes back from this cache would still be marked as leaving.
     "--disable-back-forward-cache",
     "--headless",
@@ -44,15 +44,18 @@ impl Tab {
         let profile = lab.path("chromium");
         let mut command = Command::new(program("chromium").expect("the test has asked for it"));
         command.env("TMPDIR", lab.dir()).env("TZ", "UTC");
-        command.args(OPTIONS).arg(format!("--user-data-dir={}", profile.display()));
+        command.args(CHROMIUM_FLAGS).arg(format!("--user-data-dir={}", profile.display()));
         // Chromium refuses to start as root with its sandbox.
         command.args(is_root().then_some("--no-sandbox")).arg("about:blank");
         let process = Process::start(&mut command, lab.dir(), "chromium");
         let read = || std::fs::read_to_string(profile.join("DevToolsActivePort")).unwrap_or_default();
-        wait_until("Chromium listens", LIMIT * 2, || read().lines().count() == 2);
+        wait_until("Chromium listens", STEP_TIMEOUT * 2, || read().lines().count() == 2);
         let address = format!("127.0.0.1:{}", read().replace('\n', ""));
         let stream = TcpStream::connect(address.split('/').next().expect("a port")).expect("Chromium listens");
-        stream.set_read_timeout(Some(LIMIT * 2)).and_then(|()| stream.set_nodelay(true)).expect("an open socket");
+        stream
+            .set_read_timeout(Some(STEP_TIMEOUT * 2))
+            .and_then(|()| stream.set_nodelay(true))
+            .expect("an open socket");
         let socket = RefCell::new(client(format!("ws://{address}"), stream).expect("a WebSocket").0);
         let mut tab =
             Self { socket, session: None, last_id: Cell::new(0), errors: RefCell::default(), _process: process };

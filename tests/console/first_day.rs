@@ -1,13 +1,13 @@
 //! A new provider's way from an empty node to a paid call and its invoice, by what the pages offer alone.
 
 use crate::browser::Browser;
-use crate::devtools::LIMIT;
+use crate::devtools::STEP_TIMEOUT;
 use std::collections::BTreeSet;
 use tests::process::{holds_within, report, wait_until};
 use tests::{Baresip, Lab, Node, Tool};
 
 /// Up to the result of the test call.
-const MOST_CLICKS: usize = 15;
+const MAX_CLICKS: usize = 15;
 /// The last bytes of addresses in the lab.
 const CARRIER: u8 = 60;
 const PBX: u8 = 61;
@@ -30,15 +30,20 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
     set_up(&browser, &lab);
     submit(&browser, "setup-test-call", &[("Number to call", "07700 900123")], "Place test call");
     browser.expect_no("failed the test");
-    wait_until("the test call has ended", LIMIT, || carrier.count_events("CALL_CLOSED", "") == 1);
+    wait_until("the test call has ended", STEP_TIMEOUT, || carrier.count_events("CALL_CLOSED", "") == 1);
     report(&format!("console: the first day took {} clicks", browser.clicks()));
-    assert!(browser.clicks() <= MOST_CLICKS);
+    assert!(browser.clicks() <= MAX_CLICKS);
     browser.open_until("/setup", "5 of 5 done");
 
     let mut pbx = Baresip::start(&lab, PBX, DID, 11);
     pbx.dial("07700900123", &node.sip());
     let month = browser.read("new Date().toLocaleDateString('sv', { timeZone: 'Europe/London' }).slice(0, 7)");
-    assert!(holds_within(LIMIT, || pbx.is_talking() && pbx.heard() > 16_000), "{}\n{}", pbx.account(), node.log());
+    assert!(
+        holds_within(STEP_TIMEOUT, || pbx.is_talking() && pbx.heard() > 16_000),
+        "{}\n{}",
+        pbx.account(),
+        node.log()
+    );
     live_call_is_found_by_either_call_id(&browser);
     pbx.hang_up();
     // One minute at 0.125 USD, which is 0.10 GBP, plus 50 %.
@@ -46,7 +51,7 @@ fn empty_node_gets_a_paid_call_and_its_invoice() {
     browser.open_until("/customers/new/statement", "Calls (1)");
 
     node.restart_days_later(32);
-    wait_until("the month's CDRs are stored", LIMIT, || {
+    wait_until("the month's CDRs are stored", STEP_TIMEOUT, || {
         browser.open("/invoices/close");
         browser.fill("Month", &month);
         browser.click("Preview");

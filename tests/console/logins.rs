@@ -133,7 +133,7 @@ fn console_outlives_sites(demo: &Demo<'_>) {
     let wait_lon = |state: &str| {
         let has_state = |line: &str| line.contains("lon-1") && line.split_whitespace().any(|word| word == state);
         let status = || tests::node::run(&["cluster", "status", "--node", &demo.url(1)]).1;
-        tests::process::wait_until(state, crate::devtools::LIMIT, || status().lines().any(has_state));
+        tests::process::wait_until(state, crate::devtools::STEP_TIMEOUT, || status().lines().any(has_state));
     };
     browser.open("/");
     browser.click("Kill lon");
@@ -155,7 +155,7 @@ fn console_outlives_sites(demo: &Demo<'_>) {
         std::fs::write(demo.kill_file(node), "").expect("the demo's directory");
     }
     let is_gone = |site: u8| std::net::TcpStream::connect(&demo.url(site)["http://".len()..]).is_err();
-    tests::process::wait_until("both nodes are killed", crate::devtools::LIMIT, || is_gone(2) && is_gone(3));
+    tests::process::wait_until("both nodes are killed", crate::devtools::STEP_TIMEOUT, || is_gone(2) && is_gone(3));
     browser.open("/config/trunk/alpha");
     browser.expect("Trunk alpha");
     demo.forget_session();

@@ -1,13 +1,13 @@
 //! The number stock and port orders, starting without any number.
 
 use crate::browser::Browser;
-use crate::devtools::LIMIT;
+use crate::devtools::STEP_TIMEOUT;
 use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Lab, Node, Tool};
 
 /// Another customer, and the provider's company.
-const OTHERS: &str = "
+const OTHER_ACCOUNTS: &str = "
 [[account]]
 name = 'bolt'
 currency = 'EUR'
@@ -45,7 +45,7 @@ fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
     let lab = Lab::shared();
     let rows =
         "[[account]]\nname = 'acme'\ncurrency = 'EUR'\n[[user]]\nname = 'alice'\naccount = 'acme'\npassword = 'p'";
-    let node = Node::start(&lab, &Tables::default().with(rows).with(OTHERS));
+    let node = Node::start(&lab, &Tables::default().with(rows).with(OTHER_ACCOUNTS));
     let browser = &Browser::start(&lab, node.url());
     browser.wide();
     browser.open("/numbers");
@@ -66,7 +66,7 @@ fn numbers_are_stocked_assigned_and_ported_in_a_browser() {
         |value: &str| browser.read(&format!("!!document.querySelector('option[value=\"{value}\"]')")) == "true";
     assert_eq!(["bolt", "telco", "user:bob"].map(offers), [true, false, true]);
     browser.fill("Customer", "acme");
-    wait_until("only the customer's phones are offered", LIMIT, || !offers("user:bob"));
+    wait_until("only the customer's phones are offered", STEP_TIMEOUT, || !offers("user:bob"));
     submit(browser, &assignment, "Preview", "Assign 4 numbers");
     browser.fill("Select +442079460101", "true");
     browser.click("Release");

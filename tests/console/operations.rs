@@ -1,10 +1,10 @@
 //! The operator's tasks. Those that must work on a phone are done on one.
 
 use crate::browser::Browser;
-use crate::devtools::LIMIT;
+use crate::devtools::STEP_TIMEOUT;
 use crate::{Task, demo::Demo};
 use tests::agent::digest;
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Agent, Lab, Node};
@@ -50,7 +50,7 @@ fn see_the_cluster(demo: &Demo<'_>) {
     }
     assert_eq!(first(browser, ".troubles strong"), "Fraud is suspected at umbrella");
     let is_positive = |label| stat(browser, label).parse::<f64>().is_ok_and(|figure| figure > 0.0);
-    wait_until("the figures appear by themselves", LIMIT, || {
+    wait_until("the figures appear by themselves", STEP_TIMEOUT, || {
         is_positive("Live calls") && is_positive("Calls per second")
     });
     check_both(browser, "overview");
@@ -77,7 +77,7 @@ fn see_what_went_bad(demo: &Demo<'_>) {
 
 /// Opens the first call of a list until its page shows this text, and returns the called number.
 fn open_first_call(browser: &Browser, list: &str, text: &str) -> String {
-    wait_until(text, LIMIT, || {
+    wait_until(text, STEP_TIMEOUT, || {
         browser.open(list);
         let call = browser.read("document.querySelector('td a')?.href ?? ''");
         if !call.is_empty() {
@@ -213,7 +213,7 @@ fn stop_fraud(demo: &Demo<'_>) {
     browser.click("Suspend account");
     browser.click("Suspend");
     browser.expect("This account is suspended");
-    wait_until("the account's calls end", LIMIT, || calls("globex") == 0);
+    wait_until("the account's calls end", STEP_TIMEOUT, || calls("globex") == 0);
     browser.click("Resume account");
     browser.click("Apply");
     browser.expect_no("is suspended");
@@ -240,16 +240,16 @@ fn find_a_rejected_phone(demo: &Demo<'_>) {
 
     let banned = demo.lab.host(202).to_string();
     // Most guesses get no response, so they are sent without waiting for one.
-    let (stranger, mut guesses) = (Datagrams::bind(demo.lab, 202, 0), 0);
+    let (stranger, mut guesses) = (DatagramSocket::bind(demo.lab, 202, 0), 0);
     let send = |id: u32, headers: &str| {
         let text = request("REGISTER", &node, stranger.address(), &format!("guess{id}"));
         stranger.send(&node, text.replace("Contact:", &format!("{headers}Contact:")).as_bytes());
     };
     send(0, "");
-    let challenge = stranger.receive_start("SIP/2.0 401", LIMIT).expect("a challenge");
+    let challenge = stranger.receive_start("SIP/2.0 401", STEP_TIMEOUT).expect("a challenge");
     let wrong =
         format!("Authorization: {}\r\n", digest::answer(&challenge, "nobody", "guess", "REGISTER", "sip:tandem"));
-    wait_until("a ban", LIMIT / 3, || {
+    wait_until("a ban", STEP_TIMEOUT / 3, || {
         for _ in 0..4 {
             guesses += 1;
             send(guesses, &wrong);

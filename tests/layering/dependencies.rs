@@ -22,7 +22,7 @@ const LAYERS: [&str; 7] = [
 ];
 
 /// Dependencies that the layers allow, but that would rebuild the first crate after unrelated changes.
-const UNWANTED: [(&str, &str); 8] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &str); 8] = [
     ("switch", "audio-file"),
     ("switch", "importer"),
     ("switch", "sheets"),
@@ -42,7 +42,7 @@ pub(crate) fn pure_crates() -> impl Iterator<Item = &'static str> {
 }
 
 /// The crates that no pure crate may depend on, even indirectly.
-const IMPURE: [&str; 12] = [
+const IMPURE_CRATES: [&str; 12] = [
     "tokio",
     "ractor",
     "tonic",
@@ -127,7 +127,7 @@ fn layer(name: &str) -> Option<usize> {
 #[test]
 fn unrelated_crates_do_not_depend_on_each_other() {
     let graph = graph();
-    for (name, unwanted) in UNWANTED {
+    for (name, unwanted) in FORBIDDEN_DEPENDENCIES {
         assert!(graph.contains_key(name) && graph.contains_key(unwanted), "{name} or {unwanted} is not a crate");
         assert_eq!(closure(&graph, name).get(unwanted), None);
     }
@@ -138,7 +138,7 @@ fn pure_crates_reach_no_io() {
     let graph = graph();
     for pure in pure_crates() {
         let reached = closure(&graph, pure);
-        for impure in IMPURE {
+        for impure in IMPURE_CRATES {
             assert!(!reached.contains_key(impure), "{pure} is pure, yet reaches {impure}: {}", reached[impure]);
         }
     }

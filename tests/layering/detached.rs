@@ -10,16 +10,16 @@ use crate::source::{all_crates, crates, is_test_file, rust_files, sources_of};
 use crate::syntax::tokens;
 
 /// Code that does not run in a node, and the supervisors themselves.
-const EXEMPT: [&str; 4] = ["tools/", "management/cli/", "node/tandem/src/demo", "base/supervise/"];
+const EXEMPT_PATHS: [&str; 4] = ["tools/", "management/cli/", "node/tandem/src/demo", "base/supervise/"];
 /// The code that starts a node. Its tasks come from other crates.
-const STARTUP: [&str; 3] = ["node/tandem/", "node/switch/src/node.rs", "management/control/src/live/services.rs"];
+const STARTUP_PATHS: [&str; 3] = ["node/tandem/", "node/switch/src/node.rs", "management/control/src/live/services.rs"];
 
 /// The exceptions: file, number of spawns, and reason.
-const DETACHED: &[(&str, usize, &str)] = &[
+const ALLOWED_SPAWNS: &[(&str, usize, &str)] = &[
     ("cdr/cdr-log/src/feed.rs", 1, "a scoped thread that reads one batch"),
     ("cluster/raft-store/src/priority.rs", 1, "a probe that is joined at once"),
     ("cluster/raft-store/src/raft/writer.rs", 1, "Raft's log writer; without it, Raft's next write fails"),
-    ("media/fastpath/src/lifeline.rs", 1, "it only holds a lock, whose release signals the death of the process"),
+    ("media/fastpath/src/liveness_lock.rs", 1, "it only holds a lock, whose release signals the death of the process"),
     ("media/relay/src/start.rs", 1, "a worker reports its exit to its actor"),
     ("node/tandem/src/cluster_runtime.rs", 1, "a heartbeat that must depend on nothing but the runtime"),
     ("node/tandem/src/watchdog.rs", 3, "it must work when the actors hang"),
@@ -67,18 +67,18 @@ fn no_loop_runs_outside_the_supervision_tree() {
     for name in all_crates() {
         let read = |path: std::path::PathBuf| {
             let file = path.strip_prefix(crates()).ok().filter(|file| !is_test_file(file))?.to_str()?.to_owned();
-            let is_checked = !EXEMPT.iter().any(|start| file.starts_with(start));
+            let is_checked = !EXEMPT_PATHS.iter().any(|start| file.starts_with(start));
             is_checked.then(|| (file, std::fs::read_to_string(&path).expect("a source file is UTF-8")))
         };
         let sources: Vec<_> = rust_files(&sources_of(&name)).into_iter().filter_map(read).collect();
         let files: Vec<_> = sources.iter().map(|(file, source)| (file, words(source))).collect();
         let endless = files.iter().flat_map(|(_, words)| endless_functions(words)).collect();
         for (file, words) in &files {
-            let count = count_detached(words, &endless, STARTUP.iter().any(|start| file.starts_with(start)));
+            let count = count_detached(words, &endless, STARTUP_PATHS.iter().any(|start| file.starts_with(start)));
             found.extend((count > 0).then(|| ((*file).clone(), count)));
         }
     }
-    let stale: Vec<_> = DETACHED.iter().filter(|(file, count, _)| found.remove(*file) != Some(*count)).collect();
+    let stale: Vec<_> = ALLOWED_SPAWNS.iter().filter(|(file, count, _)| found.remove(*file) != Some(*count)).collect();
     assert!(
         found.is_empty() && stale.is_empty(),
         "make these a `supervise::Service` or an actor's `Task`: {found:#?}\nthese exceptions do not match: {stale:#?}"

@@ -3,8 +3,8 @@
 //! A rule that only a page states is broken within a month, so each one here fails with the crate or the line that
 //! breaks it and with the reason.
 
-mod circles;
 mod commands;
+mod cycles;
 mod dependencies;
 mod detached;
 mod links;

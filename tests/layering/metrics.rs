@@ -6,20 +6,20 @@ use std::fs;
 use crate::source::{crates, rust_files};
 
 /// The macros that record a metric.
-const MACROS: [&str; 4] = ["counter!(\"", "gauge!(\"", "histogram!(\"", "Sample::new(\""];
+const METRIC_MACROS: [&str; 4] = ["counter!(\"", "gauge!(\"", "histogram!(\"", "Sample::new(\""];
 
 fn counted(source: &str) -> impl Iterator<Item = &str> {
     let named =
         move |macro_name: &'static str| source.split(macro_name).skip(1).filter_map(|rest| rest.split('"').next());
-    MACROS.into_iter().flat_map(named).filter(|name| name.starts_with("tandem_"))
+    METRIC_MACROS.into_iter().flat_map(named).filter(|name| name.starts_with("tandem_"))
 }
 
 /// The first rise of a series that was not there yet is no rise to Prometheus: a first burst would raise no alert.
 #[test]
-fn every_queue_and_every_other_label_that_is_alerted_on_is_there_from_the_start() {
+fn labelled_counters_used_in_alerts_are_initialised_at_startup() {
     let recorder =
         fs::read_to_string(crates().join("management/http-server/src/recorder.rs")).expect("where series are begun");
-    let begun = recorder.split("const BEGUN_BY_LABEL").nth(1).expect("the table of those with a label");
+    let begun = recorder.split("const ZEROED_LABELLED_COUNTERS").nth(1).expect("the table of those with a label");
     let mut late = BTreeSet::new();
     let mut seen = 0;
     for (name, label) in [("queue_full", "queue"), ("actor_restarts", "actor"), ("takeover_calls", "result")] {
@@ -37,12 +37,12 @@ fn every_queue_and_every_other_label_that_is_alerted_on_is_there_from_the_start(
     assert!(seen > 20, "only {seen} were found: the test looks for the wrong words");
     assert!(
         late.is_empty(),
-        "name these in BEGUN_BY_LABEL of crates/management/http-server/src/recorder.rs: {late:#?}"
+        "name these in ZEROED_LABELLED_COUNTERS of crates/management/http-server/src/recorder.rs: {late:#?}"
     );
 }
 
 #[test]
-fn every_metric_has_its_meaning() {
+fn every_metric_has_help_text() {
     let read = |file: &str| fs::read_to_string(crates().join(file)).expect("where metrics are explained");
     let explained = read("management/http-server/src/recorder.rs") + &read("management/control/src/sample.rs");
     let mut unexplained = BTreeSet::new();

@@ -6,12 +6,12 @@ use std::path::Path;
 use crate::links::{pages, prose, root};
 
 /// Characters that mark a path as a pattern.
-const PATTERNS: [char; 9] = ['*', '{', '}', '<', '>', '…', '$', '@', ':'];
+const PATTERN_CHARS: [char; 9] = ['*', '{', '}', '<', '>', '…', '$', '@', ':'];
 
 /// The paths of source files in a line: the first word of what stands in backticks.
 fn sources(line: &str) -> impl Iterator<Item = &str> {
     let words = line.split('`').skip(1).step_by(2).filter_map(|code| code.split_whitespace().next());
-    words.filter(|word| ["/src/", "/tests/"].iter().any(|part| word.contains(part)) && !word.contains(PATTERNS))
+    words.filter(|word| ["/src/", "/tests/"].iter().any(|part| word.contains(part)) && !word.contains(PATTERN_CHARS))
 }
 
 /// Pages omit `crates/`, and a directory's own pages may use paths relative to it.

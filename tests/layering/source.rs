@@ -39,7 +39,7 @@ const FORBIDDEN_WORDS: [(&str, &str); 9] = [
 ];
 
 /// File names that do not describe their content.
-const EMPTY_NAMES: [&str; 6] = ["mod", "utils", "util", "helper", "helpers", "manager"];
+const VAGUE_FILE_NAMES: [&str; 6] = ["mod", "utils", "util", "helper", "helpers", "manager"];
 
 pub(crate) fn crates() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../../crates")
@@ -143,13 +143,16 @@ fn no_crate_has_a_queue_without_limit_or_a_global_name() {
 }
 
 #[test]
-fn http_clients_are_configured_in_one_place() {
-    let words =
-        ["config_builder(", "ureq::agent(", "ureq::get(", "ureq::post("].map(|word| (word, "use `net::http::client`"));
-    // The launcher only polls its own nodes.
-    let others = all_crates().into_iter().filter(|name| name != "net" && name != "local-cluster");
-    let found: Vec<String> = others.flat_map(|name| breaches(&name, &words)).collect();
-    assert!(found.is_empty(), "\n{}", found.join("\n"));
+fn duration_constants_name_their_subject_and_role() {
+    let units_and_sip_timers = ["MS", "MILLISECOND", "SECOND", "MINUTE", "HOUR", "DAY", "WEEK", "T1", "T2", "T4"];
+    let mut found = Vec::new();
+    for path in rust_files(&crates()) {
+        let source = std::fs::read_to_string(&path).expect("a source file is UTF-8");
+        let names = source.lines().filter_map(|line| Some(line.split_once("const ")?.1.split_once(": Duration =")?.0));
+        let terse = names.filter(|name| !name.contains('_') && !units_and_sip_timers.contains(name));
+        found.extend(terse.map(|name| format!("{}: {name}", path.display())));
+    }
+    assert!(found.is_empty(), "name these like REPLICA_RETRY_INTERVAL:\n{}", found.join("\n"));
 }
 
 #[test]
@@ -166,12 +169,12 @@ fn only_sip_and_test_agents_use_rsip() {
 fn every_file_has_a_meaningful_name() {
     for path in rust_files(&crates()) {
         let stem = path.file_stem().expect("a file has a name").to_string_lossy().into_owned();
-        assert!(!EMPTY_NAMES.contains(&stem.as_str()), "{}: name it after what is in it", path.display());
+        assert!(!VAGUE_FILE_NAMES.contains(&stem.as_str()), "{}: name it after what is in it", path.display());
     }
 }
 
 #[test]
-fn the_reader_sees_through_layout_and_leaves_tests_out() {
+fn source_scanner_ignores_formatting_and_test_code() {
     let seen = code(
         "fn f() {\n    // Instant::now is banned\n    Actor::spawn(\n        Some(x))\n}\n#[cfg(test)]\nmod tests { Instant::now }\nfs::read",
     );

@@ -82,11 +82,11 @@ fn length(text: &str) -> usize {
 
 /// Leaves out each item that `#[cfg(test)]` stands before.
 fn without_tests<'s>(tokens: &[Token<'s>]) -> Vec<Token<'s>> {
-    const MARK: [&str; 7] = ["#", "[", "cfg", "(", "test", ")", "]"];
+    const CFG_TEST_TOKENS: [&str; 7] = ["#", "[", "cfg", "(", "test", ")", "]"];
     let (mut kept, mut rest) = (Vec::new(), tokens);
     while let Some(token) = rest.first() {
-        if rest.iter().map(|token| token.text).take(MARK.len()).eq(MARK) {
-            rest = &rest[MARK.len()..];
+        if rest.iter().map(|token| token.text).take(CFG_TEST_TOKENS.len()).eq(CFG_TEST_TOKENS) {
+            rest = &rest[CFG_TEST_TOKENS.len()..];
             rest = &rest[item(rest)..];
         } else {
             kept.push(*token);

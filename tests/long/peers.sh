@@ -1,5 +1,5 @@
 # SIPp under load, Kamailio as recorder and verifier, and ten-minute holds
 scripts/install bench stir
-ignored_tests 'binary_id(tests::peers) - test(/^week::/)' --no-tests warn "$@"
+ignored_tests 'binary_id(tests::peers) - test(/^long_hold::/)' --no-tests warn "$@"
 # These mostly wait, so they run together.
-ignored_tests 'binary_id(tests::peers) & test(/^week::/)' --no-tests warn --test-threads 6 "$@"
+ignored_tests 'binary_id(tests::peers) & test(/^long_hold::/)' --no-tests warn --test-threads 6 "$@"

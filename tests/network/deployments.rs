@@ -7,22 +7,24 @@ use tests::network::{CallState, Network, Peer, Server, wait_formed};
 use tests::process::{Process, report, wait_until};
 use tests::{Lab, Page, Tool};
 
-use crate::sites::{self, AMS, DESK, FRA, KINDS, LON, OFFICE, OFFICE_GATEWAY, ONE_WAY, OUTSIDE, TRUNK};
+use crate::sites::{
+    self, AMS, DESK, EXTERNAL_NUMBER, FRA, LON, OFFICE, OFFICE_GATEWAY, ONE_WAY_DELAY, PEER_KINDS, TRUNK,
+};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Places a call and waits until both parties hear each other.
 #[track_caller]
 pub(crate) fn talk(label: &str, [caller, callee]: [&Peer; 2], number: &str, server: Ipv4Addr) {
     caller.dial(label, number, server, Duration::ZERO);
-    wait_until(&format!("audio in `{label}`"), WAIT, || caller.hears(label) && callee.hears(label));
+    wait_until(&format!("audio in `{label}`"), WAIT_TIMEOUT, || caller.hears(label) && callee.hears(label));
 }
 
 /// Waits until both parties have received two seconds of audio after a failure, then hangs up at the first of them.
 #[track_caller]
 pub(crate) fn survives(label: &str, parties: [&Peer; 2], failure: Instant) {
     let has_resumed = |party: &&Peer| party.legs(label)[0].audio.iter().filter(|at| **at > failure).count() >= 20;
-    wait_until(&format!("audio resumes in `{label}`"), WAIT, || parties.iter().all(has_resumed));
+    wait_until(&format!("audio resumes in `{label}`"), WAIT_TIMEOUT, || parties.iter().all(has_resumed));
     let silence = parties.map(|party| party.legs(label)[0].silence(failure));
     report(&format!("{label}: {:.1?} of silence", silence[0].max(silence[1])));
     hang_up(label, parties);
@@ -31,7 +33,7 @@ pub(crate) fn survives(label: &str, parties: [&Peer; 2], failure: Instant) {
 #[track_caller]
 fn hang_up(label: &str, [one, other]: [&Peer; 2]) {
     one.hang_up(label);
-    wait_until(&format!("BYE in `{label}`"), WAIT, || other.legs(label)[0].state == CallState::ByeReceived);
+    wait_until(&format!("BYE in `{label}`"), WAIT_TIMEOUT, || other.legs(label)[0].state == CallState::ByeReceived);
 }
 
 fn swap(text: &str, pairs: &[(&str, &str)]) -> String {
@@ -52,17 +54,17 @@ fn nodes_and_a_witness_behind_cloud_nat() {
         Server::install(&lab, network.cloud_host(public, Ipv4Addr::new(10, 0, 0, 5)), public, &config)
     };
     let mut servers = [(FRA, fra), (LON, lon), (AMS, witness)].map(install);
-    network.delay(&[FRA, LON, AMS], ONE_WAY);
+    network.delay(&[FRA, LON, AMS], ONE_WAY_DELAY);
     let carrier = sites::carrier(&lab, &network);
-    let phone = KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[FRA, LON]);
+    let phone = PEER_KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[FRA, LON]);
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
     let output: String = page.commands("Check").iter().map(|command| servers[1].run(command)).collect();
     assert!(output.contains("lon-1") && output.contains("witness-1"), "{output}");
 
     phone.register();
-    talk("outgoing", [&phone, &carrier], OUTSIDE, FRA);
-    talk("incoming", [&carrier, &phone], &KINDS[1].number(), FRA);
+    talk("outgoing", [&phone, &carrier], EXTERNAL_NUMBER, FRA);
+    talk("incoming", [&carrier, &phone], &PEER_KINDS[1].number(), FRA);
     servers[0].kill();
     let failure = Instant::now();
     survives("outgoing", [&carrier, &phone], failure);
@@ -77,10 +79,10 @@ fn two_data_centres_without_a_witness() {
     }
     let (lab, network, page) = (Lab::shared(), Network::default(), Page::read("deploy/two-sites.md"));
     let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON)]);
-    network.delay(&[FRA, LON], ONE_WAY);
+    network.delay(&[FRA, LON], ONE_WAY_DELAY);
     let carrier = sites::carrier(&lab, &network);
-    let trunk = KINDS[0].start(&lab, &network.host(TRUNK), &[]);
-    let phone = KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON]);
+    let trunk = PEER_KINDS[0].start(&lab, &network.host(TRUNK), &[]);
+    let phone = PEER_KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON]);
     wait_formed(&mut servers);
     // The trunk gets the account of the page, and the phone one that lacks `without_ledger`.
     let allowed = page.blocks("Accounts with a spending limit").remove(0);
@@ -91,25 +93,25 @@ fn two_data_centres_without_a_witness() {
     let status = servers[1].run(&page.commands("Find the voter")[0]);
     assert!(status.lines().any(|line| line.contains("fra-1") && line.contains("leader")), "{status}");
 
-    talk("at the site without the vote", [&trunk, &carrier], OUTSIDE, LON);
+    talk("at the site without the vote", [&trunk, &carrier], EXTERNAL_NUMBER, LON);
     servers[1].kill();
     survives("at the site without the vote", [&carrier, &trunk], Instant::now());
     wait_formed(&mut servers);
 
     servers[0].kill();
-    wait_until("the standby is isolated", WAIT, || servers[1].api("cluster")["quorum"] == false);
+    wait_until("the standby is isolated", WAIT_TIMEOUT, || servers[1].api("cluster")["quorum"] == false);
     phone.register();
-    talk("allowed", [&trunk, &carrier], OUTSIDE, LON);
-    phone.dial("refused", OUTSIDE, LON, Duration::ZERO);
-    wait_until("the call is rejected", WAIT, || phone.legs("refused")[0].state == CallState::Failed(503));
+    talk("allowed", [&trunk, &carrier], EXTERNAL_NUMBER, LON);
+    phone.dial("refused", EXTERNAL_NUMBER, LON, Duration::ZERO);
+    wait_until("the call is rejected", WAIT_TIMEOUT, || phone.legs("refused")[0].state == CallState::Failed(503));
     assert!(servers[1].is_ready());
 
     page.commands("When the voter is lost for good").iter().for_each(|command| drop(servers[1].run(command)));
     let mut attempts = 0..;
-    wait_until("the account can call again", WAIT, || {
+    wait_until("the account can call again", WAIT_TIMEOUT, || {
         let label = format!("rescued-{}", attempts.next().unwrap());
-        phone.dial(&label, OUTSIDE, LON, Duration::ZERO);
-        wait_until("a final response", WAIT, || phone.legs(&label)[0].state != CallState::Ringing);
+        phone.dial(&label, EXTERNAL_NUMBER, LON, Duration::ZERO);
+        wait_until("a final response", WAIT_TIMEOUT, || phone.legs(&label)[0].state != CallState::Ringing);
         phone.legs(&label)[0].state == CallState::Up
     });
 }
@@ -134,8 +136,8 @@ fn floating_address_with_keepalived() {
     let mut servers = Vec::from([(FRA, blocks[2].as_str()), (second, &standby)].map(install));
     servers.extend(sites::install(&lab, &network, &[("lon", LON), ("ams", AMS)]));
     let carrier = sites::carrier(&lab, &network);
-    let trunk = KINDS[0].start(&lab, &network.host(TRUNK), &[]);
-    let phone = KINDS[2].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[floating]);
+    let trunk = PEER_KINDS[0].start(&lab, &network.host(TRUNK), &[]);
+    let phone = PEER_KINDS[2].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[floating]);
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
 
@@ -147,12 +149,12 @@ fn floating_address_with_keepalived() {
     };
     let holds = |server: &Server<'_>| server.host().run("ip -brief address show eth0").contains("192.0.2.10/");
     let _first = keepalived(&servers[0]);
-    wait_until("fra-1 holds the address", WAIT, || holds(&servers[0]));
+    wait_until("fra-1 holds the address", WAIT_TIMEOUT, || holds(&servers[0]));
     let standby = keepalived(&servers[1]);
     phone.register();
     let calls = |stage: &str| {
-        talk(&format!("trunk {stage}"), [&trunk, &carrier], OUTSIDE, floating);
-        talk(&format!("phone {stage}"), [&phone, &carrier], OUTSIDE, floating);
+        talk(&format!("trunk {stage}"), [&trunk, &carrier], EXTERNAL_NUMBER, floating);
+        talk(&format!("phone {stage}"), [&phone, &carrier], EXTERNAL_NUMBER, floating);
     };
     let survive = |stage: &str, failure: Instant| {
         survives(&format!("trunk {stage}"), [&carrier, &trunk], failure);
@@ -162,16 +164,16 @@ fn floating_address_with_keepalived() {
     calls("before the drain");
     let (commands, began) = (page.commands("Maintenance"), Instant::now());
     let mut drain = servers[1].begin("drain", &commands[0]);
-    wait_until("fra-1 drains", WAIT, || !servers[0].is_ready());
+    wait_until("fra-1 drains", WAIT_TIMEOUT, || !servers[0].is_ready());
     calls("during the drain");
-    wait_until("fra-2 holds the address", WAIT, || holds(&servers[1]) && !holds(&servers[0]));
+    wait_until("fra-2 holds the address", WAIT_TIMEOUT, || holds(&servers[1]) && !holds(&servers[0]));
     let moved = Instant::now();
     calls("after the drain");
-    talk("to the phone", [&carrier, &phone], &KINDS[2].number(), LON);
+    talk("to the phone", [&carrier, &phone], &PEER_KINDS[2].number(), LON);
     hang_up("to the phone", [&carrier, &phone]);
     survive("before the drain", began);
     survive("during the drain", moved);
-    assert!(drain.wait(WAIT).success(), "{}", drain.output());
+    assert!(drain.wait(WAIT_TIMEOUT).success(), "{}", drain.output());
     servers[1].run(&commands[1]);
     wait_formed(&mut servers);
     survive("after the drain", Instant::now());
@@ -182,7 +184,7 @@ fn floating_address_with_keepalived() {
     let failure = Instant::now();
     servers[1].kill();
     drop(standby);
-    wait_until("fra-1 holds the address", WAIT, || holds(&servers[0]));
+    wait_until("fra-1 holds the address", WAIT_TIMEOUT, || holds(&servers[0]));
     report(&format!("the address moved {:.1?} after the power cut", failure.elapsed()));
     // As at its next refresh.
     phone.register();
@@ -216,7 +218,7 @@ fn baresip_finds_the_next_site_by_dns_srv() {
     // The number of SIP connections shows at which site the phone is registered.
     let is_connected = |server: &Server<'_>| server.host().run("ss -Htn sport = :5060").contains("ESTAB");
     let check = page.commands("Check").remove(0);
-    wait_until("baresip registers at fra", WAIT, || {
+    wait_until("baresip registers at fra", WAIT_TIMEOUT, || {
         is_connected(&servers[0]) && servers[1].run(&check).contains("tcp")
     });
 
@@ -225,9 +227,9 @@ fn baresip_finds_the_next_site_by_dns_srv() {
     wait_until("baresip connects to lon", Duration::from_secs(90), || is_connected(&servers[1]));
     report(&format!("baresip moved to the next site after {:.1?}", failure.elapsed()));
     let mut attempts = 0..;
-    wait_until("baresip can be called", WAIT, || {
+    wait_until("baresip can be called", WAIT_TIMEOUT, || {
         let label = format!("call-{}", attempts.next().unwrap());
-        carrier.dial(&label, &KINDS[3].number(), AMS, Duration::ZERO);
+        carrier.dial(&label, &PEER_KINDS[3].number(), AMS, Duration::ZERO);
         tests::process::tail(&lab.path("carrier.sip"), 100_000).contains("SIP/2.0 180")
     });
 }

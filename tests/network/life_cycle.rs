@@ -13,7 +13,7 @@ use tests::network::{Host, Network};
 use tests::process::{Process, report, wait_until};
 use tests::{Lab, Page, Tool, node};
 
-const WAIT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const SITES: [&str; 3] = ["fra", "lon", "ams"];
 const PARTNERS: Ipv4Addr = Ipv4Addr::new(203, 0, 113, 200);
 /// The calls of one burst of traffic. Each costs one euro.
@@ -87,7 +87,7 @@ impl Machine {
         let (mut command, name) = (Command::new(node::executable()), &self.name);
         command.args(["node", "-c"]).arg(self.disk.join("node.toml"));
         self.node = Some(self.host.enter(|| Process::start(&mut command, lab.dir(), name)));
-        wait_until("the node has shards", WAIT, || self.sees(name)["shards_owned"].as_u64() > Some(0));
+        wait_until("the node has shards", WAIT_TIMEOUT, || self.sees(name)["shards_owned"].as_u64() > Some(0));
     }
 
     fn sees(&self, name: &str) -> Value {
@@ -110,7 +110,7 @@ impl Machine {
     /// Everything that must last, once there are so many calls besides the archived one.
     fn stored(&self, calls: usize) -> BTreeMap<String, String> {
         let mut cdrs = Value::Null;
-        wait_until("every call is stored and charged", WAIT, || {
+        wait_until("every call is stored and charged", WAIT_TIMEOUT, || {
             cdrs = self.run("tandem cdr --limit 1000 --json || true").lines().flat_map(str::parse::<Value>).collect();
             let accounts = self.json("tandem accounts");
             let balance =
@@ -166,9 +166,9 @@ fn under_traffic(lab: &Lab, partners: &Host, cluster: &VecDeque<Machine>, work: 
     let command =
         format!("{:?} load {parties} --calls {CALLS} --rate 3 --hold 4 --audio --json > load.json", node::executable());
     let mut load = partners.daemon(lab, "load", &command);
-    wait_until("calls are up", WAIT, || items(&cluster[0].json("tandem calls")["calls"]).count() > 1);
+    wait_until("calls are up", WAIT_TIMEOUT, || items(&cluster[0].json("tandem calls")["calls"]).count() > 1);
     work();
-    load.wait(WAIT);
+    load.wait(WAIT_TIMEOUT);
     let result: Value = serde_json::from_slice(&fs::read(lab.path("load.json")).expect("a report")).expect("a report");
     assert_eq!(result["completed"], CALLS, "{result}");
 }
@@ -187,7 +187,7 @@ fn data_outlives_two_replacements_of_every_machine_and_a_restore() {
     (1..3).for_each(|number| join(&lab, &network, &mut cluster, number));
     cluster[0].run(&format!("tandem apply -f {:?}", lab.write("tables.toml", TABLES)));
     let close = format!("tandem invoices close {day}");
-    wait_until("the day is invoiced", WAIT, || cluster[0].json(&close).to_string().contains("INV-000001"));
+    wait_until("the day is invoiced", WAIT_TIMEOUT, || cluster[0].json(&close).to_string().contains("INV-000001"));
 
     let (mut calls, mut stored, mut fed) = (0, BTreeMap::new(), Vec::new());
     let mut position = format!("since={day}T00:00:00Z");
@@ -203,12 +203,12 @@ fn data_outlives_two_replacements_of_every_machine_and_a_restore() {
         compare(&cluster[3], calls + CALLS);
         let mut old = cluster.pop_front().unwrap();
         under_traffic(&lab, &partners, &cluster, || {
-            assert!(old.node.take().unwrap().stop(WAIT).success());
+            assert!(old.node.take().unwrap().stop(WAIT_TIMEOUT).success());
             report(cluster[2].run(&remove).trim());
         });
         calls += 2 * CALLS;
         compare(&cluster[2], calls);
-        wait_until("the feed has every call", WAIT, || {
+        wait_until("the feed has every call", WAIT_TIMEOUT, || {
             let page: Value =
                 serde_json::from_str(&cluster[2].download(&format!("/api/v1/cdrs?{position}"), "cat")).unwrap();
             fed.extend(items(&page["cdrs"]).map(|row| row["id"].to_string()));

@@ -21,22 +21,22 @@ use tests::network::Network;
 use tests::process::{report, sleep_until};
 use tests::{Lab, Tool};
 
-use outcome::Cell;
-use sites::{KINDS, Kind, ONE_WAY, Sites};
+use outcome::MatrixCell;
+use sites::{ONE_WAY_DELAY, PEER_KINDS, PeerKind, Sites};
 use trial::Failure;
 
 /// Names the failures that the matrix runs, separated by commas; without it, all.
-const FAILURES: &str = "FAILURES";
+const FAILURES_VARIABLE: &str = "FAILURES";
 /// A run mostly waits.
 const CLUSTERS_PER_CORE: usize = 3;
 /// The one-way latency between the sites when one goes down.
-const NEAR: Duration = Duration::from_millis(10);
+const NEAR_SITE_DELAY: Duration = Duration::from_millis(10);
 /// The time that a new cluster needs to derive its timers from the round trips.
-const WARM_UP: Duration = Duration::from_secs(10);
+const WARM_UP_TIME: Duration = Duration::from_secs(10);
 
 #[test]
 fn manual_has_a_result_for_every_peer_and_failure() {
-    for (kind, failure) in KINDS.iter().flat_map(|kind| Failure::ALL.map(|failure| (kind, failure))) {
+    for (kind, failure) in PEER_KINDS.iter().flat_map(|kind| Failure::ALL.map(|failure| (kind, failure))) {
         let documented = outcome::documented(kind, failure);
         // The page may not excuse more than the design does: only a peer that no running node can reach loses calls.
         match failure {
@@ -60,10 +60,10 @@ fn calls_behind_nat_survive_a_drain_a_partition_and_a_dead_site() {
         return;
     }
     let (lab, network) = (Lab::shared(), Network::default());
-    let mut sites = Sites::start(&lab, &network, ONE_WAY);
+    let mut sites = Sites::start(&lab, &network, ONE_WAY_DELAY);
     for failure in [Failure::Drain, Failure::ShortPartition, Failure::BlackHole] {
-        let survives = |kind: &&Kind| outcome::documented(kind, failure).continues();
-        let kinds: Vec<&Kind> = KINDS.iter().filter(survives).collect();
+        let survives = |kind: &&PeerKind| outcome::documented(kind, failure).continues();
+        let kinds: Vec<&PeerKind> = PEER_KINDS.iter().filter(survives).collect();
         outcome::assert_as_documented(&trial::run(&mut sites, failure, &kinds, Duration::from_secs(4)));
     }
 }
@@ -75,21 +75,23 @@ fn failover_matrix() {
     if !tests::has(Tool::Namespaces) {
         return;
     }
-    let chosen = std::env::var(FAILURES).unwrap_or_default();
+    let chosen = std::env::var(FAILURES_VARIABLE).unwrap_or_default();
     let is_chosen = |failure: &Failure| chosen.is_empty() || chosen.split(',').any(|title| title == failure.title());
     let failures: Vec<Failure> = Failure::ALL.into_iter().filter(is_chosen).collect();
-    assert!(!failures.is_empty(), "{FAILURES} must name some of {:?}", Failure::ALL.map(Failure::title));
+    assert!(!failures.is_empty(), "{FAILURES_VARIABLE} must name some of {:?}", Failure::ALL.map(Failure::title));
 
-    let (queue, cells, failed) = (Mutex::new(failures.iter()), Mutex::new(Vec::<Cell>::new()), Mutex::new(Vec::new()));
+    let (queue, cells, failed) =
+        (Mutex::new(failures.iter()), Mutex::new(Vec::<MatrixCell>::new()), Mutex::new(Vec::new()));
     // Starting is the only part that needs much CPU time.
     let starting = Mutex::new(());
     let run = |failure: Failure| {
         let (lab, network) = (Lab::shared(), Network::default());
-        let kinds: Vec<&Kind> = KINDS.iter().collect();
+        let kinds: Vec<&PeerKind> = PEER_KINDS.iter().collect();
         let turn = starting.lock();
-        let mut sites = Sites::start(&lab, &network, if failure == Failure::BlackHole { NEAR } else { ONE_WAY });
+        let mut sites =
+            Sites::start(&lab, &network, if failure == Failure::BlackHole { NEAR_SITE_DELAY } else { ONE_WAY_DELAY });
         drop(turn);
-        sleep_until(Instant::now() + WARM_UP);
+        sleep_until(Instant::now() + WARM_UP_TIME);
         let column = trial::run(&mut sites, failure, &kinds, Duration::from_secs(40));
         column.iter().for_each(|cell| report(&cell.to_string()));
         cells.lock().unwrap().extend(column.iter().cloned());

@@ -16,12 +16,12 @@ user = [{ name = 'alice', account = 'good', password = 'alice-secret' }]
 trunk = [{ name = 'pbx', account = 'bad', channels = 1, ingress = { from = ['198.18.0.2'] } }]
 ";
 /// Drops 10 % of the outgoing and 5 % of the incoming G.711 packets, and forgets an idle binding after 3 s.
-const LOSSY: &str =
+const LOSSY_ROUTER_SCRIPT: &str =
     "cd /proc/sys/net/netfilter; echo 3 > nf_conntrack_udp_timeout; echo 3 > nf_conntrack_udp_timeout_stream
     nft 'add chain ip office loss { type filter hook forward priority 0; }
     add rule ip office loss oifname eth0 udp length 180 numgen inc mod 10 == 5 drop
     add rule ip office loss iifname eth0 udp length 180 numgen inc mod 20 == 5 drop'";
-const ALG: &str = r#"nft 'add ct helper ip office alg { type "sip" protocol udp; }
+const SIP_ALG_SCRIPT: &str = r#"nft 'add ct helper ip office alg { type "sip" protocol udp; }
     add chain ip office helpers { type filter hook prerouting priority 0; }
     add rule ip office helpers udp dport 5060 ct helper set "alg"' || echo missing"#;
 
@@ -53,8 +53,8 @@ fn readiness_and_the_echo_report_find_what_the_router_does() {
     let mut servers = [Server::install(&lab, network.host(FRA), FRA, &config)];
     let offices = [1, 2, 3].map(|last| network.office(Ipv4Addr::new(198, 18, 0, last), Ipv4Addr::new(192, 168, 1, 1)));
     let hosts = offices.each_ref().map(|office| office.host(Ipv4Addr::new(192, 168, 1, 20)));
-    offices[1].router().run(LOSSY);
-    let has_alg = offices[2].router().run(ALG).is_empty();
+    offices[1].router().run(LOSSY_ROUTER_SCRIPT);
+    let has_alg = offices[2].router().run(SIP_ALG_SCRIPT).is_empty();
     wait_formed(&mut servers);
     servers[0].apply(TABLES, &servers);
 

@@ -7,9 +7,9 @@ use tests::process::wait_until;
 use tests::{Lab, Tool};
 
 use crate::deployments::{survives, talk};
-use crate::sites::{self, AMS, DESK, FRA, KINDS, LON, OFFICE, OFFICE_GATEWAY, OUTSIDE, PARTNERS, TRUNK};
+use crate::sites::{self, AMS, DESK, EXTERNAL_NUMBER, FRA, LON, OFFICE, OFFICE_GATEWAY, PARTNERS, PEER_KINDS, TRUNK};
 
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 const DURATION_LIMIT: Duration = Duration::from_secs(12);
 
 #[test]
@@ -20,19 +20,19 @@ fn carrier_gets_a_bye_at_the_duration_limit() {
     let (lab, network) = (Lab::shared(), Network::default());
     let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
     let carrier = sites::carrier(&lab, &network);
-    let phone = KINDS[2].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON]);
+    let phone = PEER_KINDS[2].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON]);
     wait_formed(&mut servers);
     let limited = format!("name = 'carrier'\nmax_call_seconds = {}", DURATION_LIMIT.as_secs());
     servers[0].apply(&sites::tables().replace("name = 'carrier'", &limited), &servers);
     phone.register();
     let dialled = Instant::now();
-    talk("call", [&phone, &carrier], OUTSIDE, LON);
-    wait_until("the call has lasted a second", WAIT, || carrier.legs("call")[0].audio.len() > 10);
+    talk("call", [&phone, &carrier], EXTERNAL_NUMBER, LON);
+    wait_until("the call has lasted a second", WAIT_TIMEOUT, || carrier.legs("call")[0].audio.len() > 10);
 
     network.cut(&[LON], &[&[FRA, AMS], &PARTNERS[..]].concat());
     servers[1].kill();
     let talked = dialled.elapsed();
-    wait_until("the carrier gets a BYE", WAIT, || carrier.legs("call")[0].state == CallState::ByeReceived);
+    wait_until("the carrier gets a BYE", WAIT_TIMEOUT, || carrier.legs("call")[0].state == CallState::ByeReceived);
     assert!(dialled.elapsed() >= DURATION_LIMIT, "in a partition, the call would have been cut short");
 
     network.heal();
@@ -49,7 +49,7 @@ fn phones_that_fail_over_count_together_although_different_nodes_have_their_call
     let (lab, network) = (Lab::shared(), Network::default());
     let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
     let (carrier, desk) = (sites::carrier(&lab, &network), network.office(OFFICE, OFFICE_GATEWAY).host(DESK));
-    let [udp, idle, tcp] = [1, 2, 3].map(|kind| KINDS[kind].start(&lab, &desk, &[LON, FRA]));
+    let [udp, idle, tcp] = [1, 2, 3].map(|kind| PEER_KINDS[kind].start(&lab, &desk, &[LON, FRA]));
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
     // The node at AMS has no postponed call left by the time that the other one needs its count.
@@ -62,12 +62,12 @@ fn phones_that_fail_over_count_together_although_different_nodes_have_their_call
 
     network.cut(&[LON], &[FRA, AMS]);
     let waiting = || [0, 2].map(|index| servers[index].metric("tandem_takeover_waiting"));
-    wait_until("all takeovers are postponed", WAIT, || waiting().iter().sum::<f64>() == live_calls);
+    wait_until("all takeovers are postponed", WAIT_TIMEOUT, || waiting().iter().sum::<f64>() == live_calls);
     network.cut(&[LON], &PARTNERS);
     servers[1].kill();
     let failure = Instant::now();
     let is_taken_over = || [0, 2].iter().all(|index| servers[*index].metric("tandem_takeover_waiting") == 0.0);
-    wait_until("the call of the phone that does not fail over is taken over too", 2 * WAIT, is_taken_over);
+    wait_until("the call of the phone that does not fail over is taken over too", 2 * WAIT_TIMEOUT, is_taken_over);
     survives(&moved, [&udp, &carrier], failure);
 }
 
@@ -82,7 +82,7 @@ fn talk_with_standby(
     // Only the total is certain: the replicas of earlier calls move if their standby stalls.
     let replicas_at_standby = |total: f64| {
         let mut replicas = [0.0; 3];
-        wait_until(&format!("{total} replicas, one for each live call"), WAIT, || {
+        wait_until(&format!("{total} replicas, one for each live call"), WAIT_TIMEOUT, || {
             replicas = [0, 1, 2].map(|index| servers[index].metric("tandem_checkpoints_kept"));
             replicas.iter().sum::<f64>() == total
         });
@@ -90,7 +90,7 @@ fn talk_with_standby(
     };
     for attempt in 0..30 {
         let (label, before) = (format!("{name}-{attempt}"), replicas_at_standby(live_calls - 1.0));
-        talk(&label, parties, OUTSIDE, LON);
+        talk(&label, parties, EXTERNAL_NUMBER, LON);
         if replicas_at_standby(live_calls) > before {
             return label;
         }
@@ -107,27 +107,27 @@ fn call_that_ends_in_a_partition_is_billed_in_full_after_its_phone_fails_over() 
     let (lab, network) = (Lab::shared(), Network::default());
     let mut servers = sites::install(&lab, &network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
     let carrier = sites::carrier(&lab, &network);
-    let phone = KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON, FRA]);
+    let phone = PEER_KINDS[1].start(&lab, &network.office(OFFICE, OFFICE_GATEWAY).host(DESK), &[LON, FRA]);
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
     // The takeover must wait even if the phone's messages do not show its NAT.
     phone.advertise(OFFICE);
     phone.register();
     let dialled = Instant::now();
-    talk("call", [&phone, &carrier], OUTSIDE, LON);
+    talk("call", [&phone, &carrier], EXTERNAL_NUMBER, LON);
     let answered = Instant::now();
-    wait_until("the call has lasted a second", WAIT, || carrier.legs("call")[0].audio.len() > 10);
+    wait_until("the call has lasted a second", WAIT_TIMEOUT, || carrier.legs("call")[0].audio.len() > 10);
 
     network.cut(&[LON], &[FRA, AMS]);
     let majority = |metric: &str| servers[0].metric(metric) + servers[2].metric(metric);
-    wait_until("the takeover is postponed", WAIT, || majority("tandem_takeover_waiting") > 0.0);
+    wait_until("the takeover is postponed", WAIT_TIMEOUT, || majority("tandem_takeover_waiting") > 0.0);
     let least = answered.elapsed();
     phone.hang_up("call");
-    wait_until("the carrier gets a BYE", WAIT, || carrier.legs("call")[0].state == CallState::ByeReceived);
+    wait_until("the carrier gets a BYE", WAIT_TIMEOUT, || carrier.legs("call")[0].state == CallState::ByeReceived);
     let most = dialled.elapsed();
     network.cut(&[LON], &[OFFICE]);
     let is_asked = || std::fs::read_to_string(lab.path("carrier.sip")).is_ok_and(|log| log.contains("SIP/2.0 481"));
-    wait_until("another site finds the phone, and asks the carrier about the call", WAIT, is_asked);
+    wait_until("another site finds the phone, and asks the carrier about the call", WAIT_TIMEOUT, is_asked);
 
     network.heal();
     wait_formed(&mut servers);
@@ -161,7 +161,7 @@ fn the_wait_for_a_tls_trunk_is_not_billed_when_the_other_party_gives_up() {
     let (talked, heard) =
         (carrier.legs("call")[0].answered.expect("answered").elapsed(), trunk.legs("call")[0].audio.len());
     let has_waited = || trunk.legs("call")[0].audio.len() > heard + 50;
-    wait_until("the new node has relayed one-way audio for five seconds", WAIT, has_waited);
+    wait_until("the new node has relayed one-way audio for five seconds", WAIT_TIMEOUT, has_waited);
     carrier.hang_up("call");
 
     wait_formed(&mut servers);
@@ -172,12 +172,12 @@ fn the_wait_for_a_tls_trunk_is_not_billed_when_the_other_party_gives_up() {
 /// Three sites, and a trunk without a certificate that calls the carrier over TLS at [`LON`].
 fn tls_call<'lab>(lab: &'lab Lab, network: &Network) -> (Vec<Server<'lab>>, [Peer; 2]) {
     let mut servers = sites::install(lab, network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
-    let (carrier, trunk) = (sites::carrier(lab, network), KINDS[0].start(lab, &network.host(TRUNK), &[]));
+    let (carrier, trunk) = (sites::carrier(lab, network), PEER_KINDS[0].start(lab, &network.host(TRUNK), &[]));
     wait_formed(&mut servers);
     servers[0].apply(&sites::tables(), &servers);
     trunk.connect_tls(lab, LON);
-    talk("call", [&trunk, &carrier], OUTSIDE, LON);
-    wait_until("the call has lasted a second", WAIT, || carrier.legs("call")[0].audio.len() > 10);
+    talk("call", [&trunk, &carrier], EXTERNAL_NUMBER, LON);
+    wait_until("the call has lasted a second", WAIT_TIMEOUT, || carrier.legs("call")[0].audio.len() > 10);
     (servers, [trunk, carrier])
 }
 
@@ -186,6 +186,6 @@ pub(crate) fn billed(servers: &[Server<'_>], calls: usize) -> Vec<Duration> {
     let rows = || servers.iter().flat_map(Server::cdrs).filter(|row| row.last && row.is_answered());
     let open = ["tandem_calls_active", "tandem_cdr_undecided", "tandem_cdr_pending"];
     let is_idle = |server: &Server<'_>| open.iter().all(|metric| server.metric(metric) == 0.0);
-    wait_until("the CDR is written", WAIT, || rows().count() >= calls && servers.iter().all(is_idle));
+    wait_until("the CDR is written", WAIT_TIMEOUT, || rows().count() >= calls && servers.iter().all(is_idle));
     rows().map(|row| Duration::from_millis(row.duration_ms.unwrap_or(0))).collect()
 }

@@ -20,17 +20,17 @@ pub(crate) const OFFICE_GATEWAY: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 1);
 pub(crate) const DESK: Ipv4Addr = Ipv4Addr::new(192, 168, 1, 10);
 /// Every public address that is not a site's.
 pub(crate) const PARTNERS: [Ipv4Addr; 4] = [CARRIER, TRUNK, PBX, OFFICE];
-pub(crate) const ONE_WAY: Duration = Duration::from_millis(30);
+pub(crate) const ONE_WAY_DELAY: Duration = Duration::from_millis(30);
 /// A number that is routed to the carrier.
-pub(crate) const OUTSIDE: &str = "+447700900123";
+pub(crate) const EXTERNAL_NUMBER: &str = "+447700900123";
 /// The opening balance of the account, in millionths.
-pub(crate) const BALANCE: i64 = 1_000_000_000;
+pub(crate) const BALANCE_MICROS: i64 = 1_000_000_000;
 /// FreePBX's default pause after a failed registration.
 const PBX_RETRY: Recovery = Recovery::Retry(Duration::from_secs(60));
 
 /// A kind of peer: a row of the manual's table.
 #[derive(Debug)]
-pub(crate) struct Kind {
+pub(crate) struct PeerKind {
     pub title: &'static str,
     pub name: &'static str,
     address: (Ipv4Addr, u16),
@@ -38,22 +38,22 @@ pub(crate) struct Kind {
     pub recovery: Option<Recovery>,
 }
 
-pub(crate) static KINDS: [Kind; 8] = {
+pub(crate) static PEER_KINDS: [PeerKind; 8] = {
     use Recovery::{Never, NextServer};
     use Transport::{Tcp, Tls, Udp, WebSocket};
     [
-        Kind::new("Trunk, UDP, public address", "trunk", (TRUNK, PORT), Udp, None),
-        Kind::new("Phone, UDP, NAT, fails over", "udp", (DESK, 5062), Udp, Some(NextServer)),
-        Kind::new("Phone, UDP, NAT, does not fail over", "idle", (DESK, 5064), Udp, Some(Never)),
-        Kind::new("Phone, TCP, NAT, fails over", "tcp", (DESK, 0), Tcp, Some(NextServer)),
-        Kind::new("Phone, TLS, NAT, fails over", "tls", (DESK, 0), Tls, Some(NextServer)),
-        Kind::new("WebSocket client, NAT, fails over", "ws", (DESK, 0), WebSocket, Some(NextServer)),
-        Kind::new("PBX, TCP, public address, one server", "pbx-tcp", (PBX, PORT), Tcp, Some(PBX_RETRY)),
-        Kind::new("PBX, TLS, NAT, one server", "pbx-tls", (DESK, 0), Tls, Some(PBX_RETRY)),
+        PeerKind::new("Trunk, UDP, public address", "trunk", (TRUNK, PORT), Udp, None),
+        PeerKind::new("Phone, UDP, NAT, fails over", "udp", (DESK, 5062), Udp, Some(NextServer)),
+        PeerKind::new("Phone, UDP, NAT, does not fail over", "idle", (DESK, 5064), Udp, Some(Never)),
+        PeerKind::new("Phone, TCP, NAT, fails over", "tcp", (DESK, 0), Tcp, Some(NextServer)),
+        PeerKind::new("Phone, TLS, NAT, fails over", "tls", (DESK, 0), Tls, Some(NextServer)),
+        PeerKind::new("WebSocket client, NAT, fails over", "ws", (DESK, 0), WebSocket, Some(NextServer)),
+        PeerKind::new("PBX, TCP, public address, one server", "pbx-tcp", (PBX, PORT), Tcp, Some(PBX_RETRY)),
+        PeerKind::new("PBX, TLS, NAT, one server", "pbx-tls", (DESK, 0), Tls, Some(PBX_RETRY)),
     ]
 };
 
-impl Kind {
+impl PeerKind {
     const fn new(
         title: &'static str,
         name: &'static str,
@@ -71,7 +71,7 @@ impl Kind {
 
     /// Its DID.
     pub(crate) fn number(&self) -> String {
-        format!("+4420712300{:02}", KINDS.iter().take_while(|kind| kind.name != self.name).count())
+        format!("+4420712300{:02}", PEER_KINDS.iter().take_while(|kind| kind.name != self.name).count())
     }
 
     /// Starts it on a host that has its address. A PBX knows only the first of `servers`.
@@ -104,14 +104,14 @@ impl Kind {
 
 /// A prepaid account `acme` that has a peer of each kind, and a carrier.
 pub(crate) fn tables() -> String {
-    let peers: String = KINDS.iter().map(Kind::rows).collect();
+    let peers: String = PEER_KINDS.iter().map(PeerKind::rows).collect();
     format!(
         "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'prepaid'\nbalance = '{}'\nplan = 'retail'\n\
          sell_deck = 'retail'\nwithout_ledger = 'allow'\n\
          [[deck]]\nname = 'retail'\ncurrency = 'EUR'\n[[deck.rate]]\nprefix = '44'\nrate = '0.6173'\n\
          [[plan]]\nname = 'retail'\n[[plan.route]]\nprefix = '44'\ntrunks = ['carrier']\n\
          [[trunk]]\nname = 'carrier'\ningress.from = ['{CARRIER}']\n{}\n{peers}",
-        BALANCE / 1_000_000,
+        BALANCE_MICROS / 1_000_000,
         egress(CARRIER)
     )
 }
@@ -138,7 +138,7 @@ pub(crate) fn install<'lab>(lab: &'lab Lab, network: &Network, sites: &[(&str, I
 }
 
 pub(crate) fn carrier(lab: &Lab, network: &Network) -> Peer {
-    Kind::new("", "carrier", (CARRIER, PORT), Transport::Udp, None).start(lab, &network.host(CARRIER), &[])
+    PeerKind::new("", "carrier", (CARRIER, PORT), Transport::Udp, None).start(lab, &network.host(CARRIER), &[])
 }
 
 /// The running cluster with its peers.
@@ -147,7 +147,7 @@ pub(crate) struct Sites<'lab> {
     /// At [`FRA`], [`LON`] and [`AMS`].
     pub servers: Vec<Server<'lab>>,
     pub carrier: Peer,
-    /// In the order of [`KINDS`].
+    /// In the order of [`PEER_KINDS`].
     pub peers: Vec<Peer>,
 }
 
@@ -156,18 +156,18 @@ impl<'lab> Sites<'lab> {
         let mut servers = install(lab, network, &[("fra", FRA), ("lon", LON), ("ams", AMS)]);
         network.delay(&[FRA, LON, AMS], one_way);
         let desk = network.office(OFFICE, OFFICE_GATEWAY).host(DESK);
-        let start = |kind: &Kind| {
+        let start = |kind: &PeerKind| {
             let host = if kind.address.0 == DESK { desk.clone() } else { network.host(kind.address.0) };
             kind.start(lab, &host, &[LON, FRA, AMS])
         };
-        let (carrier, peers) = (carrier(lab, network), KINDS.iter().map(start).collect());
+        let (carrier, peers) = (carrier(lab, network), PEER_KINDS.iter().map(start).collect());
         wait_formed(&mut servers);
         servers[0].apply(&tables(), &servers);
         Self { network, servers, carrier, peers }
     }
 
-    pub(crate) fn peer(&self, kind: &Kind) -> &Peer {
-        &self.peers[KINDS.iter().take_while(|other| other.name != kind.name).count()]
+    pub(crate) fn peer(&self, kind: &PeerKind) -> &Peer {
+        &self.peers[PEER_KINDS.iter().take_while(|other| other.name != kind.name).count()]
     }
 
     /// The node of the site that fails.

@@ -9,22 +9,22 @@ use tests::network::{Call, CallState, Peer, Server, Transport, wait_formed};
 use tests::process::{Process, holds_within, report, sleep_until};
 use tests::timing::eventually;
 
-use crate::outcome::{self, Cell, Outcome};
-use crate::sites::{AMS, BALANCE, FRA, Kind, LON, OUTSIDE, PARTNERS, Sites};
+use crate::outcome::{self, CallOutcome, MatrixCell};
+use crate::sites::{AMS, BALANCE_MICROS, EXTERNAL_NUMBER, FRA, LON, PARTNERS, PeerKind, Sites};
 
 /// For a call to be set up or cleared.
-const SIGNALLING: Duration = Duration::from_secs(15);
+const SIGNALLING_TIMEOUT: Duration = Duration::from_secs(15);
 /// For calls to recover or end, and for CDRs. It exceeds the media timeout and the retry interval of a PBX, both 60 s.
-const RECOVERY: Duration = Duration::from_secs(75);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(75);
 const SHORT_PARTITION: Duration = Duration::from_secs(3);
 /// Longer than the 90 s for which an unreachable phone is awaited.
 const LONG_PARTITION: Duration = Duration::from_secs(100);
 /// The nodes' SIP ports, as an nft set.
 pub(crate) const SIP_PORTS: &str = "{ 5060, 5061, 8080 }";
 /// How long calls have audio before the failure.
-const TALK: Duration = Duration::from_secs(2);
+const TALK_TIME: Duration = Duration::from_secs(2);
 /// How long a restarted node stays down.
-const DOWNTIME: Duration = Duration::from_secs(2);
+const RESTART_DELAY: Duration = Duration::from_secs(2);
 /// How much longer than its audio a call may be billed.
 const BILLING_TOLERANCE: Duration = Duration::from_secs(4);
 
@@ -98,24 +98,29 @@ enum Role {
 
 /// A call between a peer and the carrier.
 struct Probe {
-    kind: &'static Kind,
+    kind: &'static PeerKind,
     role: Role,
     label: String,
     /// Set once the test has hung up.
-    verdict: Option<(Outcome, String)>,
+    verdict: Option<(CallOutcome, String)>,
 }
 
 struct Trial<'run, 'lab> {
     sites: &'run mut Sites<'lab>,
     failure: Failure,
-    kinds: &'run [&'static Kind],
+    kinds: &'run [&'static PeerKind],
     probes: Vec<Probe>,
     /// The `tandem cluster drain` command.
     drain: Option<Process>,
 }
 
 /// Causes a failure, watches the calls for at least `watch`, and returns with the cluster repaired.
-pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kind], watch: Duration) -> Vec<Cell> {
+pub(crate) fn run(
+    sites: &mut Sites<'_>,
+    failure: Failure,
+    kinds: &[&'static PeerKind],
+    watch: Duration,
+) -> Vec<MatrixCell> {
     kinds.iter().for_each(|kind| sites.peer(kind).register());
     let mut trial = Trial { sites, failure, kinds, probes: Vec::new(), drain: None };
     for role in [Role::Outgoing, Role::Incoming, Role::IncomingElsewhere] {
@@ -125,28 +130,32 @@ pub(crate) fn run(sites: &mut Sites<'_>, failure: Failure, kinds: &[&'static Kin
         trial.place(Role::Brief);
     }
     let silent = |trial: &Trial<'_, '_>| trial.labels(|probe| !trial.has_audio(probe));
-    assert!(eventually(SIGNALLING, || silent(&trial).is_empty()), "no audio before {failure:?}: {:?}", silent(&trial));
-    sleep_until(Instant::now() + TALK);
+    assert!(
+        eventually(SIGNALLING_TIMEOUT, || silent(&trial).is_empty()),
+        "no audio before {failure:?}: {:?}",
+        silent(&trial)
+    );
+    sleep_until(Instant::now() + TALK_TIME);
     trial.place(Role::Ringing);
-    trial.wait_for(SIGNALLING, |trial, probe| !trial.sites.carrier.legs(&probe.label).is_empty());
+    trial.wait_for(SIGNALLING_TIMEOUT, |trial, probe| !trial.sites.carrier.legs(&probe.label).is_empty());
 
     let began = Instant::now();
     trial.cause_failure();
     sleep_until((began + watch).max(Instant::now() + watch / 4));
-    trial.wait_for(RECOVERY, Trial::has_settled);
+    trial.wait_for(RECOVERY_TIMEOUT, Trial::has_settled);
     if failure == Failure::SipLost {
         // Calls behind NAT stay at the site for their audio, and cannot be hung up until its SIP returns.
         trial.sites.network.heal();
     }
     if matches!(failure, Failure::Restart | Failure::SipLost) {
-        trial.wait_for(RECOVERY, |trial, probe| trial.sites.peer(probe.kind).is_registered());
+        trial.wait_for(RECOVERY_TIMEOUT, |trial, probe| trial.sites.peer(probe.kind).is_registered());
     }
     if failure.is_partition() {
         // Its peers' connections cannot be used until the fenced node has rejoined and reopened its links.
         wait_formed(&mut trial.sites.servers);
     }
     trial.place(Role::After);
-    trial.wait_for(SIGNALLING, Trial::has_settled);
+    trial.wait_for(SIGNALLING_TIMEOUT, Trial::has_settled);
     if trial.drain.as_ref().is_some_and(|drain| drain.output().contains("it can be stopped")) {
         // If that is true, no call depends on the node any more.
         trial.sites.victim().kill();
@@ -168,8 +177,10 @@ impl Trial<'_, '_> {
             let (peer, carrier) = (self.sites.peer(kind), &self.sites.carrier);
             let call_peer = |site: Ipv4Addr| carrier.dial(&label, &kind.number(), site, Duration::ZERO);
             match role {
-                Role::Outgoing | Role::Brief | Role::During => peer.dial(&label, OUTSIDE, LON, Duration::ZERO),
-                Role::Ringing if kind.recovery.is_none() => peer.dial(&label, OUTSIDE, LON, Duration::from_secs(3)),
+                Role::Outgoing | Role::Brief | Role::During => peer.dial(&label, EXTERNAL_NUMBER, LON, Duration::ZERO),
+                Role::Ringing if kind.recovery.is_none() => {
+                    peer.dial(&label, EXTERNAL_NUMBER, LON, Duration::from_secs(3))
+                }
                 Role::Ringing => continue,
                 // A WebSocket client is offered DTLS-SRTP, which these peers lack. `tests/chaos` calls a real browser.
                 _ if kind.transport == Transport::WebSocket => continue,
@@ -186,7 +197,7 @@ impl Trial<'_, '_> {
             Failure::Drain => self.drain = Some(self.sites.servers[0].begin("drain", "tandem cluster drain lon-1")),
             Failure::Restart => {
                 self.sites.victim().stop();
-                sleep_until(Instant::now() + DOWNTIME);
+                sleep_until(Instant::now() + RESTART_DELAY);
                 return self.sites.victim().start();
             }
             Failure::Kill => return self.sites.victim().kill(),
@@ -216,7 +227,9 @@ impl Trial<'_, '_> {
             let by_peer = matches!(probe.role, Role::Incoming | Role::During);
             self.parties(probe)[usize::from(!by_peer)].hang_up(&probe.label);
         }
-        self.wait_for(SIGNALLING, |trial, probe| !alive.contains(&probe.label) || trial.open_legs(probe) == [false; 2]);
+        self.wait_for(SIGNALLING_TIMEOUT, |trial, probe| {
+            !alive.contains(&probe.label) || trial.open_legs(probe) == [false; 2]
+        });
         for index in 0..self.probes.len() {
             let probe = &self.probes[index];
             if !is_selected(probe.role) {
@@ -226,10 +239,10 @@ impl Trial<'_, '_> {
             let silence = legs.iter().flatten().map(|leg| leg.silence(began)).max().unwrap_or_default();
             let was_alive = alive.contains(&probe.label);
             let outcome = match (was_alive, self.open_legs(probe)) {
-                (true, [false, false]) => Outcome::Continues(silence),
-                (false, [false, false]) if probe.role != Role::After => Outcome::Ends,
-                (false, [_, true]) => Outcome::Broken,
-                (true, _) | (false, [_, false]) => Outcome::Lost,
+                (true, [false, false]) => CallOutcome::Continues(silence),
+                (false, [false, false]) if probe.role != Role::After => CallOutcome::Ends,
+                (false, [_, true]) => CallOutcome::Broken,
+                (true, _) | (false, [_, false]) => CallOutcome::Lost,
             };
             let [peer, carrier] = legs.map(|legs| legs.iter().map(|leg| leg.state).collect::<Vec<_>>());
             let audio = if was_alive { "had audio until the test hung up" } else { "had no audio" };
@@ -243,39 +256,42 @@ impl Trial<'_, '_> {
         self.sites.network.heal();
         self.sites.victim().start();
         if let Some(mut drain) = self.drain.take() {
-            assert!(drain.wait(RECOVERY).success(), "tandem cluster drain failed: {}", drain.output());
+            assert!(drain.wait(RECOVERY_TIMEOUT).success(), "tandem cluster drain failed: {}", drain.output());
             self.sites.servers[0].run("tandem cluster undrain lon-1");
         }
         wait_formed(&mut self.sites.servers);
     }
 
     /// Waits for the CDRs, checks them and the balance, and groups the calls by peer.
-    fn cells(&self) -> Vec<Cell> {
+    fn cells(&self) -> Vec<MatrixCell> {
         let (servers, mut rows) = (&self.sites.servers, Vec::new());
         let open = ["tandem_calls_active", "tandem_cdr_undecided", "tandem_cdr_pending"];
         let is_idle = |server: &Server<'_>| open.iter().all(|metric| server.metric(metric) == 0.0);
-        let is_balanced = holds_within(RECOVERY, || {
+        let is_balanced = holds_within(RECOVERY_TIMEOUT, || {
             let is_idle = servers.iter().all(is_idle);
             rows = servers.iter().flat_map(Server::cdrs).filter(|row| row.last).collect();
             let charges = rows.iter().filter(|row| !row.sell_amount.is_empty()).map(|row| millionths(&row.sell_amount));
             let balance = servers[0].api("accounts")["accounts"][0]["balance"].as_str().map(millionths);
-            is_idle && balance == Some(BALANCE - charges.sum::<i64>())
+            is_idle && balance == Some(BALANCE_MICROS - charges.sum::<i64>())
         });
-        let cell = |kind: &&'static Kind| {
+        let cell = |kind: &&'static PeerKind| {
             let probes = self.probes.iter().filter(|probe| probe.kind.name == kind.name);
             let judge = |probe: &Probe| probe.verdict.clone().into_iter().chain(self.wrong_cdr(probe, &rows));
             let mut calls: Vec<_> = probes.flat_map(judge).collect();
             if !is_balanced {
-                calls.push((Outcome::Broken, "a call is still open, or the balance differs from the CDRs".to_owned()));
+                calls.push((
+                    CallOutcome::Broken,
+                    "a call is still open, or the balance differs from the CDRs".to_owned(),
+                ));
             }
-            Cell { kind, failure: self.failure, calls }
+            MatrixCell { kind, failure: self.failure, calls }
         };
         self.kinds.iter().map(cell).collect()
     }
 
     /// An answered call has one final CDR and any other at most one; no call is billed beyond its audio, and a
     /// partition shortens none.
-    fn wrong_cdr(&self, probe: &Probe, rows: &[Cdr]) -> Option<(Outcome, String)> {
+    fn wrong_cdr(&self, probe: &Probe, rows: &[Cdr]) -> Option<(CallOutcome, String)> {
         let legs: Vec<Call> = self.parties(probe).iter().flat_map(|party| party.legs(&probe.label)).collect();
         let own: Vec<&Cdr> =
             rows.iter().filter(|row| legs.iter().any(|leg| leg.call_id == row.ingress_call_id)).collect();
@@ -283,9 +299,12 @@ impl Trial<'_, '_> {
         let last_audio = legs.iter().filter_map(|leg| leg.audio.last()).max();
         let talked = answered.zip(last_audio).map(|(answered, last)| *last - answered).unwrap_or_default();
         // The test itself delays the end of a call whose BYE got lost.
-        let is_lost = probe.verdict.as_ref().is_some_and(|(outcome, _)| *outcome == Outcome::Lost);
-        let slack =
-            if is_lost && legs.iter().all(|leg| leg.state == CallState::HungUp) { SIGNALLING } else { Duration::ZERO };
+        let is_lost = probe.verdict.as_ref().is_some_and(|(outcome, _)| *outcome == CallOutcome::Lost);
+        let slack = if is_lost && legs.iter().all(|leg| leg.state == CallState::HungUp) {
+            SIGNALLING_TIMEOUT
+        } else {
+            Duration::ZERO
+        };
         let least = if self.failure.is_partition() { talked.saturating_sub(BILLING_TOLERANCE) } else { Duration::ZERO };
         let is_right = match own[..] {
             [] => answered.is_none(),
@@ -294,14 +313,15 @@ impl Trial<'_, '_> {
             _ => false,
         };
         let own: Vec<_> = own.iter().map(|row| (&row.id, &row.node, &row.reason, row.duration_ms)).collect();
-        (!is_right).then(|| (Outcome::Broken, format!("{}: {talked:.1?} of audio, final CDRs {own:?}", probe.label)))
+        (!is_right)
+            .then(|| (CallOutcome::Broken, format!("{}: {talked:.1?} of audio, final CDRs {own:?}", probe.label)))
     }
 
     /// Whether a call has audio again or has ended. A peer that is out of reach cannot learn that its call has ended.
     fn has_settled(&self, probe: &Probe) -> bool {
         let [at_peer, at_carrier] = self.open_legs(probe);
         self.has_audio(probe)
-            || (!at_carrier && (!at_peer || outcome::documented(probe.kind, self.failure) == Outcome::Lost))
+            || (!at_carrier && (!at_peer || outcome::documented(probe.kind, self.failure) == CallOutcome::Lost))
     }
 
     fn has_audio(&self, probe: &Probe) -> bool {

@@ -7,7 +7,8 @@ use std::process::Command;
 use std::time::Duration;
 
 /// Panels that show nothing while nothing of their kind has happened; whether a query of them is answered at all is tried all the same.
-const QUIET: &[&str] = &["Credit left, lowest accounts", "Registrations with carriers", "Time to certificate expiry"];
+const ALLOWED_EMPTY_PANELS: &[&str] =
+    &["Credit left, lowest accounts", "Registrations with carriers", "Time to certificate expiry"];
 
 /// Every panel of which no query has returned a value, with what it asked.
 pub(crate) fn empty_panels(prometheus: &Prometheus<'_>, span: Duration) -> Vec<String> {
@@ -27,7 +28,7 @@ pub(crate) fn empty_panels(prometheus: &Prometheus<'_>, span: Duration) -> Vec<S
                 .collect();
             let title = panel["title"].as_str().unwrap_or_default();
             asked += queries.len();
-            let mut shows = queries.is_empty() || QUIET.contains(&title);
+            let mut shows = queries.is_empty() || ALLOWED_EMPTY_PANELS.contains(&title);
             for query in &queries {
                 match prometheus.has_data(query, span) {
                     Ok(has) => shows |= has,

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-use tests::disk::Disk;
+use tests::disk::FaultyDisk;
 use tests::node::finals;
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node, Tool};
 
 const PHONES: u8 = 30;
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Makes a change of one account; whether it was made.
 fn change(lab: &Lab, node: &Node<'_>, name: &str) -> bool {
@@ -18,13 +18,13 @@ fn change(lab: &Lab, node: &Node<'_>, name: &str) -> bool {
 }
 
 #[test]
-fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
+fn acknowledged_data_survives_a_disk_that_discards_writes() {
     if !tests::has(Tool::Mount) {
         return;
     }
     let lab = Lab::shared();
-    let Some(disk) = Disk::mount(&lab.path("data"), &lab.path("disk")) else {
-        tests::need::skip("loop devices (losetup)");
+    let Some(disk) = FaultyDisk::mount(&lab.path("data"), &lab.path("disk")) else {
+        tests::prerequisites::skip("loop devices (losetup)");
         return;
     };
     let names = ["ann", "ben", "cleo"];
@@ -35,7 +35,7 @@ fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
     let (pbx, _gateway, phones) =
         (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT), Agent::bind(&lab, PHONES, PORT));
     let sip = node.sip();
-    let calls = pbx.settle((0..6).map(|_| pbx.call(&sip, "441234")).collect(), WAIT).answered;
+    let calls = pbx.settle((0..6).map(|_| pbx.call(&sip, "441234")).collect(), WAIT_TIMEOUT).answered;
     assert_eq!(calls.len(), 6);
     let [before, during, after] = [&calls[..2], &calls[2..4], &calls[4..]];
     let hang_up = |calls: &[String]| {
@@ -53,19 +53,19 @@ fn what_was_confirmed_outlives_a_disk_that_has_forgotten_it() {
     assert_eq!(phones.register(&sip, names[1], "secret"), 200);
     assert!(!change(&lab, &node, "during"), "the change is not confirmed");
     hang_up(during);
-    wait_until("it takes no calls", WAIT, || !node.is_ready());
-    wait_until("it has seen that no registration can be written", WAIT, || {
+    wait_until("it takes no calls", WAIT_TIMEOUT, || !node.is_ready());
+    wait_until("it has seen that no registration can be written", WAIT_TIMEOUT, || {
         node.log().contains("failed to store registrations")
     });
 
     disk.accept();
-    wait_until("it takes calls again", WAIT, || node.is_ready());
-    wait_until("registrations are written again", WAIT, || {
+    wait_until("it takes calls again", WAIT_TIMEOUT, || node.is_ready());
+    wait_until("registrations are written again", WAIT_TIMEOUT, || {
         node.log().contains("registrar: storing registrations works again")
     });
-    wait_until("the tables can be changed again", WAIT, || change(&lab, &node, "after"));
+    wait_until("the tables can be changed again", WAIT_TIMEOUT, || change(&lab, &node, "after"));
     // Its lease ended with the tables, and what comes in that moment has to come again, as a phone's does.
-    wait_until("a phone registers", WAIT, || phones.register(&sip, names[2], "secret") == 200);
+    wait_until("a phone registers", WAIT_TIMEOUT, || phones.register(&sip, names[2], "secret") == 200);
     hang_up(after);
     node.wait_cdrs(6);
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tests::process::{Process, wait_until};
 use tests::{Lab, node};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 #[test]
 fn a_proxy_of_the_environment_is_handed_neither_token_nor_tables() {
@@ -25,7 +25,7 @@ fn a_proxy_of_the_environment_is_handed_neither_token_nor_tables() {
     }
     let mut running = Process::start(&mut command, lab.dir(), "nodes");
     // It receives nothing, since the connection is closed at once.
-    wait_until("the node itself is asked", WAIT, || asked.0.accept().is_ok());
-    assert!(!running.wait(WAIT).success(), "nobody has answered: {}", running.output());
+    wait_until("the node itself is asked", WAIT_TIMEOUT, || asked.0.accept().is_ok());
+    assert!(!running.wait(WAIT_TIMEOUT).success(), "nobody has answered: {}", running.output());
     assert!(proxy.0.accept().is_err(), "the proxy was asked");
 }

@@ -14,29 +14,29 @@ use crate::dashboards;
 use crate::prometheus::Prometheus;
 use crate::traffic::Traffic;
 use findings::Findings;
-use load::{Credentials, Mix, NumberRange, Options};
+use load::{Credentials, NumberRange, Options, ScenarioMix};
 use name_server::NameServer;
 use serde_json::Value;
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 use tables::{MOVED_DID, OFFICES, PHONES, address, host};
 use tests::cluster::Member;
-use tests::datagram::Datagrams;
+use tests::datagram::DatagramSocket;
 use tests::process::{holds_within, report, sleep_until};
 use tests::{Agent, Cluster, Lab, Tool};
 
 /// The time of normal traffic before the incidents, from which the rules learn who is a busy customer.
-const WARM: Duration = Duration::from_secs(100);
+const WARM_UP_TIME: Duration = Duration::from_secs(100);
 /// The time within which every incident must be reported.
-const LIMIT: Duration = Duration::from_secs(270);
-const WAIT: Duration = Duration::from_secs(20);
+const ALERT_TIMEOUT: Duration = Duration::from_secs(270);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// A trace is written once its call has stopped answering retransmissions, nine seconds after its end.
-const TRACE_WRITTEN: Duration = Duration::from_secs(11);
+const TRACE_WRITE_DELAY: Duration = Duration::from_secs(11);
 const CALLED: &str = "+447700900000";
 /// Leaves out the alerts that a busy test machine rightly causes.
-const NOT_LOAD: &str = r#"alertname!~"NodeStarved|NodeStoodStill|Overload|CheckpointLagHigh|Lease.*""#;
+const EXCLUDE_LOAD_ALERTS: &str = r#"alertname!~"NodeStarved|NodeStoodStill|Overload|CheckpointLagHigh|Lease.*""#;
 /// The trunks and accounts to which nothing happens.
-const UNAFFECTED: [&str; 2] = [r#"trunk=~"steady|good""#, r#"account=~"steady|north|south""#];
+const UNAFFECTED_SELECTORS: [&str; 2] = [r#"trunk=~"steady|good""#, r#"account=~"steady|north|south""#];
 
 /// Each incident with the alert that must report it, and the label that must name the culprit.
 const ALERTS: [(&str, &str, &str); 11] = [
@@ -90,7 +90,7 @@ impl<'lab> Night<'lab> {
         }
         cluster.start_all();
         cluster.wait_formed();
-        cluster.wait_revision(cluster.apply("fra-1", &tables::text(lab, speed())), WAIT);
+        cluster.wait_revision(cluster.apply("fra-1", &tables::text(lab, speed())), WAIT_TIMEOUT);
         Self { lab, cluster, findings }
     }
 
@@ -99,7 +99,7 @@ impl<'lab> Night<'lab> {
         let nodes: Vec<_> = self.cluster.sip().iter().map(|sip| sip.parse().expect("an address")).collect();
         let mut options = Options::new(address(self.lab, from), None, nodes[0]);
         options.more_targets = nodes[1..].to_vec();
-        (options.rate, options.duration) = (rate * f64::from(speed()), WARM + LIMIT * 2);
+        (options.rate, options.duration) = (rate * f64::from(speed()), WARM_UP_TIME + ALERT_TIMEOUT * 2);
         options.failover = Some(Duration::from_secs(1));
         options.called_numbers = NumberRange { first: CALLED.into(), count: 1_000 };
         change(&mut options);
@@ -115,7 +115,7 @@ impl<'lab> Night<'lab> {
         self.findings.row(incident, || {
             let (arguments, mut output) = (command.split(' ').collect::<Vec<_>>(), String::new());
             let node = self.cluster.carriers().next().expect("a node runs");
-            let is_shown = holds_soon(WAIT, || {
+            let is_shown = holds_soon(WAIT_TIMEOUT, || {
                 let status;
                 (status, output) = node.cli(&arguments);
                 status == Some(0) && output.lines().any(|line| words.iter().all(|word| line.contains(word)))
@@ -137,7 +137,9 @@ impl<'lab> Night<'lab> {
     /// Starts a second Prometheus that cannot scrape the leader, nor the node that registers with the carrier.
     fn half_blind(&self) -> Prometheus<'lab> {
         let registers = |node: &&Member| node.metric("tandem_trunk_registered", "") > 0.0;
-        wait_for("the registration with the carrier", WAIT, || self.cluster.members().iter().any(|n| registers(&n)));
+        wait_for("the registration with the carrier", WAIT_TIMEOUT, || {
+            self.cluster.members().iter().any(|n| registers(&n))
+        });
         let mut unscraped = vec![self.cluster.leader().expect("a leader")];
         unscraped.extend(self.cluster.members().iter().filter(registers).map(|node| node.name().to_owned()));
         Prometheus::launch(self.lab, &self.cluster, (91, speed()), &unscraped)
@@ -149,24 +151,24 @@ impl<'lab> Night<'lab> {
         let (talker, strict) = (self.agent("talker"), self.agent("strict"));
         let victim = self.cluster.other_than(&self.cluster.leader().expect("a leader"));
         let (name, sip) = (victim.name().to_owned(), victim.sip());
-        assert_eq!(talker.dial(&sip, "+33123456789", WAIT), Err(404));
+        assert_eq!(talker.dial(&sip, "+33123456789", WAIT_TIMEOUT), Err(404));
         let calls = (0..8).map(|_| talker.call_on_hold(&sip, CALLED)).collect();
-        assert_eq!(talker.settle(calls, WAIT).answered.len(), 8);
+        assert_eq!(talker.settle(calls, WAIT_TIMEOUT).answered.len(), 8);
         let (asked, mut id) = (Instant::now(), None);
-        wait_for("the CDR of the failed call", WAIT, || {
+        wait_for("the CDR of the failed call", WAIT_TIMEOUT, || {
             let (_, line) = victim.cli(&["cdr", "--number", "+33123456789", "--json"]);
             id = serde_json::from_str::<Value>(&line).ok().and_then(|cdr| cdr["call_id"].as_str().map(str::to_owned));
             id.is_some()
         });
         self.ask("\"my call failed\", with few CDRs", "cdr --number +33123456789", &["404"], asked);
-        sleep_until(asked + TRACE_WRITTEN);
+        sleep_until(asked + TRACE_WRITE_DELAY);
         drop(strict);
-        let _unresponsive = Datagrams::bind(self.lab, host("strict"), 5060);
+        let _unresponsive = DatagramSocket::bind(self.lab, host("strict"), 5060);
         self.cluster.kill(&name);
         let killed = SystemTime::now();
         let lost =
             || self.cluster.carriers().map(|node| node.metric("tandem_takeover_failures_total", "strict")).sum::<f64>();
-        wait_for("the takeovers to time out", WAIT * 3, || lost() >= 8.0);
+        wait_for("the takeovers to time out", WAIT_TIMEOUT * 3, || lost() >= 8.0);
         self.cluster.restart(&name);
         self.cluster.wait_formed();
         self.ask("a node is restarted", &format!("calls show {}", id.expect("found")), &["404"], Instant::now());
@@ -175,8 +177,8 @@ impl<'lab> Night<'lab> {
 
     /// Waits for the alert of each incident that began at `started`, or at the failure of a node.
     fn wait_alerts(&self, prometheus: &Prometheus<'_>, started: SystemTime, killed: Option<SystemTime>) {
-        let left = (LIMIT / speed()).saturating_sub(started.elapsed().unwrap_or_default());
-        let deadline = Instant::now() + left.max(WAIT);
+        let left = (ALERT_TIMEOUT / speed()).saturating_sub(started.elapsed().unwrap_or_default());
+        let deadline = Instant::now() + left.max(WAIT_TIMEOUT);
         for (incident, alert, label) in ALERTS {
             self.findings.row(incident, || {
                 let start = if alert == "TrunkTakeoversFail" { killed.expect("a node was killed") } else { started };
@@ -215,7 +217,7 @@ impl<'lab> Night<'lab> {
             self.calls("unheard", 0.3, |options| (options.audio, options.hold) = (true, Duration::from_secs(4))),
             self.calls("patient", 0.2, |options| {
                 ringing("ringer", 60)(options);
-                options.mix = Mix { answered: 0, cancelled: 1, ..Mix::default() };
+                options.mix = ScenarioMix { answered: 0, cancelled: 1, ..ScenarioMix::default() };
             }),
         ]
     }
@@ -250,10 +252,10 @@ fn every_incident_of_a_night_is_reported() {
             (options.hold, options.mix.busy) = (Duration::from_secs(3), 1);
         }),
     ];
-    sleep_until(Instant::now() + WARM / speed());
-    findings.check("no alert before the incidents", || assert_none_fired(&prometheus, NOT_LOAD));
+    sleep_until(Instant::now() + WARM_UP_TIME / speed());
+    findings.check("no alert before the incidents", || assert_none_fired(&prometheus, EXCLUDE_LOAD_ALERTS));
     findings.row("the leader cannot be scraped", || {
-        assert_none_fired(&half_blind, &format!("severity=\"page\",{NOT_LOAD}"));
+        assert_none_fired(&half_blind, &format!("severity=\"page\",{EXCLUDE_LOAD_ALERTS}"));
         let (_, at) = half_blind.fired("alertname=\"NodeNotScraped\"").pop().expect("a ticket");
         ("NodeNotScraped, and no page".to_owned(), at.duration_since(blinded).unwrap_or_default() * speed())
     });
@@ -268,7 +270,7 @@ fn every_incident_of_a_night_is_reported() {
         // The node of `lose_a_node` is not the leader.
         let leader = night.cluster.member(&night.cluster.leader().expect("a leader"));
         let calls = (0..11).map(|_| thief.call_on_hold(&leader.sip(), CALLED)).collect();
-        assert_eq!(thief.settle(calls, WAIT).answered.len(), 11);
+        assert_eq!(thief.settle(calls, WAIT_TIMEOUT).answered.len(), 11);
         // As if their registrations had expired.
         (0..PHONES).for_each(|phone| _ = leader.json(&["registrations", "delete", &format!("west{phone}")]));
     });
@@ -285,7 +287,9 @@ fn every_incident_of_a_night_is_reported() {
     night.stop_the_thief(&thief);
     night.handle_calls(&phones);
     night.leave_drained(&prometheus);
-    findings.check("no false alarm", || UNAFFECTED.iter().for_each(|labels| assert_none_fired(&prometheus, labels)));
+    findings.check("no false alarm", || {
+        UNAFFECTED_SELECTORS.iter().for_each(|labels| assert_none_fired(&prometheus, labels))
+    });
     for (labels, at) in prometheus.fired("") {
         report(&format!("fired after {:.0?}: {labels}", at.duration_since(started).unwrap_or_default() * speed()));
     }

@@ -2,7 +2,7 @@
 //! peer rejects calls, audio goes missing and a site fails. Each fault must fire its alert within two minutes with the
 //! right label, and every dashboard panel must show data. Prometheus runs faster than real time.
 
-mod collected;
+mod collected_cdrs;
 mod dashboards;
 mod disk;
 mod environment;
@@ -13,7 +13,7 @@ mod prometheus;
 mod rules;
 mod traffic;
 
-use prometheus::{Prometheus, SCRAPE, SPEED};
+use prometheus::{Prometheus, SCRAPE_INTERVAL, SPEED_UP_FACTOR};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use tests::cluster::{ALPHA, BETA, CARRIER_PORT, Member};
@@ -22,13 +22,13 @@ use tests::{Cluster, Lab, Sipp, Tool, timing};
 use traffic::Traffic;
 
 /// An alert fires within this time of its fault, were the time of Prometheus that of the wall.
-const LIMIT: Duration = Duration::from_secs(120);
+const ALERT_TIMEOUT: Duration = Duration::from_secs(120);
 /// Before a partner can be seen to get worse it must have been seen well: the shortest window of the rules, and some scrapes.
-const WARM: Duration = Duration::from_secs(80);
+const WARM_UP_TIME: Duration = Duration::from_secs(80);
 /// The longest interval of a rule group. Its panels may be empty until it runs again.
-const SLOWEST_GROUP: Duration = Duration::from_secs(240);
+const MAX_RULE_INTERVAL: Duration = Duration::from_secs(240);
 /// Calls without audio that the rules want to see.
-const UNHEARD: f64 = 5.0;
+const MIN_SILENT_CALLS: f64 = 5.0;
 
 /// Waits in real time until the nodes show a fault, and then for one of the alerts with this label. Returns how long it
 /// would have taken at normal speed.
@@ -40,12 +40,12 @@ fn fires(
     alerts: &[&str],
     label: (&str, &str),
 ) {
-    wait_until(&format!("the nodes show that {what}"), LIMIT, is_shown);
+    wait_until(&format!("the nodes show that {what}"), ALERT_TIMEOUT, is_shown);
     let (shown, began) = (since.elapsed(), Instant::now());
-    let fired = prometheus.wait_alert(LIMIT, alerts, label);
-    let took = shown + began.elapsed() * SPEED;
+    let fired = prometheus.wait_alert(ALERT_TIMEOUT, alerts, label);
+    let took = shown + began.elapsed() * SPEED_UP_FACTOR;
     report(&format!("{what}: shown after {shown:.1?}, {fired} of {} {} after {took:.1?}", label.0, label.1));
-    timing::within(what, took, LIMIT);
+    timing::within(what, took, ALERT_TIMEOUT);
 }
 
 /// The sum of a metric of one trunk over all nodes that run.
@@ -67,8 +67,8 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     let well = Traffic::to(&lab, &cluster, ALPHA);
     let other = Traffic::to(&lab, &cluster, BETA);
     let reached = || of_trunk(&cluster, "tandem_gateway_up", "beta");
-    wait_until("every site reaches the partner", WARM, || reached() >= cluster.members().len() as f64);
-    sleep_until(began + WARM / SPEED);
+    wait_until("every site reaches the partner", WARM_UP_TIME, || reached() >= cluster.members().len() as f64);
+    sleep_until(began + WARM_UP_TIME / SPEED_UP_FACTOR);
     other.end();
 
     // Two partners fail at the same time: an alert takes its window, whatever else there is.
@@ -87,7 +87,7 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
             let what = ("a partner answers 503", since);
             fires(&prometheus, what, || reached() == 0.0, &alerts, ("trunk", "beta"));
         });
-        let is_shown = || of_trunk(&cluster, "tandem_media_one_way_total", "alpha") >= UNHEARD;
+        let is_shown = || of_trunk(&cluster, "tandem_media_one_way_total", "alpha") >= MIN_SILENT_CALLS;
         let what = ("a partner sends no audio", since);
         fires(&prometheus, what, is_shown, &["TrunkOneWayAudio"], ("trunk", "alpha"));
     });
@@ -111,7 +111,7 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     cluster.wait_formed();
     // A call's results are counted at its end, and seen by the second scrape after it.
     well.end();
-    sleep_until(Instant::now() + SCRAPE * 2);
+    sleep_until(Instant::now() + SCRAPE_INTERVAL * 2);
     if let Some(missing) = cluster.missing() {
         panic!("nobody else was to die: {missing}\n{}", cluster.logs());
     }
@@ -119,7 +119,7 @@ fn each_fault_fires_its_alert_and_every_panel_shows_something() {
     let pictures = std::env::var_os("TANDEM_PICTURES").map_or_else(|| lab.path("pictures"), PathBuf::from);
     dashboards::draw(&prometheus, began.elapsed(), &pictures);
     let mut empty = Vec::new();
-    holds_within(SLOWEST_GROUP / SPEED, || {
+    holds_within(MAX_RULE_INTERVAL / SPEED_UP_FACTOR, || {
         empty = dashboards::empty_panels(&prometheus, began.elapsed());
         empty.is_empty()
     });

@@ -12,7 +12,7 @@ use tests::{Lab, Page, Tool, node, page};
 
 /// Reports each failing command. Directories that a real reader of the pages has left on this machine are hidden.
 /// `await HOST PATH TEXT` polls a node until its response contains the text.
-const BEGIN: &str = r#"trap 'echo "FAILED with $?: $BASH_COMMAND"' ERR
+const SHELL_PRELUDE: &str = r#"trap 'echo "FAILED with $?: $BASH_COMMAND"' ERR
 rm -rf /tmp/tandem-local /tmp/tandem-three-sites /tmp/selling
 await() {
     for _ in $(seq 450); do
@@ -24,7 +24,7 @@ await() {
 "#;
 /// Commands whose result the page awaits with a `sleep`, which may be too short on a busy machine, and the conditions
 /// that are awaited after it.
-const AWAITED: [(&str, &str); 3] = [
+const AWAITED_COMMANDS: [(&str, &str); 3] = [
     ("done", "for host in 127.0.0.1 127.0.2.1 127.0.3.1; do await $host /readyz '^ready'; done"),
     ("lon-1.pid)\"", "await 127.0.0.1 /api/v1/cluster fenced"),
     ("lon-1.pid", "await 127.0.2.1 /readyz '^ready'"),
@@ -35,34 +35,37 @@ const FIRST_TERMINAL: &str = "(tandem node -c cluster/local.toml 2>/tmp/first.lo
 const CTRL_C: &str = "kill -INT $(cat /tmp/first.pid); while [ -e /proc/$(cat /tmp/first.pid) ]; do sleep 0.1; done\n";
 /// The report of the last calls, which a reader waits for before continuing. It counts the audio lost during the site
 /// failure as a failure.
-const REPORT: &str = "wait $! || true\n";
+const AWAIT_REPORT: &str = "wait $! || true\n";
 /// The commands that run before there is a node, or in its terminal.
-const BEFORE: [&str; 2] = ["The demo", "One node"];
+const PRE_NODE_SECTIONS: [&str; 2] = ["The demo", "One node"];
 /// The steps for which the first node must have stopped.
-const AFRESH: &str = "Three sites";
+const CLUSTER_SECTION: &str = "Three sites";
 
 /// The page as one script: every command that stands on it.
 #[track_caller]
 fn script(page: &Page) -> String {
-    let mut script = BEGIN.to_owned();
+    let mut script = SHELL_PRELUDE.to_owned();
     let checked = page.blocks("One node").concat();
     let [check, runs] = checked.lines().collect::<Vec<_>>()[..] else { panic!("a check and a start: {checked}") };
     assert!(FIRST_TERMINAL.contains(runs), "it is started by: {runs}");
     script.push_str(&format!("{check}\n{FIRST_TERMINAL}"));
     let headings = page.headings();
-    assert!(headings.starts_with(&BEFORE) && headings.contains(&AFRESH), "the page goes another way: {headings:?}");
-    for heading in headings.into_iter().skip(BEFORE.len()) {
-        if heading == AFRESH {
+    assert!(
+        headings.starts_with(&PRE_NODE_SECTIONS) && headings.contains(&CLUSTER_SECTION),
+        "the page goes another way: {headings:?}"
+    );
+    for heading in headings.into_iter().skip(PRE_NODE_SECTIONS.len()) {
+        if heading == CLUSTER_SECTION {
             script.push_str(CTRL_C);
         }
         for block in page.blocks(heading) {
             script.push_str(&block);
             if block.contains("kill -9") {
-                script.push_str(REPORT);
+                script.push_str(AWAIT_REPORT);
             }
         }
     }
-    for (command, condition) in AWAITED {
+    for (command, condition) in AWAITED_COMMANDS {
         let printed = format!("{command}\nsleep 5\n");
         assert!(script.contains(&printed), "the page lacks: {printed}");
         script = script.replace(&printed, &format!("{printed}{condition}\n"));
@@ -135,7 +138,7 @@ fn built_clone(lab: &Lab) -> PathBuf {
 
 /// Ends the demo that is typed once it has a cluster. `ps` may be missing; `/proc` is that of this world alone.
 /// Before that the compiler has the same word for a moment, and so has what the demo starts.
-const ENDED: &str = "until grep -qs 'one cluster' ../demo.log; do sleep 0.1; [ -n \"$(jobs -r)\" ] || break; done
+const STOP_DEMO_SCRIPT: &str = "until grep -qs 'one cluster' ../demo.log; do sleep 0.1; [ -n \"$(jobs -r)\" ] || break; done
     demo=$(grep -lzx 'dem[o]' /proc/[0-9]*/cmdline 2>/dev/null | tr -dc '0-9\\n' | sort -n | head -n 1)
     kill -TERM $demo
     for _ in $(seq 600); do [ -n \"$(jobs -r)\" ] || break; sleep 0.1; done
@@ -144,7 +147,7 @@ const ENDED: &str = "until grep -qs 'one cluster' ../demo.log; do sleep 0.1; [ -
 ";
 
 #[test]
-fn a_demo_that_is_asked_to_stop_takes_its_nodes_along() {
+fn stopping_the_demo_stops_its_nodes() {
     if !tests::has(Tool::World) {
         return;
     }
@@ -160,7 +163,7 @@ fn a_demo_that_is_asked_to_stop_takes_its_nodes_along() {
     let lab = Lab::beside();
     let clone = built_clone(&lab);
     let begin = format!("cd {}\n{{ {run}\n}} >../demo.log 2>&1 &\n", clone.display());
-    let output = typed(&lab, &format!("{begin}{ENDED}{path}command -v tandem"));
+    let output = typed(&lab, &format!("{begin}{STOP_DEMO_SCRIPT}{path}command -v tandem"));
     assert!(output.contains("one cluster after") && output.contains("0 processes left, 0 folders"), "{output}");
     assert!(output.trim_end().ends_with("clone/target/debug/tandem"), "{output}");
 }

@@ -3,14 +3,14 @@
 use std::path::Path;
 
 use tests::Lab;
-use tests::need::{Tool, has, lacks, program};
+use tests::prerequisites::{Tool, has, lacks, program};
 
 use crate::manual::typed;
 use crate::rules::passes;
 
 /// The environment that Kubernetes gives a joining pod: its directories, a volume and its variables. `probe PATH`
 /// prints the status that a probe sees.
-const MACHINE: &str = r#"
+const POD_SETUP_SCRIPT: &str = r#"
     export NAME=tandem-lon-0 SITE=lon ADDRESS=127.0.2.1 TANDEM_TOKEN=an-admin-token-for-this-test METRICS_TOKEN=another-one-for-this-test
     mkdir /mnt/etc /mnt/work-etc
     mount -t overlay -o lowerdir=/etc,upperdir=/mnt/etc,workdir=/mnt/work-etc none /etc
@@ -53,7 +53,7 @@ fn the_node_accepts_what_the_chart_writes_for_all_features() {
 }
 
 #[test]
-fn a_pod_reports_what_it_lacks_waits_for_what_may_come_and_stops_on_a_signal() {
+fn pod_reports_missing_prerequisites_waits_for_them_and_stops_on_a_signal() {
     if !has(Tool::World) || (program("go").is_none() && !lacks("go, which renders the chart")) {
         return;
     }
@@ -61,7 +61,7 @@ fn a_pod_reports_what_it_lacks_waits_for_what_may_come_and_stops_on_a_signal() {
     let template = lab.path("template");
     std::fs::create_dir(&template).expect("the lab's folder is writable");
     passes(Path::new("deploy/helm/check.py"), &["--pod", &template.to_string_lossy()]);
-    let script = format!("TEMPLATE={}\n{MACHINE}{NO_SECRET}{NO_ROOM}", template.display());
+    let script = format!("TEMPLATE={}\n{POD_SETUP_SCRIPT}{NO_SECRET}{NO_ROOM}", template.display());
     let output = typed(&lab, &script);
     for seen in
         ["without a certificate: 2\ntandem: ", "/etc/tandem/tls/", "waiting: alive 200, ready 503", "told to end: 0"]

@@ -11,16 +11,16 @@ use tests::{Cluster, Lab};
 
 /// The speed-up of Prometheus: every duration in its files is divided by this. Their ratios are unchanged, and the test
 /// does not wait for minutes. `deploy/prometheus/tests` tests the rules with their real durations.
-pub(crate) const SPEED: u32 = 5;
+pub(crate) const SPEED_UP_FACTOR: u32 = 5;
 /// The scrape interval in real time. `deploy/prometheus/prometheus.yml` specifies 10 s.
-pub(crate) const SCRAPE: Duration = Duration::from_secs(10).checked_div(SPEED).expect("it is not 0");
+pub(crate) const SCRAPE_INTERVAL: Duration = Duration::from_secs(10).checked_div(SPEED_UP_FACTOR).expect("it is not 0");
 /// For how long a value counts as the present one, by default.
-const LOOKBACK: Duration = Duration::from_secs(300);
+const LOOKBACK_DELTA: Duration = Duration::from_secs(300);
 /// The text that precedes a duration in its files.
-const BEFORE: [&str; 4] = ["[", "offset ", "for: ", "interval: "];
+const DURATION_PREFIXES: [&str; 4] = ["[", "offset ", "for: ", "interval: "];
 /// The host number of it in the lab, and how long it may take to start.
 const HOST: u8 = 90;
-const START: Duration = Duration::from_secs(30);
+const START_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// It runs until it is dropped.
 pub(crate) struct Prometheus<'lab> {
@@ -30,10 +30,10 @@ pub(crate) struct Prometheus<'lab> {
 }
 
 impl<'lab> Prometheus<'lab> {
-    /// Starts it on every node of a cluster, at [`SPEED`].
+    /// Starts it on every node of a cluster, at [`SPEED_UP_FACTOR`].
     #[track_caller]
     pub(crate) fn start(lab: &'lab Lab, cluster: &Cluster<'_>) -> Self {
-        Self::launch(lab, cluster, (HOST, SPEED), &[])
+        Self::launch(lab, cluster, (HOST, SPEED_UP_FACTOR), &[])
     }
 
     /// Starts it on a host of the lab, `speed` times as fast. It has a closed port for the `unscraped` nodes.
@@ -57,7 +57,7 @@ impl<'lab> Prometheus<'lab> {
         for file in ["recording.yml", "alerts.yml", "accounts.yml", "customers.yml"] {
             lab.write(&format!("rules-{file}"), &read(&format!("rules/{file}")));
         }
-        let scrape = (SCRAPE * SPEED / speed).as_millis();
+        let scrape = (SCRAPE_INTERVAL * SPEED_UP_FACTOR / speed).as_millis();
         let config = read("prometheus.yml")
             .replace("rules/*.yml", &lab.path("rules-*.yml").display().to_string())
             .replace("scrape_timeout: 5s", &format!("scrape_timeout: {scrape}ms"))
@@ -73,14 +73,14 @@ impl<'lab> Prometheus<'lab> {
         command
             .arg(format!("--config.file={}", config.display()))
             .arg(format!("--storage.tsdb.path={}", lab.path(&name).display()))
-            .arg(format!("--query.lookback-delta={}s", (LOOKBACK / speed).as_secs()))
+            .arg(format!("--query.lookback-delta={}s", (LOOKBACK_DELTA / speed).as_secs()))
             .arg(format!("--web.console.templates={}", deploy.join("consoles").display()))
             .arg(format!("--web.external-url=http://{address}"))
             .arg(format!("--web.listen-address={address}"));
         let process = Process::start(&mut command, lab.dir(), &name);
         let prometheus = Self { url: format!("http://{address}"), process, _lab: lab };
         let scraped = cluster.members().iter().filter(|node| !unscraped.iter().any(|name| name == node.name())).count();
-        wait_until("every node is scraped", START + SCRAPE, || {
+        wait_until("every node is scraped", START_TIMEOUT + SCRAPE_INTERVAL, || {
             prometheus.get("/api/v1/query?query=up==1").is_some_and(|answer| series(&answer).len() == scraped)
         });
         prometheus
@@ -150,7 +150,7 @@ impl<'lab> Prometheus<'lab> {
     /// Whether a query has any value in the last `span`; an error of its text is one.
     pub(crate) fn has_data(&self, query: &str, span: Duration) -> Result<bool, String> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let (start, step) = (now - span.as_secs(), SCRAPE.as_secs());
+        let (start, step) = (now - span.as_secs(), SCRAPE_INTERVAL.as_secs());
         let form = [
             ("query", query.to_owned()),
             ("start", start.to_string()),
@@ -169,7 +169,7 @@ impl<'lab> Prometheus<'lab> {
 /// Rules or a configuration for a Prometheus whose time goes by `speed` times as fast.
 fn faster(text: &str, speed: u32) -> String {
     let (mut faster, mut rest) = (String::with_capacity(text.len()), text);
-    let next = |rest: &str| BEFORE.iter().filter_map(|before| Some(rest.find(before)? + before.len())).min();
+    let next = |rest: &str| DURATION_PREFIXES.iter().filter_map(|before| Some(rest.find(before)? + before.len())).min();
     while let Some(at) = next(rest) {
         faster.push_str(&rest[..at]);
         rest = &rest[at..];
@@ -208,6 +208,6 @@ fn every_duration_is_shorter_and_nothing_else_changes() {
                  labels: {window: 1m}\n    on: [a, b]\n";
     let quick = "  - name: trunks-1m\n    interval: 12000ms\n    expr: a:rate5m offset 120000ms > 60 * rate(b_1h[60000ms])\n    \
                  for: 4000ms\n    labels: {window: 1m}\n    on: [a, b]\n";
-    assert_eq!(faster(rules, SPEED), quick);
-    assert_eq!(faster("a[1h:1m]", SPEED), "a[720000ms:12000ms]");
+    assert_eq!(faster(rules, SPEED_UP_FACTOR), quick);
+    assert_eq!(faster("a[1h:1m]", SPEED_UP_FACTOR), "a[720000ms:12000ms]");
 }

@@ -3,8 +3,8 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use tests::need::{Tool, has, lacks, program};
 use tests::node;
+use tests::prerequisites::{Tool, has, lacks, program};
 
 fn root() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("..")
@@ -21,7 +21,7 @@ pub(crate) fn passes(program: impl AsRef<Path>, words: &[&str]) -> String {
 
 /// Rules, alerts, dashboards, unit, chart, scripts.
 #[test]
-fn what_is_deployed_is_valid_by_the_tools_of_those_who_run_it() {
+fn deploy_files_pass_their_standard_validators() {
     let output = passes(root().join("scripts/check-deploy"), &["--quick"]);
     // helm is in no package of Debian; the chart is rendered without it.
     let missing = output.lines().filter_map(|line| line.strip_prefix("check-deploy: not here "));
@@ -35,7 +35,7 @@ fn what_is_deployed_is_valid_by_the_tools_of_those_who_run_it() {
 }
 
 #[test]
-fn the_package_installs_and_goes_without_a_trace() {
+fn package_installs_and_uninstalls_cleanly() {
     if has(Tool::Dpkg) {
         passes(root().join("scripts/check-deb"), &[&node::executable().to_string_lossy()]);
     }

@@ -10,13 +10,13 @@ use tests::process::wait_until;
 use tests::{Cluster, Lab};
 
 /// From answer to BYE: longer than it takes to detect one-way audio.
-const HOLD: Duration = Duration::from_secs(12);
+const HOLD_TIME: Duration = Duration::from_secs(12);
 /// The CPS to the carrier without a limit, and to the one with ten channels.
-const RATES: (f64, f64) = (3.0, 0.5);
+const CARRIER_CPS: (f64, f64) = (3.0, 0.5);
 /// So many calls are enough that some are at each site.
-const ENOUGH: u64 = 12;
+const MIN_CALLS: u64 = 12;
 /// However the test ends, the calls do.
-const LONGEST: Duration = Duration::from_secs(600);
+const MAX_RUN_TIME: Duration = Duration::from_secs(600);
 
 /// They go on until they are ended.
 pub(crate) struct Traffic {
@@ -42,9 +42,9 @@ impl Traffic {
         let caller = SocketAddr::new(lab.host(PBX), if unlimited { 5060 } else { 5062 });
         let mut options = Options::new(caller, callee, ingresses[0]);
         options.more_targets = ingresses[1..].to_vec();
-        options.rate = if unlimited { RATES.0 } else { RATES.1 };
-        options.duration = LONGEST;
-        options.hold = HOLD;
+        options.rate = if unlimited { CARRIER_CPS.0 } else { CARRIER_CPS.1 };
+        options.duration = MAX_RUN_TIME;
+        options.hold = HOLD_TIME;
         options.ring = Duration::from_millis(300);
         options.audio = true;
         options.failover = Some(Duration::from_millis(500));
@@ -65,7 +65,7 @@ impl Traffic {
     /// Waits until calls are up at each site.
     #[track_caller]
     pub(crate) fn wait_up(&self) {
-        wait_until("the calls are up", HOLD * 3, || self.progress.snapshot().in_flight >= ENOUGH);
+        wait_until("the calls are up", HOLD_TIME * 3, || self.progress.snapshot().in_flight >= MIN_CALLS);
     }
 
     /// Hangs up what is open.

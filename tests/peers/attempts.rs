@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
 use tests::{Agent, Cdr, Lab, Node, Sipp, timing};
 
@@ -28,7 +28,7 @@ fn busy_is_reported_to_the_caller_and_ends_the_call() {
 }
 
 #[test]
-fn a_caller_that_gives_up_takes_the_callee_with_it() {
+fn cancel_from_the_caller_reaches_the_callee() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee_cancelled").serve(1);
@@ -40,7 +40,7 @@ fn a_caller_that_gives_up_takes_the_callee_with_it() {
 }
 
 #[test]
-fn the_second_trunk_carries_what_the_first_refuses() {
+fn refused_call_fails_over_to_the_second_trunk() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let first = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "503 Service Unavailable").serve(1);
@@ -99,10 +99,10 @@ fn a_number_that_rings_too_long_is_given_up() {
 }
 
 #[test]
-fn a_stranger_is_refused_and_counted() {
+fn unknown_source_is_refused_and_counted() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let stranger = Datagrams::bind(&lab, STRANGER, PORT);
+    let stranger = DatagramSocket::bind(&lab, STRANGER, PORT);
     let invite = request("INVITE", &node.sip(), stranger.address(), "stranger");
     stranger.send(&node.sip(), invite.as_bytes());
     let answer = stranger.receive_start("SIP/2.0 403", Duration::from_secs(5));
@@ -113,25 +113,26 @@ fn a_stranger_is_refused_and_counted() {
 
 #[test]
 fn a_silent_carrier_delays_only_its_first_callers() {
-    const WAIT: Duration = Duration::from_secs(10);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
     /// `timeout_seconds` of the usual trunks.
-    const TIMEOUT: Duration = Duration::from_secs(2);
+    const TRUNK_TIMEOUT: Duration = Duration::from_secs(2);
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     // It accepts messages and never responds.
-    let _silent = Datagrams::bind(&lab, GATEWAY, PORT);
+    let _silent = DatagramSocket::bind(&lab, GATEWAY, PORT);
     let (pbx, _second) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, SECOND_GATEWAY, PORT));
     let sip = node.sip();
-    let first = pbx.settle((0..3).map(|_| pbx.call(&sip, "441234")).collect(), WAIT).answered;
+    let first = pbx.settle((0..3).map(|_| pbx.call(&sip, "441234")).collect(), WAIT_TIMEOUT).answered;
     assert_eq!(first.len(), 3, "the second carrier takes them");
     for _ in 0..4 {
         let began = Instant::now();
-        pbx.dial(&sip, "441234", WAIT).expect("the second carrier takes it");
-        timing::within("a call past the silent carrier", began.elapsed(), TIMEOUT / 2);
+        pbx.dial(&sip, "441234", WAIT_TIMEOUT).expect("the second carrier takes it");
+        timing::within("a call past the silent carrier", began.elapsed(), TRUNK_TIMEOUT / 2);
     }
-    assert!(pbx.hang_up_all(WAIT));
+    assert!(pbx.hang_up_all(WAIT_TIMEOUT));
     let rows = node.wait_cdrs(7);
-    let waited =
-        rows.iter().filter(|row| row.last && row.pdd_ms.is_some_and(|pdd| u128::from(pdd) >= TIMEOUT.as_millis()));
+    let waited = rows
+        .iter()
+        .filter(|row| row.last && row.pdd_ms.is_some_and(|pdd| u128::from(pdd) >= TRUNK_TIMEOUT.as_millis()));
     assert_eq!(waited.count(), 3, "their records say how long they waited: {rows:#?}");
 }

@@ -12,13 +12,18 @@ use tests::process::{Process, sleep_until, wait_until};
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp, Tool};
 
-use crate::media::{End, connect, end};
+use crate::media::{MediaEndpoint, connect, end};
 
-const PACKET: Duration = Duration::from_millis(20);
-const LIMIT: Duration = Duration::from_secs(30);
+const PACKET_TIME: Duration = Duration::from_millis(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Holds a call for as long as `during` runs. Every 20 ms, `send` gets the caller, the callee and a sequence number.
-fn call(lab: &Lab, node: &Node<'_>, send: impl Fn(&End, &End, u16) + Send, during: impl FnOnce()) -> Cdr {
+fn call(
+    lab: &Lab,
+    node: &Node<'_>,
+    send: impl Fn(&MediaEndpoint, &MediaEndpoint, u16) + Send,
+    during: impl FnOnce(),
+) -> Cdr {
     let callee = Sipp::new(lab, GATEWAY, "callee").set("ring", "0");
     let (a, b, caller, callee) = connect(lab, node, Sipp::new(lab, CALLER, "caller_hung_up"), callee);
     std::thread::scope(|scope| {
@@ -26,7 +31,7 @@ fn call(lab: &Lab, node: &Node<'_>, send: impl Fn(&End, &End, u16) + Send, durin
         let ((_running, stopped), began) = (channel::<()>(), Instant::now());
         scope.spawn(move || {
             for n in (1..u16::MAX).take_while(|_| stopped.try_recv() == Err(TryRecvError::Empty)) {
-                sleep_until(began + PACKET * u32::from(n));
+                sleep_until(began + PACKET_TIME * u32::from(n));
                 send(&a, &b, n);
             }
         });
@@ -40,7 +45,7 @@ fn call(lab: &Lab, node: &Node<'_>, send: impl Fn(&End, &End, u16) + Send, durin
 fn audio_that_stops_during_the_call_is_the_carriers_fault() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let send = |a: &End, b: &End, n: u16| {
+    let send = |a: &MediaEndpoint, b: &MediaEndpoint, n: u16| {
         a.send(n);
         if n <= 100 {
             b.send(n);
@@ -61,7 +66,7 @@ fn audio_that_stops_during_the_call_is_the_carriers_fault() {
 fn a_paused_node_blames_itself() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let send = |a: &End, b: &End, n: u16| {
+    let send = |a: &MediaEndpoint, b: &MediaEndpoint, n: u16| {
         a.send(n);
         b.send(n);
     };
@@ -80,7 +85,7 @@ fn capture(lab: &Lab, host: u8, packets: u32) -> Process {
     let mut command = Command::new("tshark");
     command.args(["-n", "-q", "-i", "lo", "-c", &packets.to_string(), "-f", &filter, "-w"]).arg(&file);
     let capture = Process::start(&mut command, lab.dir(), "tshark");
-    wait_until("tshark captures", LIMIT, || capture.output().contains("Capturing on") && file.exists());
+    wait_until("tshark captures", WAIT_TIMEOUT, || capture.output().contains("Capturing on") && file.exists());
     capture
 }
 
@@ -114,20 +119,20 @@ fn a_test_calls_loss_and_jitter_agree_with_tshark() {
     let node = Node::start(&lab, &Tables::usual(&lab));
     let mut capture = capture(&lab, GATEWAY, 80);
     let socket = UdpSocket::bind((lab.host(GATEWAY), 6000)).expect("bound");
-    socket.set_read_timeout(Some(LIMIT)).expect("set");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("set");
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
     let echo = std::thread::spawn(move || {
         let mut packet = [0; 2048];
         for n in 1..=100 {
             let (length, relay) = socket.recv_from(&mut packet).expect("the tone");
             if n % 5 != 3 {
-                sleep_until(Instant::now() + PACKET / 2 * (n % 2));
+                sleep_until(Instant::now() + PACKET_TIME / 2 * (n % 2));
                 socket.send_to(&packet[..length], relay).expect("sent");
             }
         }
     });
     let (status, output) = node.cli(&["trunks", "test", "alpha", "+442079460000", "--seconds", "4", "--json"]);
-    assert!(status == Some(1) && echo.join().is_ok() && capture.wait(LIMIT).success(), "{output}");
+    assert!(status == Some(1) && echo.join().is_ok() && capture.wait(WAIT_TIMEOUT).success(), "{output}");
     callee.done();
     let report: Value = serde_json::from_str(&output).expect("a report");
     let checks = report["gateways"][0]["checks"].as_array().expect("checks");
@@ -140,19 +145,19 @@ fn loss_and_jitter_agree_with_tshark() {
     if !tests::has(Tool::Tshark) {
         return;
     }
-    for kernel in std::iter::once("off").chain(tests::need::has_fast_path().then_some("required")) {
+    for kernel in std::iter::once("off").chain(tests::prerequisites::has_fast_path().then_some("required")) {
         let lab = Lab::shared();
         let node = Node::start_with_media(&lab, &Tables::usual(&lab), &format!("kernel = \"{kernel}\""));
         let mut capture = capture(&lab, CALLER, 160);
         // Of the caller's 200 packets, every fifth is lost, and every second is 10 ms late.
-        let send = |a: &End, b: &End, n: u16| {
+        let send = |a: &MediaEndpoint, b: &MediaEndpoint, n: u16| {
             b.send(n);
             if n <= 200 && n % 5 != 3 {
-                sleep_until(Instant::now() + PACKET / 2 * u32::from(n % 2));
+                sleep_until(Instant::now() + PACKET_TIME / 2 * u32::from(n % 2));
                 a.send(n);
             }
         };
-        let row = call(&lab, &node, send, || assert!(capture.wait(LIMIT).success()));
+        let row = call(&lab, &node, send, || assert!(capture.wait(WAIT_TIMEOUT).success()));
         let legs: Value = serde_json::from_str(&row.audio_legs).unwrap_or_else(|_| panic!("{row:?}"));
         let [packets, lost] = ["packets", "lost"].map(|key| legs["caller"][key].as_f64().expect(key));
         assert_agrees(&lab, &(lost * 100.0 / (packets + lost)).into(), &legs["caller"]["jitter_ms"]);

@@ -87,7 +87,7 @@ fn a_tcp_caller_reaches_a_udp_gateway() {
 }
 
 #[test]
-fn it_reports_its_presence() {
+fn options_ping_is_answered_and_counted() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     Sipp::new(&lab, CALLER, "caller_options").call(&node.sip(), "ping").done();

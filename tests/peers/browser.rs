@@ -4,7 +4,7 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use tests::browser::{share_of, tone};
-use tests::datagram::{Datagrams, media_address, parse, rtp};
+use tests::datagram::{DatagramSocket, media_address, parse, rtp};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Baresip, Browser, Lab, Node, Page, Tool, node};
@@ -14,7 +14,7 @@ const NUMBER: &str = "+442071230001";
 const TELEPHONE: &str = "+447700900123";
 const PORT: u16 = 8443;
 /// The pitches of the browser's microphone input and of the phone's audio, in hertz.
-const PITCHES: [f64; 2] = [440.0, 1_000.0];
+const TONES_HZ: [f64; 2] = [440.0, 1_000.0];
 
 /// A node that browsers reach, with the lines of the manual: another address, and a certificate for it.
 fn start(lab: &Lab) -> Node<'_> {
@@ -35,7 +35,7 @@ fn start(lab: &Lab) -> Node<'_> {
 
 fn browser(lab: &Lab) -> Browser {
     let server = format!("wss://{}:{PORT}", lab.host(node::HOST));
-    let browser = Browser::start(lab, BROWSER, &server, "carol", PITCHES[0]);
+    let browser = Browser::start(lab, BROWSER, &server, "carol", TONES_HZ[0]);
     browser.register("carol-secret");
     browser.wait_state("Registered");
     browser
@@ -43,22 +43,22 @@ fn browser(lab: &Lab) -> Browser {
 
 fn telephone(lab: &Lab, host: u8) -> Baresip {
     let telephone = Baresip::start(lab, host, TELEPHONE, 1);
-    telephone.set_audio(&tone(PITCHES[1], 60));
+    telephone.set_audio(&tone(TONES_HZ[1], 60));
     telephone
 }
 
 /// Each hears the pitch of the other.
 #[track_caller]
 fn assert_both_hear(browser: &Browser, telephone: &Baresip) {
-    browser.wait_pitch(PITCHES[1]);
+    browser.wait_pitch(TONES_HZ[1]);
     // A busy machine causes gaps in the microphone's audio; other sounds reach a tenth of this.
     wait_until("the telephone hears the browser", Duration::from_secs(40), || {
-        share_of(PITCHES[0], &telephone.last_heard(2)) > 0.5
+        share_of(TONES_HZ[0], &telephone.last_heard(2)) > 0.5
     });
 }
 
 #[test]
-fn it_calls_a_telephone_and_each_hears_the_other() {
+fn browser_calls_a_phone_with_two_way_audio() {
     if !tests::has(Tool::Chromium) {
         return;
     }
@@ -76,7 +76,7 @@ fn it_calls_a_telephone_and_each_hears_the_other() {
 }
 
 #[test]
-fn it_is_called_by_a_telephone_and_each_hears_the_other() {
+fn phone_calls_a_browser_with_two_way_audio() {
     if !tests::has(Tool::Chromium) {
         return;
     }
@@ -96,13 +96,13 @@ fn it_is_called_by_a_telephone_and_each_hears_the_other() {
 }
 
 #[test]
-fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
+fn browser_plays_early_media_and_takes_the_answer_of_another_fork() {
     if !tests::has(Tool::Chromium) {
         return;
     }
     let lab = Lab::shared();
     let node = start(&lab);
-    let (carrier, audio) = (Datagrams::bind(&lab, GATEWAY, 5060), Datagrams::bind(&lab, GATEWAY, 6000));
+    let (carrier, audio) = (DatagramSocket::bind(&lab, GATEWAY, 5060), DatagramSocket::bind(&lab, GATEWAY, 6000));
     let browser = browser(&lab);
     browser.dial(TELEPHONE);
     let invite = carrier.receive_start("INVITE", Duration::from_secs(40)).expect("the carrier is called");
@@ -135,7 +135,7 @@ fn it_plays_early_media_and_takes_the_answer_of_another_fork() {
         }
     });
     respond("183 Session Progress", "announcement", 20);
-    browser.wait_pitch(PITCHES[1]);
+    browser.wait_pitch(TONES_HZ[1]);
     assert_eq!(browser.state(), "Calling");
     respond("200 OK", "person", 40);
     browser.wait_state("Connected");
@@ -168,14 +168,14 @@ fn a_call_without_keys_ends_and_reports_why() {
 }
 
 #[test]
-fn it_gets_the_reason_why_it_cannot_register_or_call() {
+fn browser_gets_the_reason_why_it_cannot_register_or_call() {
     if !tests::has(Tool::Chromium) {
         return;
     }
     let lab = Lab::shared();
     let node = start(&lab);
     let server = format!("wss://{}:{PORT}", lab.host(node::HOST));
-    let browser = Browser::start(&lab, BROWSER, &server, "carol", PITCHES[0]);
+    let browser = Browser::start(&lab, BROWSER, &server, "carol", TONES_HZ[0]);
     browser.register("a guess");
     browser.wait_state("Not registered: ");
     browser.register("carol-secret");

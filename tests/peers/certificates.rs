@@ -10,7 +10,7 @@ use tests::{Lab, Node};
 /// The name in the certificate of a customer.
 pub(crate) const CUSTOMER: &str = "pbx.test";
 /// Ends long after every test.
-const LAST_YEAR: i32 = 2999;
+const EXPIRY_YEAR: i32 = 2999;
 
 /// An authority, and what it has signed.
 pub(crate) struct Certificates<'lab> {
@@ -22,9 +22,9 @@ impl<'lab> Certificates<'lab> {
     /// For the node and for two partners.
     pub(crate) fn make(lab: &'lab Lab) -> Self {
         let all = Self::of(lab, "ca");
-        all.sign("node", &lab.host(HOST).to_string(), LAST_YEAR);
-        all.sign("caller", CUSTOMER, LAST_YEAR);
-        all.sign("callee", &lab.host(GATEWAY).to_string(), LAST_YEAR);
+        all.sign("node", &lab.host(HOST).to_string(), EXPIRY_YEAR);
+        all.sign("caller", CUSTOMER, EXPIRY_YEAR);
+        all.sign("callee", &lab.host(GATEWAY).to_string(), EXPIRY_YEAR);
         all
     }
 

@@ -3,15 +3,15 @@
 use std::collections::HashSet;
 use std::time::Duration;
 
-use tests::datagram::{Datagrams, parse, request};
+use tests::datagram::{DatagramSocket, parse, request};
 use tests::node::finals;
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Cdr, Lab, Node, Sipp};
 
-const WAIT: Duration = Duration::from_secs(30);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Calls per second; each call lasts two seconds.
-const RATE: usize = 25;
+const CPS: usize = 25;
 
 /// The Call-IDs that SIPp logged under `word`.
 fn called<'a>(lines: &'a [String], word: &str) -> HashSet<&'a str> {
@@ -35,15 +35,15 @@ fn no_record_of_an_answered_call_is_lost() {
     let lab = Lab::shared();
     let mut node = Node::start(&lab, &Tables::usual(&lab));
     let callee =
-        Sipp::new(&lab, GATEWAY, "callee_load").load(100_000, RATE).limit(Duration::from_secs(100)).serve(100_000);
-    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "2000"]).load(100_000, RATE);
+        Sipp::new(&lab, GATEWAY, "callee_load").load(100_000, CPS).limit(Duration::from_secs(100)).serve(100_000);
+    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "2000"]).load(100_000, CPS);
     let caller = caller.limit(Duration::from_secs(100)).call(&node.sip(), "441234");
     let mut ended = 0;
     wait_until("calls have come and gone", Duration::from_secs(60), || {
         ended = node.metric("tandem_call_duration_seconds_count", "trunk=\"alpha\"") as usize;
         let log = caller.logged();
         let over = called(&log, "BYE").len();
-        over >= 2 * RATE && called(&log, "ANSWERED").len() >= over + RATE * 3 / 2
+        over >= 2 * CPS && called(&log, "ANSWERED").len() >= over + CPS * 3 / 2
     });
     // On a busy machine the node's low-priority threads take seconds to exit, in which the caller would end every call.
     node.signal("KILL");
@@ -52,7 +52,7 @@ fn no_record_of_an_answered_call_is_lost() {
     callee.kill();
     let (answered, over) = (called(&log, "ANSWERED"), called(&log, "BYE"));
     let open: HashSet<&str> = answered.difference(&over).copied().collect();
-    assert!(open.len() > RATE / 2, "the node was to be killed amid calls, not after them: {} open", open.len());
+    assert!(open.len() > CPS / 2, "the node was to be killed amid calls, not after them: {} open", open.len());
 
     node.restart();
     let rows = reconciled(&node, &answered);
@@ -67,7 +67,7 @@ fn no_record_of_an_answered_call_is_lost() {
     }
     // A BYE that SIPp sent in the node's last moment may not have been read any more.
     let lost_byes = over.iter().filter(|call| finals[*call].ended_by != "caller").count();
-    let unread = over.len().saturating_sub(ended).max(RATE / 5);
+    let unread = over.len().saturating_sub(ended).max(CPS / 5);
     assert!(lost_byes <= unread, "{lost_byes} calls had ended before the crash and are not recorded so");
     assert_eq!(node.metric("tandem_calls_active", ""), 0.0, "the calls of the dead process are not live any more");
 }
@@ -77,14 +77,14 @@ fn both_parties_get_a_bye_after_the_restart() {
     let lab = Lab::shared();
     let mut node = Node::start(&lab, &Tables::usual(&lab));
     let (caller, callee) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
-    caller.dial(&node.sip(), "441234", WAIT).expect("answered");
-    assert!(caller.hang_up_all(WAIT) && callee.talks(0, WAIT));
+    caller.dial(&node.sip(), "441234", WAIT_TIMEOUT).expect("answered");
+    assert!(caller.hang_up_all(WAIT_TIMEOUT) && callee.talks(0, WAIT_TIMEOUT));
     node.wait_cdrs(1);
-    let call = caller.dial(&node.sip(), "441234", WAIT).expect("answered");
-    assert!(callee.talks(1, WAIT));
+    let call = caller.dial(&node.sip(), "441234", WAIT_TIMEOUT).expect("answered");
+    assert!(callee.talks(1, WAIT_TIMEOUT));
     node.kill();
     node.restart();
-    assert!(caller.talks(0, WAIT) && callee.talks(0, WAIT), "{}", node.log());
+    assert!(caller.talks(0, WAIT_TIMEOUT) && callee.talks(0, WAIT_TIMEOUT), "{}", node.log());
     let rows = node.wait_cdrs(2);
     assert_eq!((rows.len(), &*finals(&rows)[&*call].reason), (2, "process_died"));
     node.wait_idle();
@@ -94,15 +94,15 @@ fn both_parties_get_a_bye_after_the_restart() {
 fn a_ringing_call_is_rejected_cancelled_and_recorded_after_the_restart() {
     let lab = Lab::shared();
     let mut node = Node::start(&lab, &Tables::usual(&lab));
-    let (caller, callee) = (Datagrams::bind(&lab, CALLER, PORT), Datagrams::bind(&lab, GATEWAY, PORT));
+    let (caller, callee) = (DatagramSocket::bind(&lab, CALLER, PORT), DatagramSocket::bind(&lab, GATEWAY, PORT));
     let invite = request("INVITE", &node.sip(), caller.address(), "ringing");
     caller.send(&node.sip(), invite.as_bytes());
-    let offered = parse(callee.receive_start("INVITE", WAIT).expect("the callee is called").as_bytes());
+    let offered = parse(callee.receive_start("INVITE", WAIT_TIMEOUT).expect("the callee is called").as_bytes());
     node.kill();
     node.restart();
     caller.send(&node.sip(), invite.as_bytes());
-    caller.receive_start("SIP/2.0 500", WAIT).expect("the caller gets a final response");
-    let cancel = parse(callee.receive_start("CANCEL", WAIT).expect("the callee stops ringing").as_bytes());
+    caller.receive_start("SIP/2.0 500", WAIT_TIMEOUT).expect("the caller gets a final response");
+    let cancel = parse(callee.receive_start("CANCEL", WAIT_TIMEOUT).expect("the callee stops ringing").as_bytes());
     assert_eq!(cancel.branch, offered.branch);
     let rows = node.wait_cdrs(1);
     let row = finals(&rows)["ringing"];

@@ -4,7 +4,7 @@ use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
 /// The code of the challenge for a call: the node is the user agent server of the call, RFC 3261 §22.2.
-const CHALLENGE: &str = "401";
+const CHALLENGE_CODE: &str = "401";
 
 /// A host that no table names.
 const STRANGER: u8 = 40;
@@ -24,7 +24,7 @@ fn the_right_password_lets_a_call_in() {
     let entry = node.sip();
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "50").serve(1);
     // Its From is a number, not its name.
-    let caller = Sipp::new(&lab, CALLER, "caller_digest").set("challenge", CHALLENGE);
+    let caller = Sipp::new(&lab, CALLER, "caller_digest").set("challenge", CHALLENGE_CODE);
     caller
         .set("user", "branch")
         .set("password", "s3cret")
@@ -48,7 +48,7 @@ fn a_trunk_may_want_both_its_address_and_its_password() {
     let entry = node.sip();
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "50").serve(1);
     // Its From is a number, not its name.
-    let caller = Sipp::new(&lab, CALLER, "caller_digest").set("challenge", CHALLENGE);
+    let caller = Sipp::new(&lab, CALLER, "caller_digest").set("challenge", CHALLENGE_CODE);
     caller
         .set("user", "branch")
         .set("password", "s3cret")
@@ -63,11 +63,11 @@ fn a_trunk_may_want_both_its_address_and_its_password() {
 }
 
 #[test]
-fn a_wrong_password_does_not() {
+fn wrong_password_is_refused() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab));
     let entry = node.sip();
-    let caller = Sipp::new(&lab, CALLER, "caller_wrong_digest").set("challenge", CHALLENGE).set("final", "403");
+    let caller = Sipp::new(&lab, CALLER, "caller_wrong_digest").set("challenge", CHALLENGE_CODE).set("final", "403");
     caller
         .set("user", "branch")
         .set("password", "guess")
@@ -78,11 +78,11 @@ fn a_wrong_password_does_not() {
 }
 
 #[test]
-fn nor_does_an_unknown_name() {
+fn unknown_username_is_refused() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab));
     let entry = node.sip();
-    let caller = Sipp::new(&lab, CALLER, "caller_wrong_digest").set("challenge", CHALLENGE).set("final", "403");
+    let caller = Sipp::new(&lab, CALLER, "caller_wrong_digest").set("challenge", CHALLENGE_CODE).set("final", "403");
     caller
         .set("user", "nobody")
         .set("password", "s3cret")

@@ -18,7 +18,7 @@ fn play(caller: &str, callee: &str) {
 }
 
 #[test]
-fn the_caller_holds_and_takes_back() {
+fn the_caller_holds_and_resumes() {
     play("caller_holds", "callee_held");
 }
 

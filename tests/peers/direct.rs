@@ -1,7 +1,7 @@
 //! The user agents against each other: what they do without the node between them.
 
 use std::net::SocketAddr;
-use tests::shuffle::{Impairments, Shuffle};
+use tests::lossy_relay::{Impairments, LossyRelay};
 use tests::tables::{CALLER, GATEWAY, PORT};
 use tests::{Lab, Sipp, pjsua};
 
@@ -51,7 +51,7 @@ fn a_refusal() {
 
 #[test]
 #[ignore = "tests the peers without a node"]
-fn every_other_pair() {
+fn remaining_scenario_pairs_pass_without_a_node() {
     let pairs = [
         ("caller_cancels", "callee_cancelled"),
         ("caller_holds", "callee_held"),
@@ -81,10 +81,10 @@ fn the_phones_hear_each_other_sample_by_sample() {
 
 #[test]
 #[ignore = "tests the peers without a node"]
-fn a_call_over_a_network_that_loses_and_doubles() {
+fn call_survives_packet_loss_and_duplication() {
     let lab = Lab::shared();
     let impairments = Impairments { lost: 15, doubled: 15, late: 0, late_to_target: true };
-    let _network = Shuffle::start(&lab, 50, PORT, SocketAddr::new(lab.host(GATEWAY), PORT), impairments, 3);
+    let _network = LossyRelay::start(&lab, 50, PORT, SocketAddr::new(lab.host(GATEWAY), PORT), impairments, 3);
     let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").serve(11);
     let target = format!("{}:{PORT}", lab.host(50));
     Sipp::new(&lab, CALLER, "caller").args(&["-d", "100"]).load(10, 10).call(&target, "441234").done();

@@ -7,24 +7,24 @@ use std::time::Duration;
 
 use primitives::clock::Wall;
 use serde_json::json;
-use srtp::{Keys, Progress, Protector, Suite, TRAILER, Unprotector};
+use srtp::{IndexSnapshot, Keys, MAX_TRAILER_BYTES, Protector, Suite, Unprotector};
 use tests::capture::tshark;
 use tests::datagram::rtp;
 use tests::pjsua::{self, ALICE, ALICE_NUMBER, BOB, BOB_NUMBER, CALLEE_SEED, CALLER_SEED};
 use tests::process::{Process, wait_until};
-use tests::sipp::Running;
+use tests::sipp::RunningSipp;
 use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::timing::eventually;
 use tests::{Baresip, Lab, Node, Sipp, Telephone, Tool, audio};
 
 use crate::certificates::{CUSTOMER, Certificates, start, tls};
-use crate::media::{End, WAIT, assert_silent, connect, end};
+use crate::media::{CALL_TIMEOUT, MediaEndpoint, assert_silent, connect, end};
 
-const LIMIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes of an RTP packet of 20 ms: its header, and PCMU.
-const PLAIN: usize = 12 + 160;
+const RTP_PACKET_BYTES: usize = 12 + 160;
 /// The same with the tag of AES_CM_128_HMAC_SHA1_80.
-const SEALED: usize = PLAIN + 10;
+const SRTP_PACKET_BYTES: usize = RTP_PACKET_BYTES + 10;
 /// The caller's SRTP key: the example of RFC 4568 §9.1.
 const KEY: &str = "inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj";
 
@@ -57,7 +57,7 @@ impl Wire {
         let mut command = Command::new("tshark");
         command.args(["-n", "-q", "-i", "lo", "-f", &filter, "-w"]).arg(&file);
         let process = Process::start(&mut command, lab.dir(), "tshark");
-        wait_until("tshark captures", LIMIT, || process.output().contains("Capturing on") && file.exists());
+        wait_until("tshark captures", WAIT_TIMEOUT, || process.output().contains("Capturing on") && file.exists());
         Self { process, file }
     }
 
@@ -84,7 +84,7 @@ fn no_cleartext_audio_appears_on_an_encrypted_leg() {
     let mut wire = Wire::tap(&lab);
     let seen = pjsua::play(&lab, Some(&node), "talk", &["--encrypted", "alice", "--tls", &tls(&lab)]);
     assert_eq!(seen.get("error"), None, "{seen}\n{}", node.log());
-    wire.process.stop(LIMIT);
+    wire.process.stop(WAIT_TIMEOUT);
     for (caller, callee) in [("alice", "bob"), ("bob", "alice")] {
         pjsua::assert_heard(&lab, &format!("heard-by-{callee}-called-by-{caller}"), CALLER_SEED, 4);
         pjsua::assert_heard(&lab, &format!("heard-by-{caller}-calling-{callee}"), CALLEE_SEED, 4);
@@ -93,9 +93,12 @@ fn no_cleartext_audio_appears_on_an_encrypted_leg() {
     let [sealed, plain] = [ALICE, BOB].map(|phone| wire.audio(&lab, phone));
     // Two calls of five seconds, both ways.
     assert!(sealed.len() > 800 && plain.len() > 800, "{} and {} packets", sealed.len(), plain.len());
-    assert!(plain.iter().all(|packet| packet.len() == PLAIN) && sealed.iter().all(|packet| packet.len() == SEALED));
+    assert!(
+        plain.iter().all(|packet| packet.len() == RTP_PACKET_BYTES)
+            && sealed.iter().all(|packet| packet.len() == SRTP_PACKET_BYTES)
+    );
     let sent: HashSet<&[u8]> = plain.iter().map(|packet| &packet[12..]).collect();
-    assert!(sealed.iter().all(|packet| !sent.contains(&packet[12..PLAIN])), "a packet went in the clear");
+    assert!(sealed.iter().all(|packet| !sent.contains(&packet[12..RTP_PACKET_BYTES])), "a packet went in the clear");
     node.wait_idle();
 }
 
@@ -145,9 +148,9 @@ fn trunks_talk([customers, carriers]: [&str; 2]) {
             return false;
         }
         let found = agent.compare(seed, 3);
-        found.samples > 2 * audio::RATE && found.exact >= 0.9
+        found.samples > 2 * audio::SAMPLE_RATE && found.exact >= 0.9
     };
-    let up = eventually(2 * LIMIT, || hears(&mut caller, 21) && hears(&mut callee, 11));
+    let up = eventually(2 * WAIT_TIMEOUT, || hears(&mut caller, 21) && hears(&mut callee, 11));
     assert!(up, "{}\n{}\n{}", caller.account(), callee.account(), node.log());
     caller.hang_up();
     node.wait_idle();
@@ -160,12 +163,12 @@ fn trunks_talk_encrypted_over_tls() {
 
 /// Debian's baresip has a certificate of RSA. Called with keys it answers by that, and is called once more.
 #[test]
-fn trunks_get_their_keys_by_a_handshake_as_caller_and_as_callee() {
+fn trunks_negotiate_dtls_srtp_as_caller_and_as_callee() {
     trunks_talk(["dtls_srtp", "dtls_srtp"]);
 }
 
 #[test]
-fn pjsua_gets_its_keys_by_a_handshake_as_caller_and_as_callee() {
+fn pjsua_negotiates_dtls_srtp_as_caller_and_as_callee() {
     if !tests::has(Tool::Pjsua) {
         return;
     }
@@ -181,10 +184,10 @@ fn pjsua_gets_its_keys_by_a_handshake_as_caller_and_as_callee() {
         let is_heard = || {
             // At first it drops what has waited for the keys. Of what is decrypted wrongly nothing is as it was spoken.
             let heard = phone.heard();
-            let found = audio::compare(&spoken, &heard[heard.len().saturating_sub(3 * audio::RATE)..]);
-            found.samples > 2 * audio::RATE && found.exact >= 0.9
+            let found = audio::compare(&spoken, &heard[heard.len().saturating_sub(3 * audio::SAMPLE_RATE)..]);
+            found.samples > 2 * audio::SAMPLE_RATE && found.exact >= 0.9
         };
-        assert!(eventually(2 * LIMIT, is_heard), "{}\n{}", phone.account(), node.log());
+        assert!(eventually(2 * WAIT_TIMEOUT, is_heard), "{}\n{}", phone.account(), node.log());
     }
     node.hang_up_all();
     node.wait_idle();
@@ -215,7 +218,7 @@ fn guarded(lab: &Lab) -> Node<'_> {
 }
 
 /// A call from there whose caller has offered [`KEY`].
-fn call(lab: &Lab, node: &Node<'_>) -> (End, End, Running, Running) {
+fn call(lab: &Lab, node: &Node<'_>) -> (MediaEndpoint, MediaEndpoint, RunningSipp, RunningSipp) {
     let callee = Sipp::new(lab, GATEWAY, "callee").set("ring", "0");
     connect(lab, node, Sipp::new(lab, CALLER, "caller_keyed").set("key", KEY), callee)
 }
@@ -226,8 +229,8 @@ fn keys(text: &str) -> Keys {
 
 fn seal(protector: &mut Protector, packet: &[u8]) -> Vec<u8> {
     let mut sealed = packet.to_vec();
-    sealed.resize(PLAIN + TRAILER, 0);
-    let length = protector.seal_rtp(&mut sealed, PLAIN).expect("it is sealed");
+    sealed.resize(RTP_PACKET_BYTES + MAX_TRAILER_BYTES, 0);
+    let length = protector.seal_rtp(&mut sealed, RTP_PACKET_BYTES).expect("it is sealed");
     sealed.truncate(length);
     sealed
 }
@@ -241,22 +244,25 @@ fn no_plain_packet_comes_or_goes_where_encryption_is_required() {
     let reported = messages.lines().rev().find_map(|line| line.strip_prefix("a=crypto:1 AES_CM_128_HMAC_SHA1_80 "));
     let reported = reported.filter(|reported| *reported != KEY).expect("the answer has a key of its own");
     let mut protector = Protector::new(&keys(KEY));
-    let mut unprotector = Unprotector::new(&keys(reported), &Progress::default(), Wall(0));
+    let mut unprotector = Unprotector::new(&keys(reported), &IndexSnapshot::default(), Wall(0));
 
     assert_silent(&a, &b, 100);
     for sequence in 200..220 {
         let packet = rtp(sequence, a.ssrc, 7);
         a.socket.send(&a.relay, &seal(&mut protector, &packet));
-        let heard = b.socket.receive(WAIT).unwrap_or_else(|| panic!("packet {sequence} did not arrive"));
+        let heard = b.socket.receive(CALL_TIMEOUT).unwrap_or_else(|| panic!("packet {sequence} did not arrive"));
         assert_eq!(heard[12..], packet[12..]);
     }
     assert_silent(&a, &b, 300);
     for sequence in 400..420 {
         let sent = b.send(sequence);
-        let mut heard = a.socket.receive(WAIT).unwrap_or_else(|| panic!("packet {sequence} did not arrive"));
-        assert!(heard.len() == SEALED && heard[12..PLAIN] != sent[12..], "a packet went in the clear");
-        assert_eq!(unprotector.open_rtp(&mut heard), Ok(PLAIN));
-        assert_eq!(heard[12..PLAIN], sent[12..]);
+        let mut heard = a.socket.receive(CALL_TIMEOUT).unwrap_or_else(|| panic!("packet {sequence} did not arrive"));
+        assert!(
+            heard.len() == SRTP_PACKET_BYTES && heard[12..RTP_PACKET_BYTES] != sent[12..],
+            "a packet went in the clear"
+        );
+        assert_eq!(unprotector.open_rtp(&mut heard), Ok(RTP_PACKET_BYTES));
+        assert_eq!(heard[12..RTP_PACKET_BYTES], sent[12..]);
     }
     end(&node, caller, callee);
 }

@@ -2,12 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node, Sipp};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A known partner that floods.
 const FLOODER: u8 = 60;
@@ -16,23 +16,23 @@ const STRANGER: u8 = 61;
 
 /// The node still answers an OPTIONS from the same socket.
 #[track_caller]
-fn assert_answers(node: &Node<'_>, socket: &Datagrams, after: &str) {
+fn assert_answers(node: &Node<'_>, socket: &DatagramSocket, after: &str) {
     let options = request("OPTIONS", &node.sip(), socket.address(), &format!("alive{}", after.len()));
     socket.clear();
     socket.send(&node.sip(), options.as_bytes());
-    assert!(socket.receive_start("SIP/2.0 200", WAIT).is_some(), "no answer after {after:?}\n{}", node.log());
+    assert!(socket.receive_start("SIP/2.0 200", WAIT_TIMEOUT).is_some(), "no answer after {after:?}\n{}", node.log());
 }
 
 /// A well-formed INVITE of this socket.
-fn invite(node: &Node<'_>, socket: &Datagrams, call_id: &str) -> String {
+fn invite(node: &Node<'_>, socket: &DatagramSocket, call_id: &str) -> String {
     request("INVITE", &node.sip(), socket.address(), call_id)
 }
 
 #[test]
-fn what_cannot_be_read_is_dropped() {
+fn unparsable_messages_are_dropped() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let socket = Datagrams::bind(&lab, CALLER, PORT);
+    let socket = DatagramSocket::bind(&lab, CALLER, PORT);
     let nothing: [&[u8]; 12] = [
         b"",
         b"\0",
@@ -56,10 +56,10 @@ fn what_cannot_be_read_is_dropped() {
 }
 
 #[test]
-fn what_is_wrong_in_one_place_gets_its_4xx() {
+fn request_with_one_defect_gets_the_matching_4xx() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let socket = Datagrams::bind(&lab, CALLER, PORT);
+    let socket = DatagramSocket::bind(&lab, CALLER, PORT);
     let change = |name: &str, from: &str, to: &str| {
         let message = invite(&node, &socket, name);
         assert!(message.contains(from), "{from}");
@@ -79,10 +79,10 @@ fn what_is_wrong_in_one_place_gets_its_4xx() {
     for (name, message, code) in wrong {
         socket.clear();
         socket.send(&node.sip(), message.as_bytes());
-        let deadline = Instant::now() + WAIT;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         let mut answer = None;
         while answer.is_none() && Instant::now() < deadline {
-            answer = socket.receive_start("SIP/2.0 ", WAIT).filter(|answer| {
+            answer = socket.receive_start("SIP/2.0 ", WAIT_TIMEOUT).filter(|answer| {
                 // The rejections are never acknowledged, so earlier ones are retransmitted.
                 let call_id = message.lines().find(|line| line.starts_with("Call-ID")).expect("it has one");
                 !answer.starts_with("SIP/2.0 1") && answer.contains(&format!("{call_id}\r\n"))
@@ -100,12 +100,12 @@ fn what_is_wrong_in_one_place_gets_its_4xx() {
 fn requests_outside_any_call_get_481() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let socket = Datagrams::bind(&lab, CALLER, PORT);
+    let socket = DatagramSocket::bind(&lab, CALLER, PORT);
     for method in ["BYE", "CANCEL", "PRACK", "UPDATE", "INFO"] {
         let message =
             request(method, &node.sip(), socket.address(), method).replace(">\r\nCall-ID", ">;tag=gone\r\nCall-ID");
         socket.send(&node.sip(), message.as_bytes());
-        let answer = socket.receive_start("SIP/2.0 ", WAIT).unwrap_or_else(|| panic!("{method}: no answer"));
+        let answer = socket.receive_start("SIP/2.0 ", WAIT_TIMEOUT).unwrap_or_else(|| panic!("{method}: no answer"));
         assert!(answer.starts_with("SIP/2.0 481"), "{method}: {answer}");
     }
     socket.send(&node.sip(), request("ACK", &node.sip(), socket.address(), "ACK").as_bytes());
@@ -117,7 +117,7 @@ fn requests_outside_any_call_get_481() {
 fn truncated_and_mutated_messages_do_not_end_the_node() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let socket = Datagrams::bind(&lab, CALLER, PORT);
+    let socket = DatagramSocket::bind(&lab, CALLER, PORT);
     let message = request("OPTIONS", &node.sip(), socket.address(), "mutant").into_bytes();
     for length in 0..message.len() {
         socket.send(&node.sip(), &message[..length]);
@@ -132,10 +132,10 @@ fn truncated_and_mutated_messages_do_not_end_the_node() {
         }
         socket.send(&node.sip(), &mutant);
     }
-    let other = Datagrams::bind(&lab, GATEWAY, PORT);
+    let other = DatagramSocket::bind(&lab, GATEWAY, PORT);
     // The burst may have filled the node's socket buffer, so the request is retransmitted.
     let options = request("OPTIONS", &node.sip(), other.address(), "alive");
-    wait_until("a response after the mutated messages", WAIT, || {
+    wait_until("a response after the mutated messages", WAIT_TIMEOUT, || {
         other.send(&node.sip(), options.as_bytes());
         other.receive_start("SIP/2.0 200", Duration::from_millis(500)).is_some()
     });
@@ -155,8 +155,8 @@ fn a_flood_from_one_source_does_not_harm_another() {
     let node = Node::start(&lab, &tables);
     let callee = Sipp::new(&lab, GATEWAY, "callee_load").load(100_000, 20).serve(100_000);
     let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "200"]).load(100, 20).call(&node.sip(), "441234");
-    let known = Datagrams::bind(&lab, FLOODER, PORT);
-    let unknown = Datagrams::bind(&lab, STRANGER, PORT);
+    let known = DatagramSocket::bind(&lab, FLOODER, PORT);
+    let unknown = DatagramSocket::bind(&lab, STRANGER, PORT);
     let end = Instant::now() + Duration::from_secs(4);
     let mut sent = 0_u64;
     while Instant::now() < end {

@@ -7,25 +7,25 @@ use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 use tests::cluster::PBX;
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::page::Page;
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Cluster, Lab, Node};
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 struct Connection(TcpStream, Framer);
 
 impl Connection {
     fn accept(listener: &TcpListener) -> Self {
         let mut accepted = None;
-        wait_until("the node connects", TIMEOUT, || {
+        wait_until("the node connects", WAIT_TIMEOUT, || {
             accepted = listener.accept().ok();
             accepted.is_some()
         });
         let (stream, _) = accepted.expect("a connection");
-        stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+        stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
         Self(stream, Framer::default())
     }
 
@@ -80,20 +80,20 @@ fn calls_of_every_node_use_the_registered_connection() {
     let (listener, trunk) = carrier(&lab);
     let cluster = Cluster::serving(&lab);
     let tables = Tables::default().with(&trunk).with("same_source = true").plan("retail", &["ims"]);
-    cluster.wait_revision(cluster.apply("fra-1", tables.text()), TIMEOUT);
+    cluster.wait_revision(cluster.apply("fra-1", tables.text()), WAIT_TIMEOUT);
     let mut carrier = Connection::accept(&listener);
     let register = carrier.authenticate(Method::Register);
     carrier.respond(&register, 200, ("Expires", "300"));
 
     for (member, port) in cluster.members().iter().zip(PORT..) {
         let is_registered = || member.json(&["trunks"]).to_string().contains("\"registered\":true");
-        wait_until("the trunk is registered", TIMEOUT, is_registered);
-        let caller = Datagrams::bind(&lab, PBX, port);
+        wait_until("the trunk is registered", WAIT_TIMEOUT, is_registered);
+        let caller = DatagramSocket::bind(&lab, PBX, port);
         caller.send(&member.sip(), request("INVITE", &member.sip(), caller.address(), member.name()).as_bytes());
         let invite = carrier.authenticate(Method::Invite);
         carrier.respond(&invite, 486, ("Reason", "Q.850;cause=17"));
         carrier.receive(Method::Ack);
-        assert!(caller.receive_start("SIP/2.0 486", TIMEOUT).is_some(), "{}", member.name());
+        assert!(caller.receive_start("SIP/2.0 486", WAIT_TIMEOUT).is_some(), "{}", member.name());
     }
 }
 
@@ -114,7 +114,7 @@ fn trunk_registers_with_its_private_identity_reconnects_and_follows_the_service_
     let register = carrier.receive(Method::Register);
     carrier.respond(&register, 200, route);
 
-    let caller = Datagrams::bind(&lab, CALLER, PORT);
+    let caller = DatagramSocket::bind(&lab, CALLER, PORT);
     caller.send(&node.sip(), request("INVITE", &node.sip(), caller.address(), "ims").as_bytes());
     let invite = carrier.authenticate(Method::Invite);
     let proxy = format!("<sip:{}:{PORT};transport=tcp;lr>", lab.host(GATEWAY));

@@ -5,25 +5,25 @@ use sip::{Builder, Message, Name};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::node::HOST;
 use tests::page::Page;
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The first block below a heading of a page, with the test's gateway as the carrier.
 fn example(lab: &Lab, page: &str, heading: &str) -> String {
     Page::read(page).blocks(heading)[0].replace("192.0.2.20", &lab.host(GATEWAY).to_string())
 }
 
-fn next(socket: &Datagrams, start: &str) -> Message {
-    let text = socket.receive_start(start, TIMEOUT).unwrap_or_else(|| panic!("no {start}"));
+fn next(socket: &DatagramSocket, start: &str) -> Message {
+    let text = socket.receive_start(start, WAIT_TIMEOUT).unwrap_or_else(|| panic!("no {start}"));
     Message::parse(text.into()).expect("a SIP message")
 }
 
-fn respond(socket: &Datagrams, node: &Node<'_>, request: &Message, code: u16, header: (&str, &str)) {
+fn respond(socket: &DatagramSocket, node: &Node<'_>, request: &Message, code: u16, header: (&str, &str)) {
     let mut response = Builder::response(request, code, None, "t");
     response.add_as(header.0, header.1);
     socket.send(&node.sip(), &response.finish());
@@ -40,7 +40,7 @@ fn rules_act_on_a_call_and_show_in_its_route_trace_and_cdr() {
         .with(&format!("[[trunk]]\nname = \"beta\"\negress.gateways = [\"{}\"]", lab.host(SECOND_GATEWAY)))
         .plan("retail", &["alpha", "beta"]);
     let node = Node::start(&lab, &tables);
-    let [caller, alpha, beta] = [CALLER, GATEWAY, SECOND_GATEWAY].map(|host| Datagrams::bind(&lab, host, PORT));
+    let [caller, alpha, beta] = [CALLER, GATEWAY, SECOND_GATEWAY].map(|host| DatagramSocket::bind(&lab, host, PORT));
     let invite = request("INVITE", &node.sip(), caller.address(), "rules").replace("441234", "+442071230000");
     caller.send(&node.sip(), invite.replace("Contact:", "X-Debug: 1\r\nContact:").as_bytes());
 
@@ -90,7 +90,7 @@ fn rules_act_on_a_call_and_show_in_its_route_trace_and_cdr() {
 #[test]
 fn rules_shape_register_and_pings_and_the_digest_covers_the_result() {
     let lab = Lab::shared();
-    let [registrar, gateway] = [GATEWAY, SECOND_GATEWAY].map(|host| Datagrams::bind(&lab, host, PORT));
+    let [registrar, gateway] = [GATEWAY, SECOND_GATEWAY].map(|host| DatagramSocket::bind(&lab, host, PORT));
     let trunk = example(&lab, "partners/rules.md", "REGISTER and OPTIONS");
     let trunk = trunk.replace("192.0.2.21", &lab.host(SECOND_GATEWAY).to_string());
     let node = Node::start(&lab, &Tables::default().with(&trunk.replace("ping_seconds = 30", "ping_seconds = 1")));
@@ -109,7 +109,7 @@ fn rules_shape_register_and_pings_and_the_digest_covers_the_result() {
 #[test]
 fn a_carrier_without_registration_gets_credentials_through_its_proxy() {
     let lab = Lab::shared();
-    let carrier = Datagrams::bind(&lab, GATEWAY, PORT);
+    let carrier = DatagramSocket::bind(&lab, GATEWAY, PORT);
     let trunk = example(&lab, "partners/trunk-options.md", "Credentials without registration");
     let plan = Page::read("partners/trunk-options.md").blocks("Credentials without registration")[1].clone();
     let tables = Tables::default().account("acme", "retail").ingress("pbx", lab.host(CALLER), "");
@@ -137,12 +137,12 @@ fn a_carrier_without_registration_gets_credentials_through_its_proxy() {
 
 #[test]
 fn requests_leave_from_the_local_address_of_the_trunk() {
-    const OTHER: u8 = 2;
+    const OTHER_HOST: u8 = 2;
     let lab = Lab::shared();
-    let carrier = Datagrams::bind(&lab, GATEWAY, PORT);
+    let carrier = DatagramSocket::bind(&lab, GATEWAY, PORT);
     let trunk = format!(
         "[[trunk]]\nname = \"alpha\"\nlocal_address = [\"{}\"]\negress.gateways = [{{ address = \"{}\", ping_seconds = 1 }}]",
-        lab.host(OTHER),
+        lab.host(OTHER_HOST),
         lab.host(GATEWAY)
     );
     let tables = Tables::default().account("acme", "retail").ingress("pbx", lab.host(CALLER), "");
@@ -150,20 +150,20 @@ fn requests_leave_from_the_local_address_of_the_trunk() {
     node.kill();
     let config = std::fs::read_to_string(lab.path("node.toml")).expect("the configuration");
     let first = format!("udp = [\"{}\"", node.sip());
-    lab.write("node.toml", &config.replace(&first, &format!("{first}, \"{}:{PORT}\"", lab.host(OTHER))));
+    lab.write("node.toml", &config.replace(&first, &format!("{first}, \"{}:{PORT}\"", lab.host(OTHER_HOST))));
     node.restart();
-    let caller = Datagrams::bind(&lab, CALLER, PORT);
+    let caller = DatagramSocket::bind(&lab, CALLER, PORT);
     let ping = next(&carrier, "OPTIONS");
     caller.send(&node.sip(), request("INVITE", &node.sip(), caller.address(), "local").as_bytes());
     for request in [ping, next(&carrier, "INVITE")] {
-        assert_eq!(request.top_via().map(|via| via.host.to_owned()), Some(lab.host(OTHER).to_string()));
+        assert_eq!(request.top_via().map(|via| via.host.to_owned()), Some(lab.host(OTHER_HOST).to_string()));
     }
 }
 
 /// The start of the node's response to a call over TCP that is preceded by `header`; empty if it closes the connection.
 fn call_after(node: &Node<'_>, header: &[u8], call_id: &str) -> String {
     let mut stream = TcpStream::connect(node.sip()).expect("the node listens");
-    stream.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    stream.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     let invite = request("INVITE", &node.sip(), stream.local_addr().expect("bound"), call_id).replace("/UDP", "/TCP");
     stream.write_all(&[header, invite.as_bytes()].concat()).expect("the connection is open");
     let mut start = [0; 11];

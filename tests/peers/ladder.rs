@@ -6,21 +6,21 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde_json::Value;
-use tests::capture::{Collector, Hep, SIP, sngrep, tshark};
+use tests::capture::{HepCollector, HepPacket, SIP, sngrep, tshark};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, SECOND_GATEWAY, Tables};
 use tests::{Lab, Node, Sipp, Tool};
 
 /// The timeout for steps that should be immediate.
-const SOON: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A call is kept when it is over, and it answers what comes again until nine seconds after its end.
-const KEPT: Duration = Duration::from_secs(25);
+const TRACE_STORE_TIMEOUT: Duration = Duration::from_secs(25);
 /// The collector's host number.
 const COLLECTOR: u8 = 60;
 /// Where sngrep collects.
 const SNGREP: u8 = 61;
 /// The columns of an operator's terminal.
-const TERMINAL: usize = 80;
+const TERMINAL_WIDTH: usize = 80;
 
 /// The id of the only live call.
 #[track_caller]
@@ -49,7 +49,7 @@ fn notes(call: &Value) -> Vec<&str> {
 fn drawn(node: &Node<'_>, id: &str, words: &[&str]) {
     let (status, output) = node.cli(&["calls", "show", id]);
     assert_eq!(status, Some(0), "{output}");
-    assert!(output.lines().all(|line| line.chars().count() <= TERMINAL), "too wide:\n{output}");
+    assert!(output.lines().all(|line| line.chars().count() <= TERMINAL_WIDTH), "too wide:\n{output}");
     assert!(!output.contains('\u{1b}'), "colours without a terminal:\n{output}");
     for word in words {
         assert!(output.contains(word), "no `{word}` in\n{output}");
@@ -83,13 +83,13 @@ fn reads_well(file: &std::path::Path, call: &Value) {
 #[test]
 fn a_call_is_explained_while_it_lives_and_when_it_has_ended() {
     let lab = Lab::shared();
-    let collector = Collector::start(&lab, COLLECTOR);
+    let collector = HepCollector::start(&lab, COLLECTOR);
     let more = format!("[hep]\ncollector = \"{}\"\nid = 2001\npassword = \"homer\"\n", collector.address());
     let node = Node::start_with(&lab, &Tables::usual(&lab), &more);
     let first = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "503 Service Unavailable").serve(1);
     let second = Sipp::new(&lab, SECOND_GATEWAY, "callee").set("ring", "50").serve(1);
     let caller = Sipp::new(&lab, CALLER, "caller_hung_up").call(&node.sip(), "441234");
-    wait_until("the call is up", SOON, || !caller.logged().is_empty());
+    wait_until("the call is up", WAIT_TIMEOUT, || !caller.logged().is_empty());
     let id = only(&node);
     let call = node.json(&["calls", "show", &id]);
     assert_eq!(call["state"], "connected");
@@ -135,7 +135,7 @@ fn a_call_is_explained_while_it_lives_and_when_it_has_ended() {
     caller.done();
     first.done();
     second.done();
-    wait_until("the call is kept", KEPT, || node.metric("tandem_ladders_kept", "") == 1.0);
+    wait_until("the call is kept", TRACE_STORE_TIMEOUT, || node.metric("tandem_ladders_kept", "") == 1.0);
     let call = node.json(&["calls", "show", &id, "--messages"]);
     assert_eq!(
         (&call["state"], &call["reason"], &call["ended_by"]),
@@ -151,7 +151,7 @@ fn a_call_is_explained_while_it_lives_and_when_it_has_ended() {
 
 /// sngrep, which no one here wrote, takes the same messages out of HEP, between the same addresses.
 #[track_caller]
-fn sngrep_agrees(lab: &Lab, packets: &[Vec<u8>], heard: &[Hep]) {
+fn sngrep_agrees(lab: &Lab, packets: &[Vec<u8>], heard: &[HepPacket]) {
     if !tests::has(Tool::Sngrep) || !tests::has(Tool::Tshark) {
         return;
     }
@@ -179,7 +179,7 @@ fn sngrep_agrees(lab: &Lab, packets: &[Vec<u8>], heard: &[Hep]) {
 
 /// The collector has received every message of the call, including retransmissions.
 #[track_caller]
-fn collected(collector: &Collector, call: &Value) -> Vec<Hep> {
+fn collected(collector: &HepCollector, call: &Value) -> Vec<HepPacket> {
     let rungs = call["ladder"].as_array().expect("a ladder").iter().filter(|rung| rung["way"] != "note");
     let mut reported: Vec<String> = Vec::new();
     for rung in rungs {
@@ -189,12 +189,12 @@ fn collected(collector: &Collector, call: &Value) -> Vec<Hep> {
     }
     reported.sort();
     let mut heard = Vec::new();
-    wait_until("the collector has heard all", SOON, || {
+    wait_until("the collector has heard all", WAIT_TIMEOUT, || {
         heard = collector.heard();
         heard.len() >= reported.len()
     });
     let caller = collector.correlation();
-    let right = |hep: &Hep| {
+    let right = |hep: &HepPacket| {
         hep.kind == SIP
             && hep.correlation == caller
             && hep.agent == 2001
@@ -244,9 +244,9 @@ fn a_caller_that_gives_up_and_a_call_over_tcp_are_explained() {
 }
 
 #[test]
-fn what_proves_a_password_is_shown_nowhere() {
+fn digest_responses_are_redacted_everywhere() {
     let lab = Lab::shared();
-    let collector = Collector::start(&lab, COLLECTOR);
+    let collector = HepCollector::start(&lab, COLLECTOR);
     let tables = Tables::default()
         .account("acme", "retail")
         .ingress_by_digest("branch", "s3cret")
@@ -262,7 +262,7 @@ fn what_proves_a_password_is_shown_nowhere() {
     let call = node.json(&["calls", "show", &row.call_id, "--messages"]);
     assert!(notes(&call).contains(&"from trunk branch, known by its digest"), "{:#?}", notes(&call));
     let file = std::fs::read(capture(&lab, &node, &row.call_id)).expect("it was written");
-    wait_until("the collector has heard the end", SOON, || {
+    wait_until("the collector has heard the end", WAIT_TIMEOUT, || {
         collector.heard().iter().any(|hep| hep.payload.starts_with("BYE"))
     });
     let everywhere = [
@@ -286,7 +286,7 @@ fn with_no_message_kept_a_call_is_shown_without_a_ladder_and_errors_are_reported
     let node = Node::start_with(&lab, &Tables::usual(&lab), "[ladder]\nmessages = 0\n");
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
     let caller = Sipp::new(&lab, CALLER, "caller_hung_up").call(&node.sip(), "441234");
-    wait_until("the call is up", SOON, || !caller.logged().is_empty());
+    wait_until("the call is up", WAIT_TIMEOUT, || !caller.logged().is_empty());
     let id = only(&node);
     let call = node.json(&["calls", "show", &id]);
     assert!(call["state"] == "connected" && call["ladder"].is_null(), "{call}");

@@ -7,7 +7,7 @@ use tests::tables::{CALLER, GATEWAY, SECOND_GATEWAY, Tables};
 use tests::{Lab, Node, Sipp, timing};
 
 /// A second calling peer.
-const OTHER: u8 = 11;
+const OTHER_CALLER: u8 = 11;
 
 /// Like [`Tables::usual`], with one gateway only and further lines for the trunk that calls.
 fn tables(lab: &Lab, caller: &str) -> Tables {
@@ -15,7 +15,7 @@ fn tables(lab: &Lab, caller: &str) -> Tables {
         "[[trunk]]\nname = \"pbx\"\naccount = \"acme\"\n{caller}\n\
          [trunk.ingress]\nfrom = [\"{}/32\", \"{}/32\"]\nplan = \"retail\"\ncaller_policy = \"pass\"",
         lab.host(CALLER),
-        lab.host(OTHER)
+        lab.host(OTHER_CALLER)
     );
     Tables::default()
         .account("acme", "retail")
@@ -25,24 +25,24 @@ fn tables(lab: &Lab, caller: &str) -> Tables {
 }
 
 #[test]
-fn no_call_beyond_the_last_channel() {
+fn channel_limit_is_enforced() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab, "channels = 1"));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(2);
     let first = Sipp::new(&lab, CALLER, "caller_hung_up").call(&node.sip(), "441234");
     wait_until("the first call is up", Duration::from_secs(10), || !first.logged().is_empty());
-    Sipp::new(&lab, OTHER, "caller_refused").set("code", "503").call(&node.sip(), "441234").done();
+    Sipp::new(&lab, OTHER_CALLER, "caller_refused").set("code", "503").call(&node.sip(), "441234").done();
     node.hang_up_all();
     first.done();
     // The channel is free again.
     node.wait_idle();
-    Sipp::new(&lab, OTHER, "caller").args(&["-d", "100"]).call(&node.sip(), "441234").done();
+    Sipp::new(&lab, OTHER_CALLER, "caller").args(&["-d", "100"]).call(&node.sip(), "441234").done();
     callee.done();
     assert_eq!(node.wait_cdrs(3).iter().filter(|row| row.is_answered()).count(), 2);
 }
 
 #[test]
-fn no_more_calls_a_second_than_agreed() {
+fn cps_limit_is_enforced() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab, "cps = 5"));
     let callee = Sipp::new(&lab, GATEWAY, "callee_load").load(1_000, 100).serve(1_000);

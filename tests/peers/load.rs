@@ -7,17 +7,17 @@ use tests::tables::{CALLER, GATEWAY, Tables};
 use tests::{Lab, Node, Sipp};
 
 /// Calls per second.
-const RATE: usize = 200;
+const CPS: usize = 200;
 
-/// Carries [`RATE`] CPS for `seconds`: no failure, no retransmission by SIPp, and one final CDR per call.
+/// Carries [`CPS`] CPS for `seconds`: no failure, no retransmission by SIPp, and one final CDR per call.
 #[track_caller]
 fn carry(seconds: usize) {
-    let calls = RATE * seconds;
+    let calls = CPS * seconds;
     let lab = Lab::alone();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let limit = Duration::from_secs(30 + 2 * seconds as u64);
-    let callee = Sipp::new(&lab, GATEWAY, "callee_load").load(calls, RATE).limit(limit).serve(calls);
-    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "500"]).load(calls, RATE).limit(limit);
+    let callee = Sipp::new(&lab, GATEWAY, "callee_load").load(calls, CPS).limit(limit).serve(calls);
+    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "500"]).load(calls, CPS).limit(limit);
     let caller = caller.call(&node.sip(), "441234").done();
     callee.done();
     assert_eq!(caller.statistic("SuccessfulCall(C)"), calls as u64);
@@ -34,13 +34,13 @@ fn carry(seconds: usize) {
 
 #[test]
 #[ignore = "a load test"]
-fn ten_seconds_of_it() {
+fn no_call_is_lost_in_ten_seconds_at_200_cps() {
     carry(10);
 }
 
 /// `make test-long SUITE=peers`: the acceptance test of a release build.
 #[test]
 #[ignore = "takes a minute and wants a release build"]
-fn sixty_seconds_of_it() {
+fn no_call_is_lost_in_sixty_seconds_at_200_cps() {
     carry(60);
 }

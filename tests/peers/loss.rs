@@ -3,17 +3,17 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
+use tests::lossy_relay::{Impairments, LossyRelay};
 use tests::node::finals;
-use tests::shuffle::{Impairments, Shuffle};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
-use tests::timing::HANG;
+use tests::timing::HANG_LIMIT;
 use tests::{Lab, Node, Sipp};
 
 /// The address of the lossy network.
-const NETWORK: u8 = 50;
+const LOSSY_HOST: u8 = 50;
 /// Long enough for several retransmissions in a row (RFC 3261 timers A to G).
-const LIMIT: Duration = Duration::from_secs(90);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(90);
 /// Calls in each test.
 const CALLS: usize = 20;
 
@@ -24,7 +24,7 @@ fn with_long_timeout(tables: Tables) -> Tables {
 
 /// Asserts that every call succeeded and has one final CDR that shows it.
 #[track_caller]
-fn assert_all_went_well(node: &Node<'_>, caller: &tests::sipp::Done) {
+fn assert_all_went_well(node: &Node<'_>, caller: &tests::sipp::SippOutput) {
     assert_eq!(caller.statistic("SuccessfulCall(C)"), CALLS as u64);
     let rows = node.wait_cdrs(CALLS);
     let finals = finals(&rows);
@@ -33,32 +33,35 @@ fn assert_all_went_well(node: &Node<'_>, caller: &tests::sipp::Done) {
 }
 
 #[test]
-fn a_caller_and_a_callee_that_lose_a_tenth() {
+fn calls_survive_ten_percent_loss_on_both_legs() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &with_long_timeout(Tables::usual(&lab)));
-    let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").args(&["-lost", "10"]).limit(LIMIT).serve(CALLS + 1);
-    let caller =
-        Sipp::new(&lab, CALLER, "caller_lossy").args(&["-lost", "10", "-d", "300"]).load(CALLS, 10).limit(LIMIT);
+    let callee =
+        Sipp::new(&lab, GATEWAY, "callee_lossy").args(&["-lost", "10"]).limit(SCENARIO_TIMEOUT).serve(CALLS + 1);
+    let caller = Sipp::new(&lab, CALLER, "caller_lossy")
+        .args(&["-lost", "10", "-d", "300"])
+        .load(CALLS, 10)
+        .limit(SCENARIO_TIMEOUT);
     let caller = caller.call(&node.sip(), "441234").done();
     assert_all_went_well(&node, &caller);
     callee.kill();
 }
 
 #[test]
-fn messages_from_the_caller_that_overtake_each_other() {
+fn calls_survive_reordered_messages_from_the_caller() {
     let lab = Lab::shared();
     let tables = Tables::default()
         .account("acme", "retail")
-        .ingress("pbx", lab.host(NETWORK), "")
+        .ingress("pbx", lab.host(LOSSY_HOST), "")
         .egress("alpha", lab.host(GATEWAY), "udp")
         .plan("retail", &["alpha"]);
     let node = Node::start(&lab, &with_long_timeout(tables));
     let target: SocketAddr = node.sip().parse().expect("an address");
     let impairments = Impairments { lost: 5, doubled: 20, late: 40, late_to_target: true };
-    let network = Shuffle::start(&lab, NETWORK, PORT, target, impairments, 7);
-    let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").limit(LIMIT).serve(CALLS + 1);
-    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "300"]).load(CALLS, 10).limit(LIMIT);
-    let caller = caller.call(&format!("{}:{PORT}", lab.host(NETWORK)), "441234").done();
+    let network = LossyRelay::start(&lab, LOSSY_HOST, PORT, target, impairments, 7);
+    let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").limit(SCENARIO_TIMEOUT).serve(CALLS + 1);
+    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "300"]).load(CALLS, 10).limit(SCENARIO_TIMEOUT);
+    let caller = caller.call(&format!("{}:{PORT}", lab.host(LOSSY_HOST)), "441234").done();
     assert_all_went_well(&node, &caller);
     assert!(network.moved() > 60);
     callee.kill();
@@ -66,19 +69,19 @@ fn messages_from_the_caller_that_overtake_each_other() {
 
 #[test]
 #[ignore = "a variation of a fault that another test covers"]
-fn messages_from_the_callee_that_overtake_each_other() {
+fn calls_survive_reordered_messages_from_the_callee() {
     let lab = Lab::shared();
     let tables = Tables::default()
         .account("acme", "retail")
         .ingress("pbx", lab.host(CALLER), "")
-        .egress("alpha", lab.host(NETWORK), "udp")
+        .egress("alpha", lab.host(LOSSY_HOST), "udp")
         .plan("retail", &["alpha"]);
     let node = Node::start(&lab, &with_long_timeout(tables));
     let target = SocketAddr::new(lab.host(GATEWAY), PORT);
     let impairments = Impairments { lost: 5, doubled: 20, late: 40, late_to_target: false };
-    let network = Shuffle::start(&lab, NETWORK, PORT, target, impairments, 11);
-    let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").limit(LIMIT).serve(CALLS + 1);
-    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "300"]).load(CALLS, 10).limit(LIMIT);
+    let network = LossyRelay::start(&lab, LOSSY_HOST, PORT, target, impairments, 11);
+    let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").limit(SCENARIO_TIMEOUT).serve(CALLS + 1);
+    let caller = Sipp::new(&lab, CALLER, "caller").args(&["-d", "300"]).load(CALLS, 10).limit(SCENARIO_TIMEOUT);
     let caller = caller.call(&node.sip(), "441234").done();
     assert_all_went_well(&node, &caller);
     assert!(network.moved() > 60);
@@ -90,10 +93,10 @@ fn an_invite_that_comes_again_after_its_answer_is_absorbed() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
-    let caller = Datagrams::bind(&lab, CALLER, PORT);
+    let caller = DatagramSocket::bind(&lab, CALLER, PORT);
     let invite = request("INVITE", &node.sip(), caller.address(), "twice");
     caller.send(&node.sip(), invite.as_bytes());
-    let answer = caller.receive_start("SIP/2.0 200", HANG).expect("an answer");
+    let answer = caller.receive_start("SIP/2.0 200", HANG_LIMIT).expect("an answer");
     caller.send(&node.sip(), invite.as_bytes());
     let provisional = caller.receive_start("SIP/2.0 1", Duration::from_millis(400));
     assert_eq!(provisional, None, "only the 200 may come again (RFC 6026 §7.1)");
@@ -123,10 +126,10 @@ fn a_bye_without_its_ack_ends_the_call() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let callee = Sipp::new(&lab, GATEWAY, "callee_lossy").serve(2);
-    let caller = Datagrams::bind(&lab, CALLER, PORT);
+    let caller = DatagramSocket::bind(&lab, CALLER, PORT);
     let invite = request("INVITE", &node.sip(), caller.address(), "unacknowledged");
     caller.send(&node.sip(), invite.as_bytes());
-    let answer = caller.receive_start("SIP/2.0 200", HANG).expect("an answer");
+    let answer = caller.receive_start("SIP/2.0 200", HANG_LIMIT).expect("an answer");
     let bye = ack(&answer, &invite).replace("ACK sip:", "BYE sip:").replace("CSeq: 1 ACK", "CSeq: 2 BYE");
     caller.send(&node.sip(), bye.as_bytes());
     let row = node.wait_cdrs(1).remove(0);

@@ -33,7 +33,7 @@ fn the_linter_of_prometheus_finds_nothing_in_a_scrape() {
     let linter =
         Command::new("promtool").args(["check", "metrics"]).stdin(Stdio::piped()).stderr(Stdio::piped()).spawn();
     let Ok(mut linter) = linter else {
-        tests::need::lacks("promtool");
+        tests::prerequisites::lacks("promtool");
         return;
     };
     linter.stdin.take().expect("a pipe").write_all(text.as_bytes()).expect("it reads");

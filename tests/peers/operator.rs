@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::tables::{CALLER, GATEWAY, PORT, SECOND_GATEWAY, Tables};
 use tests::{Agent, Lab, Node, Sipp};
 
@@ -43,7 +43,7 @@ fn an_operator_sees_a_call_and_ends_it() {
 fn records_have_the_columns_that_operators_know() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
-    let socket = Datagrams::bind(&lab, CALLER, PORT);
+    let socket = DatagramSocket::bind(&lab, CALLER, PORT);
     // No gateway is listening, so the call fails, which also produces a CDR.
     let invite = request("INVITE", &node.sip(), socket.address(), "columns");
     socket.send(&node.sip(), invite.as_bytes());
@@ -105,7 +105,7 @@ fn call_through(lab: &Lab, node: &Node<'_>, host: u8) {
 }
 
 #[test]
-fn what_is_exported_can_be_applied_and_changes_nothing() {
+fn applying_an_export_changes_nothing() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let revision = node.metric("tandem_table_revision", "");
@@ -139,18 +139,18 @@ fn tables_survive_a_crash() {
 
 #[test]
 fn all_calls_of_a_trunk_are_ended_at_once_and_no_others() {
-    const WAIT: Duration = Duration::from_secs(10);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
     let lab = Lab::shared();
     let tables = Tables::usual(&lab).ingress("thief", lab.host(THIEF), "");
     let node = Node::start(&lab, &tables);
     let [honest, thief, _gateway] = [CALLER, THIEF, GATEWAY].map(|host| Agent::bind(&lab, host, PORT));
     let sip = node.sip();
-    honest.dial(&sip, "441234", WAIT).expect("it is answered");
-    let calls = thief.settle((0..5).map(|_| thief.call(&sip, "88213")).collect(), WAIT).answered;
+    honest.dial(&sip, "441234", WAIT_TIMEOUT).expect("it is answered");
+    let calls = thief.settle((0..5).map(|_| thief.call(&sip, "88213")).collect(), WAIT_TIMEOUT).answered;
     assert_eq!(calls.len(), 5);
     let (status, output) = node.cli(&["calls", "hangup", "--trunk", "thief"]);
     assert!(status == Some(0) && output.contains("5 call(s) of thief"), "{output}");
-    assert!(thief.talks(0, WAIT), "they hear of it");
+    assert!(thief.talks(0, WAIT_TIMEOUT), "they hear of it");
     node.wait_cdrs(5);
     assert_eq!(honest.talking(), 1);
     assert!(node.cli(&["calls", "hangup"]).0 == Some(2), "it must be said which");

@@ -23,7 +23,7 @@ fn play(lab: &Lab, node: &Node<'_>, scenario: &str) -> Value {
 }
 
 #[test]
-fn they_register_and_a_wrong_password_does_not() {
+fn phones_register_only_with_the_right_password() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables());
     play(&lab, &node, "register");
@@ -35,7 +35,7 @@ fn they_register_and_a_wrong_password_does_not() {
 }
 
 #[test]
-fn they_call_each_other_and_every_sample_arrives() {
+fn phones_call_each_other_and_every_sample_arrives() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables());
     play(&lab, &node, "talk");
@@ -50,7 +50,7 @@ fn they_call_each_other_and_every_sample_arrives() {
 }
 
 #[test]
-fn one_of_them_joins_its_two_calls_and_leaves() {
+fn phone_joins_its_two_calls_by_attended_transfer() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables());
     play(&lab, &node, "joins");

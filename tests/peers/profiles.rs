@@ -6,11 +6,11 @@ use tests::agent::{endpoint, silent_sdp, udp};
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node};
 
-const LIMIT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 const CALLED: &str = "+442079460000";
 const CALLER_ID: &str = "+442071230001";
 const DIVERSION: &str = "Diversion: <sip:+442071230002@pbx.test>;reason=unconditional\r\n";
-const REGISTERS: &str = "ingress = { username = 'line', password = 'a-long-password', registers = true }";
+const REGISTERING_INGRESS: &str = "ingress = { username = 'line', password = 'a-long-password', registers = true }";
 /// Number formats that no profile has, so that each must set its own.
 const ACCOUNT: &str = "[[account]]\nname = 'peer'\ncurrency = 'EUR'\nbilling = 'postpaid'\n\
                        numbering = { country = 'GB', called = 'national', caller = 'national' }";
@@ -63,13 +63,13 @@ impl<'l> Scene<'l> {
             endpoint.request(id, "REGISTER", "Expires: 120\r\n", "");
             id
         });
-        assert_eq!(self.peer.final_response(id, LIMIT).and_then(|response| response.code), Some(200));
+        assert_eq!(self.peer.final_response(id, WAIT_TIMEOUT).and_then(|response| response.code), Some(200));
     }
 
     /// The peer's latest request with this method.
     fn received(&self, method: &str) -> Message {
         let find = |peer: &Peer| peer.0.iter().rfind(|message| message.is_request(method)).cloned();
-        assert!(self.peer.wait(LIMIT, |_, peer| find(peer).is_some()), "no {method}:\n{}", self.node.log());
+        assert!(self.peer.wait(WAIT_TIMEOUT, |_, peer| find(peer).is_some()), "no {method}:\n{}", self.node.log());
         self.peer.with(|_, peer| find(peer)).expect("it has arrived")
     }
 
@@ -88,7 +88,7 @@ impl<'l> Scene<'l> {
         let id = self.caller.with(|endpoint, ()| endpoint.open(&from, &to, udp(&self.node.sip())));
         for (method, headers, body) in [("INVITE", headers, &*self.offer()), ("BYE", "", "")] {
             self.caller.with(|endpoint, ()| endpoint.request(id, method, headers, body));
-            let code = self.caller.final_response(id, LIMIT).and_then(|response| response.code);
+            let code = self.caller.final_response(id, WAIT_TIMEOUT).and_then(|response| response.code);
             assert_eq!(code, Some(200), "{method}:\n{}", self.node.log());
         }
         self.received("INVITE")
@@ -193,7 +193,7 @@ fn deutsche_telekom_gets_tcp_and_the_invite_that_route_prints() {
 #[test]
 fn sipconnect_pbx_gets_user_phone_and_one_asserted_identity() {
     let lab = Lab::shared();
-    let scene = Scene::start(&lab, "sipconnect", REGISTERS);
+    let scene = Scene::start(&lab, "sipconnect", REGISTERING_INGRESS);
     scene.register("");
     let headers = format!("P-Asserted-Identity: <sip:{CALLER_ID}@pbx.test>, <tel:{CALLER_ID}>\r\n{DIVERSION}");
     let invite = scene.call(&headers).text;
@@ -204,7 +204,7 @@ fn sipconnect_pbx_gets_user_phone_and_one_asserted_identity() {
 #[test]
 fn freepbx_gets_the_did_in_the_request_uri() {
     let lab = Lab::shared();
-    let scene = Scene::start(&lab, "freepbx", REGISTERS);
+    let scene = Scene::start(&lab, "freepbx", REGISTERING_INGRESS);
     scene.register("");
     check(&scene.call("").text, &["INVITE sip:+442079460000@", "From: <sip:+442071230001@"]);
 }
@@ -212,7 +212,7 @@ fn freepbx_gets_the_did_in_the_request_uri() {
 #[test]
 fn three_cx_gets_its_rinstance_relayed_audio_and_dtmf_events() {
     let lab = Lab::shared();
-    let scene = Scene::start(&lab, "3cx", REGISTERS);
+    let scene = Scene::start(&lab, "3cx", REGISTERING_INGRESS);
     scene.register(";rinstance=2622c879");
     let invite = scene.call("").text;
     check(&invite, &["INVITE sip:line@*;rinstance=2622c879", "To: <sip:+442079460000@", "a=rtpmap*telephone-event"]);

@@ -5,16 +5,16 @@ use sip::{Builder, Message, Method, Name};
 use sip_agent::sdp::{PCMU, audio};
 use std::time::Duration;
 use tests::capture::tshark;
-use tests::datagram::{Datagrams, request};
+use tests::datagram::{DatagramSocket, request};
 use tests::page::Page;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node, Tool};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives the next message that begins with `start`, and appends it to a pcap file of raw IPv4 packets.
-fn next(socket: &Datagrams, start: &str, capture: &mut Vec<u8>) -> Message {
-    let bytes = std::iter::from_fn(|| socket.receive(TIMEOUT)).find(|bytes| bytes.starts_with(start.as_bytes()));
+fn next(socket: &DatagramSocket, start: &str, capture: &mut Vec<u8>) -> Message {
+    let bytes = std::iter::from_fn(|| socket.receive(WAIT_TIMEOUT)).find(|bytes| bytes.starts_with(start.as_bytes()));
     let bytes = bytes.unwrap_or_else(|| panic!("no {start}"));
     let length = u16::try_from(bytes.len() + 28).expect("a datagram");
     capture.extend([0, 0, length, length].into_iter().map(u32::from).flat_map(u32::to_be_bytes));
@@ -25,7 +25,7 @@ fn next(socket: &Datagrams, start: &str, capture: &mut Vec<u8>) -> Message {
 }
 
 /// An INVITE of a forwarded call, whose ISUP is a variant that the node replaces with its own.
-fn invite(node: &Node<'_>, caller: &Datagrams) -> Vec<u8> {
+fn invite(node: &Node<'_>, caller: &DatagramSocket) -> Vec<u8> {
     let head = request("INVITE", &node.sip(), caller.address(), "sip-i").replace("441234", "+4930123456");
     let sdp = audio((caller.address().ip(), 4000).into(), PCMU);
     let body = format!(
@@ -52,7 +52,7 @@ fn tshark_decodes_the_isup_of_a_basic_call() {
         .with(&example)
         .plan("retail", &["wholesale"]);
     let node = Node::start(&lab, &tables);
-    let [caller, callee] = [CALLER, GATEWAY].map(|host| Datagrams::bind(&lab, host, PORT));
+    let [caller, callee] = [CALLER, GATEWAY].map(|host| DatagramSocket::bind(&lab, host, PORT));
     let mut capture: Vec<u8> =
         [0xa1b2_c3d4, 0x0002_0004, 0, 0, 65_535, 228].into_iter().flat_map(u32::to_be_bytes).collect();
 
@@ -65,7 +65,7 @@ fn tshark_decodes_the_isup_of_a_basic_call() {
         callee.send(&node.sip(), &response.finish_with("application/sdp", sdp.as_bytes()));
         next(&caller, &format!("SIP/2.0 {code}"), &mut capture)
     });
-    let via = |socket: &Datagrams| format!("SIP/2.0/UDP {};branch=z9hG4bKlast", socket.address());
+    let via = |socket: &DatagramSocket| format!("SIP/2.0/UDP {};branch=z9hG4bKlast", socket.address());
     let ack = Builder::request(Method::Ack, answer.contact().expect("a Contact").uri)
         .header(Name::Via, via(&caller))
         .header(Name::MaxForwards, 70)

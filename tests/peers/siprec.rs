@@ -8,18 +8,18 @@ use std::time::{Duration, Instant};
 
 use tests::audio::{self, G711};
 use tests::capture::tshark;
-use tests::handset::Options;
+use tests::handset::HandsetOptions;
 use tests::kamailio::Kamailio;
 use tests::process::{Process, holds_within, report, wait_until};
 use tests::tables::{PORT, Tables};
 use tests::{Cluster, Handset, Lab, Tool, has};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const CALLER: u8 = 10;
 const CALLEE: u8 = 20;
 const RECORDER: u8 = 30;
 /// The tones of the caller and the callee, in hertz.
-const TONES: [u32; 2] = [500, 1_000];
+const TONES_HZ: [u32; 2] = [500, 1_000];
 
 fn start_recorder(lab: &Lab) -> (Kamailio, Process) {
     let ip = lab.host(RECORDER);
@@ -33,7 +33,7 @@ fn start_recorder(lab: &Lab) -> (Kamailio, Process) {
     command.args([format!("--interface={ip}"), format!("--listen-ng={ip}:22222")]);
     command.arg("--recording-format=eth").arg("--recording-dir").arg(lab.path("spool"));
     let rtpengine = Process::start(&mut command, lab.dir(), "rtpengine");
-    wait_until("rtpengine responds", WAIT, || responds(22_222, "1 d7:command4:pinge"));
+    wait_until("rtpengine responds", WAIT_TIMEOUT, || responds(22_222, "1 d7:command4:pinge"));
 
     let text = include_str!("siprec/kamailio.cfg").replace("RECORDER_IP", &ip.to_string());
     (Kamailio::start(lab, ip, &text), rtpengine)
@@ -71,13 +71,15 @@ fn kamailio_with_rtpengine_records_a_call_whose_site_is_killed() {
     let tables = tables.egress("carrier", lab.host(CALLEE), "udp").egress("recorder", lab.host(RECORDER), "udp");
     let text =
         tables.plan("retail", &["carrier"]).text().replace("name = \"pbx\"", "name = \"pbx\"\nsiprec = \"recorder\"");
-    cluster.wait_revision(cluster.apply("fra-1", &text), WAIT);
-    let party = |host: u8, tone_hz: u32| Handset::bind(&lab, host, PORT, Options::new(G711::Pcmu, tone_hz));
-    let (caller, callee) = (party(CALLER, TONES[0]), party(CALLEE, TONES[1]));
+    cluster.wait_revision(cluster.apply("fra-1", &text), WAIT_TIMEOUT);
+    let party = |host: u8, tone_hz: u32| Handset::bind(&lab, host, PORT, HandsetOptions::new(G711::Pcmu, tone_hz));
+    let (caller, callee) = (party(CALLER, TONES_HZ[0]), party(CALLEE, TONES_HZ[1]));
     let talk = || {
-        caller.wait_tone(TONES[1]);
+        caller.wait_tone(TONES_HZ[1]);
         let began = Instant::now();
-        wait_until("three seconds of audio", WAIT, || callee.heard_since(began).len() >= 3 * audio::RATE);
+        wait_until("three seconds of audio", WAIT_TIMEOUT, || {
+            callee.heard_since(began).len() >= 3 * audio::SAMPLE_RATE
+        });
     };
     assert_eq!(caller.call(&cluster.member("lon-1").sip(), "442071230000"), 200);
     talk();
@@ -87,7 +89,7 @@ fn kamailio_with_rtpengine_records_a_call_whose_site_is_killed() {
     let gap = caller.longest_gap(killed);
     assert_eq!(caller.hang_up(), 200);
     let log = || std::fs::read_to_string(lab.path("kamailio.out")).unwrap_or_default();
-    assert!(holds_within(WAIT, || log().contains("session ended")), "{}", log());
+    assert!(holds_within(WAIT_TIMEOUT, || log().contains("session ended")), "{}", log());
 
     let log = log();
     let documents: Vec<&str> = log.lines().filter(|line| line.starts_with("<recording")).collect();
@@ -96,17 +98,17 @@ fn kamailio_with_rtpengine_records_a_call_whose_site_is_killed() {
     let files = |folder: &str| -> Vec<PathBuf> {
         std::fs::read_dir(lab.path(folder)).into_iter().flatten().flatten().map(|entry| entry.path()).collect()
     };
-    wait_until("rtpengine finishes the recording", WAIT, || !files("spool/metadata").is_empty());
+    wait_until("rtpengine finishes the recording", WAIT_TIMEOUT, || !files("spool/metadata").is_empty());
     let captures = files("spool/pcaps");
     assert_eq!(captures.len(), 1, "one recording for the whole call");
     let streams = streams(&captures[0]);
     let seconds = |tone_hz: u32| -> Vec<f64> {
         let frames = |samples: &Vec<i16>| {
-            samples.chunks_exact(audio::FRAME).filter(|frame| audio::tone_share(frame, tone_hz) > 0.9).count()
+            samples.chunks_exact(audio::FRAME_SAMPLES).filter(|frame| audio::tone_share(frame, tone_hz) > 0.9).count()
         };
         streams.values().map(frames).filter(|frames| *frames > 0).map(|frames| frames as f64 / 50.0).collect()
     };
-    let recorded = TONES.map(seconds);
+    let recorded = TONES_HZ.map(seconds);
     report(&format!("seconds of each party recorded from each node: {recorded:?}; silence for the caller: {gap:.2?}"));
     assert_eq!(streams.len(), 4, "two streams from each node");
     assert!(recorded.iter().all(|parts| parts.len() == 2 && parts.iter().all(|seconds| *seconds > 2.0)));

@@ -11,14 +11,14 @@ use serde_json::{Value, json};
 use std::cell::Cell;
 use std::process::Command;
 use std::time::Duration;
-use tests::datagram::{Datagrams, parse, request};
-use tests::need::{Tool, has};
+use tests::datagram::{DatagramSocket, parse, request};
+use tests::prerequisites::{Tool, has};
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Lab, Node};
 
 const MANUAL: &str = include_str!("../../docs/routing/stir-shaken.md");
-const SOON: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 const BUSY: &str = "486 Busy Here\r\n";
 
 /// The manual's TOML blocks: node.toml, the US tables and the French ones.
@@ -29,8 +29,8 @@ fn example(index: usize) -> &'static str {
 /// A node between a PBX and a carrier, which reject every call that reaches them.
 struct Exchange<'lab> {
     node: Node<'lab>,
-    pbx: Datagrams,
-    carrier: Datagrams,
+    pbx: DatagramSocket,
+    carrier: DatagramSocket,
     calls: Cell<u32>,
 }
 
@@ -53,16 +53,16 @@ impl<'lab> Exchange<'lab> {
         let tables =
             hosts.fold(tables.to_owned(), |text, at| text.replace(&format!("192.0.2.{at}"), &lab.host(at).to_string()));
         let node = Node::start_with(lab, &Tables::default().with(&tables), stir);
-        let [pbx, carrier] = [CALLER, GATEWAY].map(|host| Datagrams::bind(lab, host, PORT));
+        let [pbx, carrier] = [CALLER, GATEWAY].map(|host| DatagramSocket::bind(lab, host, PORT));
         Self { node, pbx, carrier, calls: Cell::new(0) }
     }
 
-    fn call(&self, from: &Datagrams, caller: &str, called: &str, identities: &[&str]) -> Outcome {
+    fn call(&self, from: &DatagramSocket, caller: &str, called: &str, identities: &[&str]) -> Outcome {
         let headers: Vec<_> = identities.iter().map(|identity| format!("Identity: {identity}\r\n")).collect();
         self.call_with(from, (caller, called), &headers.concat(), BUSY)
     }
 
-    fn call_with(&self, from: &Datagrams, (caller, called): (&str, &str), headers: &str, answer: &str) -> Outcome {
+    fn call_with(&self, from: &DatagramSocket, (caller, called): (&str, &str), headers: &str, answer: &str) -> Outcome {
         let (sip, id) = (self.node.sip(), format!("call-{}.", self.calls.replace(self.calls.get() + 1)));
         let message = |method| {
             let text = request(method, &sip, from.address(), &id).replace("+442071230000", &format!("+{caller}"));
@@ -76,7 +76,7 @@ impl<'lab> Exchange<'lab> {
         };
         from.send(&sip, message("INVITE").as_bytes());
         let mut outcome = Outcome { invites: Vec::new(), response: String::new() };
-        wait_until("the final response", SOON, || {
+        wait_until("the final response", WAIT_TIMEOUT, || {
             for peer in [&self.pbx, &self.carrier] {
                 while let Some(received) = peer.receive(Duration::from_millis(5)).as_deref().map(parse) {
                     if received.is_request("INVITE") {
@@ -97,7 +97,7 @@ impl<'lab> Exchange<'lab> {
     /// The CDRs that a search finds, once there are any.
     fn search(&self, option: &str, value: &str) -> Vec<Value> {
         let mut found = Vec::new();
-        wait_until("the CDR is in the history", SOON, || {
+        wait_until("the CDR is in the history", WAIT_TIMEOUT, || {
             let output = self.node.cli(&["cdr", "--json", option, value]).1;
             found = output.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
             !found.is_empty()
@@ -243,8 +243,10 @@ fn french_carrier_delivers_only_what_secsipidx_signed_properly() {
     provider.revoke("stir");
     provider.revoke("peer");
     assert!(Command::new("kill").args(["-HUP", &france.node.id().to_string()]).status().expect("it runs").success());
-    wait_until("the revocation applies", SOON, || code(&[&signed("peer", &url("peer"))]) == "437");
-    wait_until("the node warns of its own revocation", SOON, || france.node.log().contains("key `main` is revoked"));
+    wait_until("the revocation applies", WAIT_TIMEOUT, || code(&[&signed("peer", &url("peer"))]) == "437");
+    wait_until("the node warns of its own revocation", WAIT_TIMEOUT, || {
+        france.node.log().contains("key `main` is revoked")
+    });
 
     // The policy replaces the number, so the signature that came with it gives way to ours.
     let outcome = france.call(&france.pbx, caller, other, &[&good]);
@@ -320,7 +322,7 @@ fn callee_finds_the_signature_of_a_withheld_caller_in_no_cdr_or_trace() {
             let body = request.call().and_then(|mut response| response.body_mut().read_to_vec());
             String::from_utf8_lossy(&body.unwrap_or_default()).into_owned()
         };
-        wait_until(&format!("the operator finds it in {path}"), SOON, || get(false).contains(payload));
+        wait_until(&format!("the operator finds it in {path}"), WAIT_TIMEOUT, || get(false).contains(payload));
         let seen = get(true);
         assert!(seen.contains(did) && !seen.contains(payload) && !seen.contains(caller), "{path}: {seen}");
     }

@@ -46,7 +46,7 @@ fn several_messages_in_one_segment_are_several_messages() {
 }
 
 #[test]
-fn a_message_in_pieces_is_one_message() {
+fn fragmented_message_is_reassembled() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &Tables::usual(&lab));
     let mut stream = connect(&node);

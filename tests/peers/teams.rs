@@ -12,18 +12,18 @@ use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Baresip, Lab, Node, Page};
 
 const HUB: u8 = 50;
-const NAME: &str = "sbc1.example.com";
+const SBC_NAME: &str = "sbc1.example.com";
 const PROXY: &str = "sip.pstnhub.microsoft.com";
 const NUMBER: &str = "+442071230001";
 const TELEPHONE: &str = "+442071230099";
-const LIMIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Nothing that the system's own configuration would add.
-const CONFIG: &str = "[req]\ndistinguished_name = dn\n[dn]\n";
+const OPENSSL_CONFIG: &str = "[req]\ndistinguished_name = dn\n[dn]\n";
 
 /// A certificate of RSA, from the authority that is made first, and its key behind it in another file.
 fn certify(lab: &Lab, name: &str, more: &[&str]) -> PathBuf {
     let file = |ending: &str| lab.path(&format!("{name}{ending}")).display().to_string();
-    lab.write("req.cnf", CONFIG);
+    lab.write("req.cnf", OPENSSL_CONFIG);
     let mut command = Command::new("openssl");
     command
         .args(["req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30", "-config", "req.cnf"])
@@ -62,7 +62,7 @@ impl Hub {
                 ],
             )
         };
-        of("sip", &format!("DNS:{NAME}"));
+        of("sip", &format!("DNS:{SBC_NAME}"));
         let certificate = of("hub", &format!("DNS:{PROXY},IP:{}", lab.host(HUB)));
         let mut command = Command::new("python3");
         command.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/peers/teams/hub.py")).arg("--certificate").arg(certificate);
@@ -72,7 +72,7 @@ impl Hub {
             "--sbc",
             &lab.host(HOST).to_string(),
             "--sbc-name",
-            NAME,
+            SBC_NAME,
         ]);
         command.arg("--ca").arg(lab.path("ca.pem")).args(["--call", call]);
         let hub = Self { _process: Process::start(&mut command, lab.dir(), "hub"), output: lab.path("hub.out") };
@@ -97,7 +97,7 @@ impl Hub {
     #[track_caller]
     fn wait_after(&self, others: usize, kind: &str) -> Value {
         let mut found = None;
-        wait_until(&format!("the proxy saw {kind}"), LIMIT, || {
+        wait_until(&format!("the proxy saw {kind}"), WAIT_TIMEOUT, || {
             found = self.seen(kind).into_iter().nth(others);
             found.is_some()
         });
@@ -124,18 +124,18 @@ fn start(lab: &Lab) -> Node<'_> {
 }
 
 #[test]
-fn each_calls_the_other_with_names_and_keys_as_it_wants_them() {
+fn calls_to_and_from_teams_use_the_required_host_names_and_srtp() {
     let lab = Lab::shared();
     let hub = Hub::start(&lab, TELEPHONE);
     let _called = Baresip::start(&lab, GATEWAY, TELEPHONE, 1);
     let mut telephone = Baresip::start(&lab, CALLER, "+442071230098", 1);
     let node = start(&lab);
-    assert_eq!(hub.wait("options")["certificate"], json!([NAME]));
+    assert_eq!(hub.wait("options")["certificate"], json!([SBC_NAME]));
     assert_eq!(hub.wait("asked")["code"], 200);
     // A Teams user calls a phone.
     let answer = hub.wait("answer");
     assert_eq!((&answer["code"], &answer["keys"]), (&json!(200), &json!(["1", "AES_CM_128_HMAC_SHA1_80"])), "{answer}");
-    assert!(answer["contact"].as_str().is_some_and(|contact| contact.contains(NAME)), "{answer}");
+    assert!(answer["contact"].as_str().is_some_and(|contact| contact.contains(SBC_NAME)), "{answer}");
     assert_eq!(hub.wait("bye")["code"], 200);
     // A phone calls a Teams user.
     telephone.dial(NUMBER, &node.sip());
@@ -145,8 +145,8 @@ fn each_calls_the_other_with_names_and_keys_as_it_wants_them() {
         (&json!(NUMBER), &json!(true), &json!(true)),
         "{invite}"
     );
-    assert!(invite["contact"].as_str().is_some_and(|contact| contact.contains(NAME)), "{invite}");
-    wait_until("the telephone is connected", LIMIT, || telephone.is_talking());
+    assert!(invite["contact"].as_str().is_some_and(|contact| contact.contains(SBC_NAME)), "{invite}");
+    wait_until("the telephone is connected", WAIT_TIMEOUT, || telephone.is_talking());
     telephone.hang_up();
     let rows = node.wait_cdrs(2);
     assert!(rows.iter().all(|row| row.is_answered()), "{rows:#?}");
@@ -154,7 +154,7 @@ fn each_calls_the_other_with_names_and_keys_as_it_wants_them() {
 
 /// Its proxy refuses Replaces, so the node joins the two calls by itself, whichever of them is asked for that.
 #[test]
-fn a_pbx_that_talks_to_it_and_to_a_telephone_joins_the_two() {
+fn pbx_joins_a_teams_call_and_a_phone_call_by_transfer() {
     let lab = Lab::shared();
     let hub = Hub::start(&lab, "");
     let (pbx, telephone) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
@@ -162,14 +162,14 @@ fn a_pbx_that_talks_to_it_and_to_a_telephone_joins_the_two() {
     hub.wait("asked");
     for asks_with_teams in [true, false] {
         let [teams, other] =
-            [NUMBER, TELEPHONE].map(|number| pbx.dial(&node.sip(), number, LIMIT).expect("it is answered"));
+            [NUMBER, TELEPHONE].map(|number| pbx.dial(&node.sip(), number, WAIT_TIMEOUT).expect("it is answered"));
         let [reinvites, byes] = ["reinvite", "bye"].map(|kind| hub.seen(kind).len());
         let (call, named) = if asks_with_teams { (&teams, &other) } else { (&other, &teams) };
         assert_eq!(pbx.join(call, named, &node.sip()), Some(202), "{}", node.log());
-        assert!(pbx.talks(0, LIMIT), "it has left both calls:\n{}", node.log());
+        assert!(pbx.talks(0, WAIT_TIMEOUT), "it has left both calls:\n{}", node.log());
         hub.wait_after(reinvites, "reinvite");
         assert_eq!((telephone.talking(), hub.seen("bye").len()), (1, byes), "the other two go on:\n{}", node.log());
-        assert!(telephone.hang_up_all(LIMIT), "{}", node.log());
+        assert!(telephone.hang_up_all(WAIT_TIMEOUT), "{}", node.log());
         hub.wait_after(byes, "bye");
     }
     assert_eq!(hub.seen("refused"), Vec::<Value>::new());

@@ -8,8 +8,8 @@ use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
 use tests::{Agent, Lab, Node};
 
-const WAIT: Duration = Duration::from_secs(10);
-const AT_ONCE: usize = 24;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+const CONCURRENT_CALLS: usize = 24;
 const PREMIUM: &str = "8821300000";
 
 /// A customer whose calls to those numbers cost one unit per second; `held` is its limit.
@@ -35,21 +35,24 @@ fn cost(node: &Node<'_>, calls: usize) -> i64 {
 
 #[test]
 fn a_stolen_account_costs_at_most_its_daily_limit() {
-    const LIMIT: i64 = 40_000_000;
+    const DAILY_LIMIT_MICROS: i64 = 40_000_000;
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab, "daily_spend_limit = \"40.00\""));
     let (thief, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
     let (sip, mut calls, mut refused) = (node.sip(), 0, 0);
     wait_until("nothing is left for him", Duration::from_secs(60), || {
-        let missing = if refused == 0 { thief.talking()..AT_ONCE } else { 0..0 };
+        let missing = if refused == 0 { thief.talking()..CONCURRENT_CALLS } else { 0..0 };
         let more = missing.map(|_| thief.call(&sip, PREMIUM)).collect();
-        let offered = thief.settle(more, WAIT);
+        let offered = thief.settle(more, WAIT_TIMEOUT);
         calls += offered.answered.len() + offered.refused.values().sum::<usize>();
         refused += offered.refused.get(&402).copied().unwrap_or(0);
         refused > 0 && thief.talking() == 0
     });
     let cost = cost(&node, calls);
-    assert!((LIMIT / 2..=LIMIT).contains(&cost), "{cost} millionths of {LIMIT} by {calls} calls");
+    assert!(
+        (DAILY_LIMIT_MICROS / 2..=DAILY_LIMIT_MICROS).contains(&cost),
+        "{cost} millionths of {DAILY_LIMIT_MICROS} by {calls} calls"
+    );
 }
 
 /// Checks the metrics behind the unusual-spending alert, and the commands in its runbook.
@@ -59,17 +62,17 @@ fn without_a_limit_the_theft_is_seen_while_its_first_calls_are_up_and_ends_as_th
     let node = Node::start(&lab, &tables(&lab, ""));
     let (thief, _carrier) = (Agent::bind(&lab, CALLER, PORT), Agent::bind(&lab, GATEWAY, PORT));
     let (sip, account) = (node.sip(), "account=\"acme\"");
-    let calls = thief.settle((0..AT_ONCE).map(|_| thief.call(&sip, PREMIUM)).collect(), WAIT).answered;
-    assert_eq!(calls.len(), AT_ONCE);
-    node.wait_metric("tandem_account_unbilled", account, |cost| cost >= 2.0 * AT_ONCE as f64);
+    let calls = thief.settle((0..CONCURRENT_CALLS).map(|_| thief.call(&sip, PREMIUM)).collect(), WAIT_TIMEOUT).answered;
+    assert_eq!(calls.len(), CONCURRENT_CALLS);
+    node.wait_metric("tandem_account_unbilled", account, |cost| cost >= 2.0 * CONCURRENT_CALLS as f64);
     assert_eq!(node.metric("tandem_account_charged_total", account), 0.0, "no record says it yet");
 
     node.apply(&tables(&lab, "daily_spend_limit = \"0\""));
-    assert_eq!(thief.dial(&sip, PREMIUM, WAIT), Err(402), "no new one is taken");
+    assert_eq!(thief.dial(&sip, PREMIUM, WAIT_TIMEOUT), Err(402), "no new one is taken");
     let (status, output) = node.cli(&["calls", "hangup", "--trunk", "pbx"]);
     assert_eq!(status, Some(0), "{output}");
-    assert!(thief.talks(0, WAIT), "those that are up end");
-    let cost = cost(&node, AT_ONCE + 1);
+    assert!(thief.talks(0, WAIT_TIMEOUT), "those that are up end");
+    let cost = cost(&node, CONCURRENT_CALLS + 1);
     node.wait_metric("tandem_account_charged_total", account, |charged| (charged * 1e6).round() as i64 == cost);
     assert!(!node.has_metric("tandem_account_unbilled", account), "nothing is left to be billed");
 }

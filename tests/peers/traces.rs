@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, SECOND_GATEWAY, Tables};
-use tests::traces::{Span, Tracer, section};
+use tests::traces::{OtlpCollector, Span, section};
 use tests::{Lab, Node, Sipp};
 
 /// Spans are exported a second after they end, and at most this much later.
-const SOON: Duration = Duration::from_secs(20);
+const EXPORT_TIMEOUT: Duration = Duration::from_secs(20);
 /// How long a node may keep retrying. An unreachable collector is tried four times, and a silent one times out before
 /// each retry.
-const GIVEN_UP: Duration = Duration::from_secs(40);
+const EXPORT_RETRY_TIMEOUT: Duration = Duration::from_secs(40);
 /// The collector's host number.
 const COLLECTOR: u8 = 60;
 /// Called, and with digits enough to be known wherever they stand.
@@ -40,7 +40,7 @@ fn only<'s>(spans: &'s [Span], name: &str, attempt: &str) -> &'s Span {
 #[test]
 fn a_call_is_one_trace_of_its_phases_and_holds_no_number() {
     let lab = Lab::shared();
-    let tracer = Tracer::start(lab.host(COLLECTOR));
+    let tracer = OtlpCollector::start(lab.host(COLLECTOR));
     let node = Node::start_with(&lab, &Tables::usual(&lab), &tracer.section(100));
     let first = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "503 Service Unavailable").serve(1);
     let second = Sipp::new(&lab, SECOND_GATEWAY, "callee").set("ring", "50").serve(1);
@@ -49,7 +49,7 @@ fn a_call_is_one_trace_of_its_phases_and_holds_no_number() {
     second.done();
     let last = node.wait_cdrs(1).into_iter().find(|row| row.last).expect("a final row");
     let mut spans = Vec::new();
-    wait_until("the whole call has come", SOON, || {
+    wait_until("the whole call has come", EXPORT_TIMEOUT, || {
         spans = tracer.spans();
         spans.iter().any(|span| span.name == "call")
     });
@@ -110,14 +110,14 @@ fn a_call_is_one_trace_of_its_phases_and_holds_no_number() {
 #[test]
 fn a_forbidden_call_is_traced_only_if_it_has_a_cdr() {
     let lab = Lab::shared();
-    let tracer = Tracer::start(lab.host(COLLECTOR));
+    let tracer = OtlpCollector::start(lab.host(COLLECTOR));
     let node = Node::start_with(&lab, &Tables::usual(&lab), &tracer.section(100));
     Sipp::new(&lab, 40, "caller_refused").set("code", "403").call(&node.sip(), CALLED).done();
     let callee = Sipp::new(&lab, GATEWAY, "callee_refuses").set("answer", "486 Busy Here").serve(1);
     Sipp::new(&lab, CALLER, "caller_refused").set("code", "486").call(&node.sip(), CALLED).done();
     callee.done();
     let row = node.wait_cdrs(1).remove(0);
-    wait_until("the whole call has come", SOON, || tracer.spans().iter().any(|span| span.name == "call"));
+    wait_until("the whole call has come", EXPORT_TIMEOUT, || tracer.spans().iter().any(|span| span.name == "call"));
     // The stranger's call has lingered for as long as any.
     node.wait_idle();
     let spans = tracer.spans();
@@ -133,7 +133,7 @@ fn a_forbidden_call_is_traced_only_if_it_has_a_cdr() {
 fn the_configured_share_of_calls_is_traced() {
     const CALLS: usize = 60;
     let lab = Lab::shared();
-    let tracer = Tracer::start(lab.host(COLLECTOR));
+    let tracer = OtlpCollector::start(lab.host(COLLECTOR));
     let node = Node::start_with(&lab, &Tables::usual(&lab), &tracer.section(50));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(CALLS);
     Sipp::new(&lab, CALLER, "caller").args(&["-d", "50"]).load(CALLS, 30).call(&node.sip(), CALLED).done();
@@ -143,7 +143,7 @@ fn the_configured_share_of_calls_is_traced() {
     let chosen: BTreeSet<String> =
         rows.iter().filter(|row| random(&row.call_id) % 100 < 50).map(|row| row.call_id.clone()).collect();
     assert!((1..CALLS).contains(&chosen.len()), "chance is not at work");
-    wait_until("every call that was chosen has come", SOON, || {
+    wait_until("every call that was chosen has come", EXPORT_TIMEOUT, || {
         tracer.spans().iter().filter(|span| span.name == "call").count() >= chosen.len()
     });
     node.wait_idle();
@@ -152,9 +152,9 @@ fn the_configured_share_of_calls_is_traced() {
 }
 
 #[test]
-fn a_node_that_ends_sends_what_waits() {
+fn stopping_node_flushes_its_pending_spans() {
     let lab = Lab::shared();
-    let tracer = Tracer::start(lab.host(COLLECTOR));
+    let tracer = OtlpCollector::start(lab.host(COLLECTOR));
     let node = Node::start_with(&lab, &Tables::usual(&lab), &tracer.section(100));
     let callee = Sipp::new(&lab, GATEWAY, "callee").set("ring", "0").serve(1);
     Sipp::new(&lab, CALLER, "caller").args(&["-d", "50"]).call(&node.sip(), CALLED).done();
@@ -164,10 +164,10 @@ fn a_node_that_ends_sends_what_waits() {
 }
 
 #[test]
-fn a_collector_that_is_away_costs_spans_and_no_call_and_a_silent_one_is_asked_again() {
+fn unreachable_collector_loses_spans_but_no_call_and_a_silent_one_is_retried() {
     let lab = Lab::shared();
     let address = {
-        let tracer = Tracer::start(lab.host(COLLECTOR));
+        let tracer = OtlpCollector::start(lab.host(COLLECTOR));
         tracer.section(100).split("http://").nth(1).and_then(|rest| rest.split('"').next()).map(str::to_owned)
     };
     let address: SocketAddr = address.and_then(|address| address.parse().ok()).expect("an address");
@@ -182,22 +182,22 @@ fn a_collector_that_is_away_costs_spans_and_no_call_and_a_silent_one_is_asked_ag
     };
     let failed = || node.metric("tandem_otlp_spans_total", "result=\"failed\"");
     call();
-    wait_until("the spans of the first call are given up", GIVEN_UP, || failed() >= 5.0);
+    wait_until("the spans of the first call are given up", EXPORT_RETRY_TIMEOUT, || failed() >= 5.0);
     assert_eq!(node.metric("tandem_otlp_spans_total", "result=\"sent\""), 0.0);
     let lines = || node.log().lines().filter(|line| line.contains("otlp: ")).count();
     assert_eq!(lines(), 1, "it is said once: {}", node.log());
 
-    let tracer = Tracer::start_at(address);
+    let tracer = OtlpCollector::start_at(address);
     call();
-    wait_until("the next call is told", SOON, || tracer.spans().iter().any(|span| span.name == "call"));
-    wait_until("it is said that it is back", SOON, || lines() == 2);
+    wait_until("the next call is told", EXPORT_TIMEOUT, || tracer.spans().iter().any(|span| span.name == "call"));
+    wait_until("it is said that it is back", EXPORT_TIMEOUT, || lines() == 2);
     let given_up = failed();
     tracer.set_silent(true);
     (0..3).for_each(|_| call());
-    wait_until("it is asked and says nothing", SOON, || tracer.unanswered() > 0);
+    wait_until("it is asked and says nothing", EXPORT_TIMEOUT, || tracer.unanswered() > 0);
     tracer.set_silent(false);
     let reported = || tracer.spans().iter().filter(|span| span.name == "call").count();
-    wait_until("it is asked again", GIVEN_UP, || reported() == 4);
+    wait_until("it is asked again", EXPORT_RETRY_TIMEOUT, || reported() == 4);
     assert_eq!(failed(), given_up, "nothing more is lost");
     node.wait_idle();
     assert_eq!(node.metric("tandem_queue_full_total", "queue=\"otlp\""), 0.0, "there was room all the time");

@@ -5,7 +5,7 @@ use tests::tables::{CALLER, Tables};
 use tests::{Lab, Node, Sipp};
 
 /// A NOTIFY that the phone rings, which comes before the last one.
-const RINGS: &str = r#"
+const RINGING_NOTIFY: &str = r#"
   <recv request="NOTIFY">
     <action>
       <ereg regexp="^SIP/2.0 180 " search_in="body" check_it="true" assign_to="rings"/>
@@ -27,7 +27,7 @@ const RINGS: &str = r#"
 "#;
 
 /// The node ends the transferor's leg after notifying it of the success.
-const LEFT: &str = r#"
+const EXPECT_BYE: &str = r#"
   <recv request="BYE"/>
   <send>
     <![CDATA[
@@ -101,7 +101,7 @@ fn play(lab: &Lab, node: &Node<'_>, scenario: &str, pbx: Sipp<'_>) {
 fn a_partner_transfers_a_phone_to_another_and_both_hear_each_other() {
     let lab = Lab::shared();
     let node = Node::start(&lab, &tables(&lab));
-    play(&lab, &node, "transferred", pbx(&lab, BOB_NUMBER, RINGS, "200", LEFT));
+    play(&lab, &node, "transferred", pbx(&lab, BOB_NUMBER, RINGING_NOTIFY, "200", EXPECT_BYE));
     pjsua::assert_heard(&lab, "heard-by-bob", CALLER_SEED, 3);
     pjsua::assert_heard(&lab, "heard-by-alice", CALLEE_SEED, 3);
     let rows = node.wait_cdrs(1);

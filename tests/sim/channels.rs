@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 /// The observations so far.
 #[derive(Default)]
-pub(crate) struct Channels {
+pub(crate) struct ChannelChecker {
     incarnations: BTreeMap<NodeId, NodeIncarnation>,
     /// Separately counted calls of nodes that have since failed or been fenced. Their new owners may exceed the limit
     /// by that much.
@@ -39,7 +39,7 @@ struct NodeIncarnation {
     used: u32,
 }
 
-impl Channels {
+impl ChannelChecker {
     /// A node is drained: each call that moves holds a channel on both nodes for some seconds.
     pub(crate) fn note_drain(&mut self) {
         self.adrift = self.adrift.max(CHANNELS);

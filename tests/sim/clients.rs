@@ -1,8 +1,8 @@
 //! Operators of a simulated cluster: each node has one that changes a row and one that reads it back, with a separate
 //! row per incarnation.
 
-use crate::fleet::Running;
-use crate::ledger::Ledger;
+use crate::fleet::RunningNode;
+use crate::operation_history::OperationHistory;
 use raft_store::Proposal;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
@@ -14,23 +14,23 @@ use std::time::Duration;
 const PAUSE_MS: std::ops::Range<u64> = 100..500;
 
 /// Starts them; they end with the host.
-pub(crate) fn start(ledger: &Rc<Ledger>, node: &Running, seed: u64, stale: bool) {
+pub(crate) fn start(ledger: &Rc<OperationHistory>, node: &RunningNode, seed: u64, stale: bool) {
     tokio::task::spawn_local(write(Rc::clone(ledger), node.clone(), StdRng::seed_from_u64(seed)));
     tokio::task::spawn_local(read(Rc::clone(ledger), node.clone(), StdRng::seed_from_u64(!seed), stale));
 }
 
 /// Has a node apply a document, until it is applied.
-pub(crate) fn apply(node: &Running, text: String) {
+pub(crate) fn apply(node: &RunningNode, text: String) {
     let node = node.clone();
     node.runtime().spawn(async move {
         let document = || Document::parse(&[("partners.toml".into(), text.clone())]).expect("tables");
-        while node.tables.apply(document(), raft_store::Apply::default()).await.is_err() {
+        while node.tables.apply(document(), raft_store::ApplyOptions::default()).await.is_err() {
             tokio::time::sleep(Duration::from_millis(500)).await;
         }
     });
 }
 
-async fn write(ledger: Rc<Ledger>, node: Running, mut rng: StdRng) {
+async fn write(ledger: Rc<OperationHistory>, node: RunningNode, mut rng: StdRng) {
     loop {
         tokio::time::sleep(Duration::from_millis(rng.random_range(PAUSE_MS))).await;
         if node.tables.identity().is_none() {
@@ -46,7 +46,7 @@ async fn write(ledger: Rc<Ledger>, node: Running, mut rng: StdRng) {
 }
 
 /// With `stale` it reads what the node shows, without asking how far the others are.
-async fn read(ledger: Rc<Ledger>, node: Running, mut rng: StdRng, stale: bool) {
+async fn read(ledger: Rc<OperationHistory>, node: RunningNode, mut rng: StdRng, stale: bool) {
     loop {
         tokio::time::sleep(Duration::from_millis(rng.random_range(PAUSE_MS))).await;
         let begun = ledger.begin_read();

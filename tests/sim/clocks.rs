@@ -8,11 +8,11 @@ use std::sync::{Mutex, OnceLock, PoisonError};
 use tokio::runtime::{Handle, Id};
 
 /// When a run begins, by a clock that is right: one that is set back still shows a year after 1970.
-const BEGINS_MS: i64 = 1_790_000_000_000;
+const START_TIME_MS: i64 = 1_790_000_000_000;
 /// The clock offsets in ms: mostly small, but some of minutes, as without NTP.
-const AHEAD_MS: [i64; 7] = [0, 0, 40, -700, 3000, 420_000, -420_000];
+const CLOCK_OFFSETS_MS: [i64; 7] = [0, 0, 40, -700, 3000, 420_000, -420_000];
 /// The shortest seconds, in millionths less than they should be. Leases allow for more.
-pub(crate) const FAST: u64 = 20_000;
+pub(crate) const MAX_DRIFT_PPM: u64 = 20_000;
 
 /// The clocks of one machine.
 #[derive(Clone, Copy, Debug, Default)]
@@ -26,11 +26,11 @@ pub(crate) struct Clock {
 /// The clocks of the machines by what runs on them: the newest last.
 static CLOCKS: Mutex<Vec<(Id, Clock)>> = Mutex::new(Vec::new());
 /// The origin of all steady clocks.
-static ORIGIN: OnceLock<Instant> = OnceLock::new();
+static MONOTONIC_ORIGIN: OnceLock<Instant> = OnceLock::new();
 
 impl Clock {
     pub(crate) fn drawn(rng: &mut StdRng) -> Self {
-        Self { ahead_ms: ahead(rng), fast: rng.random_range(0..=FAST) }
+        Self { ahead_ms: ahead(rng), fast: rng.random_range(0..=MAX_DRIFT_PPM) }
     }
 
     /// Sets the machine's wall clock.
@@ -39,23 +39,23 @@ impl Clock {
     }
 
     fn view(self, now: Now) -> Now {
-        let origin = ORIGIN.get().copied().unwrap_or_default();
+        let origin = MONOTONIC_ORIGIN.get().copied().unwrap_or_default();
         let counted = now.mono.since(origin);
         let too_many = counted.as_micros() * u128::from(self.fast) / 1_000_000;
         let mono = now.mono.as_micros() + u64::try_from(too_many).unwrap_or_default();
-        let wall = BEGINS_MS + now.wall.0.cast_signed() + self.ahead_ms;
+        let wall = START_TIME_MS + now.wall.0.cast_signed() + self.ahead_ms;
         Now { mono: Instant::from_micros(mono), wall: Wall(wall.cast_unsigned()) }
     }
 }
 
 /// By how much a clock is ahead, in ms.
 pub(crate) fn ahead(rng: &mut StdRng) -> i64 {
-    *AHEAD_MS.choose(rng).expect("not empty")
+    *CLOCK_OFFSETS_MS.choose(rng).expect("not empty")
 }
 
 /// From now on every machine sees its own clocks.
 pub(crate) fn begin() {
-    let _ = ORIGIN.get_or_init(|| supervise::now().mono);
+    let _ = MONOTONIC_ORIGIN.get_or_init(|| supervise::now().mono);
     supervise::see_clocks_through(|now| of_this_machine().view(now));
 }
 

@@ -6,14 +6,14 @@ use rand::{Rng, SeedableRng};
 use std::cell::{Cell, RefCell};
 
 /// The name of [`script`] for `--plan`.
-pub(crate) const PLAN: &str = "disks";
+pub(crate) const PLAN_NAME: &str = "disks";
 
 /// All stores of a node. Clones share their content.
 #[derive(Clone, Default)]
 pub(crate) struct MemoryStorage {
     pub(crate) node: switch::MemoryStorage,
-    pub(crate) history: cdr_store::Memory,
-    pub(crate) events: events::Memory,
+    pub(crate) history: cdr_store::MemoryStorage,
+    pub(crate) events: events::MemoryStore,
 }
 
 /// A node's state while it is down.

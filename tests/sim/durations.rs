@@ -5,20 +5,20 @@ use std::time::Duration;
 
 use tests::Cdr;
 
-use crate::clocks::FAST;
-use crate::parties::{Kind, Parties};
+use crate::clocks::MAX_DRIFT_PPM;
+use crate::parties::{PartyChecker, PartyRole};
 
 /// The latency of the answer and the BYE, with one retransmission.
-const CALM_TOLERANCE: Duration = Duration::from_millis(700);
+const NO_FAULT_TOLERANCE: Duration = Duration::from_millis(700);
 /// The tolerance for a call that a fault has affected.
 const FAULT_TOLERANCE: Duration = Duration::from_secs(2);
 /// How long a failure affects calls after it has ended.
-const AFTERMATH: Duration = Duration::from_secs(2);
+const FAULT_IMPACT_WINDOW: Duration = Duration::from_secs(2);
 
 /// The legs that the carrier answered and that have no row. A leg that had audio needs an answered one.
-pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &Parties) -> Vec<String> {
+pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &PartyChecker) -> Vec<String> {
     let ended = parties.talking.ended.borrow();
-    let legs = ended.values().map(|(party, _)| party).filter(|party| party.kind == Kind::Callee);
+    let legs = ended.values().map(|(party, _)| party).filter(|party| party.kind == PartyRole::Callee);
     let unrecorded = legs.filter(|leg| {
         !rows.iter().any(|row| row.egress_call_id == leg.call_id && (row.is_answered() || leg.peer.is_none()))
     });
@@ -26,7 +26,7 @@ pub(crate) fn unrecorded_legs(rows: &[Cdr], parties: &Parties) -> Vec<String> {
 }
 
 /// The number of calls that were compared, and those that were billed twice, or for too long or too short a time.
-pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
+pub(crate) fn compare(rows: &[Cdr], parties: &PartyChecker) -> (usize, Vec<String>) {
     let (ended, mut sold, mut faults) = (parties.talking.ended.borrow(), BTreeSet::new(), Vec::new());
     let mut ids = BTreeSet::new();
     for row in rows.iter().filter(|row| row.is_answered() && !row.sell_amount.is_empty() && ids.insert(&row.id)) {
@@ -39,14 +39,15 @@ pub(crate) fn compare(rows: &[Cdr], parties: &Parties) -> (usize, Vec<String>) {
             faults.push(format!("{} is charged twice", row.ingress_call_id));
         }
         let (answer, hangup) = (caller.connected.max(callee.connected), *caller_end.min(callee_end));
-        let is_calm = parties.trouble_within(answer.saturating_sub(AFTERMATH)..hangup + CALM_TOLERANCE).is_zero();
-        let tolerance = if is_calm { CALM_TOLERANCE } else { FAULT_TOLERANCE };
+        let is_calm =
+            parties.trouble_within(answer.saturating_sub(FAULT_IMPACT_WINDOW)..hangup + NO_FAULT_TOLERANCE).is_zero();
+        let tolerance = if is_calm { NO_FAULT_TOLERANCE } else { FAULT_TOLERANCE };
         // A node of an intact cluster has no sign that a party's BYE is being lost, so it bills until that arrives.
-        let around_hangup = (caller.target.ip(), hangup)..(caller.target.ip(), hangup + CALM_TOLERANCE);
+        let around_hangup = (caller.target.ip(), hangup)..(caller.target.ip(), hangup + NO_FAULT_TOLERANCE);
         let is_bye_delayed = row.reason == "bye" && parties.uplink_outages.range(around_hangup).next().is_some();
         let end = if is_bye_delayed { *caller_end.max(callee_end) } else { hangup };
         let connected = end.saturating_sub(caller.connected.min(callee.connected));
-        let most = connected.mul_f64(1.0 + FAST as f64 / 1e6) + tolerance;
+        let most = connected.mul_f64(1.0 + MAX_DRIFT_PPM as f64 / 1e6) + tolerance;
         // Time without audio need not be billed.
         let least = callee.heard.min(hangup).saturating_sub(answer + callee.silence + tolerance);
         let correction = rows.iter().filter(|it| it.corrects == row.id).max_by_key(|it| it.attempt);

@@ -15,7 +15,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{EnvFilter, Layer};
 
 /// Lines that are kept for the report of a failure.
-const KEPT: usize = 200;
+const MAX_REPORT_LINES: usize = 200;
 
 /// See the module. A clone is the same one.
 #[derive(Clone)]
@@ -80,7 +80,7 @@ impl EventLog {
     /// The last lines, for the report of a failure.
     pub(crate) fn last_lines(&self) -> String {
         let pages = self.lock();
-        pages.lines[pages.lines.len().saturating_sub(KEPT)..].join("\n")
+        pages.lines[pages.lines.len().saturating_sub(MAX_REPORT_LINES)..].join("\n")
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, Pages> {
@@ -101,17 +101,17 @@ impl Write for EventLog {
 
 thread_local! {
     /// The time between two steps, when no host runs.
-    static BETWEEN: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+    static TIME_BETWEEN_STEPS: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Sets the current time for use while no host is running.
 pub(crate) fn set_now(now: Duration) {
-    BETWEEN.set(now);
+    TIME_BETWEEN_STEPS.set(now);
 }
 
 /// The simulation's time, from its start.
 pub(crate) fn now() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_else(|| BETWEEN.get())
+    turmoil::sim_elapsed().unwrap_or_else(|| TIME_BETWEEN_STEPS.get())
 }
 
 struct Moment(Duration);

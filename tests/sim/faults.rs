@@ -1,8 +1,8 @@
 //! Fault schedules: the plans of `cluster/faults`, and seeded random plans with more kinds of network failure.
 
 use crate::clocks;
-use crate::parties::Kind;
-use local_cluster::{Action, Plan};
+use crate::parties::PartyRole;
+use local_cluster::{FaultPlan, PlannedFault};
 use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
@@ -11,10 +11,10 @@ use std::ops::Range;
 
 /// Of so many drawn runs one is long: what piles up over many lives of a node is found there. All others are short, for of two hundred
 /// seconds of trouble those find more that come in many runs than those that come in a few.
-const LONG_OF: u64 = 16;
+const LONG_RUN_ONE_IN: u64 = 16;
 
 /// The name of [`Script::ownership`] for `--plan`.
-pub(crate) const OWNERSHIP: &str = "ownership";
+pub(crate) const OWNERSHIP_PLAN: &str = "ownership";
 
 /// The intervals between the faults of a random plan, in ms.
 struct FaultIntervals {
@@ -28,15 +28,15 @@ struct FaultIntervals {
     rest: u64,
 }
 
-const SHORT: FaultIntervals = FaultIntervals { all: 4500, one: 200..2500, pause: 200..1500, rest: 500 };
-const LONG: FaultIntervals = FaultIntervals { all: 16_000, one: 200..5000, pause: 300..4000, rest: 2000 };
+const SHORT_INTERVALS: FaultIntervals = FaultIntervals { all: 4500, one: 200..2500, pause: 200..1500, rest: 500 };
+const LONG_INTERVALS: FaultIntervals = FaultIntervals { all: 16_000, one: 200..5000, pause: 300..4000, rest: 2000 };
 
 /// One thing that happens to the nodes at these places.
 #[derive(Clone, PartialEq, Debug)]
 pub(crate) enum FaultAction {
     /// A step of a plan in `cluster/faults`. There, a kill takes the machine down too, and a paused process has its
     /// messages held in both directions.
-    Planned(Action),
+    Planned(PlannedFault),
     /// The process dies, and its machine closes its connections.
     Crash(usize),
     /// The machine dies without closing its connections.
@@ -84,7 +84,7 @@ pub(crate) enum FaultAction {
     /// From now on every other callee rings for seconds.
     RingLong,
     /// All long calls of this kind must have audio now.
-    ExpectAudio(Kind),
+    ExpectAudio(PartyRole),
     /// Whatever passes badly passes well again.
     Heal,
 }
@@ -100,12 +100,12 @@ pub(crate) struct Script {
 
 /// Whether the faults of this seed go on for longer than those of others.
 pub(crate) const fn is_long(seed: u64) -> bool {
-    seed.is_multiple_of(LONG_OF)
+    seed.is_multiple_of(LONG_RUN_ONE_IN)
 }
 
 impl Script {
     /// A plan of `cluster/faults`.
-    pub(crate) fn of_plan(plan: &Plan) -> Self {
+    pub(crate) fn of_plan(plan: &FaultPlan) -> Self {
         let actions = plan.steps.iter().map(|step| (step.at_ms, FaultAction::Planned(step.action.clone()))).collect();
         Self { actions, ends_ms: plan.ends_ms, calm_ms: Some(1500) }
     }
@@ -132,7 +132,7 @@ impl Script {
     /// Drawn from a seed.
     pub(crate) fn drawn(seed: u64, nodes: usize) -> Self {
         let mut rng = StdRng::seed_from_u64(seed ^ 0x5eed_fa17);
-        let rhythm = if is_long(seed) { LONG } else { SHORT };
+        let rhythm = if is_long(seed) { LONG_INTERVALS } else { SHORT_INTERVALS };
         let (mut actions, mut at) = (Vec::new(), 300);
         while at < rhythm.all {
             actions.push((at, draw(&mut rng, nodes)));

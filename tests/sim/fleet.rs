@@ -4,14 +4,14 @@ use crate::clients;
 use crate::clocks::{self, Clock};
 use crate::disks::Disk;
 use crate::event_log::EventLog;
-use crate::ledger::Ledger;
+use crate::operation_history::OperationHistory;
 use crate::receivers;
 use crate::rng::Seed;
 use crate::submissions::Submissions;
-use crate::wire::{Wire, outside};
+use crate::wire::{SimSockets, outside};
 use control::{Control, Machine, ServiceOptions, Services};
 use local_cluster::{Node, Topology};
-use mesh::times::Waits;
+use mesh::timing::SafetyDelays;
 use placement::ClusterChange;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -22,14 +22,14 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
-use switch::Parts;
+use switch::Components;
 use switch::transport;
-use switch::trunks::Standing;
+use switch::trunks::TrunkStatus;
 
 /// Media ports that receive no packets.
-const MEDIA: RangeInclusive<u16> = 20000..=20999;
+const MEDIA_PORTS: RangeInclusive<u16> = 20000..=20999;
 /// The CDR export interval.
-const FILE_EVERY: Duration = Duration::from_secs(2);
+const CDR_EXPORT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The nodes, in the order of the topology.
 pub(crate) struct Fleet {
@@ -42,43 +42,43 @@ pub(crate) struct NodeSlot {
     pub(crate) node: Node,
     /// Its turmoil host address.
     pub(crate) host: IpAddr,
-    pub(crate) running: RefCell<Option<Running>>,
+    pub(crate) running: RefCell<Option<RunningNode>>,
     pub(crate) disk: Disk,
     clock: Cell<Clock>,
     /// The addresses of all others.
     others: Vec<String>,
     number: u64,
     incarnations: Cell<u64>,
-    setup: Setup,
+    setup: NodeSetup,
 }
 
 /// The settings common to all nodes.
 #[derive(Clone)]
-pub(crate) struct Setup {
+pub(crate) struct NodeSetup {
     pub(crate) seed: Seed,
-    pub(crate) waits: Waits,
+    pub(crate) waits: SafetyDelays,
     /// Readers do not confirm with the leader that their tables are current.
     pub(crate) stale_reads: bool,
     /// The directory for the nodes' files.
     pub(crate) folder: PathBuf,
-    pub(crate) ledger: Rc<Ledger>,
+    pub(crate) ledger: Rc<OperationHistory>,
     pub(crate) submissions: Rc<Submissions>,
     pub(crate) event_log: EventLog,
 }
 
 /// A node that runs.
 #[derive(Clone)]
-pub(crate) struct Running {
+pub(crate) struct RunningNode {
     pub(crate) mesh: mesh::Handle,
     pub(crate) tables: raft_store::Handle,
-    pub(crate) parts: Arc<Parts>,
+    pub(crate) parts: Arc<Components>,
     pub(crate) control: Arc<Control>,
     pub(crate) tree: supervise::Tree,
     runtime: tokio::runtime::Handle,
 }
 
 impl Fleet {
-    pub(crate) fn new(topology: Topology, setup: &Setup) -> Self {
+    pub(crate) fn new(topology: Topology, setup: &NodeSetup) -> Self {
         let others = |node: &Node| {
             let others = topology.nodes.iter().filter(|other| other.name != node.name);
             others.map(|other| other.mesh.to_string()).collect()
@@ -102,13 +102,13 @@ impl Fleet {
     }
 
     /// The nodes that run.
-    pub(crate) fn up(&self) -> impl Iterator<Item = (&NodeSlot, Running)> {
+    pub(crate) fn up(&self) -> impl Iterator<Item = (&NodeSlot, RunningNode)> {
         self.seats.iter().filter_map(|seat| seat.running.borrow().clone().map(|running| (&**seat, running)))
     }
 
     /// The node that leads the tables, as the nodes with the newest term have it.
     pub(crate) fn leader(&self) -> Option<String> {
-        let leads = |(seat, running): (&NodeSlot, Running)| {
+        let leads = |(seat, running): (&NodeSlot, RunningNode)| {
             let leadership = running.tables.leadership().borrow().clone();
             leadership.me.then(|| (leadership.term, seat.node.name.clone()))
         };
@@ -133,7 +133,7 @@ impl NodeSlot {
         let (control, tree) = (Arc::clone(services.control()), node.tree().clone());
         let parts = Arc::clone(node.parts());
         let mesh = parts.cluster.mesh().expect("it has one").clone();
-        let running = Running {
+        let running = RunningNode {
             mesh,
             tables: parts.tables.clone(),
             parts,
@@ -151,7 +151,7 @@ impl NodeSlot {
     /// Starts the same tree as the executable, with the history and the event log in memory.
     async fn start(&self, call_path: switch::Options) -> turmoil::Result<(switch::Node, Services)> {
         let (data_dir, storage) = (&call_path.data_dir, self.disk.storage());
-        let traces = switch::trace::disk::Options {
+        let traces = switch::trace::disk::DiskOptions {
             folder: data_dir.join("traces"),
             bytes: 0,
             kept_for: Duration::ZERO,
@@ -184,11 +184,11 @@ impl NodeSlot {
         let mut mesh = mesh::Options::new(&self.node.name, &self.node.site, self.node.mesh);
         let reported = || self.node.join.iter().map(ToString::to_string).collect();
         mesh.join = if self.disk.is_new() { self.others.clone() } else { reported() };
-        mesh.net = Arc::new(Wire);
+        mesh.net = Arc::new(SimSockets);
         mesh.seed = seed;
         mesh.waits = self.setup.waits;
         let sip = transport::Options { udp: self.node.udp.clone(), workers: 1, ..transport::Options::default() };
-        let media = relay::Options { still: true, ..relay::Options::new(vec![self.node.ip()], MEDIA) };
+        let media = relay::Options { still: true, ..relay::Options::new(vec![self.node.ip()], MEDIA_PORTS) };
         switch::Options {
             name: self.node.name.clone(),
             site: self.node.site.clone(),
@@ -202,12 +202,12 @@ impl NodeSlot {
             name_servers: vec![([127, 0, 0, 53], 53).into()],
             mesh: Some(mesh),
             ladder: switch::trace::Options::default(),
-            file_every: FILE_EVERY,
+            file_every: CDR_EXPORT_INTERVAL,
             hep: None,
             otlp: None,
             stir: switch::StirOptions::default(),
             environment: switch::Environment {
-                net: Arc::new(Wire),
+                net: Arc::new(SimSockets),
                 storage: Some(self.disk.storage().node),
                 seed: Some(seed),
             },
@@ -228,7 +228,7 @@ impl NodeSlot {
     }
 }
 
-impl Running {
+impl RunningNode {
     /// Where its tasks run.
     pub(crate) fn runtime(&self) -> tokio::runtime::Handle {
         self.runtime.clone()
@@ -241,7 +241,7 @@ impl Running {
     }
 
     /// A trunk's status on this node.
-    pub(crate) fn standing(&self, trunk: &str) -> Option<Standing> {
+    pub(crate) fn standing(&self, trunk: &str) -> Option<TrunkStatus> {
         self.parts.trunks.standings(&self.tables.view()).into_iter().find(|standing| &*standing.name == trunk)
     }
 

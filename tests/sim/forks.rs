@@ -13,17 +13,17 @@ use std::time::Duration;
 pub(crate) type RunOutput = (String, bool);
 
 /// The last line of a run.
-pub(crate) struct Result {
+pub(crate) struct RunSummary {
     pub(crate) seed: u64,
     pub(crate) passed: bool,
     /// The time of a core that it took; of the first one with what came before.
     pub(crate) took: Duration,
 }
 
-impl Result {
+impl RunSummary {
     const PASSED: &str = "passed";
 
-    /// Reads what [`Result`] shows.
+    /// Reads what [`RunSummary`] shows.
     pub(crate) fn read(line: &str) -> Option<Self> {
         let [seed, word, took]: [&str; 3] =
             line.strip_prefix("seed ")?.split(' ').collect::<Vec<_>>().try_into().ok()?;
@@ -32,7 +32,7 @@ impl Result {
     }
 }
 
-impl std::fmt::Display for Result {
+impl std::fmt::Display for RunSummary {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let word = if self.passed { Self::PASSED } else { "FAILED" };
         write!(f, "seed {} {word} {:.3}", self.seed, self.took.as_secs_f64())
@@ -62,7 +62,7 @@ pub(crate) fn play(
         }
         let (passed, took) = wait(copied)?;
         let own = used(libc::RUSAGE_SELF)?;
-        let result = Result { seed, passed, took: took + own.saturating_sub(before) };
+        let result = RunSummary { seed, passed, took: took + own.saturating_sub(before) };
         before = own;
         writeln!(io::stdout(), "{result}")?;
     }

@@ -5,19 +5,18 @@
 //! A run is a process of its own: libc's clocks and chance are replaced in it (`mad-turmoil`), and nothing that an earlier
 //! run has counted up is there.
 
+mod agent_pool;
 mod channels;
 mod clients;
 mod clocks;
 mod disks;
 mod durations;
 mod event_log;
-mod exchange;
 mod faults;
 mod fleet;
 mod forks;
-mod ledger;
-mod many;
 mod network;
+mod operation_history;
 mod owners;
 mod panics;
 mod parties;
@@ -28,16 +27,17 @@ mod records;
 mod rng;
 mod run;
 mod scenarios;
+mod seed_sweep;
 mod submissions;
 mod suite;
 mod threads;
 mod tree;
 mod wire;
 
-use mesh::times::Waits;
+use mesh::timing::SafetyDelays;
 use raft_rand::SeedableRng;
 use raft_rand::rngs::StdRng;
-use run::Order;
+use run::RunOptions;
 use std::io::Write;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -47,8 +47,8 @@ fn main() -> ExitCode {
     if let Some(seed) = value(&words, "--seed") {
         replay(seed, &words)
     } else if words.iter().any(|word| word == "--many") {
-        let seeds = testkit::seeds(suite::SEEDS);
-        many::play(&seeds, value(&words, "--log"))
+        let seeds = testkit::seeds(suite::DEFAULT_SEEDS);
+        seed_sweep::play(&seeds, value(&words, "--log"))
             .unwrap_or_else(|error| exit_with(&format!("cannot go on: {error}"), 2))
     } else {
         suite::run()
@@ -65,10 +65,10 @@ fn value<'w>(words: &'w [String], key: &str) -> Option<&'w str> {
 fn replay(seed: &str, words: &[String]) -> ExitCode {
     let Ok(seed) = seed.parse() else { return exit_with("--seed takes a number", 2) };
     let has = |word: &str| words.iter().any(|other| other == word);
-    let mut order = Order {
+    let mut order = RunOptions {
         seed,
         plan: value(words, "--plan").map(str::to_owned),
-        waits: Waits::default(),
+        waits: SafetyDelays::default(),
         stale_reads: false,
         most_put_back: false,
         records: has("--records"),
@@ -91,7 +91,7 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
     clocks::begin();
     supervise::simulate_threads(&threads::Coroutines);
     receivers::install();
-    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed % rng::BEGINNINGS));
+    mad_turmoil::rand::set_rng(StdRng::seed_from_u64(seed % rng::FORMATION_SEEDS));
     // A thread of its own: what the standard library draws once a thread comes from the seed, and only the run draws.
     let running = std::thread::spawn(move || {
         let _clocks = mad_turmoil::time::SimClocksGuard::init();
@@ -100,7 +100,7 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
             return exit_with(&run.tree(), 0);
         }
         let mut live = |seed| {
-            let verdict = run.live(&Order { seed, ..order.clone() });
+            let verdict = run.live(&RunOptions { seed, ..order.clone() });
             let (failed, digest) = (!verdict.faults.is_empty(), event_log.digest());
             let past = if quiet && failed { event_log.last_lines() + "\n" } else { String::new() };
             let output = if failed { format!("FAULT {}", verdict.faults.join("\nFAULT ")) } else { verdict.figures };
@@ -110,7 +110,7 @@ fn replay(seed: &str, words: &[String]) -> ExitCode {
             let (output, failed) = live(seed);
             return exit_with(&output, u8::from(failed));
         };
-        let played = forks::play(many::beginning_with(seed, until), &suite::folder(std::process::id()), live);
+        let played = forks::play(seed_sweep::beginning_with(seed, until), &suite::folder(std::process::id()), live);
         played.map_or_else(|error| exit_with(&format!("cannot go on: {error}"), 2), |()| ExitCode::SUCCESS)
     });
     running.join().unwrap_or_else(|_| exit_with(&format!("FAULT {}", panics::take().join("\n")), 1))

@@ -1,23 +1,23 @@
 //! Invariant 2: no shard has two owners in one epoch, and no two nodes act for it at one time.
 
 use crate::fleet::Fleet;
-use placement::{NodeId, SHARDS};
+use placement::{NodeId, SHARD_COUNT};
 use std::collections::BTreeMap;
 
 /// The observations so far.
 #[derive(Default)]
-pub(crate) struct Owners {
+pub(crate) struct OwnershipChecker {
     /// The owner of each shard in each epoch.
     known: BTreeMap<(u16, u32), NodeId>,
     /// The version of each node's view that was looked at last.
     versions: BTreeMap<NodeId, u64>,
 }
 
-impl Owners {
+impl OwnershipChecker {
     /// Looks at all nodes at one moment.
     pub(crate) fn look(&mut self, fleet: &Fleet) -> Vec<String> {
         let mut faults = Vec::new();
-        let mut actors = [None; SHARDS as usize];
+        let mut actors = [None; SHARD_COUNT as usize];
         for (seat, running) in fleet.up() {
             for shard in running.acting() {
                 if let Some(other) = actors[usize::from(shard)].replace(seat.node.name.as_str()) {
@@ -26,7 +26,7 @@ impl Owners {
             }
             let (me, cluster) = (running.mesh.me(), running.tables.cluster());
             if self.versions.insert(me, cluster.version) != Some(cluster.version) {
-                for (number, shard) in (0..SHARDS).zip(cluster.shards()) {
+                for (number, shard) in (0..SHARD_COUNT).zip(cluster.shards()) {
                     let Some(owner) = shard.owner else { continue };
                     let known = *self.known.entry((number, shard.epoch)).or_insert(owner);
                     if known != owner {

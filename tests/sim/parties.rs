@@ -7,7 +7,7 @@ use crate::fleet::Fleet;
 use crate::network::Network;
 use crate::partners::{CARRIER, OFFICE, PBX, THIEF};
 use crate::run::partner;
-use relay::{SessionId, StillSession};
+use relay::{NullSession, SessionId};
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -18,22 +18,22 @@ use std::time::Duration;
 
 /// How long a party may be without audio and BYE on a healthy network: after a takeover a phone behind NAT is
 /// given 90 s to register again.
-pub(crate) const STRANDED: Duration = Duration::from_secs(100);
+pub(crate) const MAX_STRANDED_TIME: Duration = Duration::from_secs(100);
 /// What the thief calls.
 pub(crate) const PREMIUM_NUMBER: &str = "8821300000";
 
 /// Shorter than on a real node, so that partitions outlast it.
 const MEDIA_TIMEOUT: Duration = Duration::from_secs(15);
 /// When a party hangs up by itself whose call died with its node.
-const GIVES_UP: Duration = Duration::from_secs(8);
+const PARTY_HANGUP_DELAY: Duration = Duration::from_secs(8);
 /// An SDP may arrive this long after its sender has died.
-const IN_FLIGHT: Duration = Duration::from_millis(100);
+const MAX_SDP_DELAY: Duration = Duration::from_millis(100);
 
 /// A caller or callee that has a confirmed dialog.
 #[derive(Clone)]
 pub(crate) struct Party {
     pub(crate) call_id: String,
-    pub(crate) kind: Kind,
+    pub(crate) kind: PartyRole,
     /// When its dialog was confirmed.
     pub(crate) connected: Duration,
     /// Where it sends its audio.
@@ -65,7 +65,7 @@ impl fmt::Debug for Party {
 
 /// The role of a party.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum PartyRole {
     /// Hangs up after a few seconds.
     Caller,
     /// A caller on a trunk that stays on the line throughout a scenario.
@@ -77,7 +77,7 @@ pub(crate) enum Kind {
     Callee,
 }
 
-impl Kind {
+impl PartyRole {
     const fn address(self) -> &'static str {
         match self {
             Self::Caller | Self::LongCaller => PBX,
@@ -96,24 +96,24 @@ pub(crate) struct Dialogs {
     /// The parties whose call has ended, and when, by Call-ID.
     pub(crate) ended: RefCell<BTreeMap<String, (Party, Duration)>>,
     /// The callers that have heard ringing and no answer, by Call-ID.
-    pub(crate) unanswered: RefCell<BTreeMap<String, Unanswered>>,
+    pub(crate) unanswered: RefCell<BTreeMap<String, UnansweredCall>>,
 }
 
 /// A call that has rung. Every callee answers, and no caller cancels.
 #[derive(Debug)]
-pub(crate) struct Unanswered {
+pub(crate) struct UnansweredCall {
     pub(crate) node: IpAddr,
     /// From the INVITE to the failure response, if any.
     pub(crate) period: Range<Duration>,
     pub(crate) status: Option<u16>,
 }
 
-pub(crate) type Talking = Rc<Dialogs>;
+pub(crate) type SharedDialogs = Rc<Dialogs>;
 
 /// See the module.
 #[derive(Default)]
-pub(crate) struct Parties {
-    pub(crate) talking: Talking,
+pub(crate) struct PartyChecker {
+    pub(crate) talking: SharedDialogs,
     /// Those that had audio at the last look, and the Call-ID of its sender.
     hearing: BTreeMap<u16, String>,
     /// The times at which a node was down, missed a partner or was told to end its calls.
@@ -134,7 +134,7 @@ pub(crate) struct Parties {
     troubles: Vec<Range<Duration>>,
 }
 
-impl Parties {
+impl PartyChecker {
     /// The process of a node has ended.
     pub(crate) fn note_death(&mut self, node: IpAddr, now: Duration) {
         self.deaths.insert(node, now);
@@ -148,7 +148,7 @@ impl Parties {
 
     /// Whether a node had such an outage.
     pub(crate) fn had_outage(&self, node: IpAddr, period: &Range<Duration>) -> bool {
-        self.outages.range((node, period.start.saturating_sub(IN_FLIGHT))..=(node, period.end)).next().is_some()
+        self.outages.range((node, period.start.saturating_sub(MAX_SDP_DELAY))..=(node, period.end)).next().is_some()
     }
 
     /// The calls that failed or were hung up although no party wanted that, and their nodes reached both parties.
@@ -160,10 +160,10 @@ impl Parties {
             let peer = party.peer.as_ref().or_else(caller).and_then(|peer| ended.get(peer));
             let mut both = std::iter::once(party).chain(peer.map(|(peer, _)| peer));
             let is_excused = |it: &Party| {
-                it.kind == Kind::Thief || it.nodes.iter().any(|node| self.had_outage(*node, &(it.invited..*end)))
+                it.kind == PartyRole::Thief || it.nodes.iter().any(|node| self.had_outage(*node, &(it.invited..*end)))
             };
             party.is_cut
-                && peer.is_none_or(|(peer, peer_end)| peer.is_cut || *peer_end > *end + IN_FLIGHT)
+                && peer.is_none_or(|(peer, peer_end)| peer.is_cut || *peer_end > *end + MAX_SDP_DELAY)
                 && !both.any(is_excused)
         };
         let cut = ended.values().filter(is_harmed).map(|(party, end)| format!("hung up at {end:?}: {party:?}"));
@@ -205,14 +205,12 @@ impl Parties {
             }
             let silence = now.saturating_sub(party.heard.max(self.impaired));
             // A call can die with its node: its backup failed too, or only that node could pass the party's NAT.
-            if self
-                .deaths
-                .get(&party.target.ip())
-                .is_some_and(|died| *died + IN_FLIGHT >= party.peer.as_ref().map_or(party.invited, |_| party.signalled))
-            {
-                party.gives_up = silence > GIVES_UP;
-            } else if silence > STRANDED {
-                faults.push(format!("neither audio nor a BYE for {STRANDED:?}: {party:?}"));
+            if self.deaths.get(&party.target.ip()).is_some_and(|died| {
+                *died + MAX_SDP_DELAY >= party.peer.as_ref().map_or(party.invited, |_| party.signalled)
+            }) {
+                party.gives_up = silence > PARTY_HANGUP_DELAY;
+            } else if silence > MAX_STRANDED_TIME {
+                faults.push(format!("neither audio nor a BYE for {MAX_STRANDED_TIME:?}: {party:?}"));
             }
         }
         self.looked = now;
@@ -225,7 +223,7 @@ impl Parties {
         self.hearing.clear();
         for (seat, running) in fleet.up() {
             let reaches = |party: &Party| network.reaches(fleet.place(&seat.node.name), partner(party.kind.address()));
-            for StillSession { id, local, remote_ports, awaits_quiet } in running.parts.relay.still_sessions() {
+            for NullSession { id, local, remote_ports, awaits_quiet } in running.parts.relay.still_sessions() {
                 let sends = |port: &u16, side: usize| {
                     talking.get(port).is_some_and(|it| it.target == local[side] && reaches(it))
                 };
@@ -262,7 +260,7 @@ impl Parties {
     }
 
     /// A fault unless `count` callers of this kind have audio.
-    pub(crate) fn expect(&self, kind: Kind, count: usize) -> Option<String> {
+    pub(crate) fn expect(&self, kind: PartyRole, count: usize) -> Option<String> {
         let talking = self.talking.up.borrow();
         let of_kind = || talking.iter().filter(|(_, party)| party.kind == kind);
         let silent: Vec<_> = of_kind().filter(|(port, _)| !self.hearing.contains_key(port)).collect();

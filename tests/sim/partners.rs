@@ -1,7 +1,7 @@
 //! A PBX that calls at every node, an office whose phones are behind NAT, and a carrier that answers.
 
-use crate::exchange::Exchange;
-use crate::parties::{Kind, Talking};
+use crate::agent_pool::AgentPool;
+use crate::parties::{PartyRole, SharedDialogs};
 use crate::rng::{Seed, SeededRng};
 use rand::Rng;
 use rand::seq::IndexedRandom;
@@ -26,9 +26,9 @@ pub(crate) const OFFICE_USERS: [&str; 5] = ["desk0", "desk1", "desk2", "desk3", 
 /// The account that pays for all honest calls.
 pub(crate) const ACCOUNT: &str = "acme";
 /// The account of the thief's PBX.
-pub(crate) const STOLEN: &str = "stolen";
+pub(crate) const STOLEN_ACCOUNT: &str = "stolen";
 /// Long calls go here, by a trunk without a limit.
-const ABROAD: &str = "+33123456789";
+const LONG_CALL_NUMBER: &str = "+33123456789";
 /// Channels of the carrier's trunk in the whole cluster.
 pub(crate) const CHANNELS: u32 = 12;
 
@@ -182,8 +182,8 @@ impl Load {
 }
 
 /// Answers every call.
-pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: Talking) -> turmoil::Result {
-    let (mut exchange, at) = (Exchange::new(CARRIER, talking)?, CARRIER.parse()?);
+pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: SharedDialogs) -> turmoil::Result {
+    let (mut exchange, at) = (AgentPool::new(CARRIER, talking)?, CARRIER.parse()?);
     let mut rng = SeededRng::new(seed, 0xca22);
     let mut callee = |from| {
         let rings_long = load.rings_long.get() && rng.now().random_bool(0.5);
@@ -200,14 +200,14 @@ pub(crate) async fn carrier(seed: Seed, load: Rc<Load>, talking: Talking) -> tur
 }
 
 /// Calls at nodes drawn from a seed.
-pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talking: SharedDialogs) -> turmoil::Result {
     let (mut callers, at) = (Callers::new(PBX, talking)?, PBX.parse()?);
     let mut rng = SeededRng::new(seed, 0xca11);
     let mut next = tokio::time::Instant::now();
     loop {
         if callers.work(Some(next), &load).await {
             for node in &nodes {
-                callers.call(&load, Agent::new(at, *node, load.script()), Kind::LongCaller, ABROAD);
+                callers.call(&load, Agent::new(at, *node, load.script()), PartyRole::LongCaller, LONG_CALL_NUMBER);
             }
         }
         if tokio::time::Instant::now() >= next {
@@ -215,27 +215,32 @@ pub(crate) async fn pbx(nodes: Vec<SocketAddr>, seed: Seed, load: Rc<Load>, talk
                 + Duration::from_millis(rng.now().random_range(load.pause_ms.borrow().clone()));
             let hangup = Some(Duration::from_millis(rng.now().random_range(load.lasts_ms.borrow().clone())));
             let node = *nodes.choose(rng.now()).expect("nodes");
-            callers.call(&load, Agent::new(at, node, Script { hangup, ..load.script() }), Kind::Caller, "442071230000");
+            callers.call(
+                &load,
+                Agent::new(at, node, Script { hangup, ..load.script() }),
+                PartyRole::Caller,
+                "442071230000",
+            );
         }
     }
 }
 
 /// Places long calls only.
-pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+pub(crate) async fn office(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: SharedDialogs) -> turmoil::Result {
     let (mut callers, at) = (Callers::new(OFFICE, talking)?, OFFICE_LAN.parse::<SocketAddr>()?);
     loop {
         if callers.work(None, &load).await {
             for ((node, user), port) in nodes.iter().zip(OFFICE_USERS).zip(at.port()..) {
                 let at = SocketAddr::new(at.ip(), port);
                 let script = Script { user, password: Some((user, user)), ..load.script() };
-                callers.call(&load, Agent::new(at, *node, script), Kind::NatCaller, ABROAD);
+                callers.call(&load, Agent::new(at, *node, script), PartyRole::NatCaller, LONG_CALL_NUMBER);
             }
         }
     }
 }
 
 /// Calls a premium number at each node in turn, whether or not the calls are rejected.
-pub(crate) async fn thief(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talking) -> turmoil::Result {
+pub(crate) async fn thief(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: SharedDialogs) -> turmoil::Result {
     let (mut callers, at) = (Callers::new(THIEF, talking)?, THIEF.parse()?);
     for node in nodes.iter().cycle() {
         let next = tokio::time::Instant::now() + Duration::from_secs(2);
@@ -243,7 +248,7 @@ pub(crate) async fn thief(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talki
             callers.work(Some(next), &load).await;
         }
         if load.is_stealing.get() {
-            callers.call(&load, Agent::new(at, *node, load.script()), Kind::Thief, crate::parties::PREMIUM_NUMBER);
+            callers.call(&load, Agent::new(at, *node, load.script()), PartyRole::Thief, crate::parties::PREMIUM_NUMBER);
         }
     }
     Ok(())
@@ -251,18 +256,18 @@ pub(crate) async fn thief(nodes: Vec<SocketAddr>, load: Rc<Load>, talking: Talki
 
 /// A partner that places calls.
 struct Callers {
-    exchange: Exchange,
+    exchange: AgentPool,
     /// Calls whose final response has been counted.
     counted: HashSet<String>,
     has_long_calls: bool,
 }
 
 impl Callers {
-    fn new(at: &str, talking: Talking) -> turmoil::Result<Self> {
-        Ok(Self { exchange: Exchange::new(at, talking)?, counted: HashSet::new(), has_long_calls: false })
+    fn new(at: &str, talking: SharedDialogs) -> turmoil::Result<Self> {
+        Ok(Self { exchange: AgentPool::new(at, talking)?, counted: HashSet::new(), has_long_calls: false })
     }
 
-    fn call(&mut self, load: &Load, mut agent: Agent, kind: Kind, number: &str) {
+    fn call(&mut self, load: &Load, mut agent: Agent, kind: PartyRole, number: &str) {
         load.offered.set(load.offered.get() + 1);
         agent.name = load.offered.get().to_string();
         self.exchange.call(agent, kind, number);
@@ -272,7 +277,7 @@ impl Callers {
     async fn work(&mut self, until: Option<tokio::time::Instant>, load: &Load) -> bool {
         self.exchange.wait(until).await;
         let wanted = load.long_calls.get();
-        self.exchange.work(|_| None, |kind| matches!(kind, Kind::LongCaller | Kind::NatCaller) && !wanted);
+        self.exchange.work(|_| None, |kind| matches!(kind, PartyRole::LongCaller | PartyRole::NatCaller) && !wanted);
         self.count(load);
         !std::mem::replace(&mut self.has_long_calls, wanted) && wanted
     }

@@ -2,7 +2,7 @@
 //! is wrong.
 
 use crate::rng::{Seed, SeededRng};
-use crate::wire::Datagram;
+use crate::wire::SimUdpSocket;
 use rand::seq::{IndexedRandom, IteratorRandom};
 use sip::digest::Challenge;
 use sip::{Builder, Message, Method, Name};
@@ -11,18 +11,18 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::time::Duration;
-use switch::transport::net::Datagrams;
+use switch::transport::net::DatagramSocket;
 
 /// The phones' address.
 pub(crate) const PHONES: &str = "127.0.9.30:5060";
 /// How many there are.
-pub(crate) const COUNT: usize = 8;
+pub(crate) const PHONE_COUNT: usize = 8;
 /// Between two registrations, and between the last ones.
-const PAUSE: Duration = Duration::from_millis(50);
-const SOON: Duration = Duration::from_millis(4);
+const REGISTER_INTERVAL: Duration = Duration::from_millis(50);
+const FINAL_REGISTER_INTERVAL: Duration = Duration::from_millis(4);
 /// When a request is sent again, and how often before another node is tried.
-const AGAIN: Duration = Duration::from_millis(500);
-const TRIES: usize = 6;
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
+const MAX_TRANSMISSIONS: usize = 6;
 
 /// The phones' instructions, and their results.
 #[derive(Default)]
@@ -38,7 +38,7 @@ pub(crate) struct Phones {
 pub(crate) fn tables() -> String {
     let row =
         |phone| format!("[[user]]\nname = \"{}\"\naccount = \"acme\"\npassword = \"{}\"\n", name(phone), name(phone));
-    (0..COUNT).map(row).collect()
+    (0..PHONE_COUNT).map(row).collect()
 }
 
 pub(crate) fn name(phone: usize) -> String {
@@ -47,16 +47,17 @@ pub(crate) fn name(phone: usize) -> String {
 
 /// The host.
 pub(crate) async fn live(nodes: Vec<SocketAddr>, seed: Seed, phones: Rc<Phones>) -> turmoil::Result {
-    let socket = Datagram::bind(PHONES.parse()?)?;
+    let socket = SimUdpSocket::bind(PHONES.parse()?)?;
     let mut rng = SeededRng::new(seed, 0xb0b);
     let mut turn = 0;
     loop {
         let settles = phones.settle.get();
-        tokio::time::sleep(if settles { SOON } else { PAUSE }).await;
+        tokio::time::sleep(if settles { FINAL_REGISTER_INTERVAL } else { REGISTER_INTERVAL }).await;
         if !phones.register.get() {
             continue;
         }
-        let waiting = (0..COUNT).map(name).filter(|name| !settles || !phones.registered.borrow().contains_key(name));
+        let waiting =
+            (0..PHONE_COUNT).map(name).filter(|name| !settles || !phones.registered.borrow().contains_key(name));
         let Some(phone) = waiting.choose(rng.now()) else { continue };
         turn += 1;
         let node = *nodes.choose(rng.now()).expect("nodes");
@@ -68,7 +69,7 @@ pub(crate) async fn live(nodes: Vec<SocketAddr>, seed: Seed, phones: Rc<Phones>)
 }
 
 /// Whether it was taken. All of a phone are one Call-ID with a CSeq that rises, so one that comes late changes nothing.
-async fn register(socket: &Datagram, node: SocketAddr, phone: &str, contact: &str, turn: u32) -> bool {
+async fn register(socket: &SimUdpSocket, node: SocketAddr, phone: &str, contact: &str, turn: u32) -> bool {
     let uri = format!("sip:{node}");
     let mut challenge: Option<Challenge> = None;
     for cseq in [2 * turn, 2 * turn + 1] {
@@ -94,13 +95,13 @@ async fn register(socket: &Datagram, node: SocketAddr, phone: &str, contact: &st
 }
 
 /// Sends until an answer to this very request comes.
-async fn ask(socket: &Datagram, node: SocketAddr, request: &[u8], cseq: u32) -> Option<Message> {
+async fn ask(socket: &SimUdpSocket, node: SocketAddr, request: &[u8], cseq: u32) -> Option<Message> {
     let sent = Message::parse(request.to_vec().into()).ok()?;
     let mut buffer = [0; 4096];
-    for _ in 0..TRIES {
+    for _ in 0..MAX_TRANSMISSIONS {
         // A lost one is sent again.
         let _ = socket.try_send(request, node);
-        let until = tokio::time::Instant::now() + AGAIN;
+        let until = tokio::time::Instant::now() + RETRANSMIT_INTERVAL;
         loop {
             let readable = std::future::poll_fn(|cx| socket.poll_readable(cx));
             if tokio::time::timeout_at(until, readable).await.is_err() {

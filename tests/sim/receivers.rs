@@ -1,6 +1,6 @@
 //! The servers outside the cluster: a CDR sink, a webhook and a mail server. Every node reaches them without delay.
 
-use cdr_sinks::{Kind, SinkConfig};
+use cdr_sinks::{SinkConfig, SinkType};
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::io;
@@ -16,13 +16,13 @@ pub(crate) const SINK: &str = "billing";
 /// Signs the requests to the sink and the webhook.
 pub(crate) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// One in this many HTTP requests is refused.
-const REFUSED: u64 = 11;
+const REFUSE_ONE_IN: u64 = 11;
 /// The mail server's time per reply, during which its client may fail.
-const REPLY: Duration = Duration::from_millis(40);
+const SMTP_REPLY_DELAY: Duration = Duration::from_millis(40);
 
 /// What the servers have accepted.
 #[derive(Default)]
-pub(crate) struct Received {
+pub(crate) struct Deliveries {
     /// The IDs of the CDRs in the sink.
     pub(crate) cdrs: BTreeSet<String>,
     /// The IDs of the webhook's events.
@@ -32,9 +32,9 @@ pub(crate) struct Received {
     requests: u64,
 }
 
-pub(crate) fn received() -> MutexGuard<'static, Received> {
-    static RECEIVED: LazyLock<Mutex<Received>> = LazyLock::new(Mutex::default);
-    RECEIVED.lock().unwrap_or_else(PoisonError::into_inner)
+pub(crate) fn received() -> MutexGuard<'static, Deliveries> {
+    static DELIVERIES: LazyLock<Mutex<Deliveries>> = LazyLock::new(Mutex::default);
+    DELIVERIES.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// From now on, no HTTP or SMTP client of this process opens a socket.
@@ -49,7 +49,7 @@ pub(crate) fn install() {
 
 pub(crate) fn sink() -> SinkConfig {
     let (name, secret) = (Some(SINK.to_owned()), Some(SECRET.to_owned()));
-    SinkConfig { kind: Kind::Http, url: "http://127.0.9.80/cdrs".to_owned(), name, secret, ca: None }
+    SinkConfig { kind: SinkType::Http, url: "http://127.0.9.80/cdrs".to_owned(), name, secret, ca: None }
 }
 
 /// The rows of the webhook and the mailer.
@@ -64,7 +64,7 @@ fn serve_http(request: Request<SendBody<'_>>, _: MiddlewareNext<'_>) -> Result<R
     let ((head, body), mut received) = (request.into_parts(), received());
     let respond = |status: u16| Ok(Response::builder().status(status).body(Body::builder().data(""))?);
     received.requests += 1;
-    if received.requests.is_multiple_of(REFUSED) {
+    if received.requests.is_multiple_of(REFUSE_ONE_IN) {
         return respond(503);
     }
     if head.uri.path() == "/cdrs" {
@@ -97,7 +97,7 @@ async fn serve_smtp(mut stream: BufReader<DuplexStream>) -> io::Result<()> {
             }
             _ => "250 ok\r\n",
         };
-        tokio::time::sleep(REPLY).await;
+        tokio::time::sleep(SMTP_REPLY_DELAY).await;
         stream.write_all(reply.as_bytes()).await?;
     }
     Ok(())

@@ -7,7 +7,7 @@ use std::cell::Cell;
 use std::rc::Rc;
 
 /// How many beginnings there are. Seeds that leave the same remainder have the same.
-pub(crate) const BEGINNINGS: u64 = 250;
+pub(crate) const FORMATION_SEEDS: u64 = 250;
 
 /// See the module. A clone is the same one.
 #[derive(Clone, Debug)]
@@ -16,7 +16,7 @@ pub(crate) struct Seed(Rc<Cell<u64>>);
 impl Seed {
     /// That of the beginning of a run.
     pub(crate) fn of_beginning(seed: u64) -> Self {
-        Self(Rc::new(Cell::new(seed % BEGINNINGS)))
+        Self(Rc::new(Cell::new(seed % FORMATION_SEEDS)))
     }
 
     pub(crate) fn get(&self) -> u64 {

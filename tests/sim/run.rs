@@ -4,16 +4,16 @@ mod actions;
 mod health;
 mod services;
 
-use crate::channels::Channels;
+use crate::channels::ChannelChecker;
 use crate::disks;
 use crate::durations;
 use crate::event_log::{self, EventLog};
 use crate::faults::{self, Script};
-use crate::fleet::{Fleet, NodeSlot, Setup};
-use crate::ledger::Ledger;
+use crate::fleet::{Fleet, NodeSetup, NodeSlot};
 use crate::network::Network;
-use crate::owners::Owners;
-use crate::parties::{Parties, STRANDED};
+use crate::operation_history::OperationHistory;
+use crate::owners::OwnershipChecker;
+use crate::parties::{MAX_STRANDED_TIME, PartyChecker};
 use crate::partners::{self, CARRIER, CHANNELS, Load, OFFICE, PBX, THIEF};
 use crate::phones::{self, PHONES, Phones};
 use crate::records;
@@ -22,7 +22,7 @@ use crate::scenarios::Scenario;
 use crate::suite;
 use crate::wire::outside;
 use local_cluster::{Topology, bundled};
-use mesh::times::Waits;
+use mesh::timing::SafetyDelays;
 use placement::shard_of;
 use raft_rand::SeedableRng;
 use std::collections::BTreeSet;
@@ -32,34 +32,34 @@ use std::time::Duration;
 use turmoil::Sim;
 
 /// The duration of one simulation step.
-const TICK: Duration = Duration::from_millis(4);
+const STEP_DURATION: Duration = Duration::from_millis(4);
 /// The maximum latency within a site, and between sites unless a fault changes it.
-const NEAR_MS: u64 = 1;
-const FAR_MS: u64 = 30;
-/// See [`NEAR_MS`], of those to and from partners and phones.
-const OUTSIDE_MS: u64 = 40;
+const INTRA_SITE_LATENCY_MS: u64 = 1;
+const INTER_SITE_LATENCY_MS: u64 = 30;
+/// See [`INTRA_SITE_LATENCY_MS`], of those to and from partners and phones.
+const EXTERNAL_LATENCY_MS: u64 = 40;
 /// The timeout for the cluster to form, and to recover after the last fault.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const HEALTH_TIMEOUT: Duration = Duration::from_secs(60);
 /// An unanswered request times out within this time (RFC 3261 §17.1.2.2).
-const SILENCE: Duration = Duration::from_secs(40);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(40);
 /// The timeout for CDRs to reach a file. Those that wait for a failed node are excluded.
-const WRITTEN: Duration = Duration::from_secs(15);
+const CDR_TIMEOUT: Duration = Duration::from_secs(15);
 /// This long after a failure, new calls are replicated again.
-const REPLICATED: Duration = Duration::from_secs(3);
+const REPLICATION_GRACE: Duration = Duration::from_secs(3);
 /// The interval for checking shard owners. Two nodes that serve one shard would do so for longer.
-const GLANCE: Duration = Duration::from_millis(10);
+const OWNER_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 /// The interval for the more expensive checks.
-const OFTEN: Duration = Duration::from_millis(200);
+const FULL_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The polling interval for awaited conditions.
-const SOON: Duration = Duration::from_millis(40);
+const POLL_INTERVAL: Duration = Duration::from_millis(40);
 
 /// The parameters of a run.
 #[derive(Clone, Debug)]
-pub(crate) struct Order {
+pub(crate) struct RunOptions {
     pub(crate) seed: u64,
     /// A plan of `cluster/faults`; drawn from the seed without one.
     pub(crate) plan: Option<String>,
-    pub(crate) waits: Waits,
+    pub(crate) waits: SafetyDelays,
     pub(crate) stale_reads: bool,
     /// Most disks are put back at once.
     pub(crate) most_put_back: bool,
@@ -67,7 +67,7 @@ pub(crate) struct Order {
     pub(crate) records: bool,
 }
 
-impl Order {
+impl RunOptions {
     fn scenario(&self) -> Option<Scenario> {
         Scenario::of(self.plan.as_deref(), self.seed)
     }
@@ -84,12 +84,12 @@ pub(crate) struct Run<'s> {
     sim: Sim<'s>,
     fleet: Fleet,
     network: Network,
-    owners: Owners,
-    channels: Channels,
-    parties: Parties,
+    owners: OwnershipChecker,
+    channels: ChannelChecker,
+    parties: PartyChecker,
     load: Rc<Load>,
     phones: Rc<Phones>,
-    setup: Setup,
+    setup: NodeSetup,
     /// The nodes that the plan has killed or paused.
     affected: Vec<String>,
     /// Some node gets no heartbeats from another, or no lease after messages were lost. turmoil's TCP does not
@@ -103,23 +103,23 @@ pub(crate) struct Run<'s> {
 }
 
 /// The first seed with eight nodes, whose non-voters send slow heartbeats.
-const LARGE_FROM: u64 = 1_000_000;
+const FIRST_LARGE_SEED: u64 = 1_000_000;
 
 /// A cluster forms, without faults and by the seed that this run shares with others.
-pub(crate) fn form(order: &Order, event_log: &EventLog) -> Run<'static> {
-    let is_drawn = order.plan.as_deref().is_none_or(|plan| [disks::PLAN, faults::OWNERSHIP].contains(&plan))
+pub(crate) fn form(order: &RunOptions, event_log: &EventLog) -> Run<'static> {
+    let is_drawn = order.plan.as_deref().is_none_or(|plan| [disks::PLAN_NAME, faults::OWNERSHIP_PLAN].contains(&plan))
         || order.scenario().is_some();
     let topology = match order.seed {
-        LARGE_FROM.. if is_drawn => of_sites("eight-nodes", [3, 3, 2]),
+        FIRST_LARGE_SEED.. if is_drawn => of_sites("eight-nodes", [3, 3, 2]),
         seed if is_drawn && seed.is_multiple_of(10) => of_sites("five-nodes", [2, 2, 1]),
         _ => three_nodes(),
     };
-    let setup = Setup {
+    let setup = NodeSetup {
         seed: Seed::of_beginning(order.seed),
         waits: order.waits,
         stale_reads: order.stale_reads,
         folder: suite::folder(std::process::id()),
-        ledger: Rc::new(Ledger::default()),
+        ledger: Rc::new(OperationHistory::default()),
         submissions: Rc::default(),
         event_log: event_log.clone(),
     };
@@ -154,12 +154,12 @@ fn of_sites(name: &str, sizes: [u8; 3]) -> Topology {
 }
 
 impl Run<'_> {
-    fn new(topology: Topology, setup: Setup) -> Self {
+    fn new(topology: Topology, setup: NodeSetup) -> Self {
         let mut builder = turmoil::Builder::new();
         builder
             .rng_seed(setup.seed.get())
-            .tick_duration(TICK)
-            .max_message_latency(Duration::from_millis(OUTSIDE_MS))
+            .tick_duration(STEP_DURATION)
+            .max_message_latency(Duration::from_millis(EXTERNAL_LATENCY_MS))
             .simulation_duration(Duration::from_secs(1_000_000))
             // turmoil never frees the port of a refused connection, and a long partition refuses over 100 a second.
             .ephemeral_ports(10_000..=u16::MAX)
@@ -174,7 +174,7 @@ impl Run<'_> {
         }
         let load = Rc::new(Load::new());
         let nodes = fleet.topology.nodes.iter().filter_map(|node| node.udp.first().copied()).collect::<Vec<_>>();
-        let parties = Parties::default();
+        let parties = PartyChecker::default();
         let shared = || (nodes.clone(), setup.seed.clone(), Rc::clone(&load), Rc::clone(&parties.talking));
         let (called, seed, offers, talking) = shared();
         sim.host(partner(PBX), move || partners::pbx(called.clone(), seed.clone(), offers.clone(), talking.clone()));
@@ -208,17 +208,17 @@ impl Run<'_> {
             glanced,
             faults,
         };
-        run.delay(FAR_MS);
+        run.delay(INTER_SITE_LATENCY_MS);
         run
     }
 
     /// Goes on by its own seed, to its end or to the first fault.
-    pub(crate) fn live(&mut self, order: &Order) -> Verdict {
+    pub(crate) fn live(&mut self, order: &RunOptions) -> Verdict {
         self.setup.seed.set(order.seed);
         *mad_turmoil::rand::get_rng() = raft_rand::rngs::StdRng::seed_from_u64(order.seed);
         let nodes = self.fleet.seats.len();
         // Of the drawn runs each eighth is one.
-        let about_disks = order.plan.as_deref().map_or(order.seed % 8 == 1, |plan| plan == disks::PLAN);
+        let about_disks = order.plan.as_deref().map_or(order.seed % 8 == 1, |plan| plan == disks::PLAN_NAME);
         let sites: Vec<&str> = self.fleet.topology.nodes.iter().map(|node| &*node.site).collect();
         let scenario = order.scenario();
         let script = match (scenario, &order.plan) {
@@ -226,7 +226,7 @@ impl Run<'_> {
             _ if about_disks => disks::script(order.seed, nodes),
             (Some(scenario), _) => scenario.script(order.seed, &sites),
             (None, None) => Script::drawn(order.seed, nodes),
-            (None, Some(name)) if name == faults::OWNERSHIP => Script::ownership(nodes),
+            (None, Some(name)) if name == faults::OWNERSHIP_PLAN => Script::ownership(nodes),
             (None, Some(name)) => {
                 Script::of_plan(&bundled::fault(name).expect("readable").expect("a plan of this name"))
             }
@@ -250,7 +250,7 @@ impl Run<'_> {
             self.restart();
         }
         let (folder, nodes) = (self.setup.folder.clone(), if keeps_all { nodes } else { 0 });
-        let written = self.sim.elapsed() + if keeps_all { SILENCE } else { WRITTEN };
+        let written = self.sim.elapsed() + if keeps_all { TRANSACTION_TIMEOUT } else { CDR_TIMEOUT };
         let has_written = |run: &mut Self| run.fleet.up().count() >= nodes && run.has_written(written);
         if (about_disks || keeps_all) && self.until("the records are in files", has_written) {
             let rows = records::rows(&folder);
@@ -286,7 +286,8 @@ impl Run<'_> {
     fn calls_with_cdr(&self, scenario: Option<Scenario>) -> BTreeSet<String> {
         let mut calls = self.load.connected.borrow().clone();
         if scenario.is_some() {
-            let is_calm = |at: Duration| self.parties.trouble_within(at.saturating_sub(REPLICATED)..at).is_zero();
+            let is_calm =
+                |at: Duration| self.parties.trouble_within(at.saturating_sub(REPLICATION_GRACE)..at).is_zero();
             calls.extend(self.load.rang.borrow().iter().filter(|(_, at)| is_calm(**at)).map(|(call, _)| call.clone()));
         }
         calls
@@ -319,8 +320,9 @@ impl Run<'_> {
         if self.load.long_calls.get() {
             // Before a node is killed, which would excuse a silence.
             let since = self.sim.elapsed();
-            well &=
-                self.within(STRANDED + SILENCE, "every party has audio or a BYE", |run| run.parties.have_audio(since));
+            well &= self.within(MAX_STRANDED_TIME + TRANSACTION_TIMEOUT, "every party has audio or a BYE", |run| {
+                run.parties.have_audio(since)
+            });
             self.load.long_calls.set(false);
         }
         self.load.press();
@@ -328,7 +330,8 @@ impl Run<'_> {
         let carries = well && self.until("every channel is used again", Self::uses_all);
         self.load.ease();
         let goes_on = carries
-            && self.until("every phone is registered", |run| run.phones.registered.borrow().len() == phones::COUNT);
+            && self
+                .until("every phone is registered", |run| run.phones.registered.borrow().len() == phones::PHONE_COUNT);
         if !goes_on {
             return;
         }
@@ -369,7 +372,7 @@ impl Run<'_> {
 
     /// Whether every call comes to its end, at the nodes and at its parties, and leaves nothing behind.
     fn rests(&mut self) -> bool {
-        self.within(STRANDED + SILENCE, "no call has left anything behind", |run| {
+        self.within(MAX_STRANDED_TIME + TRANSACTION_TIMEOUT, "no call has left anything behind", |run| {
             // An undecided call keeps its replica until its node returns.
             let undecided = run.fleet.up().map(|(_, node)| node.parts.calls.undecided_len()).sum();
             run.parties.talking.up.borrow().is_empty() && run.fleet.up().all(|(_, node)| node.is_at_rest(undecided))
@@ -382,7 +385,7 @@ impl Run<'_> {
 
     /// Steps until it is so; a fault if that takes too long.
     fn until(&mut self, what: &str, is_so: impl FnMut(&mut Self) -> bool) -> bool {
-        self.within(TIMEOUT, what, is_so)
+        self.within(HEALTH_TIMEOUT, what, is_so)
     }
 
     fn within(&mut self, limit: Duration, what: &str, mut is_so: impl FnMut(&mut Self) -> bool) -> bool {
@@ -390,7 +393,7 @@ impl Run<'_> {
         let mut next = self.sim.elapsed();
         while self.faults.is_empty() {
             if self.sim.elapsed() >= next {
-                next = self.sim.elapsed() + SOON;
+                next = self.sim.elapsed() + POLL_INTERVAL;
                 if is_so(self) {
                     self.note(format_args!("-- {what}"));
                     return true;
@@ -412,7 +415,7 @@ impl Run<'_> {
             || self.network.is_impaired()
             || self.fleet.seats.iter().any(|seat| seat.running.borrow().is_none())
         {
-            self.parties.note_trouble(self.sim.elapsed()..self.sim.elapsed() + TICK);
+            self.parties.note_trouble(self.sim.elapsed()..self.sim.elapsed() + STEP_DURATION);
         }
         if let Err(error) = self.sim.step() {
             self.faults.push(format!("a node has ended: {error}"));
@@ -421,12 +424,12 @@ impl Run<'_> {
         self.faults.extend(crate::panics::take());
         self.faults.extend(self.setup.ledger.faults());
         self.faults.extend(self.load.faults.take());
-        if self.sim.elapsed() >= self.glanced + GLANCE {
+        if self.sim.elapsed() >= self.glanced + OWNER_CHECK_INTERVAL {
             self.glanced = self.sim.elapsed();
             self.faults.extend(self.owners.look(&self.fleet));
             self.faults.extend(self.channels.look(&self.fleet, "carrier", CHANNELS));
         }
-        if self.sim.elapsed() >= self.looked + OFTEN {
+        if self.sim.elapsed() >= self.looked + FULL_CHECK_INTERVAL {
             self.looked = self.sim.elapsed();
             self.faults.extend(self.parties.look(&self.fleet, &self.network, self.looked));
             self.has_silent_link = self.fleet.up().any(|(_, node)| {
@@ -466,7 +469,7 @@ impl Run<'_> {
 
     /// For the report of what never came.
     fn describe(&self) -> String {
-        let line = |(seat, running): (&NodeSlot, crate::fleet::Running)| {
+        let line = |(seat, running): (&NodeSlot, crate::fleet::RunningNode)| {
             let leadership = running.tables.leadership().borrow().clone();
             format!(
                 "{}: leased {}, acts for {}, {:?}, leader {:?} in term {}, revision {}, peers {:?}",
@@ -488,7 +491,7 @@ impl Run<'_> {
             let contact = self.phones.registered.borrow().get(&phone).cloned();
             format!("{phone}: at {contact:?}, known: {known:?}, shard {shard}: {place:?}")
         };
-        let phones = (0..phones::COUNT).map(phones::name).map(phone);
+        let phones = (0..phones::PHONE_COUNT).map(phones::name).map(phone);
         let parties = format!("parties whose call is up: {:?}", self.parties.talking.up.borrow().values());
         self.fleet.up().map(line).chain(phones).chain([parties]).collect::<Vec<_>>().join("\n")
     }

@@ -1,14 +1,14 @@
 //! Scripts about one kind of trouble. Long calls are up throughout, and callees ring for seconds.
 
 use crate::faults::{FaultAction, Script};
-use crate::parties::Kind;
+use crate::parties::PartyRole;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 /// When the trouble begins, in ms: the long calls are up and replicated by then.
-const BEGINS: u64 = 2000;
+const FAULT_START_MS: u64 = 2000;
 /// Of this many seeds with partitions one has a partition of minutes.
-const LONG_OF: u64 = 13;
+const LONG_PARTITION_ONE_IN: u64 = 13;
 const THREE_WEEKS_MS: i64 = 21 * 86_400_000;
 
 /// See the module.
@@ -69,7 +69,7 @@ impl Scenario {
     pub(crate) fn script(self, seed: u64, sites: &[&str]) -> Script {
         let mut rng = StdRng::seed_from_u64(seed ^ 0x5ce0_a210);
         let mut actions = match self {
-            Self::Partitions => partitions(&mut rng, sites, seed.is_multiple_of(LONG_OF)),
+            Self::Partitions => partitions(&mut rng, sites, seed.is_multiple_of(LONG_PARTITION_ONE_IN)),
             Self::Island => island(&mut rng, sites),
             Self::Flapping => flapping(&mut rng, sites),
             Self::LateReturn => late_return(&mut rng, sites.len()),
@@ -79,7 +79,9 @@ impl Scenario {
             Self::Outage => outage(&mut rng, sites.len()),
             Self::Replacement => replacement(&mut rng, sites.len()),
         };
-        actions.splice(0..0, [(0, FaultAction::PlaceLongCalls), (BEGINS / 2, FaultAction::RingLong)]).for_each(drop);
+        actions
+            .splice(0..0, [(0, FaultAction::PlaceLongCalls), (FAULT_START_MS / 2, FaultAction::RingLong)])
+            .for_each(drop);
         actions.sort_by_key(|(at, _)| *at);
         let ends_ms = actions.last().map_or(0, |(at, _)| at + 500);
         Script { actions, ends_ms, calm_ms: None }
@@ -93,7 +95,7 @@ fn split(rng: &mut StdRng, sites: &[&str]) -> (Vec<usize>, Vec<usize>) {
 }
 
 fn partitions(rng: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, FaultAction)> {
-    let (mut actions, mut at) = (Vec::new(), BEGINS + rng.random_range(0..1000));
+    let (mut actions, mut at) = (Vec::new(), FAULT_START_MS + rng.random_range(0..1000));
     let (mut inside, mut outside) = split(rng, sites);
     for _ in 0..if is_long { 1 } else { rng.random_range(1..=4) } {
         let pairs = inside.iter().flat_map(|one| outside.iter().map(move |other| (*one, *other)));
@@ -113,7 +115,7 @@ fn partitions(rng: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, Faul
         // Each doubling of the length is equally likely, from 0.1 s to 12.8 s.
         let shortest = if is_long { 20_000 << rng.random_range(0..3) } else { 100 << rng.random_range(0..7) };
         at += rng.random_range(shortest..2 * shortest);
-        let expect = |at| keeps_nat_calls.then_some((at, FaultAction::ExpectAudio(Kind::NatCaller)));
+        let expect = |at| keeps_nat_calls.then_some((at, FaultAction::ExpectAudio(PartyRole::NatCaller)));
         actions.extend(expect(at));
         actions.push((at, FaultAction::Heal));
         at += rng.random_range(100..4000);
@@ -124,15 +126,15 @@ fn partitions(rng: &mut StdRng, sites: &[&str], is_long: bool) -> Vec<(u64, Faul
     }
     if is_long {
         // A BYE would not do: the media timeout on the isolated node must not end a call that has moved.
-        actions.push((at + 4000, FaultAction::ExpectAudio(Kind::LongCaller)));
+        actions.push((at + 4000, FaultAction::ExpectAudio(PartyRole::LongCaller)));
     }
     actions
 }
 
 fn drain(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
-    let (node, at) = (rng.random_range(0..sites.len()), BEGINS + rng.random_range(0..1000));
+    let (node, at) = (rng.random_range(0..sites.len()), FAULT_START_MS + rng.random_range(0..1000));
     let over = at + rng.random_range(8000..10_000);
-    let expected = [Kind::LongCaller, Kind::NatCaller].map(|kind| (over, FaultAction::ExpectAudio(kind)));
+    let expected = [PartyRole::LongCaller, PartyRole::NatCaller].map(|kind| (over, FaultAction::ExpectAudio(kind)));
     [(at, FaultAction::Drain(node, true))]
         .into_iter()
         .chain(expected)
@@ -141,14 +143,14 @@ fn drain(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
 }
 
 fn uplink(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
-    let ((inside, _), at) = (split(rng, sites), BEGINS + rng.random_range(0..1000));
+    let ((inside, _), at) = (split(rng, sites), FAULT_START_MS + rng.random_range(0..1000));
     let over = at + rng.random_range(14_000..16_000);
     let lost = inside.into_iter().map(|node| (at, FaultAction::LoseUplink(node)));
-    lost.chain([(over, FaultAction::ExpectAudio(Kind::LongCaller)), (over, FaultAction::Heal)]).collect()
+    lost.chain([(over, FaultAction::ExpectAudio(PartyRole::LongCaller)), (over, FaultAction::Heal)]).collect()
 }
 
 fn successive(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
-    let (mut actions, mut at, mut node) = (Vec::new(), BEGINS, rng.random_range(0..nodes));
+    let (mut actions, mut at, mut node) = (Vec::new(), FAULT_START_MS, rng.random_range(0..nodes));
     for _ in 0..3 {
         node = (node + rng.random_range(1..nodes)) % nodes;
         actions.push((at, FaultAction::Panic(rng.random_range(0..nodes))));
@@ -159,12 +161,12 @@ fn successive(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
         // Every call has a standby again after this time.
         at += 3000;
     }
-    actions.push((at, FaultAction::ExpectAudio(Kind::LongCaller)));
+    actions.push((at, FaultAction::ExpectAudio(PartyRole::LongCaller)));
     actions
 }
 
 fn replacement(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
-    let (mut actions, mut at, mut node) = (Vec::new(), BEGINS, rng.random_range(0..nodes));
+    let (mut actions, mut at, mut node) = (Vec::new(), FAULT_START_MS, rng.random_range(0..nodes));
     for _ in 0..rng.random_range(1..=2) {
         node = (node + rng.random_range(1..nodes)) % nodes;
         actions.push((at, FaultAction::Drain(node, true)));
@@ -172,12 +174,12 @@ fn replacement(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
         actions
             .extend([FaultAction::Remove(node), FaultAction::Restart, FaultAction::AwaitRecovery].map(|it| (at, it)));
     }
-    actions.push((at, FaultAction::ExpectAudio(Kind::LongCaller)));
+    actions.push((at, FaultAction::ExpectAudio(PartyRole::LongCaller)));
     actions
 }
 
 fn outage(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
-    let (node, at) = (rng.random_range(0..nodes), BEGINS + rng.random_range(1000..3000));
+    let (node, at) = (rng.random_range(0..nodes), FAULT_START_MS + rng.random_range(1000..3000));
     let over = at + rng.random_range(7000..9000);
     let isolated = (0..nodes).map(|node| (at, FaultAction::Isolate(node)));
     // In between, the node answers calls of which its standbys know only that they ring.
@@ -190,7 +192,7 @@ fn outage(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
 }
 
 fn island(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
-    let ((inside, outside), at) = (split(rng, sites), BEGINS + rng.random_range(1000..3000));
+    let ((inside, outside), at) = (split(rng, sites), FAULT_START_MS + rng.random_range(1000..3000));
     let cuts = inside.iter().flat_map(|one| outside.iter().map(|other| FaultAction::Cut(*one, *other)));
     let lose = if rng.random_bool(0.5) { FaultAction::LosePbx } else { FaultAction::LoseUplink };
     // The longer one outlasts a re-INVITE's retransmissions.
@@ -200,7 +202,7 @@ fn island(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
 }
 
 fn flapping(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
-    let ((inside, outside), mut actions, mut at) = (split(rng, sites), Vec::new(), BEGINS);
+    let ((inside, outside), mut actions, mut at) = (split(rng, sites), Vec::new(), FAULT_START_MS);
     for _ in 0..6 {
         let direction = rng.random_range(0..3);
         let fail = |one, other| match direction {
@@ -213,14 +215,14 @@ fn flapping(rng: &mut StdRng, sites: &[&str]) -> Vec<(u64, FaultAction)> {
         actions.extend([(at, FaultAction::Heal), (at, FaultAction::Lose(5))]);
         at += rng.random_range(200..2000);
     }
-    let crash = rng.random_range(BEGINS..at);
+    let crash = rng.random_range(FAULT_START_MS..at);
     actions.extend([(crash, FaultAction::Crash(outside[0])), (crash + 2000, FaultAction::Restart)]);
     actions.sort_by_key(|(at, _)| *at);
     actions
 }
 
 fn late_return(rng: &mut StdRng, nodes: usize) -> Vec<(u64, FaultAction)> {
-    let (failed, at) = (rng.random_range(0..nodes), BEGINS + rng.random_range(1000..3000));
+    let (failed, at) = (rng.random_range(0..nodes), FAULT_START_MS + rng.random_range(1000..3000));
     // The others restart, as they would in three weeks, so that only their disks know of the failed node's calls.
     let later = (0..nodes).flat_map(|node| [FaultAction::Crash(node), FaultAction::SetClock(node, THREE_WEEKS_MS)]);
     let later = later.chain([FaultAction::Restart]).map(|action| (at + 12_000, action));

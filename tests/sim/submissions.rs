@@ -1,13 +1,13 @@
 //! Queues mail and stores recordings at every node that has calls. Those have no audio for the relay to record.
 
-use crate::fleet::Running;
+use crate::fleet::RunningNode;
 use mail_queue::{Change, Content, Message, Outcome};
-use recordings::{Name, Object};
+use recordings::{Object, ObjectName};
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::time::Duration;
 
-const INTERVAL: Duration = Duration::from_secs(2);
+const SUBMIT_INTERVAL: Duration = Duration::from_secs(2);
 
 /// What the nodes have acknowledged, and must not lose.
 #[derive(Default)]
@@ -22,9 +22,9 @@ pub(crate) struct Submissions {
 
 impl Submissions {
     /// Runs until the node's host ends.
-    pub(crate) async fn run(self: Rc<Self>, node: Running) {
+    pub(crate) async fn run(self: Rc<Self>, node: RunningNode) {
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            tokio::time::sleep(SUBMIT_INTERVAL).await;
             if self.is_on.get() && node.parts.calls.carried() > 0 {
                 let number = self.count.replace(self.count.get() + 1);
                 tokio::join!(self.record(&node, format!("1.1.{number:x}")), self.mail(&node, format!("mail-{number}")));
@@ -32,14 +32,14 @@ impl Submissions {
         }
     }
 
-    async fn record(&self, node: &Running, call: String) {
-        let name = Name::Audio(supervise::now().wall, 20);
+    async fn record(&self, node: &RunningNode, call: String) {
+        let name = ObjectName::Audio(supervise::now().wall, 20);
         let object = Object { call: call.clone(), name, content: vec![0xff; 320].into() };
         assert!(node.parts.calls.recordings().expect("the store is open").put(object).await, "{call} is not stored");
         self.recordings.borrow_mut().push(call);
     }
 
-    async fn mail(&self, node: &Running, subject: String) {
+    async fn mail(&self, node: &RunningNode, subject: String) {
         let content = Content::Text { subject: subject.clone(), body: "Hello\n".to_owned() };
         let message = Message { key: subject.clone(), to: "noc@example.com".to_owned(), account: None, content };
         if let Ok(Outcome::Done(_)) = node.tables.change_mail(Change::Enqueue(vec![message])).await {

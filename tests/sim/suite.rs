@@ -1,7 +1,7 @@
 //! The runs as tests, for `cargo test` and nextest alike: each is this program again with `--seed`.
 
 use crate::disks;
-use crate::faults::OWNERSHIP;
+use crate::faults::OWNERSHIP_PLAN;
 use crate::scenarios::Scenario;
 use libtest_mimic::{Arguments, Failed, Trial};
 use std::io;
@@ -14,29 +14,29 @@ const OPTIMISED_BUILD: &str = "TANDEM_SIM_BIN";
 const QUICK_RUNS: [(u64, Option<&str>); 4] =
     [(7, None), (8, None), (1, Some("kill-leader")), (1, Some("isolate-one-site"))];
 /// The default seeds, unless SEEDS gives a count from the first one, or a range.
-pub(crate) const SEEDS: std::ops::Range<u64> = 6..11;
+pub(crate) const DEFAULT_SEEDS: std::ops::Range<u64> = 6..11;
 /// The seeds for disk scenarios. The second has five nodes. In the third, a node that refetches its log passes an entry
 /// in which it is the sole voter. In the last, the leader fails between the two steps of a voter change.
-const DISKS: [u64; 4] = [2, 10, 8601, 6129];
+const DISK_SEEDS: [u64; 4] = [2, 10, 8601, 6129];
 /// The seed of each scenario in the suite.
-const SCENARIO: u64 = 3;
+const SCENARIO_SEED: u64 = 3;
 /// Seeds that have found faults: double charges, wrong billed durations, a lost CDR, doubled calls and a callee without a BYE.
-const REGRESSIONS: [u64; 10] = [126, 131, 175, 261, 279, 338, 342, 384, 765, 1575];
+const REGRESSION_SEEDS: [u64; 10] = [126, 131, 175, 261, 279, 338, 342, 384, 765, 1575];
 /// The malloc settings for a run: its one busy thread uses the main arena with huge pages, and never returns memory.
 /// That affects a third of its time.
-const MALLOC: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
+const MALLOC_TUNABLES: &str = "glibc.malloc.arena_max=1:glibc.malloc.top_pad=67108864:glibc.malloc.trim_threshold=1073741824:\
                       glibc.malloc.mmap_threshold=1073741824:glibc.malloc.hugetlb=1:glibc.malloc.tcache_count=60000";
 /// Rules that are left out on purpose, and what some seed must show then: a new owner waits for the former one, a node is
 /// fenced only when its lease has run out, a reader asks how far the tables are, most disks keep what was written. The plan provokes it,
 /// so that it does not depend on the timing of one seed.
-const FLAWS: [(&str, &str, Option<&str>, u64); 4] = [
-    ("no-handover", "both act for shard", Some(OWNERSHIP), 7),
-    ("early-fence", "both act for shard", Some(OWNERSHIP), 10),
+const INJECTED_FLAWS: [(&str, &str, Option<&str>, u64); 4] = [
+    ("no-handover", "both act for shard", Some(OWNERSHIP_PLAN), 7),
+    ("early-fence", "both act for shard", Some(OWNERSHIP_PLAN), 10),
     ("stale-reads", "was no register", None, 2),
     ("most-put-back", "was told of two changes", None, 2),
 ];
 /// Seeds among which that is looked for, should that one no longer do: of five nodes, of which some share a site.
-const TRIED: [u64; 6] = [10, 40, 50, 80, 90, 120];
+const FALLBACK_SEEDS: [u64; 6] = [10, 40, 50, 80, 90, 120];
 
 /// The directory for a run's node files, by process ID.
 pub(crate) fn folder(process: u32) -> PathBuf {
@@ -68,19 +68,22 @@ fn quick_trials() -> Vec<Trial> {
 }
 
 fn all_trials() -> Vec<Trial> {
-    let mut trials: Vec<Trial> =
-        testkit::seeds(SEEDS).map(|seed| Trial::test(format!("seed_{seed}"), move || good(seed, None))).collect();
+    let mut trials: Vec<Trial> = testkit::seeds(DEFAULT_SEEDS)
+        .map(|seed| Trial::test(format!("seed_{seed}"), move || good(seed, None)))
+        .collect();
     trials.extend(
-        local_cluster::bundled::FAULTS
+        local_cluster::bundled::FAULT_PLANS
             .map(|(plan, _)| Trial::test(format!("plan_{}", plan.replace('-', "_")), move || good(1, Some(plan)))),
     );
-    trials.extend(DISKS.map(|seed| Trial::test(format!("disks_{seed}"), move || good(seed, Some(disks::PLAN)))));
-    trials.extend(REGRESSIONS.map(|seed| Trial::test(format!("regression_{seed}"), move || good(seed, None))));
+    trials.extend(
+        DISK_SEEDS.map(|seed| Trial::test(format!("disks_{seed}"), move || good(seed, Some(disks::PLAN_NAME)))),
+    );
+    trials.extend(REGRESSION_SEEDS.map(|seed| Trial::test(format!("regression_{seed}"), move || good(seed, None))));
     for (plan, _) in Scenario::ALL {
-        trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO, Some(plan))));
+        trials.push(Trial::test(format!("scenario_{plan}"), move || good(SCENARIO_SEED, Some(plan))));
     }
     trials.push(Trial::test("the_same_seed_goes_the_same_way", the_same));
-    trials.extend(FLAWS.map(|(flaw, shows, plan, seed)| {
+    trials.extend(INJECTED_FLAWS.map(|(flaw, shows, plan, seed)| {
         Trial::test(format!("{}_is_found", flaw.replace('-', "_")), move || is_found(flaw, shows, plan, seed))
     }));
     trials
@@ -106,7 +109,7 @@ pub(crate) fn start(words: &[String]) -> io::Result<Child> {
         None => ("0", std::env::current_exe()?),
     };
     let mut command = Command::new("nice");
-    command.args(["-n", niceness]).arg(program).args(words).arg("--quiet").env("GLIBC_TUNABLES", MALLOC);
+    command.args(["-n", niceness]).arg(program).args(words).arg("--quiet").env("GLIBC_TUNABLES", MALLOC_TUNABLES);
     command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()
 }
 
@@ -141,7 +144,7 @@ fn the_same() -> Result<(), Failed> {
 
 /// Some seed shows that the rule is left out.
 fn is_found(flaw: &str, shows: &str, plan: Option<&str>, last: u64) -> Result<(), Failed> {
-    for seed in std::iter::once(last).chain(TRIED.into_iter().filter(|seed| *seed != last)) {
+    for seed in std::iter::once(last).chain(FALLBACK_SEEDS.into_iter().filter(|seed| *seed != last)) {
         let RunResult { output, failed } = ran(&words(seed, plan, Some(flaw)))?;
         if failed && output.contains(shows) {
             return Ok(());
@@ -150,5 +153,5 @@ fn is_found(flaw: &str, shows: &str, plan: Option<&str>, last: u64) -> Result<()
             return Err(format!("seed {seed} with {flaw} fails in another way:\n{output}").into());
         }
     }
-    Err(format!("none of the seeds {TRIED:?} shows {flaw}").into())
+    Err(format!("none of the seeds {FALLBACK_SEEDS:?} shows {flaw}").into())
 }

@@ -17,7 +17,7 @@ type Current = (*const Yielder<Waker, ()>, Waker);
 
 thread_local! {
     /// The coroutine that is running, and the waker of its task.
-    static CURRENT: Cell<Option<Current>> = const { Cell::new(None) };
+    static CURRENT_COROUTINE: Cell<Option<Current>> = const { Cell::new(None) };
 }
 
 /// See the module.
@@ -27,18 +27,19 @@ impl supervise::Threads for Coroutines {
     fn start(&self, work: Box<dyn FnOnce() + Send>) {
         let stack = DefaultStack::new(STACK_BYTES).expect("memory for a stack");
         tokio::spawn(Task(Coroutine::with_stack(stack, move |yielder: &Yielder<Waker, ()>, waker| {
-            CURRENT.set(Some((std::ptr::from_ref(yielder), waker)));
+            CURRENT_COROUTINE.set(Some((std::ptr::from_ref(yielder), waker)));
             work();
         })));
     }
 
     fn wait(&self, mut future: Pin<&mut dyn Future<Output = ()>>) {
-        let (yielder, mut waker) = CURRENT.take().expect("in a simulation, only the thread of a service may wait");
+        let (yielder, mut waker) =
+            CURRENT_COROUTINE.take().expect("in a simulation, only the thread of a service may wait");
         while future.as_mut().poll(&mut Context::from_waker(&waker)).is_pending() {
-            // SAFETY: `CURRENT` is set only while its coroutine runs, so the yielder is further up on this stack.
+            // SAFETY: `CURRENT_COROUTINE` is set only while its coroutine runs, so the yielder is further up on this stack.
             waker = unsafe { &*yielder }.suspend(());
         }
-        CURRENT.set(Some((yielder, waker)));
+        CURRENT_COROUTINE.set(Some((yielder, waker)));
     }
 }
 
@@ -53,7 +54,7 @@ impl Future for Task {
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<()> {
         // The panic hook has reported a panic, and the service's actor restarts it.
         let resumed = catch_unwind(AssertUnwindSafe(|| self.0.resume(context.waker().clone())));
-        CURRENT.set(None);
+        CURRENT_COROUTINE.set(None);
         if matches!(resumed, Ok(CoroutineResult::Yield(()))) { Poll::Pending } else { Poll::Ready(()) }
     }
 }

@@ -1,14 +1,14 @@
 //! The sockets of a simulated host. Nodes go on speaking of 127.x.y.z, as the files of `cluster/` do; on turmoil's network
 //! each of them is a host of its own at 10.x.y.z.
 
-use mesh::net::{Boxed, Listener, Net, Stream};
+use mesh::net::{Listener, Net, NetFuture, Stream};
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 use switch::transport;
-use switch::transport::net::Datagrams;
+use switch::transport::net::DatagramSocket;
 use tokio::task::JoinHandle;
 use turmoil::net::{TcpListener, TcpStream, UdpSocket};
 
@@ -39,19 +39,19 @@ pub(crate) fn any(port: u16) -> SocketAddr {
 
 /// The network of the mesh and of SIP.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Wire;
+pub(crate) struct SimSockets;
 
 struct Listening(TcpListener, SocketAddr);
 
-impl Net for Wire {
-    fn listen(&self, at: SocketAddr) -> Boxed<'_, io::Result<Box<dyn Listener>>> {
+impl Net for SimSockets {
+    fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let socket = TcpListener::bind(any(at.port())).await?;
             Ok(Box::new(Listening(socket, at)) as Box<dyn Listener>)
         })
     }
 
-    fn connect<'a>(&'a self, to: &'a str) -> Boxed<'a, io::Result<Box<dyn Stream>>> {
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>> {
         Box::pin(async move {
             let to: SocketAddr = to.parse().map_err(|_| io::Error::other(format!("{to} is no address")))?;
             let stream = TcpStream::connect((outside(to.ip()), to.port())).await?;
@@ -61,7 +61,7 @@ impl Net for Wire {
 }
 
 impl Listener for Listening {
-    fn accept(&mut self) -> Boxed<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = self.0.accept().await?;
             Ok((Box::new(stream) as Box<dyn Stream>, SocketAddr::new(inside(from.ip()), from.port())))
@@ -75,7 +75,7 @@ impl Listener for Listening {
 
 /// A host's UDP socket, with the address that the node would use. Like a process's sockets, it is closed with its host
 /// even if it is still referenced.
-pub(crate) struct Datagram {
+pub(crate) struct SimUdpSocket {
     socket: Slot,
     local: SocketAddr,
     open: JoinHandle<()>,
@@ -92,13 +92,13 @@ impl Drop for Closing {
     }
 }
 
-impl Drop for Datagram {
+impl Drop for SimUdpSocket {
     fn drop(&mut self) {
         self.open.abort();
     }
 }
 
-impl Datagram {
+impl SimUdpSocket {
     /// Bound to a port of this host, or to a free one for port 0.
     pub(crate) fn bind(at: SocketAddr) -> io::Result<Self> {
         let socket = at_once(UdpSocket::bind(any(at.port())))?;
@@ -118,7 +118,7 @@ impl Datagram {
     }
 }
 
-impl Datagrams for Datagram {
+impl DatagramSocket for SimUdpSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         Ok(self.local)
     }
@@ -139,13 +139,13 @@ impl Datagrams for Datagram {
     }
 }
 
-impl transport::net::Net for Wire {
-    fn bind(&self, at: SocketAddr, _: usize, _: u8) -> io::Result<Vec<Box<dyn Datagrams>>> {
-        Ok(vec![Box::new(Datagram::bind(at)?)])
+impl transport::net::Net for SimSockets {
+    fn bind(&self, at: SocketAddr, _: usize, _: u8) -> io::Result<Vec<Box<dyn DatagramSocket>>> {
+        Ok(vec![Box::new(SimUdpSocket::bind(at)?)])
     }
 
-    fn connect(&self, _: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
-        Ok(Box::new(Datagram::bind(any(0))?))
+    fn connect(&self, _: SocketAddr) -> io::Result<Box<dyn DatagramSocket>> {
+        Ok(Box::new(SimUdpSocket::bind(any(0))?))
     }
 }
 

@@ -7,7 +7,7 @@ use tests::cluster::{ALPHA, CARRIER_PORT};
 /// The lab's host number of the customer.
 pub(crate) const PBX: u8 = 141;
 /// The customer's opening balance in millionths.
-pub(crate) const BALANCE: i64 = 1_000_000_000_000;
+pub(crate) const BALANCE_MICROS: i64 = 1_000_000_000_000;
 
 /// The invoiced account `thrifty`, whose calls to +44 go to [`ALPHA`] without media.
 pub(crate) fn tables(lab: &Lab) -> String {

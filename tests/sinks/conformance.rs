@@ -1,6 +1,6 @@
 //! Every store must answer like [`MemoryStore`].
 
-use crate::rows::{AWKWARD, START, row};
+use crate::rows::{INJECTION_TEXT, START_TIME_MS, row};
 use crate::servers::{ClickHouse, Postgres};
 use cdr::{Cdr, Column, Dimension, Filter, MemoryStore, Order, Outcome, Period, Search, Sink, Store, TotalsQuery};
 use cdr_sinks::SinkConfig;
@@ -8,13 +8,13 @@ use primitives::clock::Wall;
 use std::time::Duration;
 use tests::{Lab, Tool};
 
-const HOUR: u64 = 3_600_000;
+const HOUR_MS: u64 = 3_600_000;
 /// 600 rows then span four days and the end of a month.
 const STEP_MS: u64 = 1_234_567;
 
 fn filters() -> Vec<Filter> {
     let (text, all) = (|text: &str| Some(text.to_owned()), Filter::default);
-    let (since, until) = (Some(Wall(START + 10 * STEP_MS)), Some(Wall(START + 90 * STEP_MS)));
+    let (since, until) = (Some(Wall(START_TIME_MS + 10 * STEP_MS)), Some(Wall(START_TIME_MS + 90 * STEP_MS)));
     let mut filters = vec![
         all(),
         Filter { since, until, ..all() },
@@ -24,10 +24,13 @@ fn filters() -> Vec<Filter> {
         Filter { ingress_trunk: text("acme-pbx"), egress_trunk: text("beta-1"), ..all() },
         Filter { ingress_trunk: text("beta-1"), ..all() },
     ];
-    let numbers = ["+493012345678", "030 12345678", "45678", "101", "anonymous", "+3314007919", "007919", AWKWARD];
+    let numbers =
+        ["+493012345678", "030 12345678", "45678", "101", "anonymous", "+3314007919", "007919", INJECTION_TEXT];
     filters.extend(numbers.map(|it| Filter { number: text(it), ..all() }));
     filters.extend(["44", "+447", "0033", "9", ".*"].map(|it| Filter { prefix: text(it), ..all() }));
-    filters.extend(["B.1", "7@pbx.example", "8@tandem", AWKWARD, "\0"].map(|it| Filter { call_id: text(it), ..all() }));
+    filters.extend(
+        ["B.1", "7@pbx.example", "8@tandem", INJECTION_TEXT, "\0"].map(|it| Filter { call_id: text(it), ..all() }),
+    );
     filters.extend(["Côte d'Ivoire", "Toll-free"].map(|it| Filter { destination: text(it), ..all() }));
     filters.extend(["alpha-1", "globex-pbx"].map(|it| Filter { trunk: text(it), ..all() }));
     filters.extend([Outcome::Failed, Outcome::Final].map(|it| Filter { outcome: Some(it), ..all() }));
@@ -41,7 +44,12 @@ fn filters() -> Vec<Filter> {
 
 fn totals_queries() -> Vec<TotalsQuery> {
     use Dimension::{Currency, Destination, EgressTrunk, IngressTrunk, Payer, Vendor};
-    let ranges = [(0, u64::MAX), (START + 10 * STEP_MS, START + 250 * STEP_MS), (START + 5, START + HOUR / 2), (5, 5)];
+    let ranges = [
+        (0, u64::MAX),
+        (START_TIME_MS + 10 * STEP_MS, START_TIME_MS + 250 * STEP_MS),
+        (START_TIME_MS + 5, START_TIME_MS + HOUR_MS / 2),
+        (5, 5),
+    ];
     let periods = [
         (None, None),
         (Some(Period::Hour), Some("Asia/Kathmandu")),
@@ -52,7 +60,7 @@ fn totals_queries() -> Vec<TotalsQuery> {
         (vec![], vec![]),
         (vec![], vec![Payer, IngressTrunk, Vendor, EgressTrunk, Destination, Currency]),
         (vec![(Destination, "Côte d'Ivoire".to_owned())], vec![Currency]),
-        (vec![(Payer, AWKWARD.to_owned())], vec![]),
+        (vec![(Payer, INJECTION_TEXT.to_owned())], vec![]),
     ];
     let mut queries = Vec::new();
     for (since, until) in ranges.map(|(since, until)| (Wall(since), Wall(until))) {
@@ -121,9 +129,9 @@ fn check_database(config: &SinkConfig) {
     let store = config.open_store(Box::new(|| vec!["fra-1".to_owned(), "lon-1".to_owned()])).expect("valid");
     check(&mut *config.open().expect("valid"), &store);
     for (node, until, complete) in
-        [("fra-1", 7, 0), ("removed", 1, 0), ("lon-1", 3, START + 3), ("lon-1", 9, START + 7)]
+        [("fra-1", 7, 0), ("removed", 1, 0), ("lon-1", 3, START_TIME_MS + 3), ("lon-1", 9, START_TIME_MS + 7)]
     {
-        store.report_progress(node, Wall(START + until)).expect("reported");
+        store.report_progress(node, Wall(START_TIME_MS + until)).expect("reported");
         assert_eq!(store.complete_until(), Ok(Wall(complete)));
     }
 }
@@ -141,7 +149,7 @@ impl cdr_store::Cluster for Alone {
     }
 
     fn now(&self) -> Wall {
-        Wall(START + 200 * HOUR)
+        Wall(START_TIME_MS + 200 * HOUR_MS)
     }
 
     fn ask(&self, node: u64, _: proto::AccessHistoryRequest, _: Duration) -> Result<proto::AccessHistoryReply, String> {
@@ -160,7 +168,7 @@ fn the_embedded_store_conforms() {
         folder: lab.dir().to_owned(),
         escape: cdr_log::csv_cell,
     };
-    for (_, mut job) in store.jobs(files, || Some(Wall(START))) {
+    for (_, mut job) in store.jobs(files, || Some(Wall(START_TIME_MS))) {
         job();
     }
     check(&mut store.clone(), &store);

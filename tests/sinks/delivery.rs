@@ -3,7 +3,7 @@
 use crate::receiver::{REFUSED_CODEC, Receiver};
 use crate::rows::row;
 use crate::servers::{ClickHouse, Kafka, Postgres};
-use cdr::{Cdr, Column, Error, Rejected};
+use cdr::{Cdr, Column, Error, RejectedRow};
 use cdr_sinks::SinkConfig;
 use std::time::Duration;
 use tests::process::wait_until;
@@ -13,7 +13,7 @@ pub(crate) fn rows(numbers: std::ops::Range<u64>) -> Vec<Cdr> {
     numbers.map(|number| row(number, 20)).collect()
 }
 
-fn indexes(rejected: &[Rejected]) -> Vec<usize> {
+fn indexes(rejected: &[RejectedRow]) -> Vec<usize> {
     rejected.iter().map(|row| row.index).collect()
 }
 

@@ -11,9 +11,9 @@ use tests::process::{report, wait_until};
 use tests::tables::Tables;
 use tests::{Cluster, Lab, Node, Tool};
 
-const WAIT: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The rows per second that each sink must reach, unless its server is the limit.
-const TARGET: f64 = 20_000.0;
+const MIN_ROWS_PER_SECOND: f64 = 20_000.0;
 
 /// Places calls at the nodes for some seconds, and returns how many were answered.
 fn call(lab: &Lab, nodes: &[String], rate: f64, seconds: u64) -> u64 {
@@ -97,7 +97,7 @@ fn figure_cpu_per_call_of_the_history() {
         let mut cluster = Cluster::new(&labs[side], local_cluster::bundled::three_sites().expect("valid"));
         cluster.members().iter().for_each(|member| configure_records(member, &setting(side)));
         cluster.serve();
-        cluster.wait_revision(cluster.apply("fra-1", &tables(&labs[side])), WAIT);
+        cluster.wait_revision(cluster.apply("fra-1", &tables(&labs[side])), WAIT_TIMEOUT);
         cluster
     });
     let processes = |side: usize| clusters[side].members().iter().map(Member::process_id).collect();
@@ -111,19 +111,19 @@ fn figure_cpu_per_call_of_the_history() {
 fn catch_up(node: &Node<'_>, sink: &str, server: u32, backlog: u64) -> bool {
     let (label, mut first) = (format!("sink=\"{sink}\""), 0.0);
     let delivered = || node.metric("tandem_cdr_sink_rows_total", &label);
-    wait_until("the sink takes a batch", WAIT, || {
+    wait_until("the sink takes a batch", WAIT_TIMEOUT, || {
         first = delivered();
         first > 0.0
     });
     let (began, before) = (Instant::now(), [node.id(), server].map(|process| (process, cpu_us(process))));
-    wait_until("the sink has caught up", WAIT, || delivered() >= backlog as f64);
+    wait_until("the sink has caught up", WAIT_TIMEOUT, || delivered() >= backlog as f64);
     let rows = backlog as f64 - first;
     let rate = rows / began.elapsed().as_secs_f64();
     let [own, server] = before.map(|(process, before)| cpu_us(process).saturating_sub(before) as f64 / rows);
     report(&format!(
         "{sink}: {rate:.0} rows per second for {rows} rows; CPU per row: node {own:.0} µs, server {server:.0} µs"
     ));
-    rate >= TARGET || (own <= 1e6 / TARGET && server > own)
+    rate >= MIN_ROWS_PER_SECOND || (own <= 1e6 / MIN_ROWS_PER_SECOND && server > own)
 }
 
 #[test]

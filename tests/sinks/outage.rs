@@ -1,6 +1,6 @@
 //! A cluster keeps and invoices every CDR through a crash, a database outage and the loss of a disk.
 
-use crate::carrier::{BALANCE, PBX, section, tables};
+use crate::carrier::{BALANCE_MICROS, PBX, section, tables};
 use crate::receiver::Receiver;
 use crate::servers::{ClickHouse, Kafka, Postgres};
 use cdr::{Cdr, Column};
@@ -10,15 +10,15 @@ use std::time::{Duration, Instant, SystemTime};
 use tests::cdr::millionths;
 use tests::cluster::{ALPHA, CARRIER_PORT, Member, row};
 use tests::process::{holds_within, report, sleep_until, wait_until};
-use tests::wall_clock::{HOUR, WallClock};
+use tests::wall_clock::{HOUR_SECONDS, WallClock};
 use tests::{Agent, Cluster, Lab, Tool};
 
-const WAIT: Duration = Duration::from_secs(4);
-const RECOVERY: Duration = Duration::from_secs(60);
-const CRASHED: &str = "ams-1";
-const LOST: &str = "lon-1";
+const WAIT_TIMEOUT: Duration = Duration::from_secs(4);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
+const CRASHED_NODE: &str = "ams-1";
+const LOST_NODE: &str = "lon-1";
 /// 2031-02-01T00:00:00Z, when a billing period ends.
-const MIDNIGHT: i64 = 22_311 * 24 * HOUR;
+const PERIOD_END: i64 = 22_311 * 24 * HOUR_SECONDS;
 
 /// The size of a trial.
 #[derive(Clone, Copy)]
@@ -70,7 +70,7 @@ impl Load {
         let (began, before) = (Instant::now(), self.answered.len());
         while began.elapsed() < duration {
             let (round, offered) = (Instant::now(), self.offer(cluster));
-            self.settle(offered, WAIT);
+            self.settle(offered, WAIT_TIMEOUT);
             sleep_until(round + self.pace);
         }
         self.answered.len() - before
@@ -81,9 +81,9 @@ impl Load {
     fn kill(&mut self, cluster: &mut Cluster<'_>, name: &str) {
         let (mut offered, victim) = (self.offer(cluster), cluster.member(name).sip());
         let first = offered.iter().filter(|(node, _)| *node == victim).map(|(_, calls)| calls[0].clone());
-        self.pbx.settle(first.collect(), WAIT);
+        self.pbx.settle(first.collect(), WAIT_TIMEOUT);
         cluster.kill(name);
-        offered.retain(|(node, _)| name != LOST || *node != victim);
+        offered.retain(|(node, _)| name != LOST_NODE || *node != victim);
         self.settle(offered, self.pace);
     }
 }
@@ -117,28 +117,30 @@ fn of_store(member: &Member) -> Amounts {
 
 /// Kills a node and deletes its disk while its sinks are behind, and removes it. Returns the rows of its CSV files.
 fn lose_node(cluster: &mut Cluster<'_>, load: &mut Load, trial: Trial) -> Vec<tests::Cdr> {
-    let lost = cluster.member(LOST);
-    assert!(holds_within(RECOVERY, || lost.metric("tandem_cdr_sink_lag_rows", "sink=\"postgres\"") > 0.0));
-    cluster.wait_removable(LOST);
+    let lost = cluster.member(LOST_NODE);
+    assert!(holds_within(RECOVERY_TIMEOUT, || lost.metric("tandem_cdr_sink_lag_rows", "sink=\"postgres\"") > 0.0));
+    cluster.wait_removable(LOST_NODE);
     if trial.is_full {
-        load.kill(cluster, LOST);
+        load.kill(cluster, LOST_NODE);
     } else {
         // The calls of the short trial are so short that their CDRs could be lost before they are replicated.
-        wait_until("its backlog is exported and replicated", RECOVERY, || {
+        wait_until("its backlog is exported and replicated", RECOVERY_TIMEOUT, || {
             ["tandem_cdr_pending", "tandem_cdr_unreplicated"].iter().all(|it| lost.metric(it, "") == 0.0)
         });
-        cluster.kill(LOST);
+        cluster.kill(LOST_NODE);
     }
-    let collected = cluster.member(LOST).cdrs();
-    std::fs::remove_dir_all(&cluster.member(LOST).node().data_dir).expect("its directory");
-    wait_until("it is removed", RECOVERY, || cluster.other_than(LOST).cli(&["cluster", "remove", LOST]).0 == Some(0));
+    let collected = cluster.member(LOST_NODE).cdrs();
+    std::fs::remove_dir_all(&cluster.member(LOST_NODE).node().data_dir).expect("its directory");
+    wait_until("it is removed", RECOVERY_TIMEOUT, || {
+        cluster.other_than(LOST_NODE).cli(&["cluster", "remove", LOST_NODE]).0 == Some(0)
+    });
     collected
 }
 
 /// The rows of all CSV files, once each answered call has its final row.
 fn exported(cluster: &Cluster<'_>, collected: &[tests::Cdr], answered: &[String]) -> Amounts {
     let mut rows = Vec::new();
-    let is_complete = holds_within(RECOVERY, || {
+    let is_complete = holds_within(RECOVERY_TIMEOUT, || {
         let waiting = ["tandem_calls_active", "tandem_cdr_pending", "tandem_cdr_legacies", "tandem_cdr_undecided"];
         let is_idle = running(cluster).all(|member| waiting.iter().all(|gauge| member.metric(gauge, "") == 0.0));
         rows = running(cluster).flat_map(Member::cdrs).chain(collected.iter().cloned()).collect();
@@ -158,13 +160,13 @@ fn balance(member: &Member) -> Option<i64> {
     row(&member.json(&["accounts"]), "thrifty").and_then(|it| it["balance"].as_str().map(millionths))
 }
 
-/// Invoices the days before and after [`MIDNIGHT`]. The invoices must list each charged call, and explain the balance.
+/// Invoices the days before and after [`PERIOD_END`]. The invoices must list each charged call, and explain the balance.
 fn assert_invoiced(cluster: &Cluster<'_>, expected: &Amounts) {
-    let (member, mut invoices) = (cluster.member(CRASHED), Vec::new());
+    let (member, mut invoices) = (cluster.member(CRASHED_NODE), Vec::new());
     for day in ["2031-01-31", "2031-02-01"] {
         let close = ["invoices", "close", day, "--account", "thrifty"];
         let is_ready = || member.cli(&[&close[..], &["--dry-run"]].concat()).0 == Some(0);
-        assert!(holds_within(RECOVERY, is_ready), "{:?}\n{}", member.cli(&close), cluster.logs());
+        assert!(holds_within(RECOVERY_TIMEOUT, is_ready), "{:?}\n{}", member.cli(&close), cluster.logs());
         invoices.extend(member.json(&close)["accounts"][0].get("invoice").cloned());
     }
     let amount = |value: &Value| millionths(value.as_str().expect("an amount"));
@@ -174,7 +176,9 @@ fn assert_invoiced(cluster: &Cluster<'_>, expected: &Amounts) {
     assert!(invoices.iter().all(|invoice| amount(&invoice["summary"]["not_itemised"]) == 0), "{invoices:#?}");
     let invoiced: i64 = invoices.iter().map(|invoice| amount(&invoice["total"])).sum();
     for member in running(cluster) {
-        wait_until("the invoices add up to the balance", RECOVERY, || balance(member) == Some(BALANCE - invoiced));
+        wait_until("the invoices add up to the balance", RECOVERY_TIMEOUT, || {
+            balance(member) == Some(BALANCE_MICROS - invoiced)
+        });
     }
     report(&format!("{} invoices for {calls} calls and {invoiced} millionths", invoices.len()));
 }
@@ -187,24 +191,24 @@ fn survive(trial: Trial) {
     sinks.extend(clickhouse.iter().map(ClickHouse::config).chain(kafka.iter().map(Kafka::config)));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     cluster.members().iter().for_each(|member| member.configure(&sinks.iter().map(section).collect::<String>()));
-    let [clock, ..] = ["fra-1", CRASHED, LOST].map(|name| WallClock::of(&mut cluster, &lab, name));
+    let [clock, ..] = ["fra-1", CRASHED_NODE, LOST_NODE].map(|name| WallClock::of(&mut cluster, &lab, name));
     // The period ends during the outage.
     let midnight = SystemTime::UNIX_EPOCH.elapsed().expect("after 1970") + Duration::from_secs(8) + trial.outage / 2;
-    let ahead = MIDNIGHT - midnight.as_secs().cast_signed();
+    let ahead = PERIOD_END - midnight.as_secs().cast_signed();
     clock.set(ahead);
     cluster.serve();
-    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab)), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab)), WAIT_TIMEOUT);
     let (pbx, _carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
     let mut load = Load { pbx, pace: trial.pace, answered: Vec::new(), ending: Vec::new() };
 
     load.run(&cluster, 8 * trial.pace);
-    load.kill(&mut cluster, CRASHED);
+    load.kill(&mut cluster, CRASHED_NODE);
     postgres.stop();
     receiver.set_down(true);
     drop(clickhouse);
     kafka.iter().for_each(|kafka| kafka.set_hung(true));
     load.run(&cluster, 2 * trial.pace);
-    cluster.restart(CRASHED);
+    cluster.restart(CRASHED_NODE);
     cluster.wait_formed();
     assert!(load.run(&cluster, trial.outage) >= 30, "calls do not depend on sinks\n{}", cluster.logs());
     let collected = lose_node(&mut cluster, &mut load, trial);
@@ -213,12 +217,12 @@ fn survive(trial: Trial) {
     let clickhouse = trial.is_full.then(|| ClickHouse::start(&lab));
     kafka.iter().for_each(|kafka| kafka.set_hung(false));
     load.run(&cluster, 4 * trial.pace);
-    load.pbx.hang_up_all(RECOVERY / 4);
+    load.pbx.hang_up_all(RECOVERY_TIMEOUT / 4);
 
     // What the crashed node saw of a call is added some time after that call ends, so the files are read each time.
     let in_files = || exported(&cluster, &collected, &load.answered);
     let holds_all = |name: &str, read: &dyn Fn() -> Amounts| {
-        let is_equal = holds_within(RECOVERY, || read() == in_files());
+        let is_equal = holds_within(RECOVERY_TIMEOUT, || read() == in_files());
         assert!(is_equal, "{name} has {} of {} rows\n{}", read().len(), in_files().len(), cluster.logs());
     };
     holds_all("PostgreSQL", &|| of_table(postgres.psql("SELECT id, sell_amount FROM cdr")));
@@ -234,11 +238,13 @@ fn survive(trial: Trial) {
     assert_eq!(postgres.psql("SELECT sum(revenue_micros) FROM cdr_totals"), Ok(charged.to_string()));
     for member in running(&cluster) {
         holds_all("the embedded store", &|| of_store(member));
-        wait_until("the balance equals the CDRs", RECOVERY, || balance(member) == Some(BALANCE - charged));
+        wait_until("the balance equals the CDRs", RECOVERY_TIMEOUT, || {
+            balance(member) == Some(BALANCE_MICROS - charged)
+        });
         assert!(!member.log().contains("p%40ss") && !member.log().contains("p@ss"));
     }
     report(&format!("{} CDRs, {} of them exported by the lost node", expected.len(), collected.len()));
-    clock.set(ahead + 25 * HOUR);
+    clock.set(ahead + 25 * HOUR_SECONDS);
     assert_invoiced(&cluster, &expected);
 }
 
@@ -260,10 +266,10 @@ fn search_sink_makes_the_nodes_search_the_database() {
     // No node has this row.
     let row = crate::rows::row(0, 1);
     assert_eq!(postgres.config().open().expect("valid").write(std::slice::from_ref(&row)), Ok(Vec::new()));
-    wait_until("every node reports its progress", RECOVERY, || {
+    wait_until("every node reports its progress", RECOVERY_TIMEOUT, || {
         postgres.psql("SELECT count(*) FROM cdr_progress").as_deref() == Ok("3")
     });
-    assert_eq!(of_store(cluster.member(LOST)), of_messages(&[row]));
+    assert_eq!(of_store(cluster.member(LOST_NODE)), of_messages(&[row]));
     assert_eq!(postgres.psql("SELECT to_regclass('cdr_search_keys')").as_deref(), Ok("cdr_search_keys"));
 }
 

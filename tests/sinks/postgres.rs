@@ -1,7 +1,7 @@
 //! PostgreSQL as operators set it up: partitioned tables and private certificates.
 
 use crate::delivery::{assert_unavailable, rows};
-use crate::servers::{Postgres, SERVERS};
+use crate::servers::{Postgres, SERVER_HOST};
 use cdr::{Column, Error};
 use cdr_sinks::SinkConfig;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
@@ -41,7 +41,7 @@ fn tls_options_mean_what_they_do_in_libpq() {
         return;
     }
     let lab = Lab::shared();
-    let (mut server, host) = (Postgres::new(&lab), lab.host(SERVERS).to_string());
+    let (mut server, host) = (Postgres::new(&lab), lab.host(SERVER_HOST).to_string());
     server.psql("CREATE USER certified SUPERUSER").expect("created");
     server.psql("ALTER SYSTEM SET ssl_ca_file = '../ca'").expect("set");
     let (base, folder) = (server.config(), lab.dir().display().to_string());

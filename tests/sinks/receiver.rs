@@ -1,9 +1,9 @@
 //! An endpoint for the HTTP sink that verifies each signature, as a customer's would.
 
-use crate::servers::{SERVERS, config};
+use crate::servers::{SERVER_HOST, config};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use cdr::{Cdr, Column};
-use cdr_sinks::{Kind, SinkConfig};
+use cdr_sinks::{SinkConfig, SinkType};
 use ring::hmac;
 use std::collections::BTreeMap;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
@@ -34,7 +34,7 @@ struct Batch {
 
 impl Receiver {
     pub(crate) fn start(lab: &Lab) -> Self {
-        let listener = TcpListener::bind((lab.host(SERVERS), 0)).expect("a port");
+        let listener = TcpListener::bind((lab.host(SERVER_HOST), 0)).expect("a port");
         let receiver = Self { address: listener.local_addr().expect("bound"), state: Arc::default() };
         let state = Arc::clone(&receiver.state);
         // A node may be killed in the middle of a request.
@@ -44,7 +44,7 @@ impl Receiver {
 
     pub(crate) fn config(&self) -> SinkConfig {
         let secret = Some(format!("whsec_{}", BASE64_STANDARD.encode(KEY)));
-        SinkConfig { secret, ..config(Kind::Http, format!("http://{}/cdrs", self.address)) }
+        SinkConfig { secret, ..config(SinkType::Http, format!("http://{}/cdrs", self.address)) }
     }
 
     pub(crate) fn set_down(&self, is_down: bool) {

@@ -10,12 +10,12 @@ use tests::process::wait_until;
 use tests::tables::Tables;
 use tests::{Agent, Cluster, Lab, Node, Tool};
 
-const WAIT: Duration = Duration::from_secs(30);
-const REFUSED: &str = "4420999999";
+const WAIT_TIMEOUT: Duration = Duration::from_secs(30);
+const REFUSED_NUMBER: &str = "4420999999";
 
 fn call(pbx: &Agent, node: &str, number: &str) {
-    assert_eq!(pbx.settle(vec![pbx.call(node, number)], WAIT).answered.len(), 1);
-    pbx.hang_up_all(WAIT);
+    assert_eq!(pbx.settle(vec![pbx.call(node, number)], WAIT_TIMEOUT).answered.len(), 1);
+    pbx.hang_up_all(WAIT_TIMEOUT);
 }
 
 #[track_caller]
@@ -32,7 +32,7 @@ fn rejected_rows_of_all_nodes_and_a_period_are_replayed_without_erased_numbers()
     let postgres = Postgres::new(&lab);
     let run = |statement: &str| postgres.psql(statement).expect(statement);
     assert_eq!(postgres.config().open().expect("valid").write(&[]), Ok(Vec::new()));
-    run(&format!("ALTER TABLE cdr ADD CONSTRAINT picky CHECK (called_in <> '{REFUSED}')"));
+    run(&format!("ALTER TABLE cdr ADD CONSTRAINT picky CHECK (called_in <> '{REFUSED_NUMBER}')"));
     let mut cluster = Cluster::new(&lab, local_cluster::bundled::three_sites().expect("valid"));
     for member in cluster.members() {
         let text = std::fs::read_to_string(member.file()).expect("written");
@@ -40,34 +40,34 @@ fn rejected_rows_of_all_nodes_and_a_period_are_replayed_without_erased_numbers()
         std::fs::write(member.file(), text).expect("written");
     }
     cluster.serve();
-    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab)), WAIT);
+    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab)), WAIT_TIMEOUT);
     let (pbx, _carrier) = (Agent::bind(&lab, PBX, 5060), Agent::bind(&lab, ALPHA, CARRIER_PORT));
     for node in cluster.sip() {
-        [REFUSED, "4420123456"].iter().for_each(|number| call(&pbx, &node, number));
+        [REFUSED_NUMBER, "4420123456"].iter().for_each(|number| call(&pbx, &node, number));
     }
     let rejected =
         || cluster.members().iter().map(|it| it.metric("tandem_cdr_sink_rejected_total", "sink=\"postgres\""));
-    wait_until("the rows are set aside", WAIT, || rejected().sum::<f64>() == 3.0);
+    wait_until("the rows are set aside", WAIT_TIMEOUT, || rejected().sum::<f64>() == 3.0);
     let member = cluster.member("fra-1");
     let replay = |more: &[&str]| member.cli(&[&["sinks", "replay", "postgres"][..], more].concat());
     assert_output(replay(&[]), false, "0 CDR(s) delivered, 3 rejected: new row");
     assert_output(member.cli(&["sinks", "replay", "other"]), false, "no sink `other`");
     assert_output(replay(&["--since", "soon"]), false, "not a valid time");
 
-    assert_output(member.cli(&["cdr", "--erase", REFUSED]), true, "");
+    assert_output(member.cli(&["cdr", "--erase", REFUSED_NUMBER]), true, "");
     let is_complete = || run("SELECT min(complete_until) > (SELECT max(ended) FROM cdr) FROM cdr_progress") == "t";
     run("DELETE FROM cdr_progress");
-    wait_until("all nodes report again", WAIT, || run("SELECT count(*) FROM cdr_progress") == "3");
+    wait_until("all nodes report again", WAIT_TIMEOUT, || run("SELECT count(*) FROM cdr_progress") == "3");
     assert!(!is_complete());
     // The constraint passes only the erased rows. A node may get the erasure a moment later.
-    wait_until("the rows are delivered", WAIT, || replay(&[]).0 == Some(0));
+    wait_until("the rows are delivered", WAIT_TIMEOUT, || replay(&[]).0 == Some(0));
     assert_output(replay(&[]), true, "0 CDR(s) delivered, 0 rejected");
     let counts = "SELECT count(*), count(nullif(called_in, 'erased')), (SELECT sum(attempts) FROM cdr_totals) FROM cdr";
     assert_eq!(run(counts), "6|3|6");
-    wait_until("the database counts as complete", WAIT, is_complete);
+    wait_until("the database counts as complete", WAIT_TIMEOUT, is_complete);
 
     run("DELETE FROM cdr WHERE called_in = 'erased'");
-    wait_until("the period is delivered", WAIT, || replay(&["--since", "1h"]).1.contains("6 CDR(s) delivered"));
+    wait_until("the period is delivered", WAIT_TIMEOUT, || replay(&["--since", "1h"]).1.contains("6 CDR(s) delivered"));
     assert_eq!(run(counts), "6|3|6");
 }
 
@@ -114,7 +114,7 @@ fn kafka_sasl_delivers_with_each_mechanism_and_reports_a_wrong_password() {
         set_aside(&lab, name, &rows);
         assert_output(node.cli(&["sinks", "replay", name]), true, "5 CDR(s) delivered");
     }
-    wait_until("all rows are consumed", WAIT, || kafka.rows().len() == 15);
+    wait_until("all rows are consumed", WAIT_TIMEOUT, || kafka.rows().len() == 15);
     set_aside(&lab, "wrong", &rows);
     assert_output(node.cli(&["sinks", "replay", "wrong"]), false, "SaslAuthenticationFailed");
     assert!(!node.log().contains("hunter2"));

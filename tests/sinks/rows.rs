@@ -4,16 +4,16 @@ use cdr::Cdr;
 use cdr::Column as C;
 
 /// 2026-03-28T00:00:00Z, the day before summer time begins in Europe.
-pub(crate) const START: u64 = 1_774_656_000_000;
+pub(crate) const START_TIME_MS: u64 = 1_774_656_000_000;
 /// Text that would end a string in SQL, an array or JSON.
-pub(crate) const AWKWARD: &str = r#"x'); DROP TABLE cdr; -- "ü" \N {a,b} \"#;
+pub(crate) const INJECTION_TEXT: &str = r#"x'); DROP TABLE cdr; -- "ü" \N {a,b} \"#;
 const OTHER_CHARGES: &str = r#"[{"role":"called","account":"globex","destination":"Toll-free","billed_seconds":60,"amount":"0.020000","currency":"USD"},{"role":"ingress_vendor","account":"gamma","destination":"Inbound","billed_seconds":60,"amount":"0.005000","currency":"USD"}]"#;
 
 /// Row `number` of a series in which two rows end every `step_ms`.
 pub(crate) fn row(number: u64, step_ms: u64) -> Cdr {
     let pick = |values: &[&'static str]| values[usize::try_from(number).expect("small") % values.len()];
     let time = |before: u64| {
-        let time = jiff::Timestamp::from_millisecond((START + number / 2 * step_ms - before).cast_signed());
+        let time = jiff::Timestamp::from_millisecond((START_TIME_MS + number / 2 * step_ms - before).cast_signed());
         format!("{:.3}", time.expect("in range"))
     };
     let call = format!("{}{number:x}", pick(&["a.", "B.", "a-"]));
@@ -34,7 +34,7 @@ pub(crate) fn row(number: u64, step_ms: u64) -> Cdr {
         (C::CallerIn, pick(&["+493012345678", "anonymous", "101", "0049 30 555000", ""])),
         (C::CalledIn, &called.replace('+', "00")),
         (C::CalledE164, if number.is_multiple_of(11) { "" } else { &called }),
-        (C::IngressCallId, &if number == 5 { AWKWARD.to_owned() } else { format!("{number}@pbx.example") }),
+        (C::IngressCallId, &if number == 5 { INJECTION_TEXT.to_owned() } else { format!("{number}@pbx.example") }),
         (C::EgressCallId, &format!("{number}@tandem")),
         (C::Destination, pick(&["London", "Côte d'Ivoire", "UK Mobile"])),
         (C::IngressUser, pick(&["", "alice", "", "bob", ""])),

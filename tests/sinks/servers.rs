@@ -1,7 +1,7 @@
 //! PostgreSQL, the ClickHouse engine and a mock Kafka cluster as child processes.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use cdr_sinks::{Kind, SinkConfig};
+use cdr_sinks::{SinkConfig, SinkType};
 use std::fs;
 use std::net::{IpAddr, TcpStream};
 use std::os::unix::fs::{PermissionsExt as _, chown};
@@ -11,16 +11,16 @@ use std::process::Command;
 use std::time::Duration;
 use tempfile::TempDir;
 use tests::process::{Process, holds_within, wait_until};
-use tests::{Lab, need};
+use tests::{Lab, prerequisites};
 
 /// The lab's host number of all servers.
-pub(crate) const SERVERS: u8 = 200;
-const START: Duration = Duration::from_secs(60);
+pub(crate) const SERVER_HOST: u8 = 200;
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The user ID under which PostgreSQL runs if the tests run as root, which it refuses.
-const NOBODY: u32 = 65_534;
+const NOBODY_UID: u32 = 65_534;
 const POSTGRES_PORT: &str = "15432";
 
-pub(crate) fn config(kind: Kind, url: String) -> SinkConfig {
+pub(crate) fn config(kind: SinkType, url: String) -> SinkConfig {
     SinkConfig { kind, url, name: None, secret: None, ca: None }
 }
 
@@ -35,14 +35,14 @@ impl Postgres {
     pub(crate) fn new(lab: &Lab) -> Self {
         // Not in the lab's directory, which another user may be unable to reach.
         let dir = tempfile::Builder::new().prefix("tandem-postgres-").tempdir_in("/tmp").expect("a directory");
-        let mut server = Self { host: lab.host(SERVERS), dir, process: None };
+        let mut server = Self { host: lab.host(SERVER_HOST), dir, process: None };
         let identity = rcgen::generate_simple_self_signed([server.host.to_string()]).expect("a certificate");
         let files = [
             ("password", "p@ss".to_owned()),
             ("cert", identity.cert.pem()),
             ("key", identity.signing_key.serialize_pem()),
         ];
-        let owner = need::is_root().then_some(NOBODY);
+        let owner = prerequisites::is_root().then_some(NOBODY_UID);
         chown(server.dir.path(), owner, owner).expect("owned");
         for (name, text) in files {
             let path = server.dir.path().join(name);
@@ -58,9 +58,9 @@ impl Postgres {
     }
 
     fn command(&self, program: &str) -> Command {
-        let mut command = Command::new(need::postgres_programs().expect("installed").join(program));
-        if need::is_root() {
-            command.uid(NOBODY).gid(NOBODY);
+        let mut command = Command::new(prerequisites::postgres_programs().expect("installed").join(program));
+        if prerequisites::is_root() {
+            command.uid(NOBODY_UID).gid(NOBODY_UID);
         }
         command.current_dir(self.dir.path());
         command
@@ -71,7 +71,7 @@ impl Postgres {
         command.args(["-D", "data", "-h", &host, "-p", POSTGRES_PORT, "-k", "", "-l"]);
         command.args(["--ssl_cert_file=../cert", "--ssl_key_file=../key", "--TimeZone=Asia/Tokyo"]);
         let process = Process::start(&mut command, self.dir.path(), "postgres");
-        assert!(holds_within(START, || self.psql("SELECT 1").is_ok()), "{}", process.output());
+        assert!(holds_within(START_TIMEOUT, || self.psql("SELECT 1").is_ok()), "{}", process.output());
         self.process = Some(process);
     }
 
@@ -79,12 +79,12 @@ impl Postgres {
     pub(crate) fn stop(&mut self) {
         if let Some(mut process) = self.process.take() {
             process.signal("QUIT");
-            process.wait(START);
+            process.wait(START_TIMEOUT);
         }
     }
 
     pub(crate) fn config(&self) -> SinkConfig {
-        config(Kind::Postgres, format!("postgres://tandem:p%40ss@{}:{POSTGRES_PORT}/postgres", self.host))
+        config(SinkType::Postgres, format!("postgres://tandem:p%40ss@{}:{POSTGRES_PORT}/postgres", self.host))
     }
 
     pub(crate) fn certificate(&self) -> PathBuf {
@@ -117,7 +117,7 @@ impl Drop for Postgres {
 }
 
 fn python(script: &str) -> Command {
-    let mut command = Command::new(need::python());
+    let mut command = Command::new(prerequisites::python());
     command.arg(format!("{}/sinks/{script}", env!("CARGO_MANIFEST_DIR")));
     command
 }
@@ -130,16 +130,16 @@ pub(crate) struct ClickHouse {
 
 impl ClickHouse {
     pub(crate) fn start(lab: &Lab) -> Self {
-        let (host, mut command) = (lab.host(SERVERS).to_string(), python("clickhouse.py"));
+        let (host, mut command) = (lab.host(SERVER_HOST).to_string(), python("clickhouse.py"));
         let process =
             Process::start(command.args([&host, "18123"]).arg(lab.path("clickhouse")), lab.dir(), "clickhouse");
         let address = format!("{host}:18123");
-        assert!(holds_within(START, || TcpStream::connect(&address).is_ok()), "{}", process.output());
+        assert!(holds_within(START_TIMEOUT, || TcpStream::connect(&address).is_ok()), "{}", process.output());
         Self { address, process }
     }
 
     pub(crate) fn config(&self) -> SinkConfig {
-        config(Kind::ClickHouse, format!("http://tandem:p%40ss@{}/records", self.address))
+        config(SinkType::ClickHouse, format!("http://tandem:p%40ss@{}/records", self.address))
     }
 
     pub(crate) fn process_id(&self) -> u32 {
@@ -168,12 +168,12 @@ impl Kafka {
     pub(crate) fn start(lab: &Lab) -> Self {
         let process = Process::start(python("kafka.py").arg(lab.dir()), lab.dir(), "kafka");
         let read = || fs::read_to_string(lab.path("brokers")).unwrap_or_default();
-        wait_until("the brokers listen", START, || read().ends_with('\n'));
+        wait_until("the brokers listen", START_TIMEOUT, || read().ends_with('\n'));
         Self { brokers: read().trim().to_owned(), messages: lab.path("messages"), process }
     }
 
     pub(crate) fn config(&self) -> SinkConfig {
-        config(Kind::Kafka, format!("kafka://{}/cdr", self.brokers))
+        config(SinkType::Kafka, format!("kafka://{}/cdr", self.brokers))
     }
 
     pub(crate) fn process_id(&self) -> u32 {
@@ -188,7 +188,7 @@ impl Kafka {
         lab.write("key", &identity.signing_key.serialize_pem());
         let proxy = Process::start(python("kafka_sasl.py").arg(lab.dir()), lab.dir(), "kafka-sasl");
         let read = || fs::read_to_string(lab.path("sasl-brokers")).unwrap_or_default();
-        assert!(holds_within(START, || read().ends_with('\n')), "{}", proxy.output());
+        assert!(holds_within(START_TIMEOUT, || read().ends_with('\n')), "{}", proxy.output());
         (kafka, proxy, read().trim().to_owned())
     }
 

@@ -9,14 +9,14 @@ use tests::cluster::{ALPHA, BETA, CARRIER_PORT, Member};
 use tests::process::{Process, report, sleep_until};
 use tests::{Agent, Cluster, Lab, node};
 
-const SAMPLE: Duration = Duration::from_secs(5);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(5);
 const GROWTH_PERCENT: f64 = 2.0;
 /// The host numbers of the customer whose calls are recorded, and of a phone.
-const RECORDED: u8 = 142;
+const RECORDED_PBX: u8 = 142;
 const PHONE: u8 = 130;
 
 fn tables(lab: &Lab, receiver: &Receiver) -> String {
-    let (hook, from) = (receiver.config(), lab.host(RECORDED));
+    let (hook, from) = (receiver.config(), lab.host(RECORDED_PBX));
     let (url, secret) = (hook.url, hook.secret.expect("it signs"));
     carrier::tables(lab)
         + &format!(
@@ -78,25 +78,28 @@ fn memory_and_descriptors_level_off() {
     let more = format!("{}[ladder]\nmegabytes = {}\n", section(&receiver.config()), scaled(64));
     cluster.members().iter().for_each(|member| member.configure(&more));
     cluster.serve();
-    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab, &receiver)), SAMPLE);
+    cluster.wait_revision(cluster.apply("fra-1", &tables(&lab, &receiver)), SAMPLE_INTERVAL);
 
     let seconds = minutes * 60;
-    let loads =
-        [([carrier::PBX, ALPHA], "--rate 40 --hold 5 --mix 8,1,1,0"), ([RECORDED, BETA], "--rate 1 --hold 3 --audio")]
-            .map(|(ends, options)| traffic(&lab, &cluster, ends, &format!("{options} --seconds {seconds}")));
-    let (phone, began, rounds) = (Agent::bind(&lab, PHONE, 5060), Instant::now(), seconds / SAMPLE.as_secs() as u32);
+    let loads = [
+        ([carrier::PBX, ALPHA], "--rate 40 --hold 5 --mix 8,1,1,0"),
+        ([RECORDED_PBX, BETA], "--rate 1 --hold 3 --audio"),
+    ]
+    .map(|(ends, options)| traffic(&lab, &cluster, ends, &format!("{options} --seconds {seconds}")));
+    let (phone, began, rounds) =
+        (Agent::bind(&lab, PHONE, 5060), Instant::now(), seconds / SAMPLE_INTERVAL.as_secs() as u32);
     let mut samples = Vec::new();
     for (round, member) in (1..=rounds).zip(cluster.members().iter().cycle()) {
         assert_eq!(phone.register(&member.sip(), "alice", "alice-secret"), 200);
         member.json(&["report", "traffic"]);
         let (status, output) = member.cli(&["cdr", "--since", "1m", "--failed"]);
         assert_eq!(status, Some(0), "{output}");
-        sleep_until(began + SAMPLE * round);
+        sleep_until(began + SAMPLE_INTERVAL * round);
         samples.push(Vec::from_iter(cluster.members().iter().map(usage)));
         report(&format!("{:.0?}: {:.0?}", began.elapsed(), samples[samples.len() - 1]));
     }
     for mut load in loads {
-        assert!(load.wait(SAMPLE).success(), "{}", load.output());
+        assert!(load.wait(SAMPLE_INTERVAL).success(), "{}", load.output());
     }
     let delivered = |member: &Member| member.metric("tandem_webhook_attempts_total", "result=\"delivered\"");
     assert!(cluster.members().iter().map(delivered).sum::<f64>() > f64::from(seconds * 40));

@@ -1,10 +1,10 @@
 //! The executable, end to end. These tests need neither root nor other programs, and assert nothing about speed.
 
 use tests::audio::G711::Pcma;
-use tests::handset::Options;
+use tests::handset::HandsetOptions;
 use tests::process::wait_until;
 use tests::tables::{PORT, Tables};
-use tests::timing::HANG;
+use tests::timing::HANG_LIMIT;
 use tests::{Cluster, Handset, Lab, Node};
 
 const NUMBER: &str = "442071230000";
@@ -30,8 +30,8 @@ struct Parties {
 impl Parties {
     /// Places a call at `node`, and returns once it has audio.
     fn connect(lab: &Lab, node: &str) -> Self {
-        let pbx = Handset::bind(lab, PBX_HOST, PORT, Options::new(Pcma, PBX_TONE_HZ));
-        let carrier = Handset::bind(lab, CARRIER_HOST, PORT, Options::new(Pcma, CARRIER_TONE_HZ));
+        let pbx = Handset::bind(lab, PBX_HOST, PORT, HandsetOptions::new(Pcma, PBX_TONE_HZ));
+        let carrier = Handset::bind(lab, CARRIER_HOST, PORT, HandsetOptions::new(Pcma, CARRIER_TONE_HZ));
         assert_eq!(pbx.call(node, NUMBER), 200);
         let parties = Self { pbx, carrier };
         parties.wait_for_audio();
@@ -45,7 +45,7 @@ impl Parties {
 
     fn hang_up(&self) {
         assert_eq!(self.pbx.hang_up(), 200);
-        wait_until("the carrier gets a BYE", HANG, || !self.carrier.is_talking());
+        wait_until("the carrier gets a BYE", HANG_LIMIT, || !self.carrier.is_talking());
     }
 }
 
@@ -76,17 +76,17 @@ fn call_with_audio_survives_a_killed_node() {
     let lab = Lab::alone();
     let mut cluster = Cluster::three_sites(&lab);
     let revision = cluster.apply("fra-1", tables(&lab).text());
-    cluster.wait_revision(revision, HANG);
+    cluster.wait_revision(revision, HANG_LIMIT);
     let parties = Parties::connect(&lab, &cluster.member("lon-1").sip());
     let survivors = ["fra-1", "ams-1"];
     let has_replica = |name| cluster.member(name).metric("tandem_checkpoints_kept", "") > 0.0;
-    wait_until("the call has a standby", HANG, || survivors.into_iter().any(has_replica));
+    wait_until("the call has a standby", HANG_LIMIT, || survivors.into_iter().any(has_replica));
 
     cluster.kill("lon-1");
-    wait_until("another node re-invites the caller", HANG, || !parties.pbx.requests("INVITE").is_empty());
+    wait_until("another node re-invites the caller", HANG_LIMIT, || !parties.pbx.requests("INVITE").is_empty());
     parties.wait_for_audio();
     parties.hang_up();
     let final_cdrs = || survivors.iter().flat_map(|name| cluster.member(name).cdrs()).filter(|row| row.last).count();
-    wait_until("the CDR is written", HANG, || final_cdrs() > 0);
+    wait_until("the CDR is written", HANG_LIMIT, || final_cdrs() > 0);
     assert_eq!(final_cdrs(), 1);
 }

@@ -6,12 +6,12 @@
 mod echo;
 mod pacer;
 
-pub use echo::Echo;
-pub use pacer::{Pacer, Waits};
+pub use echo::LatencyProbe;
+pub use pacer::{InviteLatencies, Pacer};
 pub use sip_agent::digest;
 
 use crate::Lab;
-use sip_agent::{DialogId, Endpoint, Flow, Message, Script, State, UserAgent, sdp};
+use sip_agent::{DialogId, DialogState, Endpoint, Flow, Message, Script, UserAgent, sdp};
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
@@ -19,18 +19,18 @@ use std::time::{Duration, Instant};
 /// The number that calls come from.
 pub(crate) const CALLER: &str = "+442071230000";
 /// How long a request other than an INVITE may take.
-const TIMEOUT: Duration = Duration::from_secs(4);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 /// How soon a call is hung up once more.
-const AGAIN: Duration = Duration::from_millis(500);
+const HANGUP_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// The last line of the SDP of a call that is on hold (RFC 3264 §8.4).
-const HELD: &str = "a=inactive\r\n";
+const HOLD_ATTRIBUTE: &str = "a=inactive\r\n";
 
 /// A user agent. It falls silent when it is dropped.
 pub struct Agent(UserAgent<Calls>);
 
 /// The results of calls that were offered together.
 #[derive(Clone, Debug, Default)]
-pub struct Offered {
+pub struct CallResults {
     /// Call-IDs of those that were answered.
     pub answered: Vec<String>,
     /// The number of calls per rejection status.
@@ -55,7 +55,7 @@ impl Agent {
 
     /// The same for a call that is on hold. No audio flows in any, and after a minute a node ends those in which some should.
     pub fn call_on_hold(&self, node: &str, called: &str) -> String {
-        self.place(node, called, HELD)
+        self.place(node, called, HOLD_ATTRIBUTE)
     }
 
     fn place(&self, node: &str, called: &str, direction: &str) -> String {
@@ -67,15 +67,15 @@ impl Agent {
     }
 
     /// Waits until each of these calls has its final answer, at most for `limit`.
-    pub fn settle(&self, calls: Vec<String>, limit: Duration) -> Offered {
+    pub fn settle(&self, calls: Vec<String>, limit: Duration) -> CallResults {
         let ids: Vec<DialogId> = calls.iter().map(|call| self.dialog(call)).collect();
-        self.0.wait(limit, |endpoint, _| ids.iter().all(|id| endpoint[*id].state != State::Early));
-        let mut offered = Offered::default();
+        self.0.wait(limit, |endpoint, _| ids.iter().all(|id| endpoint[*id].state != DialogState::Early));
+        let mut offered = CallResults::default();
         for (call, id) in calls.into_iter().zip(ids) {
             self.0.with(|endpoint, _| match endpoint[id].state {
-                State::Failed(code) => *offered.refused.entry(code).or_default() += 1,
-                State::Confirmed | State::Ended => offered.answered.push(call),
-                State::Early => {
+                DialogState::Failed(code) => *offered.refused.entry(code).or_default() += 1,
+                DialogState::Confirmed | DialogState::Ended => offered.answered.push(call),
+                DialogState::Early => {
                     endpoint.stop_retransmitting(id);
                     offered.open += 1;
                 }
@@ -108,7 +108,7 @@ impl Agent {
                 self.request(&call, "BYE", "", None);
             }
             let left = deadline.saturating_duration_since(Instant::now());
-            if self.talks(0, left.min(AGAIN)) {
+            if self.talks(0, left.min(HANGUP_RETRY_INTERVAL)) {
                 return true;
             }
             if left.is_zero() {
@@ -120,7 +120,7 @@ impl Agent {
     /// Sends a request within a call through a node; the code of its final answer and how long that took.
     pub fn ask(&self, call: &str, method: &str, node: &str) -> Option<(u16, Duration)> {
         let began = Instant::now();
-        let response = self.0.final_response(self.request(call, method, "", Some(node)), TIMEOUT)?;
+        let response = self.0.final_response(self.request(call, method, "", Some(node)), REQUEST_TIMEOUT)?;
         Some((response.code?, response.arrived - began))
     }
 
@@ -130,7 +130,7 @@ impl Agent {
         let (theirs, ours) = (self.0.with(|endpoint, _| endpoint[replaced].remote_tag.clone())?, replaced.tag());
         let header =
             format!("Refer-To: <sip:other@{node}?Replaces={other}%3Bto-tag%3D{theirs}%3Bfrom-tag%3D{ours}>\r\n");
-        self.0.final_response(self.request(call, "REFER", &header, Some(node)), TIMEOUT)?.code
+        self.0.final_response(self.request(call, "REFER", &header, Some(node)), REQUEST_TIMEOUT)?.code
     }
 
     /// Hangs up one of the calls that are up.
@@ -147,7 +147,7 @@ impl Agent {
             endpoint.request(id, "REGISTER", "Expires: 600\r\n", "");
             id
         });
-        let response = self.0.final_response(id, TIMEOUT);
+        let response = self.0.final_response(id, REQUEST_TIMEOUT);
         self.0.with(|endpoint, _| endpoint.remove(id));
         response.and_then(|response| response.code).unwrap_or(0)
     }
@@ -209,14 +209,14 @@ impl Script for Calls {
     }
 
     fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
-        let direction = if request.body().contains(HELD) { HELD } else { "" };
+        let direction = if request.body().contains(HOLD_ATTRIBUTE) { HOLD_ATTRIBUTE } else { "" };
         let body = if request.method == "INVITE" { silent_sdp(endpoint) + direction } else { String::new() };
         endpoint.respond(id, 200, &body);
     }
 
     fn on_message(&mut self, endpoint: &mut Endpoint, _: Option<DialogId>, message: &Message) {
         let call = message.call_id();
-        if self.dialogs.get(call).is_some_and(|id| endpoint[*id].state == State::Confirmed) {
+        if self.dialogs.get(call).is_some_and(|id| endpoint[*id].state == DialogState::Confirmed) {
             self.up.insert(call.to_owned());
             self.most = self.most.max(self.up.len());
         } else {

@@ -12,11 +12,11 @@ pub use tones::{key_frequencies, tone, tone_digits, tone_sample, tone_share};
 use std::path::Path;
 
 /// Samples per second.
-pub const RATE: usize = 8_000;
+pub const SAMPLE_RATE: usize = 8_000;
 /// Samples in the usual packet of 20 ms.
-pub const FRAME: usize = 160;
+pub const FRAME_SAMPLES: usize = 160;
 /// How far a jitter buffer may shift what follows: it drops or repeats whole frames when the machine stutters.
-const SHIFT: usize = 10 * FRAME;
+const MAX_SHIFT_SAMPLES: usize = 10 * FRAME_SAMPLES;
 
 /// Ten seconds of tone whose pitch changes every 20 ms by `seed`: no two stretches alike, so there is one alignment only.
 pub fn speech(seed: u32) -> Vec<i16> {
@@ -28,9 +28,9 @@ pub fn long_speech(seed: u32, seconds: usize) -> Vec<i16> {
     let mut state = seed;
     let mut phase = 0.0_f64;
     let mut pitch = 0.0;
-    let mut samples = Vec::with_capacity(seconds * RATE);
-    for index in 0..seconds * RATE {
-        if index % FRAME == 0 {
+    let mut samples = Vec::with_capacity(seconds * SAMPLE_RATE);
+    for index in 0..seconds * SAMPLE_RATE {
+        if index % FRAME_SAMPLES == 0 {
             state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
             pitch = 300.0 + f64::from((state >> 12) % 2_700);
         }
@@ -45,7 +45,7 @@ pub fn long_speech(seed: u32, seconds: usize) -> Vec<i16> {
 pub fn write_wav(path: &Path, samples: &[i16]) {
     let data: Vec<u8> = samples.iter().flat_map(|sample| sample.to_le_bytes()).collect();
     let size = u32::try_from(data.len()).expect("a short file");
-    let rate = u32::try_from(RATE).expect("8000");
+    let rate = u32::try_from(SAMPLE_RATE).expect("8000");
     let mut file = Vec::with_capacity(44 + data.len());
     file.extend_from_slice(b"RIFF");
     file.extend_from_slice(&(36 + size).to_le_bytes());
@@ -70,20 +70,20 @@ pub fn read_wav(path: &Path) -> Vec<i16> {
 
 /// A sample after μ-law encoding and decoding (ITU-T G.711), on the 14-bit scale that codecs use.
 pub fn through_pcmu(sample: i16) -> i16 {
-    const BIAS: i32 = 33;
+    const ULAW_BIAS: i32 = 33;
     let value = i32::from(sample) >> 2;
-    let magnitude = value.abs().min(8_158) + BIAS;
+    let magnitude = value.abs().min(8_158) + ULAW_BIAS;
     // The segment's number is the place of the highest bit; four bits below it are kept.
     let segment = 26 - magnitude.leading_zeros();
     let kept = (magnitude >> (segment + 1)) & 0xf;
-    let level = ((2 * kept + BIAS) << segment) - BIAS;
+    let level = ((2 * kept + ULAW_BIAS) << segment) - ULAW_BIAS;
     let decoded = 4 * level;
     i16::try_from(if value < 0 { -decoded } else { decoded }).expect("14 bits and two more")
 }
 
 /// How closely the received audio matches the sent audio.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub struct Match {
+pub struct AudioMatch {
     /// The share of samples, after the first sound, that are exactly as spoken.
     pub exact: f64,
     /// How often the alignment moved: frames dropped or repeated on the way.
@@ -93,23 +93,23 @@ pub struct Match {
 }
 
 /// Compares `heard` with `spoken` (already companded), frame by frame along one alignment.
-pub fn compare(spoken: &[i16], heard: &[i16]) -> Match {
+pub fn compare(spoken: &[i16], heard: &[i16]) -> AudioMatch {
     let start = heard.iter().position(|sample| sample.unsigned_abs() > 500).unwrap_or(heard.len());
     // A part of a frame may precede the first whole one.
-    let heard = &heard[(start + FRAME).min(heard.len())..];
+    let heard = &heard[(start + FRAME_SAMPLES).min(heard.len())..];
     let mut at = None;
-    let mut result = Match { exact: 0.0, slips: 0, samples: 0 };
+    let mut result = AudioMatch { exact: 0.0, slips: 0, samples: 0 };
     let mut equal = 0;
-    for frame in heard.chunks_exact(FRAME) {
+    for frame in heard.chunks_exact(FRAME_SAMPLES) {
         let before = at;
-        if at.is_none_or(|at| spoken.get(at..at + FRAME) != Some(frame)) {
+        if at.is_none_or(|at| spoken.get(at..at + FRAME_SAMPLES) != Some(frame)) {
             at = find(spoken, frame, at).or(at);
             result.slips += usize::from(before.is_some() && at != before);
         }
-        result.samples += FRAME;
+        result.samples += FRAME_SAMPLES;
         if let Some(place) = at {
             equal += spoken.iter().skip(place).zip(frame).filter(|(a, b)| a == b).count();
-            at = Some(place + FRAME);
+            at = Some(place + FRAME_SAMPLES);
         }
     }
     #[allow(clippy::cast_precision_loss, reason = "a few seconds of audio")]
@@ -121,14 +121,15 @@ pub fn compare(spoken: &[i16], heard: &[i16]) -> Match {
 
 /// The position of `frame` in `spoken`. Searches near the expected position, or everywhere if there is none yet.
 fn find(spoken: &[i16], frame: &[i16], near: Option<usize>) -> Option<usize> {
-    let (from, to) = near.map_or((0, spoken.len()), |at| (at.saturating_sub(SHIFT), at + SHIFT));
-    let to = to.min(spoken.len().saturating_sub(FRAME));
-    (from..to).find(|&at| spoken[at..at + FRAME] == *frame)
+    let (from, to) =
+        near.map_or((0, spoken.len()), |at| (at.saturating_sub(MAX_SHIFT_SAMPLES), at + MAX_SHIFT_SAMPLES));
+    let to = to.min(spoken.len().saturating_sub(FRAME_SAMPLES));
+    (from..to).find(|&at| spoken[at..at + FRAME_SAMPLES] == *frame)
 }
 
 /// A recording without the silent 10 ms frames that a jitter buffer plays while it waits for a late packet.
 pub fn without_underruns(heard: &[i16]) -> Vec<i16> {
-    heard.chunks_exact(FRAME / 2).filter(|frame| peak(frame) > 0).flatten().copied().collect()
+    heard.chunks_exact(FRAME_SAMPLES / 2).filter(|frame| peak(frame) > 0).flatten().copied().collect()
 }
 
 /// Whether `heard`, which must not be empty, is an unbroken and unchanged part of `spoken` played in a loop.
@@ -162,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_same_audio_later_is_the_same() {
+    fn delayed_audio_matches() {
         let spoken = companded(1);
         let heard: Vec<i16> = [vec![0; 777], spoken[3_000..20_000].to_vec()].concat();
         let found = compare(&spoken, &heard);
@@ -182,10 +183,15 @@ mod tests {
     fn an_excerpt_may_have_late_frames_but_no_lost_or_repeated_ones() {
         let spoken = companded(1);
         let resumes_at = |at: usize| {
-            let heard = [&spoken[9 * RATE..], &spoken[..RATE], &[0; FRAME], &spoken[at..2 * RATE]].concat();
+            let heard =
+                [&spoken[9 * SAMPLE_RATE..], &spoken[..SAMPLE_RATE], &[0; FRAME_SAMPLES], &spoken[at..2 * SAMPLE_RATE]]
+                    .concat();
             is_excerpt(&spoken, &without_underruns(&heard))
         };
-        assert_eq!([RATE, RATE + FRAME, RATE - FRAME].map(resumes_at), [true, false, false]);
+        assert_eq!(
+            [SAMPLE_RATE, SAMPLE_RATE + FRAME_SAMPLES, SAMPLE_RATE - FRAME_SAMPLES].map(resumes_at),
+            [true, false, false]
+        );
     }
 
     #[test]

@@ -16,13 +16,14 @@ use crate::tables::PORT;
 use crate::{Lab, audio};
 
 /// The port of its control interface.
-const CONTROL: u16 = 4444;
+const CONTROL_PORT: u16 = 4444;
 /// How long it may take to start.
-const START_LIMIT: Duration = Duration::from_secs(10);
+const START_TIMEOUT: Duration = Duration::from_secs(10);
 /// Seconds of audio it has to play, longer than almost any test.
-const SPEECH_S: usize = 120;
+const SPEECH_SECONDS: usize = 120;
 /// The module directory of the Debian package.
-const MODULES: [&str; 3] = ["/usr/lib/baresip/modules", "/usr/lib64/baresip/modules", "/usr/local/lib/baresip/modules"];
+const MODULE_DIRS: [&str; 3] =
+    ["/usr/lib/baresip/modules", "/usr/lib64/baresip/modules", "/usr/local/lib/baresip/modules"];
 
 /// One that runs. It answers every call.
 pub struct Baresip {
@@ -39,7 +40,7 @@ impl Baresip {
     /// accepts commands.
     #[track_caller]
     pub fn start(lab: &Lab, host: u8, number: &str, seed: u32) -> Self {
-        Self::start_with(lab, host, number, seed, SPEECH_S)
+        Self::start_with(lab, host, number, seed, SPEECH_SECONDS)
     }
 
     /// Like `start`, with the given number of seconds of audio.
@@ -61,7 +62,7 @@ impl Baresip {
     ) -> Self {
         let certificate = certificate.map(|path| format!("sip_certificate {}\n", path.display())).unwrap_or_default();
         let config = format!("module srtp.so\nmodule dtls_srtp.so\nrtcp_mux yes\n{certificate}");
-        Self::launch(lab, host, number, seed, SPEECH_S, [&format!(";mediaenc={encryption}"), &config])
+        Self::launch(lab, host, number, seed, SPEECH_SECONDS, [&format!(";mediaenc={encryption}"), &config])
     }
 
     /// Starts a phone that decodes VP8, and sends each picture back.
@@ -69,7 +70,7 @@ impl Baresip {
     pub fn start_with_video(lab: &Lab, host: u8, number: &str) -> Self {
         let config = "module vp8.so\nmodule vidbridge.so\nvideo_source vidbridge,echo\nvideo_display vidbridge,echo\n\
                       video_size 640x480\nvideo_fps 20\n";
-        Self::launch(lab, host, number, 1, SPEECH_S, ["", config])
+        Self::launch(lab, host, number, 1, SPEECH_SECONDS, ["", config])
     }
 
     /// Starts it with more in its account and its configuration.
@@ -89,9 +90,9 @@ impl Baresip {
         command.arg("-4").arg("-f").arg(&dir).current_dir(&dir);
         let mut process = Process::start(&mut command, lab.dir(), &name);
         let mut control = None;
-        wait_until("baresip takes commands", START_LIMIT, || {
+        wait_until("baresip takes commands", START_TIMEOUT, || {
             assert!(process.runs(), "baresip ended while starting:\n{}", process.output());
-            control = TcpStream::connect(SocketAddr::new(lab.host(host), CONTROL)).ok();
+            control = TcpStream::connect(SocketAddr::new(lab.host(host), CONTROL_PORT)).ok();
             control.is_some()
         });
         let control = control.expect("it does");
@@ -114,7 +115,7 @@ impl Baresip {
     #[track_caller]
     pub fn register(&mut self, user: &str, password: &str, node: &str) {
         self.command("uanew", &format!("<sip:{user}@{node}>;auth_pass={password};answermode=auto;regint=600"));
-        wait_until("baresip has registered", START_LIMIT, || self.count_events("REGISTER_OK", "") > 0);
+        wait_until("baresip has registered", START_TIMEOUT, || self.count_events("REGISTER_OK", "") > 0);
     }
 
     /// Puts its call on hold.
@@ -169,12 +170,12 @@ impl Baresip {
         // baresip creates the file before it writes the header.
         let recording = self.recordings().pop().filter(|path| path.metadata().is_ok_and(|file| file.len() > 0));
         let samples = recording.map(|path| audio::read_wav(&path)).unwrap_or_default();
-        samples[samples.len().saturating_sub(seconds * audio::RATE)..].to_vec()
+        samples[samples.len().saturating_sub(seconds * audio::SAMPLE_RATE)..].to_vec()
     }
 
     /// Compares the last seconds of received audio with the audio of a phone started with `seed`.
-    pub fn compare(&self, seed: u32, seconds: usize) -> audio::Match {
-        let spoken: Vec<i16> = audio::long_speech(seed, SPEECH_S).into_iter().map(Self::as_heard).collect();
+    pub fn compare(&self, seed: u32, seconds: usize) -> audio::AudioMatch {
+        let spoken: Vec<i16> = audio::long_speech(seed, SPEECH_SECONDS).into_iter().map(Self::as_heard).collect();
         audio::compare(&spoken, &self.last_heard(seconds))
     }
 
@@ -238,14 +239,14 @@ fn netstring(bytes: &[u8]) -> Option<(&[u8], usize)> {
 
 /// Without a player it decodes each packet as it comes, and `sndfile` writes it down at once.
 fn config(address: &str, dir: &Path) -> String {
-    let modules = MODULES.into_iter().find(|folder| Path::new(folder).is_dir());
+    let modules = MODULE_DIRS.into_iter().find(|folder| Path::new(folder).is_dir());
     let modules = modules.unwrap_or_else(|| panic!("baresip is missing: run scripts/install system"));
     let dir = dir.display();
     format!(
         "sip_listen {address}:{PORT}\nnet_interface {address}\ncall_max_calls 1\nrtp_ports 10000-19999\n\
          audio_source aufile,{dir}/spoken.wav\nausrc_srate 8000\nausrc_channels 1\nauplay_srate 8000\n\
          auplay_channels 1\nmodule_path {modules}\nmodule g711.so\nmodule aufile.so\nmodule sndfile.so\n\
-         module_tmp account.so\nmodule_app menu.so\nmodule_app ctrl_tcp.so\nctrl_tcp_listen {address}:{CONTROL}\n\
+         module_tmp account.so\nmodule_app menu.so\nmodule_app ctrl_tcp.so\nctrl_tcp_listen {address}:{CONTROL_PORT}\n\
          snd_path {dir}\nstatmode_default off\n"
     )
 }

@@ -16,18 +16,18 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use crate::Lab;
-use crate::audio::{self, RATE};
-use crate::need::{is_root, program};
+use crate::audio::{self, SAMPLE_RATE};
+use crate::prerequisites::{is_root, program};
 use crate::process::{Process, holds_within};
 
 /// Where the pages are served.
 const PORT: u16 = 8000;
 /// Timeout for any command sent to the browser.
-const LIMIT: Duration = Duration::from_secs(60);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 /// Louder than this is no noise, in decibels.
-const AUDIBLE: f64 = -70.0;
+const AUDIBLE_DB: f64 = -70.0;
 /// Browser options that disable external requests and permission prompts.
-const OPTIONS: [&str; 14] = [
+const CHROMIUM_FLAGS: [&str; 14] = [
     "--headless",
     "--no-first-run",
     "--disable-gpu",
@@ -82,7 +82,7 @@ impl Browser {
         let mut command = Command::new(program("chromium").expect("the test has asked for it"));
         // What it leaves in the folder for such things goes with the test's.
         command.env("TMPDIR", lab.dir());
-        command.args(OPTIONS).arg(format!("--user-data-dir={}", lab.path(&name).display()));
+        command.args(CHROMIUM_FLAGS).arg(format!("--user-data-dir={}", lab.path(&name).display()));
         command.arg(format!("--use-file-for-fake-audio-capture={}", microphone.display()));
         // Chromium refuses to start as root with it.
         command.args(is_root().then_some("--no-sandbox")).arg(page);
@@ -132,7 +132,7 @@ impl Browser {
     pub fn wait_pitch(&self, pitch: f64) {
         self.wait(&format!("{pitch} Hz to be heard"), |report| {
             let heard = |name: &str| report[name].as_f64().unwrap_or(f64::MIN);
-            (heard("pitch") - pitch).abs() < 15.0 && heard("level") > AUDIBLE
+            (heard("pitch") - pitch).abs() < 15.0 && heard("level") > AUDIBLE_DB
         });
     }
 
@@ -177,7 +177,7 @@ impl Browser {
 
     #[track_caller]
     fn wait(&self, what: &str, right: impl Fn(&Value) -> bool) {
-        let is_right = holds_within(LIMIT, || {
+        let is_right = holds_within(COMMAND_TIMEOUT, || {
             let is_idle = self.page_state.commands.lock().unwrap_or_else(PoisonError::into_inner).is_empty();
             is_idle && right(&self.report())
         });
@@ -188,13 +188,13 @@ impl Browser {
 /// A tone of 10,000 at most, for so many seconds.
 pub fn tone(pitch: f64, seconds: usize) -> Vec<i16> {
     #[allow(clippy::cast_precision_loss, clippy::cast_possible_truncation, reason = "a minute of 10,000 at most")]
-    let sample = |at: usize| (10_000.0 * (std::f64::consts::TAU * pitch * at as f64 / RATE as f64).sin()) as i16;
-    (0..seconds * RATE).map(sample).collect()
+    let sample = |at: usize| (10_000.0 * (std::f64::consts::TAU * pitch * at as f64 / SAMPLE_RATE as f64).sin()) as i16;
+    (0..seconds * SAMPLE_RATE).map(sample).collect()
 }
 
 /// Two seconds that are repeated. A tone that never stops would be noise to the browser, which takes noise away.
 fn beeps(pitch: f64) -> Vec<i16> {
-    let is_heard = |at: usize| at % (RATE / 2) < RATE * 3 / 8;
+    let is_heard = |at: usize| at % (SAMPLE_RATE / 2) < SAMPLE_RATE * 3 / 8;
     tone(pitch, 2).into_iter().enumerate().map(|(at, sample)| if is_heard(at) { sample } else { 0 }).collect()
 }
 
@@ -202,9 +202,9 @@ fn beeps(pitch: f64) -> Vec<i16> {
 #[allow(clippy::cast_precision_loss, reason = "a few seconds of audio")]
 pub fn share_of(pitch: f64, samples: &[i16]) -> f64 {
     // A packet at a time: baresip writes some twice where the machine is busy.
-    let factor = 2.0 * (std::f64::consts::TAU * pitch / RATE as f64).cos();
+    let factor = 2.0 * (std::f64::consts::TAU * pitch / SAMPLE_RATE as f64).cos();
     let (mut found, mut all) = (0.0, 0.0);
-    for part in samples.chunks_exact(RATE / 50) {
+    for part in samples.chunks_exact(SAMPLE_RATE / 50) {
         let (one, two) =
             part.iter().fold((0.0, 0.0), |(one, two), sample| (f64::from(*sample) + factor * one - two, one));
         found += (one * one + two * two - factor * one * two) * 2.0 / part.len() as f64;

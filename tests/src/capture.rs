@@ -14,10 +14,10 @@ use crate::process::{Process, wait_until};
 /// The port of a collector.
 pub const HEP_PORT: u16 = 9060;
 /// How often a collector checks whether it should stop.
-const LOOK: Duration = Duration::from_millis(20);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// For sngrep to start, to read and to end.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const SNGREP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// What tshark finds in a file: the fields of each packet that passes the filter. Checksums are checked.
 #[track_caller]
@@ -52,7 +52,7 @@ pub fn sngrep(lab: &Lab, host: u8, packets: &[Vec<u8>]) -> PathBuf {
     let mut sngrep = Process::start(&mut command, lab.dir(), "sngrep");
     let IpAddr::V4(ip) = at.ip() else { panic!("the lab's addresses are of IPv4") };
     let local = format!(" {:08X}:{HEP_PORT:04X} ", u32::from(ip).swap_bytes());
-    wait_until("sngrep listens", TIMEOUT, || {
+    wait_until("sngrep listens", SNGREP_TIMEOUT, || {
         std::fs::read_to_string("/proc/net/udp").is_ok_and(|sockets| sockets.contains(&local))
     });
     let socket = UdpSocket::bind((lab.host(host), 0)).expect("the lab's addresses are free");
@@ -60,17 +60,17 @@ pub fn sngrep(lab: &Lab, host: u8, packets: &[Vec<u8>]) -> PathBuf {
         socket.send_to(packet, at).expect("loopback takes it");
     }
     // On exit it writes its buffered packets, but not those still queued in its socket.
-    wait_until("sngrep has read all", TIMEOUT, || {
+    wait_until("sngrep has read all", SNGREP_TIMEOUT, || {
         let sockets = std::fs::read_to_string("/proc/net/udp").unwrap_or_default();
         let queues = sockets.lines().find(|line| line.contains(&local)).and_then(|line| line.split_whitespace().nth(4));
         queues.is_some_and(|queues| queues.ends_with(":00000000"))
     });
-    sngrep.stop(TIMEOUT);
+    sngrep.stop(SNGREP_TIMEOUT);
     file
 }
 
 /// A collector of HEP3.
-pub struct Collector {
+pub struct HepCollector {
     address: SocketAddr,
     packets: Arc<Mutex<Vec<Vec<u8>>>>,
     ended: Arc<AtomicBool>,
@@ -84,7 +84,7 @@ pub const RTCP: u8 = 5;
 
 /// The decoded content of one HEP packet.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Hep {
+pub struct HepPacket {
     /// Where its message came from.
     pub from: Option<IpAddr>,
     /// Where it went to.
@@ -105,11 +105,11 @@ pub struct Hep {
     pub payload: String,
 }
 
-impl Collector {
+impl HepCollector {
     /// Listens at host number `host`.
     pub fn start(lab: &Lab, host: u8) -> Self {
         let socket = UdpSocket::bind((lab.host(host), HEP_PORT)).expect("the lab's addresses are free");
-        socket.set_read_timeout(Some(LOOK)).expect("a time-out can be set");
+        socket.set_read_timeout(Some(STOP_POLL_INTERVAL)).expect("a time-out can be set");
         let address = socket.local_addr().expect("a bound socket has an address");
         let (packets, ended) = (Arc::<Mutex<Vec<Vec<u8>>>>::default(), Arc::<AtomicBool>::default());
         let (heard, stop) = (Arc::clone(&packets), Arc::clone(&ended));
@@ -131,7 +131,7 @@ impl Collector {
 
     /// Everything that has come.
     #[track_caller]
-    pub fn heard(&self) -> Vec<Hep> {
+    pub fn heard(&self) -> Vec<HepPacket> {
         self.packets().iter().map(|packet| read(packet)).collect()
     }
 
@@ -139,7 +139,7 @@ impl Collector {
     #[track_caller]
     pub fn correlation(&self) -> String {
         let mut call = None;
-        wait_until("the collector has heard an INVITE", TIMEOUT, || {
+        wait_until("the collector has heard an INVITE", SNGREP_TIMEOUT, || {
             let heard = self.heard();
             let invite = heard.iter().find(|hep| hep.kind == SIP && hep.payload.starts_with("INVITE "));
             call = invite
@@ -156,7 +156,7 @@ impl Collector {
     }
 }
 
-impl Drop for Collector {
+impl Drop for HepCollector {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
         if let Some(thread) = self.thread.take() {
@@ -166,10 +166,10 @@ impl Drop for Collector {
 }
 
 #[track_caller]
-fn read(packet: &[u8]) -> Hep {
+fn read(packet: &[u8]) -> HepPacket {
     assert!(packet.starts_with(b"HEP3"), "{packet:?}");
     assert_eq!(usize::from(u16::from_be_bytes([packet[4], packet[5]])), packet.len());
-    let (mut hep, mut rest) = (Hep::default(), &packet[6..]);
+    let (mut hep, mut rest) = (HepPacket::default(), &packet[6..]);
     while let [_, _, high, low, a, b, ..] = rest {
         let (kind, length) = (u16::from_be_bytes([*high, *low]), usize::from(u16::from_be_bytes([*a, *b])));
         let value = &rest[6..length];

@@ -3,7 +3,7 @@
 //! Every node is an executable as an operator starts it. They are killed, stopped and started again by their process ids,
 //! and the links between them are cut in the kernel, so that a test sees what an operator would see.
 
-mod distance;
+mod delay_proxy;
 mod links;
 mod member;
 mod operator;
@@ -13,21 +13,21 @@ pub use member::Member;
 
 use crate::Lab;
 use crate::process::{sleep_until, wait_until};
-use local_cluster::{Action, HANG_TIMEOUT, Link, Plan, Target, Topology, formation};
+use local_cluster::{FaultPlan, FaultTarget, HANG_TIMEOUT, Link, PlannedFault, Topology, formation};
 use serde_json::Value;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
 
 /// The host number of the first node of the first site; sites follow each other by ten, nodes of a site by one.
-const FIRST: u8 = 201;
+const FIRST_NODE_HOST: u8 = 201;
 /// The host number that partner 127.0.9.0 of a topology would have.
-const PARTNERS: u8 = 100;
+const PARTNER_HOST_BASE: u8 = 100;
 /// The PBX of the three sites, at port 5060.
-pub const PBX: u8 = PARTNERS + 1;
+pub const PBX: u8 = PARTNER_HOST_BASE + 1;
 /// The carrier without a limit, at [`CARRIER_PORT`]; calls to +44 go there.
-pub const ALPHA: u8 = PARTNERS + 10;
+pub const ALPHA: u8 = PARTNER_HOST_BASE + 10;
 /// The carrier of ten channels, at [`CARRIER_PORT`]; calls to +49 go there.
-pub const BETA: u8 = PARTNERS + 20;
+pub const BETA: u8 = PARTNER_HOST_BASE + 20;
 /// Of the carriers.
 pub const CARRIER_PORT: u16 = 5080;
 
@@ -317,7 +317,7 @@ impl<'lab> Cluster<'lab> {
 
     /// Makes every fault of a plan happen, and waits until the cluster stands again.
     #[track_caller]
-    pub fn run(&mut self, plan: &Plan) {
+    pub fn run(&mut self, plan: &FaultPlan) {
         plan.check(&self.topology).unwrap_or_else(|error| panic!("{error}"));
         // Nothing is waited for before the first fault, nor once the cluster stands after the last.
         let quiet = plan.steps.first().map_or(0, |step| step.at_ms);
@@ -330,26 +330,26 @@ impl<'lab> Cluster<'lab> {
         self.wait_formed();
     }
 
-    fn perform(&mut self, action: &Action) {
+    fn perform(&mut self, action: &PlannedFault) {
         // Querying a paused node would delay the step by the whole request timeout.
-        let leader = if action.targets().contains(&&Target::Leader) { self.leader() } else { None };
-        let names_of = |target: &Target| -> Vec<String> {
+        let leader = if action.targets().contains(&&FaultTarget::Leader) { self.leader() } else { None };
+        let names_of = |target: &FaultTarget| -> Vec<String> {
             let nodes = target.nodes(&self.topology, leader.as_deref(), &self.affected);
             nodes.into_iter().map(|node| node.name.clone()).collect()
         };
         match action {
-            Action::Kill(target) => self.each(names_of(target), Self::kill, true),
-            Action::Stop(target) => self.each(names_of(target), |cluster, name| cluster.pause(name), true),
-            Action::Continue(target) => self.each(names_of(target), |cluster, name| cluster.resume(name), false),
-            Action::Restart(target) => {
+            PlannedFault::Kill(target) => self.each(names_of(target), Self::kill, true),
+            PlannedFault::Stop(target) => self.each(names_of(target), |cluster, name| cluster.pause(name), true),
+            PlannedFault::Continue(target) => self.each(names_of(target), |cluster, name| cluster.resume(name), false),
+            PlannedFault::Restart(target) => {
                 let names = names_of(target);
                 // All start before one is waited for: a lone node of several may have to wait for the others.
                 self.each(names.clone(), |cluster, name| cluster.member_mut(name).start(), false);
                 self.each(names, |cluster, name| cluster.member_mut(name).wait_ready(), false);
             }
-            Action::Cut(link) => self.set_cut(link, true),
-            Action::Heal(Some(link)) => self.set_cut(link, false),
-            Action::Heal(None) => self.links.heal_all(),
+            PlannedFault::Cut(link) => self.set_cut(link, true),
+            PlannedFault::Heal(Some(link)) => self.set_cut(link, false),
+            PlannedFault::Heal(None) => self.links.heal_all(),
         }
     }
 
@@ -400,8 +400,8 @@ pub fn moved(lab: &Lab, mut topology: Topology) -> Topology {
 
 fn host(lab: &Lab, ip: Ipv4Addr) -> IpAddr {
     match ip.octets() {
-        [127, 0, 9, partner] => lab.host(PARTNERS + partner),
-        [127, 0, site @ 1..=5, node @ 1..=9] => lab.host(FIRST + (site - 1) * 10 + (node - 1)),
+        [127, 0, 9, partner] => lab.host(PARTNER_HOST_BASE + partner),
+        [127, 0, site @ 1..=5, node @ 1..=9] => lab.host(FIRST_NODE_HOST + (site - 1) * 10 + (node - 1)),
         _ => panic!("{ip}: topologies are on 127.0.1.1 to 127.0.5.9, and their partners on 127.0.9.x"),
     }
 }

@@ -9,11 +9,11 @@ pub use sip_agent::sdp::media_address;
 use crate::Lab;
 
 /// A socket at one of the test's hosts.
-pub struct Datagrams {
+pub struct DatagramSocket {
     socket: UdpSocket,
 }
 
-impl Datagrams {
+impl DatagramSocket {
     /// Binds `port` at host number `host`.
     pub fn bind(lab: &Lab, host: u8, port: u16) -> Self {
         let socket = UdpSocket::bind((lab.host(host), port)).expect("the lab's addresses are free");

@@ -6,33 +6,33 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// Bytes; a file with holes, of which as much is there as was written.
-const SIZE: u64 = 1 << 30;
-const SECTOR: u64 = 512;
+const DISK_BYTES: u64 = 1 << 30;
+const SECTOR_BYTES: u64 = 512;
 /// Behind what the file system keeps for itself, and the first folders: content of files is refused, and the file system stays whole.
-const OWN: u64 = 20 << 20;
+const METADATA_BYTES: u64 = 20 << 20;
 
 /// It is unmounted when it is dropped, so it must be made after the lab and before the node that writes to it.
-pub struct Disk {
+pub struct FaultyDisk {
     path: PathBuf,
     /// The block device; what is mounted is its one partition, which can be made smaller while it is used.
     device: String,
 }
 
-impl Disk {
+impl FaultyDisk {
     /// Creates `path` and mounts a disk there, backed by the file `image`. Returns nothing if the machine has no block
     /// devices available, as in most containers.
     #[track_caller]
     pub fn mount(path: &Path, image: &Path) -> Option<Self> {
         std::fs::create_dir_all(path).expect("the lab's folder is writable");
         let file = std::fs::File::create(image).expect("the lab's folder is writable");
-        file.set_len(SIZE).expect("a file can have holes");
+        file.set_len(DISK_BYTES).expect("a file can have holes");
         let lent = Command::new("losetup").args(["--find", "--show"]).arg(image).output().ok()?;
         if !lent.status.success() {
             return None;
         }
         let device = String::from_utf8_lossy(&lent.stdout).trim().to_owned();
         let disk = Self { path: path.to_owned(), device };
-        let sectors = (SIZE / SECTOR).to_string();
+        let sectors = (DISK_BYTES / SECTOR_BYTES).to_string();
         // One that a test has left behind that was ended.
         let _ = Command::new("delpart").args([&disk.device, "1"]).output();
         run("addpart", &[&disk.device, "1", "0", &sectors]);
@@ -51,13 +51,13 @@ impl Disk {
     /// From now on it refuses what is written to files.
     #[track_caller]
     pub fn refuse(&self) {
-        self.resize(OWN);
+        self.resize(METADATA_BYTES);
     }
 
     /// From now on it takes everything again.
     #[track_caller]
     pub fn accept(&self) {
-        self.resize(SIZE);
+        self.resize(DISK_BYTES);
     }
 
     /// Drops data that is only in memory, as a reboot would. The disk must not be in use.
@@ -72,7 +72,7 @@ impl Disk {
     }
 
     fn resize(&self, bytes: u64) {
-        run("resizepart", &[&self.device, "1", &(bytes / SECTOR).to_string()]);
+        run("resizepart", &[&self.device, "1", &(bytes / SECTOR_BYTES).to_string()]);
     }
 
     fn partition(&self) -> String {
@@ -80,7 +80,7 @@ impl Disk {
     }
 }
 
-impl Drop for Disk {
+impl Drop for FaultyDisk {
     fn drop(&mut self) {
         // At once, if nobody has anything open there: the partition can only go after it, and the device has the next disk's then.
         if !Command::new("umount").arg(&self.path).status().is_ok_and(|status| status.success()) {

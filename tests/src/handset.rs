@@ -6,21 +6,21 @@
 mod script;
 mod stream;
 
-pub use stream::Received;
+pub use stream::ReceivedPacket;
 
 use std::time::{Duration, Instant};
 
-use sip_agent::{State, UserAgent};
+use sip_agent::{DialogState, UserAgent};
 
 use crate::Lab;
 use crate::agent::{endpoint, udp};
 use crate::audio::{self, G711};
 use crate::process::{holds_within, wait_until};
-use script::Line;
+use script::HandsetScript;
 use stream::Stream;
 
 /// How long a response or a sound may take. It covers a takeover on a busy machine.
-const TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A way to send digits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum Dtmf {
 
 /// What a handset supports and how it behaves.
 #[derive(Clone, Copy, Debug)]
-pub struct Options {
+pub struct HandsetOptions {
     /// Its only codec. It rejects an offer without it with 488.
     pub codec: G711,
     /// The tone that it sends, in hertz; 0 for silence.
@@ -48,7 +48,7 @@ pub struct Options {
     pub responds: u16,
 }
 
-impl Options {
+impl HandsetOptions {
     /// A handset with plain RTP and RFC 4733 that answers at once.
     pub const fn new(codec: G711, tone_hz: u32) -> Self {
         Self { codec, tone_hz, events: true, srtp: false, responds: 200 }
@@ -56,14 +56,14 @@ impl Options {
 }
 
 /// A running handset. It falls silent when it is dropped.
-pub struct Handset(UserAgent<Line>);
+pub struct Handset(UserAgent<HandsetScript>);
 
 impl Handset {
     /// Listens for SIP on `port` at host number `host`.
-    pub fn bind(lab: &Lab, host: u8, port: u16, options: Options) -> Self {
+    pub fn bind(lab: &Lab, host: u8, port: u16, options: HandsetOptions) -> Self {
         let mut endpoint = endpoint(lab, host, port, "handset");
         endpoint.sockets.log_to(&lab.path(&format!("handset-{host}.sip"))).expect("the lab's directory is writable");
-        Self(UserAgent::start(endpoint, Line::new(Stream::new(lab.host(host), options))))
+        Self(UserAgent::start(endpoint, HandsetScript::new(Stream::new(lab.host(host), options))))
     }
 
     fn stream<R>(&self, work: impl FnOnce(&mut Stream) -> R) -> R {
@@ -98,7 +98,7 @@ impl Handset {
     #[track_caller]
     pub fn final_response(&self) -> u16 {
         let last = || self.responses().last().copied().filter(|code| *code >= 200);
-        wait_until("a final response", TIMEOUT, || last().is_some());
+        wait_until("a final response", WAIT_TIMEOUT, || last().is_some());
         last().expect("it has arrived")
     }
 
@@ -112,12 +112,12 @@ impl Handset {
     /// Waits until it rings, and answers.
     #[track_caller]
     pub fn answer(&self) {
-        wait_until("the handset rings", TIMEOUT, || self.0.with(|endpoint, line| line.answer(endpoint)));
+        wait_until("the handset rings", WAIT_TIMEOUT, || self.0.with(|endpoint, line| line.answer(endpoint)));
     }
 
     /// Whether a call is established.
     pub fn is_talking(&self) -> bool {
-        self.0.with(|endpoint, line| line.state(endpoint)) == Some(State::Confirmed)
+        self.0.with(|endpoint, line| line.state(endpoint)) == Some(DialogState::Confirmed)
     }
 
     /// The text of each request of this method that it has received, without retransmissions.
@@ -144,7 +144,7 @@ impl Handset {
     /// Hangs up. Returns the code of the response, as do the other requests.
     #[track_caller]
     pub fn hang_up(&self) -> u16 {
-        self.0.with(|endpoint, line| endpoint[line.call.expect("there is a call")].state = State::Ended);
+        self.0.with(|endpoint, line| endpoint[line.call.expect("there is a call")].state = DialogState::Ended);
         self.request("BYE", "", "")
     }
 
@@ -182,7 +182,7 @@ impl Handset {
                 let body = format!("Signal={key}\r\nDuration=100\r\n");
                 assert_eq!(self.request("INFO", "Content-Type: application/dtmf-relay\r\n", &body), 200);
             }
-            wait_until("the key is released", TIMEOUT, || self.stream(|stream| stream.is_idle()));
+            wait_until("the key is released", WAIT_TIMEOUT, || self.stream(|stream| stream.is_idle()));
         }
     }
 
@@ -197,7 +197,7 @@ impl Handset {
     }
 
     /// The RTP packets that it has received in this call, decrypted.
-    pub fn packets(&self) -> Vec<Received> {
+    pub fn packets(&self) -> Vec<ReceivedPacket> {
         self.stream(|stream| stream.received.clone())
     }
 
@@ -220,7 +220,7 @@ impl Handset {
         let began = Instant::now();
         let arrives = || self.heard_since(began).last_chunk::<1600>().is_some_and(|samples| is_right(samples));
         let samples = || self.heard_since(began).len();
-        assert!(holds_within(TIMEOUT, arrives), "waited for {what}, and received {} other samples", samples());
+        assert!(holds_within(WAIT_TIMEOUT, arrives), "waited for {what}, and received {} other samples", samples());
     }
 
     /// Waits until it hears this tone and nothing else.

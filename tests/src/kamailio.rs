@@ -7,7 +7,7 @@ use std::net::{IpAddr, UdpSocket};
 use std::process::Command;
 use std::time::Duration;
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A running Kamailio. It has child processes, so it must be stopped rather than killed.
 pub struct Kamailio(Process);
@@ -23,7 +23,7 @@ impl Kamailio {
         let from = probe.local_addr().expect("a bound socket");
         let options = crate::datagram::request("OPTIONS", &ip.to_string(), from, "ready");
         let responds = || probe.send_to(options.as_bytes(), (ip, PORT)).is_ok() && probe.recv(&mut [0; 2_048]).is_ok();
-        assert!(holds_within(WAIT, responds), "{}", kamailio.0.output());
+        assert!(holds_within(WAIT_TIMEOUT, responds), "{}", kamailio.0.output());
         kamailio
     }
 }
@@ -31,6 +31,6 @@ impl Kamailio {
 impl Drop for Kamailio {
     fn drop(&mut self) {
         self.0.signal("TERM");
-        holds_within(WAIT, || !self.0.runs());
+        holds_within(WAIT_TIMEOUT, || !self.0.runs());
     }
 }

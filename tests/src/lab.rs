@@ -10,7 +10,7 @@ use tempfile::TempDir;
 const CLAIM_PORT: u16 = 1999;
 
 /// The name prefix of a directory left by a failed test.
-const FAILED: &str = "failed-";
+const FAILED_DIR_PREFIX: &str = "failed-";
 
 /// A block of addresses `127.a.b.0/24`, a temporary folder, and a share of the machine.
 ///
@@ -88,7 +88,7 @@ impl Drop for Lab {
             // This name lets `scripts/test-leftovers` distinguish it from a leaked directory.
             let kept = dir.keep();
             let name = kept.file_name().unwrap_or_default().to_string_lossy();
-            let failed = kept.with_file_name(format!("{FAILED}{name}"));
+            let failed = kept.with_file_name(format!("{FAILED_DIR_PREFIX}{name}"));
             let place = if std::fs::rename(&kept, &failed).is_ok() { failed } else { kept };
             eprintln!("what the node and the user agents wrote is in {}", place.display());
         }

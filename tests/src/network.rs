@@ -22,7 +22,8 @@ use delay::DelayLine;
 /// The backbone's address on every link to it.
 const BACKBONE: &str = "100.64.0.1";
 /// Turns a host into a router. Reverse path filtering would drop the packets that return from a delay line.
-const FORWARD: &str = "cd /proc/sys/net/ipv4; echo 1 > ip_forward; for f in conf/*/rp_filter; do echo 0 > $f; done";
+const ENABLE_FORWARDING: &str =
+    "cd /proc/sys/net/ipv4; echo 1 > ip_forward; for f in conf/*/rp_filter; do echo 0 > $f; done";
 
 /// Whether this user can build a [`Network`].
 pub(crate) fn is_available() -> bool {
@@ -50,7 +51,7 @@ impl Default for Network {
     fn default() -> Self {
         let backbone = Host::create();
         backbone.run(&format!(
-            "{FORWARD}; nft 'add table ip faults; add chain ip faults forward {{ type filter hook forward priority 0; }}'"
+            "{ENABLE_FORWARDING}; nft 'add table ip faults; add chain ip faults forward {{ type filter hook forward priority 0; }}'"
         ));
         Self { delays: RefCell::default(), backbone, routers: RefCell::default(), interfaces: Cell::new(0) }
     }
@@ -153,7 +154,8 @@ impl Network {
     }
 
     fn lan(&self, router: Host, gateway: Ipv4Addr) -> Lan<'_> {
-        router.run(&format!("ip link add lan up type bridge; ip address add {gateway}/24 dev lan; {FORWARD}"));
+        router
+            .run(&format!("ip link add lan up type bridge; ip address add {gateway}/24 dev lan; {ENABLE_FORWARDING}"));
         self.routers.borrow_mut().push(router.clone());
         Lan { network: self, router, gateway }
     }

@@ -17,11 +17,11 @@ use crate::{Cdr, Lab, cdr};
 /// How long a node may take to stop. It is below `drain_seconds`, so that a drain that never completes is detected.
 pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(50);
 /// How long a record may take to reach a closed file.
-const CDR_LIMIT: Duration = Duration::from_secs(60);
+const CDR_TIMEOUT: Duration = Duration::from_secs(60);
 /// Timeout for uploading a file to a node.
-const UPLOAD: Duration = Duration::from_secs(120);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(120);
 /// Record settings that make a call record visible without a long wait.
-pub(crate) const RECORDS: &str = "[records]\nfile_seconds = 0.2\n";
+pub(crate) const RECORDS_CONFIG: &str = "[records]\nfile_seconds = 0.2\n";
 /// The node's host number in every lab.
 pub const HOST: u8 = 1;
 
@@ -248,7 +248,7 @@ impl<'lab> Node<'lab> {
     #[track_caller]
     pub fn wait_cdrs(&self, count: usize) -> Vec<Cdr> {
         let mut rows = Vec::new();
-        wait_until(&format!("{count} final call records"), CDR_LIMIT, || {
+        wait_until(&format!("{count} final call records"), CDR_TIMEOUT, || {
             rows = self.cdrs();
             rows.iter().filter(|row| row.last).count() >= count
         });
@@ -308,7 +308,7 @@ fn config(lab: &Lab, drain_seconds: u32) -> String {
          [sip]\nudp = [\"{address}:{PORT}\"]\ntcp = [\"{address}:{PORT}\"]\n\n\
          [media]\naddress = \"{address}\"\nports = [20000, 29999]\nworkers = 1\n\n\
          [cluster]\nlisten = \"{address}:7060\"\njoin = []\n\n\
-         [http]\nlisten = \"{address}:8060\"\n\n{RECORDS}",
+         [http]\nlisten = \"{address}:8060\"\n\n{RECORDS_CONFIG}",
         data.display()
     ))
 }
@@ -317,7 +317,7 @@ fn config(lab: &Lab, drain_seconds: u32) -> String {
 pub fn send(method: &str, url: &str, kind: &str, body: &str) -> (u16, String) {
     static AGENT: OnceLock<ureq::Agent> = OnceLock::new();
     let agent = AGENT.get_or_init(|| {
-        let config = ureq::Agent::config_builder().http_status_as_error(false).timeout_global(Some(UPLOAD));
+        let config = ureq::Agent::config_builder().http_status_as_error(false).timeout_global(Some(UPLOAD_TIMEOUT));
         config.build().into()
     });
     let request = ureq::http::Request::builder().method(method).uri(url).header("content-type", kind);

@@ -4,15 +4,16 @@ use std::path::Path;
 use std::process::Command;
 
 /// Programs with which the commands of a runbook begin.
-const PROGRAMS: [&str; 8] = ["tandem ", "systemctl ", "journalctl ", "install ", "cat ", "curl ", "openssl ", "date "];
+const RUNBOOK_PROGRAMS: [&str; 8] =
+    ["tandem ", "systemctl ", "journalctl ", "install ", "cat ", "curl ", "openssl ", "date "];
 /// The indentation of a command block. The text of a step is indented less.
 const INDENT: &str = "    ";
 /// Text between two of these fences is only displayed, not run.
-const FENCE: &str = "```";
+const CODE_FENCE: &str = "```";
 /// In a step, the text after this marker applies only if the step fails.
-const UNLESS: &str = "**Stop if**";
+const STOP_IF_MARKER: &str = "**Stop if**";
 /// A sandbox with loopback and a `/tmp` whose existing files are readable and whose writes are private.
-const WORLD: &str = "set -e; ip link set lo up; mount -t tmpfs none /mnt; mkdir /mnt/new /mnt/work; \
+const SANDBOX_SCRIPT: &str = "set -e; ip link set lo up; mount -t tmpfs none /mnt; mkdir /mnt/new /mnt/work; \
                      mount -t overlay -o lowerdir=/tmp,upperdir=/mnt/new,workdir=/mnt/work none /tmp; set +e; ";
 
 /// See the module.
@@ -41,7 +42,7 @@ impl Page {
             }
         };
         let section = below.split("\n## ").next().unwrap_or_default();
-        section.split(FENCE).step_by(2).collect()
+        section.split(CODE_FENCE).step_by(2).collect()
     }
 
     /// The headings below which commands stand, in their order.
@@ -92,13 +93,13 @@ impl Page {
 
     /// The contents of its fenced blocks in `language`, without indentation.
     pub fn listings(&self, language: &str) -> Vec<String> {
-        let blocks = self.text.split(FENCE).skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
+        let blocks = self.text.split(CODE_FENCE).skip(1).step_by(2).filter_map(|block| block.strip_prefix(language));
         blocks.map(|block| block.trim().lines().flat_map(|line| [line.trim(), "\n"]).collect()).collect()
     }
 
     /// Commands that are named anywhere in its text.
     pub fn mentions(&self) -> Vec<String> {
-        let text = self.text.split(FENCE).step_by(2).flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
+        let text = self.text.split(CODE_FENCE).step_by(2).flat_map(str::split_whitespace).collect::<Vec<_>>().join(" ");
         text.split('`').skip(1).step_by(2).filter(|code| begins(code)).map(str::to_owned).collect()
     }
 
@@ -123,12 +124,12 @@ impl Page {
 }
 
 fn begins(text: &str) -> bool {
-    PROGRAMS.iter().any(|program| text.starts_with(program))
+    RUNBOOK_PROGRAMS.iter().any(|program| text.starts_with(program))
 }
 
 /// The commands in the text of a step, up to what is done only if it fails.
 fn within(step: &str) -> Vec<String> {
-    let text = step.split(UNLESS).next().unwrap_or_default();
+    let text = step.split(STOP_IF_MARKER).next().unwrap_or_default();
     text.split('`').skip(1).step_by(2).filter(|code| begins(code)).map(str::to_owned).collect()
 }
 
@@ -143,7 +144,7 @@ pub fn world(script: &str) -> Command {
     let mut command = Command::new("unshare");
     command.env("TANDEM_CLIENT_CONFIG", "");
     command.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    command.args(["bash", "-c", &format!("{WORLD}{script}")]);
+    command.args(["bash", "-c", &format!("{SANDBOX_SCRIPT}{script}")]);
     command
 }
 
@@ -152,9 +153,9 @@ mod tests {
     use super::*;
 
     /// The folders of `docs/` that have runbooks.
-    const RUNBOOKS: [&str; 7] = ["billing", "console", "deploy", "integrate", "media", "operate", "routing"];
+    const RUNBOOK_DIRS: [&str; 7] = ["billing", "console", "deploy", "integrate", "media", "operate", "routing"];
     /// Their pages with examples on partners' files. `operations` runs `selling.md` as one script.
-    const EXAMPLES: [&str; 4] =
+    const EXAMPLE_PAGES: [&str; 4] =
         ["billing/records-and-rates.md", "billing/sell-decks.md", "billing/selling.md", "routing/call-blocking.md"];
 
     fn pages(folder: &str) -> Vec<Page> {
@@ -180,7 +181,8 @@ mod tests {
         let tests: String =
             ["cluster", "chaos", "network", "console"].into_iter().flat_map(files).map(|(_, text)| text).collect();
         let (mut typed, mut untyped) = (0, Vec::new());
-        for page in RUNBOOKS.into_iter().flat_map(pages).filter(|page| !EXAMPLES.contains(&page.name.as_str())) {
+        for page in RUNBOOK_DIRS.into_iter().flat_map(pages).filter(|page| !EXAMPLE_PAGES.contains(&page.name.as_str()))
+        {
             let read = format!("\"{}\"", page.name);
             if tests.contains(&format!("Page::read({read}).mentions()")) {
                 typed += 1;

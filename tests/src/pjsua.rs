@@ -25,7 +25,7 @@ pub const CALLER_SEED: u32 = 1;
 pub const CALLEE_SEED: u32 = 77;
 
 /// The longest scenario takes a quarter of this.
-const LIMIT: Duration = Duration::from_secs(90);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// Plays `scenario`, through `node` or directly from phone to phone, and returns what the phones saw.
 #[track_caller]
@@ -59,7 +59,7 @@ impl Phones {
     /// Waits until they report this stage. Panics if they exit first.
     #[track_caller]
     pub fn wait_for(&mut self, word: &str) {
-        wait_until(&format!("the phones say {word}"), LIMIT, || {
+        wait_until(&format!("the phones say {word}"), SCENARIO_TIMEOUT, || {
             let runs = self.process.runs();
             let output = self.process.output();
             let is_reported = output.lines().any(|line| line == word);
@@ -71,7 +71,7 @@ impl Phones {
     /// Waits for their end, and returns what they saw.
     #[track_caller]
     pub fn end(self) -> Value {
-        self.end_within(LIMIT)
+        self.end_within(SCENARIO_TIMEOUT)
     }
 
     /// The same of a scenario that takes longer.
@@ -133,8 +133,8 @@ pub fn assert_heard(lab: &Lab, file: &str, seed: u32, seconds: usize) {
     let spoken: Vec<i16> = audio::speech(seed).into_iter().map(audio::through_pcmu).collect();
     let heard = audio::read_wav(&lab.path(&format!("{file}.wav")));
     let heard = audio::without_underruns(&heard);
-    assert!(heard.len() >= seconds * audio::RATE, "{file}: only {} samples", heard.len());
-    let last = &heard[heard.len() - seconds * audio::RATE..];
+    assert!(heard.len() >= seconds * audio::SAMPLE_RATE, "{file}: only {} samples", heard.len());
+    let last = &heard[heard.len() - seconds * audio::SAMPLE_RATE..];
     assert!(
         audio::is_excerpt(&spoken, last),
         "{file}: not what was spoken: {:?}",

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 
 pub use local_cluster::{HANG_TIMEOUT, holds_within, tail};
 
-use crate::timing::{HANG, eventually};
+use crate::timing::{HANG_LIMIT, eventually};
 
 /// Waits for `condition` as [`eventually`] does, and panics with `what` if it never holds.
 #[track_caller]
 pub fn wait_until(what: &str, expected: Duration, condition: impl FnMut() -> bool) {
-    assert!(eventually(expected, condition), "waited {:?} for: {what}", expected.max(HANG));
+    assert!(eventually(expected, condition), "waited {:?} for: {what}", expected.max(HANG_LIMIT));
 }
 
 /// Fails the test on an error. Unlike `expect`, it prints the log in the error with its line breaks.
@@ -53,10 +53,10 @@ impl Process {
         self.0.exit_status().is_none()
     }
 
-    /// Waits for its end; panics, with what it wrote, when that takes longer than both `limit` and [`HANG`].
+    /// Waits for its end; panics, with what it wrote, when that takes longer than both `limit` and [`HANG_LIMIT`].
     #[track_caller]
     pub fn wait(&mut self, limit: Duration) -> ExitStatus {
-        or_panic(self.0.wait_exit(limit.max(HANG)))
+        or_panic(self.0.wait_exit(limit.max(HANG_LIMIT)))
     }
 
     /// Asks it to stop (SIGTERM) and waits.
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn how_a_process_ended_is_distinguished_from_one_that_hangs() {
+    fn exited_process_is_distinguished_from_a_hung_one() {
         let dir = tempfile::tempdir().expect("a folder");
         let process = Process::start(Command::new("sleep").arg("1000"), dir.path(), "sleep");
         wait_until("it sleeps", Duration::from_secs(10), || process.state().starts_with("runs: sleep S"));

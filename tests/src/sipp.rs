@@ -11,9 +11,9 @@ use crate::process::{Process, tail, wait_until};
 use crate::tables::PORT;
 
 /// How long a scenario may run unless [`Sipp::limit`] says otherwise.
-const LIMIT: Duration = Duration::from_secs(40);
+const SCENARIO_TIMEOUT: Duration = Duration::from_secs(40);
 /// SIPp's own exit code for "all calls done and well".
-const WELL: i32 = 0;
+const EXIT_SUCCESS: i32 = 0;
 
 /// A SIPp process to be started.
 pub struct Sipp<'lab> {
@@ -37,7 +37,7 @@ impl<'lab> Sipp<'lab> {
             host,
             port: PORT,
             arguments: Vec::new(),
-            limit: LIMIT,
+            limit: SCENARIO_TIMEOUT,
             traced: true,
         }
     }
@@ -82,7 +82,7 @@ impl<'lab> Sipp<'lab> {
 
     /// Starts it as the side that is called; returns when it listens. It ends by itself after `calls` calls.
     #[track_caller]
-    pub fn serve(self, calls: usize) -> Running {
+    pub fn serve(self, calls: usize) -> RunningSipp {
         let address = (self.lab.host(self.host), self.port);
         let tcp = self.arguments.iter().any(|a| a == "t1");
         let sipp = self.args(&["-m", &calls.to_string()]).spawn(None);
@@ -91,13 +91,13 @@ impl<'lab> Sipp<'lab> {
     }
 
     /// Starts it as the caller of `called` through `target` (`address:port`).
-    pub fn call(self, target: &str, called: &str) -> Running {
+    pub fn call(self, target: &str, called: &str) -> RunningSipp {
         let once = !self.arguments.iter().any(|a| a == "-m");
         let sipp = if once { self.args(&["-m", "1"]) } else { self };
         sipp.args(&["-s", called]).spawn(Some(target))
     }
 
-    fn spawn(self, target: Option<&str>) -> Running {
+    fn spawn(self, target: Option<&str>) -> RunningSipp {
         let scenario = self
             .scenario
             .replace("@direction@", "sendrecv")
@@ -120,7 +120,7 @@ impl<'lab> Sipp<'lab> {
         }
         command.args(&self.arguments);
         let process = Process::start(&mut command, self.lab.dir(), &self.name);
-        Running { name: self.name, process, files, limit: self.limit }
+        RunningSipp { name: self.name, process, files, limit: self.limit }
     }
 }
 
@@ -149,21 +149,21 @@ impl Files {
 }
 
 /// A SIPp process that runs.
-pub struct Running {
+pub struct RunningSipp {
     name: String,
     process: Process,
     files: Files,
     limit: Duration,
 }
 
-impl Running {
+impl RunningSipp {
     /// Waits for its end; panics, with its own account of what went wrong, unless every call went by the scenario.
     #[track_caller]
-    pub fn done(mut self) -> Done {
+    pub fn done(mut self) -> SippOutput {
         let status = self.process.wait(self.limit + Duration::from_secs(10));
-        let done = Done { files: self.files };
+        let done = SippOutput { files: self.files };
         assert!(
-            status.code() == Some(WELL),
+            status.code() == Some(EXIT_SUCCESS),
             "{}: {status}\n{}\n{}",
             self.name,
             tail(&done.files.path("errors"), 3_000),
@@ -174,15 +174,15 @@ impl Running {
 
     /// Waits for its end, however it went.
     #[track_caller]
-    pub fn ended(mut self) -> Done {
+    pub fn ended(mut self) -> SippOutput {
         self.process.wait(self.limit + Duration::from_secs(10));
-        Done { files: self.files }
+        SippOutput { files: self.files }
     }
 
     /// Ends it now.
-    pub fn kill(mut self) -> Done {
+    pub fn kill(mut self) -> SippOutput {
         self.process.kill();
-        Done { files: self.files }
+        SippOutput { files: self.files }
     }
 
     /// What the scenario has logged so far, one line per action.
@@ -197,11 +197,11 @@ impl Running {
 }
 
 /// What a SIPp process left behind.
-pub struct Done {
+pub struct SippOutput {
     files: Files,
 }
 
-impl Done {
+impl SippOutput {
     /// What the scenario logged, one line per action.
     pub fn logged(&self) -> Vec<String> {
         lines(&self.files.path("log"))
@@ -263,7 +263,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn who_listens_is_seen_without_a_socket_on_its_port() {
+    fn listener_is_detected_without_binding_its_port() {
         let lab = Lab::shared();
         let at = |host: u8| (lab.host(host), PORT);
         assert!(!listens(at(10), true) && !listens(at(10), false));

@@ -11,11 +11,11 @@ use crate::tables::PORT;
 use crate::{Lab, audio, pjsua};
 
 /// It makes a key of RSA first, which takes long on a busy machine.
-const START_LIMIT: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// Seconds of audio it has to play.
-const SPEECH_S: usize = 120;
+const SPEECH_SECONDS: usize = 120;
 /// The header before the samples in its recording. The header is written on exit.
-const HEAD: usize = 44;
+const WAV_HEADER_BYTES: usize = 44;
 
 /// One that runs.
 pub struct Telephone {
@@ -58,7 +58,7 @@ impl Telephone {
         let name = format!("telephone-{host}");
         let (dir, address) = (lab.path(&name), lab.host(host).to_string());
         std::fs::create_dir_all(&dir).expect("the test's folder is writable");
-        audio::write_wav(&dir.join("spoken.wav"), &audio::long_speech(seed, SPEECH_S));
+        audio::write_wav(&dir.join("spoken.wav"), &audio::long_speech(seed, SPEECH_SECONDS));
         // Its output must be readable while it runs.
         let mut command = Command::new("stdbuf");
         command.arg("-oL").arg(pjsua::folder().join("bin/pjsua-dtls"));
@@ -88,7 +88,7 @@ impl Telephone {
         command.arg(format!("--local-port={PORT}")).arg(format!("--id=sip:{number}@{address}"));
         command.args(more).arg(format!("--bound-addr={address}")).arg(format!("--ip-addr={address}"));
         let mut process = Process::start(command.args(target), lab.dir(), &name);
-        wait_until("pjsua is ready", START_LIMIT, || {
+        wait_until("pjsua is ready", START_TIMEOUT, || {
             assert!(process.runs(), "pjsua ended while starting:\n{}", process.output());
             process.output().contains("Ready: ")
         });
@@ -98,7 +98,7 @@ impl Telephone {
     /// The samples received since it started, including silence.
     pub fn heard(&self) -> Vec<i16> {
         let file = std::fs::read(self.dir.join("heard.wav")).unwrap_or_default();
-        file.get(HEAD..)
+        file.get(WAV_HEADER_BYTES..)
             .unwrap_or_default()
             .chunks_exact(2)
             .map(|pair| i16::from_le_bytes([pair[0], pair[1]]))

@@ -8,9 +8,9 @@ use crate::process::holds_within;
 
 /// The shortest wait after which a test assumes a hang. It is below the 32 s of a SIP transaction (RFC 3261 timer B), so
 /// that a timeout cannot pass for a message that never arrived.
-pub const HANG: Duration = Duration::from_secs(30);
+pub const HANG_LIMIT: Duration = Duration::from_secs(30);
 
-/// Whether `condition` comes to hold within `expected` or [`HANG`], whichever is longer. Taking longer than `expected`
+/// Whether `condition` comes to hold within `expected` or [`HANG_LIMIT`], whichever is longer. Taking longer than `expected`
 /// misses a [`target`].
 #[track_caller]
 pub fn eventually(expected: Duration, mut condition: impl FnMut() -> bool) -> bool {
@@ -18,7 +18,7 @@ pub fn eventually(expected: Duration, mut condition: impl FnMut() -> bool) -> bo
     if holds_within(expected, &mut condition) {
         return true;
     }
-    let holds = holds_within(HANG.saturating_sub(began.elapsed()), condition);
+    let holds = holds_within(HANG_LIMIT.saturating_sub(began.elapsed()), condition);
     if holds {
         within(&format!("the wait at {}", std::panic::Location::caller()), began.elapsed(), expected);
     }

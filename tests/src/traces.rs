@@ -18,7 +18,7 @@ use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
 /// A collector that listens until it is dropped.
-pub struct Tracer {
+pub struct OtlpCollector {
     address: SocketAddr,
     service: Service,
     end: Option<oneshot::Sender<()>>,
@@ -87,7 +87,7 @@ impl TraceService for Service {
     }
 }
 
-impl Tracer {
+impl OtlpCollector {
     /// Listens on a free port of `host`.
     pub fn start(host: IpAddr) -> Self {
         Self::start_at((host, 0).into())
@@ -149,7 +149,7 @@ impl Tracer {
     }
 }
 
-impl Drop for Tracer {
+impl Drop for OtlpCollector {
     fn drop(&mut self) {
         drop(self.end.take());
         if let Some(thread) = self.thread.take() {

@@ -13,7 +13,7 @@ use tokio_tungstenite::tungstenite::{Error, Message, WebSocket, accept_hdr};
 use crate::Lab;
 use crate::process::wait_until;
 
-const TIMEOUT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The service. Its thread ends when it is dropped.
 pub struct VoiceService {
@@ -87,7 +87,7 @@ impl VoiceService {
     /// Waits until the connection with this index exists and satisfies `is_right`.
     #[track_caller]
     pub fn wait(&self, index: usize, what: &str, is_right: impl Fn(&Transcript) -> bool) -> Transcript {
-        wait_until(what, TIMEOUT, || lock(&self.state).connections.get(index).is_some_and(|(_, it)| is_right(it)));
+        wait_until(what, WAIT_TIMEOUT, || lock(&self.state).connections.get(index).is_some_and(|(_, it)| is_right(it)));
         lock(&self.state).connections[index].1.clone()
     }
 
@@ -115,7 +115,7 @@ impl State {
     fn poll(&mut self, listener: &TcpListener) {
         if let Some((tcp, _)) = listener.accept().ok().filter(|_| !self.is_down) {
             let mut transcript = Transcript::default();
-            tcp.set_read_timeout(Some(TIMEOUT)).expect("a socket");
+            tcp.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a socket");
             let note = |request: &Request, response: Response| {
                 transcript.headers = request.headers().clone();
                 Ok(response)

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The file that fills a volume.
-const BALLAST: &str = "ballast";
+const BALLAST_FILE: &str = "ballast";
 
 /// It is unmounted when it is dropped, so it must be made after the lab and before the node that writes to it.
 pub struct Volume {
@@ -34,7 +34,7 @@ impl Volume {
     /// Takes all the room that is left.
     #[track_caller]
     pub fn fill(&self) {
-        let mut file = File::create(self.path.join(BALLAST)).expect("a file can be made");
+        let mut file = File::create(self.path.join(BALLAST_FILE)).expect("a file can be made");
         let zeros = vec![0; 1 << 20];
         // The last pieces are small, so that no room is left for anything.
         for size in [zeros.len(), 4_096, 1] {
@@ -50,7 +50,7 @@ impl Volume {
     /// Gives the room back.
     #[track_caller]
     pub fn clear(&self) {
-        std::fs::remove_file(self.path.join(BALLAST)).expect("it was filled");
+        std::fs::remove_file(self.path.join(BALLAST_FILE)).expect("it was filled");
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use crate::{Cluster, Lab};
 
 /// An hour in seconds.
-pub const HOUR: i64 = 3_600;
+pub const HOUR_SECONDS: i64 = 3_600;
 
 /// Debian's libfaketime, which `scripts/install` installs.
 pub fn library() -> PathBuf {

@@ -18,11 +18,11 @@ use crate::process::descriptors;
 /// KB per established call with media, on its own node.
 const MEMORY_LIMIT: f64 = 16.0;
 /// Until the SIP trace of the last call has been packed and its transactions have ended.
-const QUIET: Duration = Duration::from_secs(20);
+const SETTLE_TIME: Duration = Duration::from_secs(20);
 /// Longer than any run, so that no call ends by itself.
-const HOLD: Duration = Duration::from_secs(3 * 3600);
+const HOLD_TIME: Duration = Duration::from_secs(3 * 3600);
 /// How long to wait for progress that has stopped.
-const TIMEOUT: Duration = Duration::from_secs(40);
+const STALL_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Sets up `calls` at these nodes, and waits until each is answered and replicated. A rejected call is replaced.
 ///
@@ -32,16 +32,16 @@ fn set_up(cluster: &Cluster, nodes: &[SocketAddr], calls: u64, cps: u64) -> Resu
     let mut load = load::Options::new(CALLERS, Some(CALLEES), nodes[0]);
     load.more_targets = nodes[1..].to_vec();
     (load.rate, load.max_in_flight) = (cps as f64, calls);
-    (load.duration, load.hold) = (HOLD, HOLD);
+    (load.duration, load.hold) = (HOLD_TIME, HOLD_TIME);
     let progress = Arc::new(Progress::default());
     let shared = Arc::clone(&progress);
     let generator = cluster.router.enter(|| Ok(std::thread::spawn(move || load::run(&load, &shared))))?;
     let is_over = || progress.snapshot().answered >= calls || generator.is_finished();
-    holds_within(Duration::from_secs(calls / cps) + TIMEOUT, is_over);
+    holds_within(Duration::from_secs(calls / cps) + STALL_TIMEOUT, is_over);
     let seen = progress.snapshot();
     ensure!(seen.answered >= calls, "not all of {calls} calls were answered; lower --setup-cps: {seen:?}");
     let is_replicated = || cluster.sum("tandem_checkpoints_kept").is_ok_and(|kept| kept >= calls as f64);
-    ensure!(holds_within(TIMEOUT, is_replicated), "not all of {calls} calls were replicated");
+    ensure!(holds_within(STALL_TIMEOUT, is_replicated), "not all of {calls} calls were replicated");
     Ok(progress)
 }
 
@@ -65,10 +65,10 @@ pub(super) fn memory(options: &Options) -> Result<Vec<Figure>> {
         let before = used();
         let held = set_up(&cluster, &[member.sip], calls, options.scale.setup_cps)?;
         let (meter, rejected) = (member.process().cpu_meter(), held.snapshot().failed);
-        std::thread::sleep(QUIET / 2);
+        std::thread::sleep(SETTLE_TIME / 2);
         let cpu_before = meter();
-        std::thread::sleep(QUIET / 2);
-        let percent = (meter() - cpu_before) / (QUIET / 2).as_secs_f64() / 1e4;
+        std::thread::sleep(SETTLE_TIME / 2);
+        let percent = (meter() - cpu_before) / (SETTLE_TIME / 2).as_secs_f64() / 1e4;
         let after = used();
         ensure!(held.snapshot().failed == rejected, "established calls failed: {:?}", held.snapshot());
         let [own, all] = [after.0 - before.0, after.1 - before.1].map(|kb| kb / calls as f64);
@@ -91,13 +91,13 @@ pub(super) fn site_loss(options: &Options) -> Result<Vec<Figure>> {
     let lost_at = Instant::now();
     cluster.lose_site(0)?;
     let (mut moved, mut times) = (0, Vec::new());
-    while moved < calls && holds_within(TIMEOUT, || held.snapshot().moved > moved) {
+    while moved < calls && holds_within(STALL_TIMEOUT, || held.snapshot().moved > moved) {
         moved = held.snapshot().moved;
         times.push(lost_at.elapsed().as_secs_f64());
     }
     // A call can also fail after its caller has followed it, if its callee does not.
     let is_done = || cluster.sum("tandem_takeover_calls_total").is_ok_and(|taken| taken >= moved as f64);
-    holds_within(TIMEOUT, is_done);
+    holds_within(STALL_TIMEOUT, is_done);
     let lost = calls.saturating_sub(moved).max(cluster.sum("tandem_takeover_failures_total")? as u64);
     Ok(vec![
         figure(format!("site lost with {calls} calls: dropped"), "calls", &[lost as f64], Limit::AtMost(0.0)),

@@ -15,7 +15,7 @@ use tempfile::TempDir;
 use super::holds_within;
 use crate::Options;
 use crate::namespace::Namespace;
-use crate::node::{self, Metrics, Node, SETTLED};
+use crate::node::{self, Metrics, Node, RAFT_SETTLE_TIME};
 use crate::process::Process;
 
 pub(super) const SITES: u8 = 3;
@@ -24,7 +24,7 @@ const ROUTER: Ipv4Addr = Ipv4Addr::new(198, 18, 0, 1);
 pub(super) const CALLERS: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 18, 0, 2)), 5060);
 pub(super) const CALLEES: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::new(198, 18, 0, 3)), 5060);
 /// The time that a cluster may take to settle after its last node has started.
-const SETTLING: Duration = Duration::from_secs(60);
+const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
 
 pub(super) struct Cluster {
     pub(super) members: Vec<Member>,
@@ -106,9 +106,13 @@ impl Cluster {
                     && metrics.sum("tandem_lease_remaining_seconds") > 0.0
                     && metrics.sum("tandem_node_up") >= others
             };
-            since.elapsed() >= SETTLED && self.members.iter().all(|member| member.metrics().is_ok_and(is_in))
+            since.elapsed() >= RAFT_SETTLE_TIME && self.members.iter().all(|member| member.metrics().is_ok_and(is_in))
         };
-        ensure!(holds_within(SETTLING, is_settled), "{} nodes have not settled in {SETTLING:?}", self.members.len());
+        ensure!(
+            holds_within(SETTLE_TIMEOUT, is_settled),
+            "{} nodes have not settled in {SETTLE_TIMEOUT:?}",
+            self.members.len()
+        );
         Ok(())
     }
 

@@ -12,7 +12,7 @@ use super::cluster::{CALLEES, CALLERS, Cluster, Member, SITES};
 use super::figure;
 use crate::Options;
 use crate::figure::{Figure, Limit, Spread};
-use crate::signalling::WARM;
+use crate::signalling::WARM_UP_SECONDS;
 
 /// The CPU time of an idle node, in percent of a core.
 const IDLE_LIMIT: f64 = 2.0;
@@ -79,7 +79,7 @@ fn compare(options: &Options, small: &Cluster, large: &Cluster) -> Result<Vec<Fi
             offers.into_iter().map(|offer| offer.join().expect("it does not panic")).collect::<Result<Vec<_>>>()
         })
     };
-    offer(WARM)?;
+    offer(WARM_UP_SECONDS)?;
     let (size, mut of_small, mut of_large) = (large.members.len(), Vec::new(), Vec::new());
     for _ in 0..options.repeat.max(1) {
         let costs = offer(options.seconds)?;

@@ -19,13 +19,13 @@ use crate::figure::{Figure, Limit};
 
 const PASSWORD: &str = "bench-secret";
 /// The phones that register at a time. Their responses fit in a socket buffer of the default size.
-const WINDOW: usize = 100;
+const CONCURRENT_REGISTERS: usize = 100;
 /// The interval at which a phone tries again while it is rejected.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 /// How long a phone may take to register, and the cluster to replicate all registrations.
-const TIMEOUT: Duration = Duration::from_secs(32);
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(32);
 /// Until the actors of the last registrations have stopped and their rows are on disk.
-const QUIET: Duration = Duration::from_secs(10);
+const SETTLE_TIME: Duration = Duration::from_secs(10);
 
 pub(super) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let (phones, cluster) = (options.scale.phones, Cluster::start(options, options.scale.registrars, "bypass")?);
@@ -42,8 +42,8 @@ pub(super) fn measure(options: &Options) -> Result<Vec<Figure>> {
     let (seconds, spent) = (start.elapsed().as_secs_f64(), cpu() - cpu_before);
     let is = |name, wanted: u64| cluster.sum(name).is_ok_and(|sum| sum == wanted as f64);
     let is_complete = || is("tandem_registrations", phones) && is("tandem_registrations_lacking", 0);
-    ensure!(holds_within(TIMEOUT, is_complete), "the nodes do not report {phones} replicated registrations");
-    std::thread::sleep(QUIET);
+    ensure!(holds_within(REGISTER_TIMEOUT, is_complete), "the nodes do not report {phones} replicated registrations");
+    std::thread::sleep(SETTLE_TIME);
     let disk = total(&|member| bytes_in(&member.data.join("registrations"))) / phones as f64;
     let all =
         |what: &str, unit, value| figure(format!("{what}, all {} nodes", nodes.len()), unit, &[value], Limit::None);
@@ -83,7 +83,7 @@ fn register(nodes: &[SocketAddr], phones: u64) -> Result<()> {
     loop {
         agent.with(|endpoint, ()| {
             collect(endpoint, &mut open)?;
-            for (number, node) in waiting.by_ref().take(WINDOW - open.len()) {
+            for (number, node) in waiting.by_ref().take(CONCURRENT_REGISTERS - open.len()) {
                 if number > 0 && number % 100_000 == 0 {
                     eprintln!("  {number} phones after {:.0?}", start.elapsed());
                 }
@@ -98,7 +98,7 @@ fn register(nodes: &[SocketAddr], phones: u64) -> Result<()> {
         if open.is_empty() {
             return Ok(());
         }
-        agent.wait(RETRY / 5, |endpoint, ()| open.keys().any(|id| status(endpoint, *id) == Some(200)));
+        agent.wait(RETRY_INTERVAL / 5, |endpoint, ()| open.keys().any(|id| status(endpoint, *id) == Some(200)));
     }
 }
 
@@ -111,8 +111,10 @@ fn collect(endpoint: &mut Endpoint, open: &mut BTreeMap<DialogId, Instant>) -> R
                 endpoint.remove(id);
                 open.remove(&id);
             }
-            _ if now > began + TIMEOUT => bail!("a phone has not registered in {TIMEOUT:?}: {:?}", endpoint[id]),
-            Some(401 | 503) if now > endpoint[id].sent + RETRY => endpoint.request(id, "REGISTER", "", ""),
+            _ if now > began + REGISTER_TIMEOUT => {
+                bail!("a phone has not registered in {REGISTER_TIMEOUT:?}: {:?}", endpoint[id])
+            }
+            Some(401 | 503) if now > endpoint[id].sent + RETRY_INTERVAL => endpoint.request(id, "REGISTER", "", ""),
             Some(401 | 503) | None => {}
             Some(_) => bail!("a phone cannot register: {:?}", endpoint[id]),
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use md5::{Digest as _, Md5};
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use rusty_s3::{Bucket, Credentials, S3Action, UrlStyle};
 use tests::network::Host;
 use tests::process::{Process, wait_until};
@@ -15,8 +15,8 @@ const USER: &str = "tandem";
 const PASSWORD: &str = "tandem-secret";
 const REGION: &str = "us-east-1";
 /// The server, and its bucket `acme` in virtual-hosted style.
-const NAMES: [&str; 2] = ["s3.test", "acme.s3.test"];
-const WAIT: Duration = Duration::from_secs(60);
+const HOST_NAMES: [&str; 2] = ["s3.test", "acme.s3.test"];
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The administrator of the server's only bucket.
 pub(super) struct Minio<'lab> {
@@ -32,26 +32,26 @@ pub(super) fn with_minio(scheme: &str, test: impl FnOnce(&Minio<'_>) + Send) {
         return;
     }
     let lab = Lab::shared();
-    let identity = rcgen::generate_simple_self_signed(NAMES.map(String::from)).expect("a certificate");
+    let identity = rcgen::generate_simple_self_signed(HOST_NAMES.map(String::from)).expect("a certificate");
     std::fs::create_dir(lab.path("https")).expect("a folder");
     lab.write("https/public.crt", &identity.cert.pem());
     lab.write("https/private.key", &identity.signing_key.serialize_pem());
-    let ca = Authorities::from_pem(identity.cert.pem().as_bytes()).expect("a certificate");
+    let ca = CaCertificates::from_pem(identity.cert.pem().as_bytes()).expect("a certificate");
     let url = format!("{scheme}://s3.test:9000");
     let minio = Minio {
         lab: &lab,
-        agent: net::http::client(net::http::config(WAIT), Some(&ca)),
+        agent: net::http::client(net::http::config(WAIT_TIMEOUT), Some(&ca)),
         bucket: Bucket::new(url.parse().expect("a URL"), UrlStyle::Path, "acme", REGION).expect("a bucket"),
         keys: Credentials::new(USER, PASSWORD),
     };
-    let mut command = Command::new(tests::need::minio().expect("installed"));
+    let mut command = Command::new(tests::prerequisites::minio().expect("installed"));
     command.args(["server", "--address", "127.0.0.1:9000", "--certs-dir"]).args([lab.path(scheme), lab.path("minio")]);
     command.env_clear().env("HOME", lab.dir()).envs([("MINIO_UPDATE", "off"), ("MINIO_BROWSER", "off")]);
-    command.envs([("MINIO_DOMAIN", NAMES[0]), ("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", PASSWORD)]);
-    Host::isolated(&lab.write("hosts", &format!("127.0.0.1 localhost {}\n", NAMES.join(" "))), || {
+    command.envs([("MINIO_DOMAIN", HOST_NAMES[0]), ("MINIO_ROOT_USER", USER), ("MINIO_ROOT_PASSWORD", PASSWORD)]);
+    Host::isolated(&lab.write("hosts", &format!("127.0.0.1 localhost {}\n", HOST_NAMES.join(" "))), || {
         let _server = Process::start(&mut command, lab.dir(), "minio");
         let health = || minio.agent.get(format!("{url}/minio/health/cluster")).call();
-        wait_until("MinIO is ready", WAIT, || health().is_ok_and(|response| response.status() == 200));
+        wait_until("MinIO is ready", WAIT_TIMEOUT, || health().is_ok_and(|response| response.status() == 200));
         test(&minio);
     });
 }
@@ -126,7 +126,7 @@ impl Minio<'_> {
             request = request.header(flag, "true");
         }
         let request = request.header("content-md5", BASE64_STANDARD.encode(Md5::digest(body)));
-        let request = request.uri(action.sign(WAIT).as_str()).body(body).expect("a request");
+        let request = request.uri(action.sign(WAIT_TIMEOUT).as_str()).body(body).expect("a request");
         let mut response = self.agent.run(request).expect("MinIO responds");
         let text = response.body_mut().read_to_string().expect("a body");
         assert!(response.status().is_success(), "{text}");

@@ -12,7 +12,7 @@ use tests::Lab;
 
 pub(super) const SECRET: &str = "whsec_MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 /// The receiver's host number.
-const PORTAL: u8 = 61;
+const RECEIVER_HOST: u8 = 61;
 
 /// A request's headers and body.
 pub(super) type Request = (BTreeMap<String, String>, String);
@@ -27,7 +27,7 @@ pub(crate) struct Receiver {
 
 impl Receiver {
     pub(crate) fn start(lab: &Lab) -> Self {
-        let listener = TcpListener::bind((lab.host(PORTAL), 0)).expect("the lab's addresses are free");
+        let listener = TcpListener::bind((lab.host(RECEIVER_HOST), 0)).expect("the lab's addresses are free");
         let url = format!("http://{}/events", listener.local_addr().expect("bound"));
         let receiver = Self { url, refuses: Arc::default(), accepted: Arc::default() };
         let shared = receiver.clone();

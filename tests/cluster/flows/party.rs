@@ -9,7 +9,7 @@ pub(super) use sip_agent::Transport as Via;
 use sip_agent::{Connection, DialogId, Endpoint, Flow, Message, Script, UserAgent};
 use tests::agent::{silent_sdp, udp};
 
-const WAIT: Duration = Duration::from_secs(15);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Accepts every call over UDP or TCP, until it is dropped.
 pub(super) struct Party {
@@ -71,7 +71,7 @@ impl Party {
             endpoint.request_on(flow, id, "REGISTER", "", "");
             id
         });
-        assert_eq!(self.agent.final_response(id, WAIT).and_then(|response| response.code), Some(200));
+        assert_eq!(self.agent.final_response(id, WAIT_TIMEOUT).and_then(|response| response.code), Some(200));
     }
 
     /// Places a call without credentials.
@@ -84,7 +84,7 @@ impl Party {
     #[track_caller]
     pub(super) fn dial(&self, node: &str, number: &str) {
         let id = self.call(node, number);
-        assert_eq!(self.agent.final_response(id, WAIT).and_then(|response| response.code), Some(200));
+        assert_eq!(self.agent.final_response(id, WAIT_TIMEOUT).and_then(|response| response.code), Some(200));
     }
 
     /// The next call rings until [`Self::answer`].

@@ -3,23 +3,23 @@
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use sip_agent::{DialogId, Endpoint, Message, Script, State, UserAgent, sdp};
+use sip_agent::{DialogId, DialogState, Endpoint, Message, Script, UserAgent, sdp};
 use tests::Lab;
 use tests::agent::endpoint;
 
 /// Sends noise, and RTCP that reports our stream with two packets lost.
-pub(super) const REPORTS: char = '1';
+pub(super) const REPORTS_LOSS: char = '1';
 /// Sends noise, and RTCP that reports no stream.
 pub(super) const RECEIVES_NOTHING: char = '2';
 /// Answers and sends nothing.
 pub(super) const MUTE: char = '3';
 pub(super) const BUSY: char = '4';
 /// Rings until the call is cancelled.
-pub(super) const RINGS: char = '5';
+pub(super) const NEVER_ANSWERS: char = '5';
 /// Echoes nine packets in ten.
-pub(super) const LOSES: char = '6';
+pub(super) const LOSSY_ECHO: char = '6';
 /// The time until it rings, and from then until it answers.
-pub(super) const DELAY: Duration = Duration::from_millis(200);
+pub(super) const RESPONSE_DELAY: Duration = Duration::from_millis(200);
 
 pub(super) struct Carrier(Vec<Call>);
 
@@ -55,7 +55,7 @@ impl Script for Carrier {
         self.0.push(Call {
             id,
             behaviour,
-            next: Some((180, invite.arrived + DELAY)),
+            next: Some((180, invite.arrived + RESPONSE_DELAY)),
             media: (ip, port).into(),
             sockets,
         });
@@ -67,10 +67,10 @@ impl Script for Carrier {
             match call.next.take_if(|(_, due)| *due <= now) {
                 Some((180, _)) => {
                     endpoint.respond(call.id, 180, "");
-                    call.next = (call.behaviour != RINGS).then_some((200, now + DELAY));
+                    call.next = (call.behaviour != NEVER_ANSWERS).then_some((200, now + RESPONSE_DELAY));
                 }
                 Some((code, _)) => endpoint.respond(call.id, code, &sdp::audio(call.media, sdp::PCMU)),
-                None if call.behaviour != MUTE && endpoint[call.id].state == State::Confirmed => send_media(call),
+                None if call.behaviour != MUTE && endpoint[call.id].state == DialogState::Confirmed => send_media(call),
                 None => {}
             }
         }
@@ -85,17 +85,17 @@ fn send_media(call: &Call) {
         let (packet, own) = (&mut buffer[..length], u32::from(port).to_be_bytes());
         let heard = packet[8..12].to_vec();
         packet[8..12].copy_from_slice(&own);
-        if [REPORTS, RECEIVES_NOTHING].contains(&behaviour) {
+        if [REPORTS_LOSS, RECEIVES_NOTHING].contains(&behaviour) {
             packet[12..].iter_mut().zip(0_u8..).for_each(|(sample, at)| *sample = at.wrapping_mul(at).wrapping_mul(37));
             let report = match behaviour {
-                REPORTS => [&[0x81, 201, 0, 7][..], &own, &heard, &[0, 0, 0, 2], &[0; 16]].concat(),
+                REPORTS_LOSS => [&[0x81, 201, 0, 7][..], &own, &heard, &[0, 0, 0, 2], &[0; 16]].concat(),
                 _ => [[0x80, 201, 0, 1], own].concat(),
             };
             if packet[3] % 10 == 0 {
                 rtcp.send_to(&report, (relay.ip(), relay.port() + 1)).expect("sent");
             }
         }
-        if behaviour != LOSES || packet[3] % 10 != 5 {
+        if behaviour != LOSSY_ECHO || packet[3] % 10 != 5 {
             rtp.send_to(packet, relay).expect("sent");
         }
     }

@@ -9,7 +9,7 @@ use tests::Lab;
 use tests::datagram::parse;
 use tests::process::holds_within;
 
-use super::{LRN, WAIT};
+use super::{LRN, WAIT_TIMEOUT};
 
 const HOST: u8 = 160;
 
@@ -101,7 +101,7 @@ impl Server {
 
     /// Whether the node sends a SIP request with this method.
     pub(super) fn receives(&self, method: &str) -> bool {
-        matches!(self, Self::Sip(socket) if receive(socket, WAIT, |bytes| parse(bytes).is_request(method)).is_some())
+        matches!(self, Self::Sip(socket) if receive(socket, WAIT_TIMEOUT, |bytes| parse(bytes).is_request(method)).is_some())
     }
 }
 

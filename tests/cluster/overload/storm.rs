@@ -14,7 +14,7 @@ use super::{Trial, assert_unharmed};
 /// The phones share this many addresses, from host number [`FIRST_HOST`] on.
 const HOSTS: usize = 200;
 const FIRST_HOST: u8 = 30;
-const LIMIT: Duration = Duration::from_secs(60);
+const STORM_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The script of all phones. They obey Retry-After.
 #[derive(Default)]
@@ -92,7 +92,7 @@ fn register_at_once(phones: usize) {
     let (began, mut storm) = (Instant::now(), Storm::new(&mut hosts, &trial.node.sip(), phones));
     let _ = load::pin_to_core(1);
     while storm.granted.len() < phones {
-        assert!(began.elapsed() < LIMIT, "only {} of {phones} phones registered", storm.granted.len());
+        assert!(began.elapsed() < STORM_TIMEOUT, "only {} of {phones} phones registered", storm.granted.len());
         storm.turn(&mut hosts);
         std::thread::sleep(Duration::from_millis(2));
     }

@@ -5,7 +5,7 @@ use crate::demo::Demo;
 use std::collections::BTreeSet;
 
 /// What the demo's carriers, other customers and costs would look like on a page. Carriers listen on port 5080.
-const HIDDEN: [&str; 13] = [
+const FORBIDDEN_TEXTS: [&str; 13] = [
     "alpha",
     "beta",
     "gamma",
@@ -201,7 +201,7 @@ fn crawl(demo: &Demo<'_>) -> BTreeSet<String> {
         }
         let (status, page) = demo.browser.fetch(&url);
         assert_eq!(status, 200, "{url}: {page}");
-        let found = HIDDEN.iter().find(|word| page.to_lowercase().contains(**word));
+        let found = FORBIDDEN_TEXTS.iter().find(|word| page.to_lowercase().contains(**word));
         assert_eq!(found, None, "{url}: {page}");
         let (calls, others): (Vec<_>, Vec<_>) =
             links(&url, &page).into_iter().partition(|url| url.starts_with("/portal/calls/"));

@@ -6,7 +6,7 @@ use std::time::Duration;
 use testkit::{Agent, Faults, Script, World};
 
 /// The most steps of one input.
-const STEPS: usize = 48;
+const MAX_STEPS: usize = 48;
 /// The action that ends a call.
 const HANG_UP: u8 = 7;
 
@@ -23,7 +23,7 @@ fn calling() -> World {
 /// must end and release all that it holds.
 pub fn call(data: &[u8]) -> bool {
     let mut world = calling();
-    for step in data.chunks_exact(2).take(STEPS) {
+    for step in data.chunks_exact(2).take(MAX_STEPS) {
         let (action, value) = (step[0] % 8, step[1]);
         match action {
             0 => world.run_for(Duration::from_millis(u64::from(value).pow(2))),
@@ -63,13 +63,13 @@ fn act(agent: &mut Agent, now: primitives::clock::Now, action: u8, choice: u8) {
 /// The checkpoint of an answered call with the input XORed onto it, so that it follows the format as that changes.
 pub fn checkpoint(data: &[u8]) -> bool {
     thread_local! {
-        static ANSWERED: World = {
+        static ANSWERED_CALL: World = {
             let mut world = calling();
             world.run_for(Duration::from_secs(5));
             world
         };
     }
-    ANSWERED.with(|World { node, now, .. }| {
+    ANSWERED_CALL.with(|World { node, now, .. }| {
         let mut bytes = node.calls[0].checkpoint(*now);
         bytes.resize(bytes.len().max(data.len()), 0);
         bytes.iter_mut().zip(data).for_each(|(byte, mask)| *byte ^= mask);

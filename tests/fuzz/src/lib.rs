@@ -31,15 +31,15 @@ pub const TARGETS: [(&str, Target); 9] = [
 
 /// An imported file: text in any encoding, a compressed file or a workbook.
 pub fn sheet(data: &[u8]) -> bool {
-    let mut sink = |_: &str| Ok::<_, sheets::Unreadable>(());
-    let mut file = sheets::File::new(16 << 20);
-    let sink: &mut sheets::Sink<'_, sheets::Unreadable> = &mut sink;
+    let mut sink = |_: &str| Ok::<_, sheets::ReadError>(());
+    let mut file = sheets::FileDecoder::new(16 << 20);
+    let sink: &mut sheets::TextSink<'_, sheets::ReadError> = &mut sink;
     if data.chunks(700).any(|chunk| file.feed(chunk, sink).is_err()) {
         return false;
     }
     match file.finish(sink) {
-        Ok(sheets::End::Workbook(bytes)) => sheets::Book::read(&bytes).is_ok(),
-        Ok(sheets::End::Text) => true,
+        Ok(sheets::DetectedFile::Workbook(bytes)) => sheets::Workbook::read(&bytes).is_ok(),
+        Ok(sheets::DetectedFile::Text) => true,
         Err(_) => false,
     }
 }

@@ -1,6 +1,6 @@
 //! Packets on a media port: RTP, RTCP, STUN and DTLS.
 
-use dtls::{Credentials, Endpoint, Identity, Terms};
+use dtls::{Endpoint, IceCredentials, Identity, SdpParameters};
 use primitives::clock::Instant;
 use relay::session::{Session, Verdict};
 use relay::{Component, Payload, PayloadKind, Side, Update};
@@ -46,8 +46,8 @@ pub fn rtp(mut data: &[u8]) -> bool {
 pub fn stun(data: &[u8]) -> bool {
     static IDENTITY: LazyLock<Arc<Identity>> =
         LazyLock::new(|| Arc::new(Identity::generate(std::time::Instant::now()).expect("a certificate")));
-    let ice = Some(Credentials { ufrag: "fuzz".to_owned(), password: "0123456789abcdefghijklmn".to_owned() });
-    let terms = Terms { active: false, theirs: vec![IDENTITY.fingerprint().clone()], ice };
+    let ice = Some(IceCredentials { ufrag: "fuzz".to_owned(), password: "0123456789abcdefghijklmn".to_owned() });
+    let terms = SdpParameters { active: false, theirs: vec![IDENTITY.fingerprint().clone()], ice };
     let mut endpoint = Endpoint::new(&IDENTITY, &terms, None);
     endpoint.expect(Instant::ORIGIN);
     endpoint.handle_datagram(Instant::ORIGIN, host(1, Component::Rtp), data);

@@ -6,8 +6,8 @@ use sip::addr::NameAddr;
 use sip::dialog::Dialog;
 use sip::digest::{Challenge, Credentials};
 use sip::frame::{Frame, Framer};
-use sip::peek::{Peek, Rejection};
-use sip::sdp::{MediaAddress, Origin, Rewrite, Session, Target, rewrite};
+use sip::peek::{OverloadRejection, Peek};
+use sip::sdp::{MediaAddress, MediaTarget, Origin, Rewrite, Session, rewrite};
 use sip::uri::Uri;
 use sip::via::Via;
 use sip::{Builder, Flow, Message, Transport};
@@ -42,7 +42,7 @@ fn frames(stream: &[u8], chunk: usize) -> Vec<Bytes> {
 fn message(data: &[u8]) -> bool {
     if let Some(peek) = Peek::of(data).map(Peek::whole) {
         let _ = (peek.branch(), peek.sent_by(), peek.from_tag(), peek.to_tag(), peek.replaced_tag(), peek.cseq());
-        let rejection = Rejection { tag: "t", retry_after_s: 1, loss_percent: 50, now: Wall(0) };
+        let rejection = OverloadRejection { tag: "t", retry_after_s: 1, loss_percent: 50, now: Wall(0) };
         let _ = peek.reject(Flow::new(Transport::Udp, ADDRESS, ADDRESS), rejection);
     }
     let Ok(message) = Message::parse(Bytes::copy_from_slice(data)) else { return false };
@@ -62,7 +62,7 @@ fn message(data: &[u8]) -> bool {
 /// An SDP, rewritten for the other leg.
 pub fn sdp(data: &[u8]) -> bool {
     let Ok(session) = Session::parse(data) else { return false };
-    let media = vec![Target::Relay(MediaAddress { rtp: ADDRESS, rtcp: None }); session.media_count()];
+    let media = vec![MediaTarget::Relay(MediaAddress { rtp: ADDRESS, rtcp: None }); session.media_count()];
     let origin = Origin { id: 1, version: 1, address: ADDRESS.ip() };
     for codecs in [None, Some(&["PCMA".into(), "opus".into()][..])] {
         let plan = Rewrite { media: &media, codecs, ..Rewrite::default() };
@@ -80,12 +80,12 @@ pub fn isup(data: &[u8]) -> bool {
         return false;
     };
     let with = |message: Option<isup::Message>| {
-        let mut body = isup::Body::of(&carrier);
+        let mut body = isup::SplitBody::of(&carrier);
         body.set(message);
         Message::parse(body.finish(&[])).ok()
     };
     assert!(with(None).is_none_or(|stripped| !isup::is_present(&stripped)));
-    let Some(Ok(message)) = isup::Body::of(&carrier).decode() else { return false };
+    let Some(Ok(message)) = isup::SplitBody::of(&carrier).decode() else { return false };
     assert!(
         isup::headers(&message, &carrier, Some("44"))
             .iter()
@@ -111,6 +111,6 @@ pub fn isup(data: &[u8]) -> bool {
         assert_eq!(isup::Message::parse(&new.to_bytes()).as_ref(), Ok(&new));
     }
     let complete = isup::Message::release_complete();
-    assert!(with(Some(complete.clone())).is_none_or(|sent| isup::Body::of(&sent).decode() == Some(Ok(complete))));
+    assert!(with(Some(complete.clone())).is_none_or(|sent| isup::SplitBody::of(&sent).decode() == Some(Ok(complete))));
     true
 }

@@ -10,7 +10,7 @@ use tests::{Lab, node};
 
 /// The gateway of the carrier `named`.
 pub(super) const GATEWAY: &str = "gw.carrier.test";
-const APEX: &str = "carrier.test. 2 SOA ns.carrier.test. root.carrier.test. 1 60 60 60 2\n";
+const ZONE_APEX: &str = "carrier.test. 2 SOA ns.carrier.test. root.carrier.test. 1 60 60 60 2\n";
 
 /// An nsd. It runs until it is dropped.
 pub(super) struct NameServer<'lab> {
@@ -25,7 +25,7 @@ impl<'lab> NameServer<'lab> {
         let server = format!("server:\nip-address: {own}\nzonesdir: {dir}\nxfrdir: {dir}\n{}", files.concat());
         let zone = "remote-control:\ncontrol-enable: no\nzone:\nname: carrier.test\nzonefile: zone\n";
         let config = lab.write("nsd.conf", &(server + zone));
-        lab.write("zone", &format!("{APEX}{GATEWAY}. 2 A {}\n", address(lab, "named").ip()));
+        lab.write("zone", &format!("{ZONE_APEX}{GATEWAY}. 2 A {}\n", address(lab, "named").ip()));
         Self { lab, process: Process::start(Command::new("nsd").args(["-d", "-c"]).arg(config), lab.dir(), "nsd") }
     }
 
@@ -46,7 +46,7 @@ impl<'lab> NameServer<'lab> {
 
     /// From now on, queries for the gateway get NXDOMAIN.
     pub(super) fn withdraw(&self) {
-        self.lab.write("zone", APEX);
+        self.lab.write("zone", ZONE_APEX);
         self.process.signal("HUP");
     }
 }
@@ -54,6 +54,6 @@ impl<'lab> NameServer<'lab> {
 impl Drop for NameServer<'_> {
     /// SIGKILL would leave its child processes running.
     fn drop(&mut self) {
-        self.process.stop(super::WAIT);
+        self.process.stop(super::WAIT_TIMEOUT);
     }
 }

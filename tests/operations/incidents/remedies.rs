@@ -1,7 +1,7 @@
 //! The commands that the runbooks name as cures. Each must take effect on real calls.
 
 use super::tables::{self, MOVED_DID};
-use super::{CALLED, Night, WAIT, wait_for};
+use super::{CALLED, Night, WAIT_TIMEOUT, wait_for};
 use crate::prometheus::Prometheus;
 use serde_json::Value;
 use std::time::{Duration, Instant};
@@ -15,7 +15,7 @@ impl Night<'_> {
         let (since, node) = (Instant::now(), &self.cluster.members()[0]);
         let (status, output) = node.cli(&command.split(' ').collect::<Vec<_>>());
         assert_eq!(status, Some(0), "tandem {command}: {output}");
-        self.cluster.wait_revision(node.revision(), WAIT);
+        self.cluster.wait_revision(node.revision(), WAIT_TIMEOUT);
         check();
         (format!("`tandem {command}`: {effect}"), since.elapsed())
     }
@@ -33,9 +33,9 @@ impl Night<'_> {
         });
         self.findings.row("the stolen account is stopped", || {
             self.cure("accounts suspend stolen --hangup", "11 calls end, and new ones get 403", || {
-                assert!(thief.talks(0, WAIT), "{} calls are still up", thief.talking());
+                assert!(thief.talks(0, WAIT_TIMEOUT), "{} calls are still up", thief.talking());
                 for node in self.cluster.sip() {
-                    assert_eq!(thief.dial(&node, CALLED, WAIT), Err(403));
+                    assert_eq!(thief.dial(&node, CALLED, WAIT_TIMEOUT), Err(403));
                 }
             })
         });
@@ -49,16 +49,16 @@ impl Night<'_> {
     pub(super) fn handle_calls(&self, phones: &Agent) {
         let (caller, nodes) = (self.agent("quiet"), self.cluster.sip());
         let dial_everywhere =
-            |number| nodes.iter().map(|node| caller.dial(node, number, WAIT).err()).collect::<Vec<_>>();
+            |number| nodes.iter().map(|node| caller.dial(node, number, WAIT_TIMEOUT).err()).collect::<Vec<_>>();
         self.findings.row("calls to a prefix are ended", || {
             assert_eq!([CALLED, "+442079469999"].map(dial_everywhere), [[None; 3]; 2]);
             self.cure("calls hangup --prefix 4477", "its calls end, and others continue", || {
-                assert!(caller.talks(3, WAIT), "{} calls are up", caller.talking());
+                assert!(caller.talks(3, WAIT_TIMEOUT), "{} calls are up", caller.talking());
             })
         });
         self.findings.row("a customer is diverted", || {
             assert_eq!(dial_everywhere(MOVED_DID), [None; 3]);
-            assert!(phones.talks(3, WAIT) && caller.hang_up_all(WAIT) && phones.talks(0, WAIT));
+            assert!(phones.talks(3, WAIT_TIMEOUT) && caller.hang_up_all(WAIT_TIMEOUT) && phones.talks(0, WAIT_TIMEOUT));
             self.cure("accounts divert moved +447700900999", "a carrier answers instead of the phone", || {
                 assert_eq!((dial_everywhere(MOVED_DID), phones.talking()), (vec![None; 3], 0));
             })
@@ -68,14 +68,14 @@ impl Night<'_> {
                 assert_eq!(dial_everywhere(CALLED), [Some(503); 3]);
             })
         });
-        self.findings.check("the remaining calls end", || assert!(caller.hang_up_all(WAIT)));
+        self.findings.check("the remaining calls end", || assert!(caller.hang_up_all(WAIT_TIMEOUT)));
     }
 
     pub(super) fn leave_drained(&self, prometheus: &Prometheus<'_>) {
         self.findings.row("a node is left drained", || {
             let pending = || !prometheus.seen(r#"ALERTS{alertname="NodeLeftDrained",node="ams-1"}"#).is_empty();
             self.cure("cluster drain ams-1 --timeout 30", "NodeLeftDrained is pending, to fire an hour later", || {
-                wait_for("the pending alert", WAIT * 2, pending);
+                wait_for("the pending alert", WAIT_TIMEOUT * 2, pending);
             })
         });
     }

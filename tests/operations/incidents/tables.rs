@@ -22,7 +22,7 @@ const CUSTOMERS: [(&str, &str); 12] = [
 ];
 const CARRIERS: [&str; 8] = ["good", "main", "slow", "slower", "mute", "ringer", "strict", "named"];
 /// Hosts that are in no table.
-const OTHERS: [&str; 3] = ["new-address", "phones", "name-server"];
+const UNLISTED_HOSTS: [&str; 3] = ["new-address", "phones", "name-server"];
 /// The accounts with phones, and how many each has.
 pub(super) const OFFICES: [&str; 3] = ["north", "south", "west"];
 pub(super) const PHONES: usize = 20;
@@ -31,7 +31,7 @@ pub(super) const MOVED_DID: &str = "+442079460000";
 
 /// The host number of a party in the lab.
 pub(super) fn host(name: &str) -> u8 {
-    let mut all = CUSTOMERS.iter().map(|(name, _)| name).chain(&CARRIERS).chain(&OTHERS);
+    let mut all = CUSTOMERS.iter().map(|(name, _)| name).chain(&CARRIERS).chain(&UNLISTED_HOSTS);
     20 + u8::try_from(all.position(|known| *known == name).expect("a party of the incidents")).expect("few")
 }
 

@@ -1,7 +1,7 @@
 //! `docs/billing/selling.md`, from three vendors' sheets to the rate notice and the first profit: its commands are
 //! typed as written, and the output that it shows must appear.
 
-use super::{BEGIN, CTRL_C, FIRST_TERMINAL, root, typed};
+use super::{CTRL_C, FIRST_TERMINAL, SHELL_PRELUDE, root, typed};
 use tests::{Lab, Page, Tool};
 
 /// A line with single spaces and without its dates, which depend on the day of the test.
@@ -23,7 +23,7 @@ fn minutes_are_sold_as_documented() {
     wanted.extend(columns.map(|row| format!("{}:{}", row[0], row[1]).replace('`', "\"")));
     assert!(wanted.len() > 30, "{wanted:#?}");
 
-    let output = typed(&Lab::beside(), &format!("{BEGIN}{FIRST_TERMINAL}{commands}{CTRL_C}"));
+    let output = typed(&Lab::beside(), &format!("{SHELL_PRELUDE}{FIRST_TERMINAL}{commands}{CTRL_C}"));
     assert!(!output.contains("FAILED"), "{output}");
     let seen = output.lines().map(normalised).collect::<Vec<_>>().join("\n");
     let missing: Vec<&String> = wanted.iter().filter(|line| !seen.contains(*line)).collect();

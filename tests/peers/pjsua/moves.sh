@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # A phone with a network of its own changes its address in the middle of a call, as from WLAN to mobile. Prints what it saw as one JSON
-# object. The network that this shell has must be its own, too: tests/peers/week.rs sees to that.
+# object. The network that this shell has must be its own, too: tests/peers/long_hold.rs sees to that.
 #
 #   TANDEM=… PYTHON=… moves.sh FOLDER [HELD]     FOLDER: for files; it has spoken-by-caller.wav and spoken-by-callee.wav
 #

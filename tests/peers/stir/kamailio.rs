@@ -1,9 +1,9 @@
 //! A signed call from one Tandem through Kamailio's verifier to another Tandem (`make test-long SUITE=peers`).
 
-use super::SOON;
+use super::WAIT_TIMEOUT;
 use super::provider::Provider;
 use tests::audio::G711;
-use tests::handset::Options;
+use tests::handset::HandsetOptions;
 use tests::kamailio::Kamailio;
 use tests::process::wait_until;
 use tests::tables::{CALLER, GATEWAY, PORT, Tables};
@@ -45,13 +45,13 @@ fn signed_call_passes_tandem_kamailio_and_tandem() {
     let config = include_str!("kamailio.cfg").replace("PROXY_IP", &proxy.to_string()).replace("CA_FILE", &ca);
     let _kamailio = Kamailio::start(&near, proxy, &config.replace("NEXT_HOP", &verifier.sip()));
 
-    let caller = Handset::bind(&near, CALLER, PORT, Options::new(G711::Pcmu, 500));
-    let callee = Handset::bind(&far, GATEWAY, PORT, Options::new(G711::Pcmu, 1_000));
+    let caller = Handset::bind(&near, CALLER, PORT, HandsetOptions::new(G711::Pcmu, 500));
+    let callee = Handset::bind(&far, GATEWAY, PORT, HandsetOptions::new(G711::Pcmu, 1_000));
     assert_eq!(caller.call(&signer.sip(), DID), 200);
     caller.wait_tone(1_000);
     callee.wait_tone(500);
     assert_eq!(caller.hang_up(), 200);
-    wait_until("the callee gets the BYE", SOON, || !callee.is_talking());
+    wait_until("the callee gets the BYE", WAIT_TIMEOUT, || !callee.is_talking());
     let invite = callee.requests("INVITE").remove(0);
     assert!(invite.contains("X-Verified-By: Kamailio"), "{invite}");
     assert!(invite.contains("<sip:+442071230177;verstat=TN-Validation-Passed-B@"), "{invite}");
@@ -62,6 +62,6 @@ fn signed_call_passes_tandem_kamailio_and_tandem() {
 
     // Kamailio rejects an unknown CA with 438, where the second Tandem would send 437.
     signer.apply(&signing_with("rogue"));
-    let caller = Handset::bind(&near, CALLER, PORT + 2, Options::new(G711::Pcmu, 500));
+    let caller = Handset::bind(&near, CALLER, PORT + 2, HandsetOptions::new(G711::Pcmu, 500));
     assert_eq!(caller.call(&signer.sip(), DID), 438);
 }

@@ -1,10 +1,10 @@
 //! The scheduled download of the lists of CAs and revocations.
 
 use super::provider::{Provider, Repository};
-use super::{Exchange, SOON, example};
+use super::{Exchange, WAIT_TIMEOUT, example};
 use std::fs;
 use tests::Lab;
-use tests::need::{Tool, has};
+use tests::prerequisites::{Tool, has};
 use tests::process::wait_until;
 
 #[test]
@@ -33,14 +33,14 @@ fn downloaded_lists_apply_only_if_genuine_and_survive_a_restart() {
     france.node.wait_metric("tandem_stir_list_due_timestamp_seconds", "cas.pem", |due| due > 0.0);
     assert_eq!(code(&france, "peer"), "437", "there is no CRL yet");
     publish("sti.crl", "crl.pem");
-    wait_until("the CRL is downloaded", SOON, || code(&france, "peer") == "486");
+    wait_until("the CRL is downloaded", WAIT_TIMEOUT, || code(&france, "peer") == "486");
     assert_eq!(provider.repository.requests("peer"), 1, "the cache outlasts the update");
 
     provider.revoke("peer");
     publish("sti.crl", "crl.pem");
     provider.publish_cas("list-signer", &url("list-signer"), 1);
-    wait_until("the revocation applies", SOON, || code(&france, "peer") == "437");
-    let logged = |text: &str| wait_until(text, SOON, || france.node.log().contains(text));
+    wait_until("the revocation applies", WAIT_TIMEOUT, || code(&france, "peer") == "437");
+    let logged = |text: &str| wait_until(text, WAIT_TIMEOUT, || france.node.log().contains(text));
     logged("is older than the one in use");
 
     // Another key under the CA's name.

@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use tests::Lab;
 
-const OPENSSL: &str = "[ca]\ndefault_ca = lists\n[lists]\ndatabase = index\ndefault_md = sha256\ndefault_crl_days = 2\n\
+const OPENSSL_CONFIG: &str = "[ca]\ndefault_ca = lists\n[lists]\ndatabase = index\ndefault_md = sha256\ndefault_crl_days = 2\n\
                        [shaken]\nbasicConstraints = critical,CA:false\nkeyUsage = critical,digitalSignature\n\
                        1.3.6.1.5.5.7.1.26 = DER:30:08:a0:06:16:04:31:32:33:34\n";
 
@@ -18,7 +18,7 @@ pub(super) struct Provider<'lab> {
 
 impl<'lab> Provider<'lab> {
     pub(super) fn new(lab: &'lab Lab) -> Self {
-        lab.write("openssl.cnf", OPENSSL);
+        lab.write("openssl.cnf", OPENSSL_CONFIG);
         lab.write("index", "");
         let provider = Self { lab, repository: Repository::start(lab, 30) };
         provider.authority("sti-ca");

@@ -1,12 +1,12 @@
 //! Applies a script's actions to the simulated nodes and their network.
 
-use super::{FAR_MS, NEAR_MS, Run};
+use super::{INTER_SITE_LATENCY_MS, INTRA_SITE_LATENCY_MS, Run};
 use crate::faults::FaultAction;
-use crate::fleet::{NodeSlot, Running};
-use crate::parties::Kind;
+use crate::fleet::{NodeSlot, RunningNode};
+use crate::parties::PartyRole;
 use crate::partners::{OFFICE_USERS, PBX};
 use control::ControlPlane as _;
-use local_cluster::Action;
+use local_cluster::PlannedFault;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,7 +22,7 @@ impl Run<'_> {
             }
             FaultAction::HangUp(node) => {
                 self.parties.note_outage(self.fleet.seats[*node].node.ip(), self.sim.elapsed());
-                self.fleet.seats[*node].running.borrow().iter().for_each(Running::hang_up);
+                self.fleet.seats[*node].running.borrow().iter().for_each(RunningNode::hang_up);
             }
             FaultAction::Remove(node) => self.remove(*node),
             FaultAction::AwaitRecovery => _ = self.until("the cluster has recovered", Self::is_whole),
@@ -66,54 +66,54 @@ impl Run<'_> {
             FaultAction::RingLong => self.load.rings_long.set(true),
             FaultAction::ExpectAudio(kind) => {
                 // Each node has one caller of each kind, as far as there are phones.
-                let phones = if *kind == Kind::NatCaller { OFFICE_USERS.len() } else { usize::MAX };
+                let phones = if *kind == PartyRole::NatCaller { OFFICE_USERS.len() } else { usize::MAX };
                 self.faults.extend(self.parties.expect(*kind, self.fleet.seats.len().min(phones)));
             }
             FaultAction::Heal => self.heal(),
         }
     }
 
-    fn act_planned(&mut self, action: &Action) {
+    fn act_planned(&mut self, action: &PlannedFault) {
         let leader = self.fleet.leader();
-        let meant = |target: &local_cluster::Target, run: &Self| -> Vec<String> {
+        let meant = |target: &local_cluster::FaultTarget, run: &Self| -> Vec<String> {
             let nodes = target.nodes(&run.fleet.topology, leader.as_deref(), &run.affected);
             nodes.into_iter().map(|node| node.name.clone()).collect()
         };
         match action {
-            Action::Kill(target) => {
+            PlannedFault::Kill(target) => {
                 for name in meant(target, self) {
                     self.kill(self.fleet.place(&name), true);
                     self.affected.push(name);
                 }
             }
-            Action::Restart(target) => {
+            PlannedFault::Restart(target) => {
                 for name in meant(target, self) {
                     self.start(self.fleet.place(&name));
                     self.affected.retain(|affected| *affected != name);
                 }
             }
-            Action::Stop(target) => {
+            PlannedFault::Stop(target) => {
                 for name in meant(target, self) {
                     self.network.stall(self.fleet.place(&name));
                     self.affected.push(name);
                 }
             }
-            Action::Continue(target) => {
+            PlannedFault::Continue(target) => {
                 for name in meant(target, self) {
                     self.network.unstall(self.fleet.place(&name));
                     self.affected.retain(|affected| *affected != name);
                 }
             }
-            Action::Cut(link) | Action::Heal(Some(link)) => {
+            PlannedFault::Cut(link) | PlannedFault::Heal(Some(link)) => {
                 let pairs = link.pairs(&self.fleet.topology).into_iter();
                 let pairs: Vec<_> =
                     pairs.map(|(a, b)| (self.fleet.place(&a.name), self.fleet.place(&b.name))).collect();
-                let cuts = matches!(action, Action::Cut(_));
+                let cuts = matches!(action, PlannedFault::Cut(_));
                 for (a, b) in pairs {
                     if cuts { self.network.cut(a, b) } else { self.network.uncut(a, b) }
                 }
             }
-            Action::Heal(None) => self.network.heal(),
+            PlannedFault::Heal(None) => self.network.heal(),
         }
     }
 
@@ -171,7 +171,7 @@ impl Run<'_> {
     pub(super) fn heal(&mut self) {
         self.network.heal();
         self.sim.set_fail_rate(0.0);
-        self.delay(FAR_MS);
+        self.delay(INTER_SITE_LATENCY_MS);
     }
 
     pub(super) fn delay(&self, far_ms: u64) {
@@ -179,7 +179,7 @@ impl Run<'_> {
         for one in 0..nodes.len() {
             for other in one + 1..nodes.len() {
                 let near = nodes[one].site == nodes[other].site;
-                let longest = Duration::from_millis(if near { NEAR_MS } else { far_ms });
+                let longest = Duration::from_millis(if near { INTRA_SITE_LATENCY_MS } else { far_ms });
                 self.network.delay(&self.sim, one, other, longest);
             }
         }

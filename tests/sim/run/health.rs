@@ -3,7 +3,7 @@
 use super::Run;
 use crate::partners::{self, CHANNELS};
 use crate::phones;
-use placement::{SHARDS, shard_of};
+use placement::{SHARD_COUNT, shard_of};
 use std::time::Duration;
 
 impl Run<'_> {
@@ -11,8 +11,8 @@ impl Run<'_> {
     /// has a standby.
     pub(super) fn is_well(&mut self) -> bool {
         let nodes = self.fleet.seats.len();
-        let share = usize::from(SHARDS) / nodes;
-        let well = |running: &crate::fleet::Running| {
+        let share = usize::from(SHARD_COUNT) / nodes;
+        let well = |running: &crate::fleet::RunningNode| {
             let acting = running.acting().count();
             running.leased()
                 && running.mesh.peers().iter().filter(|peer| peer.is_up() && peer.linked).count() == nodes - 1
@@ -28,7 +28,7 @@ impl Run<'_> {
         kept_twice
             && up.len() == nodes
             && up.iter().all(well)
-            && up.iter().map(|running| running.acting().count()).sum::<usize>() == usize::from(SHARDS)
+            && up.iter().map(|running| running.acting().count()).sum::<usize>() == usize::from(SHARD_COUNT)
     }
 
     /// All is well and every node votes, up to the maximum of five: the next one may fail for good.
@@ -61,7 +61,7 @@ impl Run<'_> {
     }
 
     pub(super) fn acts_for_all(&mut self) -> bool {
-        self.fleet.up().map(|(_, running)| running.acting().count()).sum::<usize>() == usize::from(SHARDS)
+        self.fleet.up().map(|(_, running)| running.acting().count()).sum::<usize>() == usize::from(SHARD_COUNT)
     }
 
     /// The node that serves a phone's shard has its current contact, and no other.
@@ -72,7 +72,7 @@ impl Run<'_> {
             owner.any(|(_, node)| node.contacts_of(phone) == [contact.as_str()])
         };
         let registered = self.phones.registered.borrow();
-        registered.len() == phones::COUNT && registered.iter().all(known)
+        registered.len() == phones::PHONE_COUNT && registered.iter().all(known)
     }
 
     pub(super) fn uses_all(&mut self) -> bool {

@@ -1,8 +1,8 @@
 //! Gives the services work during the faults, and checks their results on every node afterwards.
 
 use super::Run;
-use crate::fleet::Running;
-use crate::partners::{ACCOUNT, STOLEN};
+use crate::fleet::RunningNode;
+use crate::partners::{ACCOUNT, STOLEN_ACCOUNT};
 use crate::receivers::{self, received};
 use crate::records;
 use crate::threads::Coroutines;
@@ -18,9 +18,9 @@ use supervise::Threads as _;
 use tests::Cdr;
 
 /// When the schedules are due, in seconds after 14:13. By a correct clock, a run begins at second 20.
-const SCHEDULED: [u8; 4] = [27, 30, 33, 38];
+const SCHEDULE_DUE_SECONDS: [u8; 4] = [27, 30, 33, 38];
 /// The balance of a scheduled account, in millionths: 100.00 less the fee for the last ten of 30 days.
-const BALANCE: i64 = 90_000_000;
+const BALANCE_MICROS: i64 = 90_000_000;
 
 /// Schedules that each create an account with an opening balance and a monthly fee, the webhook and the mailer.
 pub(super) fn tables() -> String {
@@ -34,7 +34,7 @@ pub(super) fn tables() -> String {
              changes = [{{ action = 'create', table = 'accounts', row = '{row}' }}]\n"
         )
     };
-    SCHEDULED.map(schedule).concat() + &receivers::tables()
+    SCHEDULE_DUE_SECONDS.map(schedule).concat() + &receivers::tables()
 }
 
 impl Run<'_> {
@@ -62,13 +62,13 @@ impl Run<'_> {
             || self.on_all_nodes("fraud control has opened one incident", |node| {
                 let accounts: Vec<_> =
                     node.tables.fraud().incidents.values().map(|it| it.finding.account.to_string()).collect();
-                (accounts != [STOLEN]).then(|| format!("incidents of {accounts:?}"))
+                (accounts != [STOLEN_ACCOUNT]).then(|| format!("incidents of {accounts:?}"))
             })
     }
 
     /// Compares the ledger with the CDR files.
     pub(super) fn check_ledger(&mut self, rows: &[Cdr]) {
-        for account in [ACCOUNT, STOLEN] {
+        for account in [ACCOUNT, STOLEN_ACCOUNT] {
             let charged = records::charged(rows, account);
             self.on_all_nodes("the ledger has charged what the records say", |node| {
                 (node.charged(account) != charged)
@@ -94,11 +94,11 @@ impl Run<'_> {
         // A leader whose clock is minutes behind has not run the schedules yet.
         self.fleet.seats.iter().for_each(|seat| seat.set_clock(0));
         self.on_all_nodes("each schedule has run and each fee is posted, once", |node| {
-            let balances =
-                SCHEDULED.map(|second| node.tables.books().book(&format!("new-{second}")).map(|it| it.balance().0));
+            let balances = SCHEDULE_DUE_SECONDS
+                .map(|second| node.tables.books().book(&format!("new-{second}")).map(|it| it.balance().0));
             let view = node.tables.view();
             let left = view.tables().schedules();
-            (!left.is_empty() || balances != [Some(BALANCE); 4])
+            (!left.is_empty() || balances != [Some(BALANCE_MICROS); 4])
                 .then(|| format!("balances {balances:?}, schedules {left:?}"))
         });
         self.until_none("the sink has every CDR", |_| {
@@ -126,7 +126,7 @@ impl Run<'_> {
     }
 
     /// Waits until `fault` finds nothing on any node.
-    fn on_all_nodes(&mut self, what: &str, fault: impl Fn(&Running) -> Option<String>) -> bool {
+    fn on_all_nodes(&mut self, what: &str, fault: impl Fn(&RunningNode) -> Option<String>) -> bool {
         self.until_none(what, |run| {
             run.fleet.up().find_map(|(seat, node)| Some(format!("{}: {}", seat.node.name, fault(&node)?)))
         })
@@ -144,13 +144,13 @@ impl Run<'_> {
     }
 }
 
-fn has_recording(node: &Running, call: &str) -> bool {
+fn has_recording(node: &RunningNode, call: &str) -> bool {
     let store = node.parts.calls.recordings().expect("the store is open");
     !at_once(store.names_here(call.to_owned())).expect("readable").is_empty()
 }
 
 /// Searches the history through `node` until it has each of `rows` once. Returns what is still wrong.
-fn search_history(node: &Running, rows: &[Cdr]) -> Arc<Mutex<Option<String>>> {
+fn search_history(node: &RunningNode, rows: &[Cdr]) -> Arc<Mutex<Option<String>>> {
     let ids: Vec<String> = rows.iter().map(|row| row.id.clone()).collect();
     let store = node.control.cdr_store().expect("the history is on");
     let search = move || {

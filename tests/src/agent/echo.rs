@@ -2,7 +2,7 @@
 //!
 //! Compared with the latency of calls, it distinguishes a stalled node from an overloaded machine.
 
-use super::pacer::Waits;
+use super::pacer::InviteLatencies;
 use crate::Lab;
 use crate::process::sleep_until;
 use std::net::UdpSocket;
@@ -12,21 +12,21 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The interval at which a thread checks whether it should stop.
-const LOOK: Duration = Duration::from_millis(200);
+const STOP_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Sends and waits, until it is dropped.
-pub struct Echo {
+pub struct LatencyProbe {
     trips: Arc<Mutex<Vec<(Instant, Duration)>>>,
     ended: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
-impl Echo {
+impl LatencyProbe {
     /// One datagram every `every`, between two ports of a host.
     pub fn start(lab: &Lab, host: u8, every: Duration) -> Self {
         let [asks, answers] = [7_001, 7_002].map(|port| {
             let socket = UdpSocket::bind((lab.host(host), port)).expect("the lab's addresses are free");
-            socket.set_read_timeout(Some(LOOK)).expect("a time-out can be set");
+            socket.set_read_timeout(Some(STOP_POLL_INTERVAL)).expect("a time-out can be set");
             socket
         });
         let (trips, ended) = (Arc::new(Mutex::new(Vec::new())), Arc::new(AtomicBool::new(false)));
@@ -55,16 +55,16 @@ impl Echo {
     }
 
     /// The datagrams that were sent between two moments.
-    pub fn between(&self, from: Instant, to: Instant) -> Waits {
+    pub fn between(&self, from: Instant, to: Instant) -> InviteLatencies {
         let trips = self.trips.lock().unwrap_or_else(PoisonError::into_inner);
         let within = trips.iter().filter(|(sent, _)| *sent >= from && *sent < to);
         let mut waits: Vec<Duration> = within.map(|(_, trip)| *trip).collect();
         waits.sort_unstable();
-        Waits { waits, ..Waits::default() }
+        InviteLatencies { waits, ..InviteLatencies::default() }
     }
 }
 
-impl Drop for Echo {
+impl Drop for LatencyProbe {
     fn drop(&mut self) {
         self.ended.store(true, Ordering::Relaxed);
         self.threads.drain(..).for_each(|thread| drop(thread.join()));

@@ -16,7 +16,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// How many of the slowest calls are listed.
-const SLOWEST: usize = 24;
+const LISTED_SLOW_CALLS: usize = 24;
 
 /// Places calls until it is dropped.
 pub struct Pacer {
@@ -27,7 +27,7 @@ pub struct Pacer {
 
 /// How long INVITEs waited for their first response of any kind.
 #[derive(Clone, Debug, Default)]
-pub struct Waits {
+pub struct InviteLatencies {
     /// In ascending order; one that had none yet counts with its age.
     pub waits: Vec<Duration>,
     /// INVITEs that have no response yet.
@@ -41,7 +41,7 @@ pub struct Waits {
     pub slowest: Vec<(Instant, SocketAddr, Duration)>,
 }
 
-impl Waits {
+impl InviteLatencies {
     /// The wait time at this quantile (0 to 1).
     pub fn quantile(&self, share: f64) -> Duration {
         let last = self.waits.len().saturating_sub(1);
@@ -49,7 +49,7 @@ impl Waits {
     }
 }
 
-impl fmt::Display for Waits {
+impl fmt::Display for InviteLatencies {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let [p50, p99, p999, most] = [0.5, 0.99, 0.999, 1.0].map(|share| self.quantile(share));
         write!(f, "{} times, p50 {p50:?}, p99 {p99:?}, p99.9 {p999:?}, longest {most:?}", self.waits.len())?;
@@ -75,9 +75,9 @@ impl Pacer {
     }
 
     /// The calls that were placed between two moments.
-    pub fn between(&self, from: Instant, to: Instant) -> Waits {
+    pub fn between(&self, from: Instant, to: Instant) -> InviteLatencies {
         let calls = self.agent.with(|_, calls| calls.0.clone());
-        let mut waits = Waits::default();
+        let mut waits = InviteLatencies::default();
         for call in calls.values().filter(|call| call.sent >= from && call.sent < to) {
             let waited = call.waited.unwrap_or_else(|| call.sent.elapsed());
             waits.waits.push(waited);
@@ -90,7 +90,7 @@ impl Pacer {
         }
         waits.waits.sort_unstable();
         waits.slowest.sort_unstable_by_key(|(_, _, waited)| std::cmp::Reverse(*waited));
-        waits.slowest.truncate(SLOWEST);
+        waits.slowest.truncate(LISTED_SLOW_CALLS);
         waits
     }
 }

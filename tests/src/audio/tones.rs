@@ -2,29 +2,32 @@
 
 use std::f64::consts::TAU;
 
-use super::{FRAME, RATE};
+use super::{FRAME_SAMPLES, SAMPLE_RATE};
 
 /// The frequencies of the keypad's rows and columns, in hertz (ITU-T Q.23).
-const ROWS: [u32; 4] = [697, 770, 852, 941];
-const COLUMNS: [u32; 4] = [1209, 1336, 1477, 1633];
+const DTMF_ROWS_HZ: [u32; 4] = [697, 770, 852, 941];
+const DTMF_COLUMNS_HZ: [u32; 4] = [1209, 1336, 1477, 1633];
 const KEYPAD: &str = "123A456B789C*0#D";
 /// The amplitude of a generated tone.
-const LEVEL: f64 = 7_000.0;
+const TONE_AMPLITUDE: f64 = 7_000.0;
 
 /// Sample number `index` of the sum of these tones.
 pub fn tone_sample(frequencies: &[u32], index: usize) -> i16 {
-    frequencies.iter().map(|hz| LEVEL * (TAU * f64::from(*hz) * index as f64 / RATE as f64).sin()).sum::<f64>() as i16
+    frequencies
+        .iter()
+        .map(|hz| TONE_AMPLITUDE * (TAU * f64::from(*hz) * index as f64 / SAMPLE_RATE as f64).sin())
+        .sum::<f64>() as i16
 }
 
 /// A tone of this many milliseconds.
 pub fn tone(hz: u32, ms: usize) -> Vec<i16> {
-    (0..ms * RATE / 1000).map(|index| tone_sample(&[hz], index)).collect()
+    (0..ms * SAMPLE_RATE / 1000).map(|index| tone_sample(&[hz], index)).collect()
 }
 
 /// The two frequencies of a key.
 pub fn key_frequencies(key: char) -> [u32; 2] {
     let place = KEYPAD.find(key).expect("a key of the keypad");
-    [ROWS[place / 4], COLUMNS[place % 4]]
+    [DTMF_ROWS_HZ[place / 4], DTMF_COLUMNS_HZ[place % 4]]
 }
 
 /// The share of the energy in `samples` that is at `hz`, from 0 to 1; 0 for silence. It is measured per 20 ms, so that a
@@ -33,23 +36,23 @@ pub fn tone_share(samples: &[i16], hz: u32) -> f64 {
     let at_tone = |frame: &[i16]| {
         let (mut sine, mut cosine) = (0.0, 0.0);
         for (index, sample) in frame.iter().enumerate() {
-            let phase = TAU * f64::from(hz) * index as f64 / RATE as f64;
+            let phase = TAU * f64::from(hz) * index as f64 / SAMPLE_RATE as f64;
             sine += f64::from(*sample) * phase.sin();
             cosine += f64::from(*sample) * phase.cos();
         }
         2.0 * (sine * sine + cosine * cosine) / frame.len() as f64
     };
     let energy: f64 = samples.iter().map(|sample| f64::from(*sample).powi(2)).sum();
-    if super::peak(samples) < 300 { 0.0 } else { samples.chunks(FRAME).map(at_tone).sum::<f64>() / energy }
+    if super::peak(samples) < 300 { 0.0 } else { samples.chunks(FRAME_SAMPLES).map(at_tone).sum::<f64>() / energy }
 }
 
 /// The DTMF digits in `samples`. One frame of 20 ms is enough, so that even the remnant of a removed tone counts.
 pub fn tone_digits(samples: &[i16]) -> String {
     let key_in = |frame: &[i16]| {
         let strongest = |group: [u32; 4]| group.iter().position(|hz| tone_share(frame, *hz) > 0.35);
-        KEYPAD.chars().nth(4 * strongest(ROWS)? + strongest(COLUMNS)?)
+        KEYPAD.chars().nth(4 * strongest(DTMF_ROWS_HZ)? + strongest(DTMF_COLUMNS_HZ)?)
     };
-    let mut keys: Vec<_> = samples.chunks_exact(FRAME).map(key_in).collect();
+    let mut keys: Vec<_> = samples.chunks_exact(FRAME_SAMPLES).map(key_in).collect();
     keys.dedup();
     keys.into_iter().flatten().collect()
 }

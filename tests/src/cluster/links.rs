@@ -3,7 +3,7 @@
 //! Packets are matched by source and destination address, so a node must send from its own address. SIP and RTP do so
 //! through their sockets, and gRPC by binding its connections to the `[cluster] listen` address.
 
-use super::distance::Distance;
+use super::delay_proxy::DelayProxy;
 use crate::Lab;
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -13,7 +13,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 
 /// The host number of what holds back what travels far.
-const DISTANCES: u8 = 199;
+const DELAY_PROXY_HOST: u8 = 199;
 
 /// Links that are cut or long. All of them heal when it is dropped.
 pub struct Links {
@@ -21,14 +21,14 @@ pub struct Links {
     distances: IpAddr,
     cut: BTreeSet<[IpAddr; 2]>,
     /// From whom to which gRPC.
-    long: BTreeMap<(IpAddr, SocketAddr), Distance>,
+    long: BTreeMap<(IpAddr, SocketAddr), DelayProxy>,
 }
 
 impl Links {
     /// Nothing is cut yet.
     pub fn new(lab: &Lab) -> Self {
         let table = format!("tandem_{}", lab.host(0).to_string().replace('.', "_"));
-        Self { table, distances: lab.host(DISTANCES), cut: BTreeSet::new(), long: BTreeMap::new() }
+        Self { table, distances: lab.host(DELAY_PROXY_HOST), cut: BTreeSet::new(), long: BTreeMap::new() }
     }
 
     /// Whether links can be cut or made long here: it takes root and `nft`.
@@ -58,7 +58,7 @@ impl Links {
     #[track_caller]
     pub fn lengthen(&mut self, ends: [SocketAddr; 2], one_way: Duration) {
         for [from, to] in [ends, [ends[1], ends[0]]] {
-            self.long.insert((from.ip(), to), Distance::new(self.distances, to, one_way));
+            self.long.insert((from.ip(), to), DelayProxy::new(self.distances, to, one_way));
         }
         self.write().unwrap_or_else(|error| panic!("nft: {error}"));
     }

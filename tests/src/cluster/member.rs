@@ -2,7 +2,7 @@
 
 use crate::process::or_panic;
 use crate::{Cdr, Lab, cdr, node};
-use local_cluster::{Api, Launcher, Node, Process};
+use local_cluster::{ApiClient, Launcher, Node, Process};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
@@ -30,9 +30,9 @@ impl Member {
 
     /// Rewrites its configuration file from this node definition.
     pub fn reinstall(&mut self, node: Node) {
-        let text = node::on_chosen_path(format!("{}\n{}", node.to_toml(), node::RECORDS));
+        let text = node::on_chosen_path(format!("{}\n{}", node.to_toml(), node::RECORDS_CONFIG));
         or_panic(self.launcher.configure(&text));
-        self.launcher.api = Api(node.http);
+        self.launcher.api = ApiClient(node.http);
         self.node = node;
     }
 
@@ -49,7 +49,7 @@ impl Member {
     /// Its records wait so long for a file, from its next start on: those of other nodes hardly do.
     pub fn keep_records(&self, seconds: u32) {
         let text = std::fs::read_to_string(self.file()).expect("it was written");
-        let slow = text.replace(node::RECORDS, &format!("[records]\nfile_seconds = {seconds}\n"));
+        let slow = text.replace(node::RECORDS_CONFIG, &format!("[records]\nfile_seconds = {seconds}\n"));
         assert_ne!(slow, text, "{text}");
         or_panic(self.launcher.configure(&slow));
     }

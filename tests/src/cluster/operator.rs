@@ -6,11 +6,11 @@ use std::process::Command;
 
 /// The shell prelude of each command: it selects the binary under test, maps the journal to the node's log, and fails
 /// if any part of the command fails.
-const SHELL: &str = "set -euo pipefail; tandem() { \"$TANDEM\" \"$@\"; }; journalctl() { cat \"$JOURNAL\"; }; ";
+const SHELL_PRELUDE: &str = "set -euo pipefail; tandem() { \"$TANDEM\" \"$@\"; }; journalctl() { cat \"$JOURNAL\"; }; ";
 /// Asks an address; not every machine has the program.
-const FETCH: &str = "curl -s ";
+const CURL_PREFIX: &str = "curl -s ";
 /// The path of a node's configuration file in the documentation.
-const FILE: &str = "/etc/tandem/node.toml";
+const NODE_CONFIG_PATH: &str = "/etc/tandem/node.toml";
 
 impl Cluster<'_> {
     /// Runs a command on a node's machine and returns its output. `instead` maps the names, addresses and directories
@@ -20,7 +20,7 @@ impl Cluster<'_> {
     #[track_caller]
     pub fn type_at(&mut self, name: &str, command: &str, instead: &[(&str, &str)]) -> String {
         let file = self.member(name).file().to_string_lossy().into_owned();
-        let swaps = instead.iter().copied().chain([(FILE, file.as_str())]);
+        let swaps = instead.iter().copied().chain([(NODE_CONFIG_PATH, file.as_str())]);
         let command = swaps.fold(command.to_owned(), |text, (printed, ours)| text.replace(printed, ours));
         match command.as_str() {
             "systemctl start tandem" | "systemctl enable --now tandem" => self.restart(name),
@@ -31,7 +31,7 @@ impl Cluster<'_> {
                 self.restart(name);
             }
             "systemctl is-active tandem" => assert!(!self.member(name).is_started(), "{name} still runs"),
-            _ => match command.strip_prefix(FETCH) {
+            _ => match command.strip_prefix(CURL_PREFIX) {
                 Some(url) => return node::get(url).unwrap_or_else(|| panic!("{command}: no success\n{}", self.logs())),
                 None => return self.run_at(name, &command),
             },
@@ -44,7 +44,7 @@ impl Cluster<'_> {
         let is_there = |member: &&Member| member.is_started();
         let node = Some(self.member(name)).filter(is_there).or_else(|| self.members.iter().find(is_there));
         let mut shell = Command::new("bash");
-        shell.args(["-c", &format!("{SHELL}{command}")]).current_dir(self.lab.dir());
+        shell.args(["-c", &format!("{SHELL_PRELUDE}{command}")]).current_dir(self.lab.dir());
         shell.env("TANDEM", self.member(name).executable()).env("JOURNAL", self.member(name).journal());
         shell.envs(node.map(|node| ("TANDEM_NODE", node.node().url())));
         let output = shell.output().expect("bash starts");

@@ -2,13 +2,13 @@
 
 use std::time::Duration;
 
-use sip_agent::{DialogId, Endpoint, Flow, Message, Script, State};
+use sip_agent::{DialogId, DialogState, Endpoint, Flow, Message, Script};
 
 use super::stream::Stream;
 use crate::agent::CALLER;
 
 /// A handset's current call and its audio.
-pub(super) struct Line {
+pub(super) struct HandsetScript {
     pub(super) call: Option<DialogId>,
     /// The requests that it has received in all calls.
     pub(super) requests: Vec<Message>,
@@ -17,12 +17,12 @@ pub(super) struct Line {
     invite: Option<Message>,
 }
 
-impl Line {
+impl HandsetScript {
     pub(super) const fn new(stream: Stream) -> Self {
         Self { call: None, requests: Vec::new(), stream, invite: None }
     }
 
-    pub(super) fn state(&self, endpoint: &Endpoint) -> Option<State> {
+    pub(super) fn state(&self, endpoint: &Endpoint) -> Option<DialogState> {
         self.call.map(|id| endpoint[id].state)
     }
 
@@ -35,7 +35,7 @@ impl Line {
 
     /// Answers the call that rings; `false` if there is none.
     pub(super) fn answer(&mut self, endpoint: &mut Endpoint) -> bool {
-        let ringing = self.call.filter(|id| endpoint[*id].state == State::Early);
+        let ringing = self.call.filter(|id| endpoint[*id].state == DialogState::Early);
         let Some((id, invite)) = ringing.zip(self.invite.take()) else { return false };
         self.on_offer(endpoint, id, &invite);
         true
@@ -44,14 +44,14 @@ impl Line {
     /// Abandons the current call.
     fn reset(&mut self, endpoint: &mut Endpoint) {
         if let Some(id) = self.call.take() {
-            endpoint[id].state = State::Ended;
+            endpoint[id].state = DialogState::Ended;
         }
         self.invite = None;
         self.stream = Stream::new(self.stream.address().ip(), self.stream.options);
     }
 }
 
-impl Script for Line {
+impl Script for HandsetScript {
     const TICK: Duration = Duration::from_millis(4);
 
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
@@ -85,6 +85,6 @@ impl Script for Line {
     }
 
     fn on_tick(&mut self, endpoint: &mut Endpoint) {
-        self.stream.poll(self.state(endpoint) == Some(State::Confirmed));
+        self.stream.poll(self.state(endpoint) == Some(DialogState::Confirmed));
     }
 }

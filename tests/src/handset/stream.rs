@@ -5,28 +5,28 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};
 
-use srtp::{Keys, Progress, Protector, Unprotector};
+use srtp::{IndexSnapshot, Keys, Protector, Unprotector};
 
-use super::{Dtmf, Options};
-use crate::audio::{self, FRAME};
+use super::{Dtmf, HandsetOptions};
+use crate::audio::{self, FRAME_SAMPLES};
 use crate::datagram::media_address;
 
-const PTIME: Duration = Duration::from_millis(20);
-const SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
+const PACKET_TIME: Duration = Duration::from_millis(20);
+const SRTP_SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
 /// The payload type of `telephone-event` in its offers.
-const EVENTS: u8 = 101;
+const DTMF_PAYLOAD_TYPE: u8 = 101;
 /// The keys in the order of their event codes (RFC 4733 §3.2).
 const EVENT_KEYS: &str = "0123456789*#ABCD";
 /// The packets for which a key is pressed, and those of the pause after it.
-const PRESSED: usize = 5;
-const PAUSE: usize = 5;
+const KEY_PRESS_PACKETS: usize = 5;
+const KEY_PAUSE_PACKETS: usize = 5;
 /// How often the end of an event is retransmitted, at the usual interval (RFC 4733 §2.5.1.4).
 const REPEATED_ENDS: usize = 2;
 
 /// An RTP packet that a handset has received.
 #[derive(Clone, Debug)]
 #[allow(missing_docs, reason = "the fields of RFC 3550 §5.1")]
-pub struct Received {
+pub struct ReceivedPacket {
     /// When it arrived.
     pub at: Instant,
     pub payload_type: u8,
@@ -48,9 +48,9 @@ enum Frame {
 
 /// One call's audio.
 pub(super) struct Stream {
-    pub(super) options: Options,
+    pub(super) options: HandsetOptions,
     pub(super) holds: bool,
-    pub(super) received: Vec<Received>,
+    pub(super) received: Vec<ReceivedPacket>,
     socket: UdpSocket,
     /// The version and the media section of its last SDP.
     described: (u32, String),
@@ -68,11 +68,11 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn new(ip: IpAddr, options: Options) -> Self {
+    pub(super) fn new(ip: IpAddr, options: HandsetOptions) -> Self {
         let socket = UdpSocket::bind((ip, 0)).expect("a free port");
         socket.set_nonblocking(true).expect("settable");
         let material = socket.local_addr().expect("bound").port().to_be_bytes().repeat(15);
-        let keys = Keys::from_bytes(SUITE.parse().expect("a known suite"), &material).expect("30 bytes");
+        let keys = Keys::from_bytes(SRTP_SUITE.parse().expect("a known suite"), &material).expect("30 bytes");
         Self {
             options,
             holds: false,
@@ -80,7 +80,7 @@ impl Stream {
             socket,
             described: (0, String::new()),
             far: None,
-            events: EVENTS,
+            events: DTMF_PAYLOAD_TYPE,
             protector: Protector::new(&keys),
             keys,
             unprotector: None,
@@ -103,7 +103,7 @@ impl Stream {
 
     /// Its offer, or its answer to `offer`.
     pub(super) fn describe(&mut self, offer: Option<&str>) -> String {
-        let (Options { codec, events, srtp, .. }, address) = (self.options, self.address());
+        let (HandsetOptions { codec, events, srtp, .. }, address) = (self.options, self.address());
         let offered = |attribute: &str| offer.is_some_and(|offer| offer.contains(attribute));
         let direction = match (!offered("a=sendonly"), !offered("a=recvonly") && !self.holds) {
             _ if offered("a=inactive") => "inactive",
@@ -118,7 +118,7 @@ impl Stream {
         }
         if srtp {
             let tag = offer.and_then(crypto).map_or("1", |(tag, _)| tag);
-            let _ = write!(media, "\r\na=crypto:{tag} {SUITE} {}", self.keys.to_sdes());
+            let _ = write!(media, "\r\na=crypto:{tag} {SRTP_SUITE} {}", self.keys.to_sdes());
         }
         let media = format!("m=audio {} {media}\r\na={direction}\r\n", address.port());
         self.described = (self.described.0 + u32::from(media != self.described.1), media);
@@ -134,28 +134,31 @@ impl Stream {
         if let Some((_, keys)) = crypto(message)
             && self.unprotector.as_ref().is_none_or(|(known, _)| *known != keys)
         {
-            let unprotector = Unprotector::new(&keys, &Progress::default(), primitives::clock::Wall(0));
+            let unprotector = Unprotector::new(&keys, &IndexSnapshot::default(), primitives::clock::Wall(0));
             self.unprotector = Some((keys, unprotector));
         }
     }
 
     pub(super) fn play_audio(&mut self, samples: &[i16]) {
-        let padded = |frame: &[i16]| Frame::Audio(frame.iter().copied().chain([0; FRAME]).take(FRAME).collect());
-        self.queue.extend(samples.chunks(FRAME).map(padded));
+        let padded =
+            |frame: &[i16]| Frame::Audio(frame.iter().copied().chain([0; FRAME_SAMPLES]).take(FRAME_SAMPLES).collect());
+        self.queue.extend(samples.chunks(FRAME_SAMPLES).map(padded));
     }
 
     /// Queues a key's events or tones, or silence of the same length, and a pause.
     pub(super) fn press(&mut self, key: char, methods: &[Dtmf]) {
         if methods.contains(&Dtmf::Events) {
-            self.queue.extend((0..PRESSED + REPEATED_ENDS).map(|interval| Frame::Event(key, interval)));
+            self.queue.extend((0..KEY_PRESS_PACKETS + REPEATED_ENDS).map(|interval| Frame::Event(key, interval)));
         } else {
             let pair = audio::key_frequencies(key);
             let frequencies = if methods.contains(&Dtmf::Tones) { &pair[..] } else { &[] };
             self.play_audio(
-                &(0..PRESSED * FRAME).map(|index| audio::tone_sample(frequencies, index)).collect::<Vec<_>>(),
+                &(0..KEY_PRESS_PACKETS * FRAME_SAMPLES)
+                    .map(|index| audio::tone_sample(frequencies, index))
+                    .collect::<Vec<_>>(),
             );
         }
-        self.play_audio(&[0; PAUSE * FRAME]);
+        self.play_audio(&[0; KEY_PAUSE_PACKETS * FRAME_SAMPLES]);
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -164,7 +167,7 @@ impl Stream {
 
     /// The received events. The packets of one event share a timestamp.
     pub(super) fn event_digits(&self) -> String {
-        let event = |packet: &Received| Some((packet.ssrc, packet.timestamp, packet.key?));
+        let event = |packet: &ReceivedPacket| Some((packet.ssrc, packet.timestamp, packet.key?));
         let mut events: Vec<_> = self.received.iter().filter_map(event).collect();
         events.dedup();
         events.into_iter().map(|(_, _, key)| key).collect()
@@ -180,7 +183,7 @@ impl Stream {
             if sends {
                 self.send_frame(frame);
             }
-            self.due += PTIME;
+            self.due += PACKET_TIME;
             self.intervals += 1;
         }
     }
@@ -196,7 +199,7 @@ impl Stream {
         let (payload_type, codec) = (header[1] & 0x7f, self.options.codec);
         let audio = if payload_type == codec.number() { payload } else { &[] };
         let event = payload.first().filter(|_| payload_type == self.events);
-        self.received.push(Received {
+        self.received.push(ReceivedPacket {
             at: Instant::now(),
             payload_type,
             sequence: word(0) as u16,
@@ -208,8 +211,10 @@ impl Stream {
     }
 
     fn send_frame(&mut self, frame: Option<Frame>) {
-        let (Options { codec, tone_hz, .. }, start) = (self.options, self.intervals * FRAME);
-        let tone = || Frame::Audio((start..start + FRAME).map(|index| audio::tone_sample(&[tone_hz], index)).collect());
+        let (HandsetOptions { codec, tone_hz, .. }, start) = (self.options, self.intervals * FRAME_SAMPLES);
+        let tone = || {
+            Frame::Audio((start..start + FRAME_SAMPLES).map(|index| audio::tone_sample(&[tone_hz], index)).collect())
+        };
         match frame.unwrap_or_else(tone) {
             Frame::Audio(samples) => {
                 let payload: Vec<u8> = samples.into_iter().map(|sample| codec.encode(sample)).collect();
@@ -217,10 +222,10 @@ impl Stream {
             }
             Frame::Event(key, interval) => {
                 let code = EVENT_KEYS.find(key).expect("a key of the keypad") as u8;
-                let [high, low] = (((interval + 1).min(PRESSED) * FRAME) as u16).to_be_bytes();
-                let end = u8::from(interval + 1 >= PRESSED) << 7;
+                let [high, low] = (((interval + 1).min(KEY_PRESS_PACKETS) * FRAME_SAMPLES) as u16).to_be_bytes();
+                let end = u8::from(interval + 1 >= KEY_PRESS_PACKETS) << 7;
                 let kind = u8::from(interval == 0) << 7 | self.events;
-                self.send(kind, start - interval * FRAME, &[code, end | 10, high, low]);
+                self.send(kind, start - interval * FRAME_SAMPLES, &[code, end | 10, high, low]);
             }
         }
     }
@@ -233,7 +238,7 @@ impl Stream {
         self.sequence = self.sequence.wrapping_add(1);
         let mut length = packet.len();
         if self.options.srtp {
-            packet.resize(length + srtp::TRAILER, 0);
+            packet.resize(length + srtp::MAX_TRAILER_BYTES, 0);
             length = self.protector.seal_rtp(&mut packet, length).expect("there is room for the trailer");
         }
         let _ = self.socket.send_to(&packet[..length], far);
@@ -251,7 +256,7 @@ fn event_number(message: &str) -> Option<u8> {
 
 /// The tag and the keys of the `a=crypto` line with the handset's suite.
 fn crypto(message: &str) -> Option<(&str, Keys)> {
-    let mut lines = message.lines().filter_map(|line| line.strip_prefix("a=crypto:")?.split_once(SUITE));
-    let keys = |parameters: &str| Keys::from_sdes(SUITE.parse().ok()?, parameters.split_whitespace().next()?).ok();
+    let mut lines = message.lines().filter_map(|line| line.strip_prefix("a=crypto:")?.split_once(SRTP_SUITE));
+    let keys = |parameters: &str| Keys::from_sdes(SRTP_SUITE.parse().ok()?, parameters.split_whitespace().next()?).ok();
     lines.find_map(|(tag, parameters)| Some((tag.trim(), keys(parameters)?)))
 }

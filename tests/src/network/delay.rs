@@ -15,7 +15,7 @@ use super::Host;
 use crate::process::sleep_until;
 
 /// Packets in flight. Beyond that the device's own queue fills up and drops, as a router's would.
-const IN_FLIGHT: usize = 4096;
+const MAX_PACKETS_IN_FLIGHT: usize = 4096;
 const MTU: usize = 1500;
 
 /// A TUN device and the two threads that serve it.
@@ -29,7 +29,7 @@ impl DelayLine {
     pub(super) fn new(host: &Host, device: &str, delay: Duration) -> Self {
         let output = Arc::new(host.enter(|| open_tun(device)));
         let input = Arc::clone(&output);
-        let (queue, queued) = sync_channel(IN_FLIGHT);
+        let (queue, queued) = sync_channel(MAX_PACKETS_IN_FLIGHT);
         let reader = std::thread::spawn(move || {
             let mut packet = [0; MTU];
             while let Ok(length) = (&*input).read(&mut packet) {

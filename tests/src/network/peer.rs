@@ -18,7 +18,7 @@ use crate::Lab;
 use crate::process::wait_until;
 use crate::tables::PORT;
 use registration::Registration;
-use script::Calls;
+use script::PeerScript;
 
 /// The SIP domain of all peers.
 const DOMAIN: &str = "tandem.example";
@@ -89,14 +89,14 @@ impl Call {
     pub fn silence(&self, since: Instant) -> Duration {
         let times: Vec<Instant> = self.answered.into_iter().chain(self.audio.iter().copied()).collect();
         let gaps = times.windows(2).filter(|pair| pair[1] > since).map(|pair| pair[1] - pair[0]);
-        gaps.max().unwrap_or_default().saturating_sub(media::INTERVAL)
+        gaps.max().unwrap_or_default().saturating_sub(media::PACKET_INTERVAL)
     }
 }
 
 /// A running peer. It answers every call, and stops without a BYE when it is dropped.
 pub struct Peer {
     host: Host,
-    agent: UserAgent<Calls>,
+    agent: UserAgent<PeerScript>,
 }
 
 impl Peer {
@@ -111,7 +111,7 @@ impl Peer {
                 endpoint.sockets.listen().expect("the peer's address is free");
             }
             let registration = profile.recovery.map(|recovery| Registration::new(&mut endpoint, profile, recovery, ca));
-            UserAgent::start(endpoint, Calls::new(&profile.name, registration))
+            UserAgent::start(endpoint, PeerScript::new(&profile.name, registration))
         });
         Self { host: host.clone(), agent }
     }

@@ -2,7 +2,7 @@
 
 use std::net::Ipv4Addr;
 
-use local_cluster::formation::{self, Expected};
+use local_cluster::formation::{self, ExpectedNode};
 use local_cluster::{HANG_TIMEOUT, Launcher};
 use serde_json::Value;
 use toml::Table;
@@ -12,7 +12,7 @@ use crate::process::{Process, or_panic, wait_until};
 use crate::{Cdr, Lab, cdr, node};
 
 /// The default of `[http] listen`.
-const API: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 8060);
+const API_ADDRESS: (Ipv4Addr, u16) = (Ipv4Addr::LOCALHOST, 8060);
 
 /// A node that runs or can be started. It is killed when dropped.
 pub struct Server<'lab> {
@@ -39,8 +39,8 @@ impl<'lab> Server<'lab> {
         if config.get("sip").is_some_and(|sip| sip.get("tls").is_some()) {
             paths += &format!("[sip.tls]\n{identity}\n");
         }
-        merge(&mut config, (paths + node::RECORDS).parse().expect("valid TOML"));
-        let launcher = Launcher::new(node::executable(), lab.dir(), &name, API.into());
+        merge(&mut config, (paths + node::RECORDS_CONFIG).parse().expect("valid TOML"));
+        let launcher = Launcher::new(node::executable(), lab.dir(), &name, API_ADDRESS.into());
         or_panic(launcher.configure(&config.to_string()));
         Self { lab, host, is_witness, launcher }
     }
@@ -128,7 +128,7 @@ impl<'lab> Server<'lab> {
 pub fn wait_formed(servers: &mut [Server<'_>]) {
     servers.iter_mut().for_each(Server::start);
     let expected: Vec<_> =
-        servers.iter().map(|server| Expected { name: server.name(), is_witness: server.is_witness }).collect();
+        servers.iter().map(|server| ExpectedNode { name: server.name(), is_witness: server.is_witness }).collect();
     let status = |index: usize| Some(servers[index].api("cluster")).filter(Value::is_object);
     let unready = || {
         let server = servers.iter().find(|server| !server.is_witness && !server.is_ready())?;

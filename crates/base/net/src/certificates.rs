@@ -18,7 +18,7 @@ use std::sync::Arc;
 /// A file that does not contain what its node.toml key requires.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("[{section}] {key}: {path} {what}")]
-pub struct Unfit {
+pub struct PemFileError {
     /// The section of node.toml, such as `sip.tls`.
     pub section: &'static str,
     /// The key that names the file.
@@ -31,7 +31,7 @@ pub struct Unfit {
 
 /// A file path with its section and key in node.toml.
 #[derive(Clone, Copy, Debug)]
-pub struct Named<'p> {
+pub struct ConfiguredFile<'p> {
     /// The section, such as `sip.tls`.
     pub section: &'static str,
     /// The key.
@@ -40,18 +40,18 @@ pub struct Named<'p> {
     pub path: &'p Path,
 }
 
-impl Named<'_> {
+impl ConfiguredFile<'_> {
     /// Creates an error for this file.
     #[must_use]
-    pub fn unfit(self, what: impl Into<String>) -> Unfit {
-        Unfit { section: self.section, key: self.key, path: self.path.to_owned(), what: what.into() }
+    pub fn unfit(self, what: impl Into<String>) -> PemFileError {
+        PemFileError { section: self.section, key: self.key, path: self.path.to_owned(), what: what.into() }
     }
 
     /// Reads the file.
     ///
     /// # Errors
     /// Fails if the file cannot be read.
-    pub fn read(self) -> Result<Vec<u8>, Unfit> {
+    pub fn read(self) -> Result<Vec<u8>, PemFileError> {
         std::fs::read(self.path).map_err(|error| {
             let is = |kind| error.kind() == kind;
             self.unfit(match () {
@@ -69,7 +69,7 @@ impl Named<'_> {
     ///
     /// # Errors
     /// Fails if the file cannot be read, has no certificate or is truncated within one.
-    pub fn certificates(self) -> Result<Vec<CertificateDer<'static>>, Unfit> {
+    pub fn certificates(self) -> Result<Vec<CertificateDer<'static>>, PemFileError> {
         let pem = self.read()?;
         let certificates = CertificateDer::pem_slice_iter(&pem).collect::<Result<Vec<_>, _>>();
         match certificates {
@@ -85,8 +85,8 @@ impl Named<'_> {
     /// The file's certificates as trusted CAs.
     ///
     /// # Errors
-    /// As [`Named::certificates`], or if a certificate is corrupt.
-    pub fn authorities(self) -> Result<RootCertStore, Unfit> {
+    /// As [`ConfiguredFile::certificates`], or if a certificate is corrupt.
+    pub fn authorities(self) -> Result<RootCertStore, PemFileError> {
         let mut roots = RootCertStore::empty();
         for authority in self.certificates()? {
             roots.add(authority).map_err(|_| self.unfit("holds a damaged certificate; copy it again"))?;
@@ -99,7 +99,7 @@ impl Named<'_> {
 ///
 /// # Errors
 /// Names the unusable file, or reports that the key does not match the certificate.
-pub fn pair(certificate: Named<'_>, key: Named<'_>) -> Result<Arc<CertifiedKey>, Unfit> {
+pub fn pair(certificate: ConfiguredFile<'_>, key: ConfiguredFile<'_>) -> Result<Arc<CertifiedKey>, PemFileError> {
     let (chain, pem) = (certificate.certificates()?, key.read()?);
     let Ok(private) = PrivateKeyDer::from_pem_slice(&pem) else {
         return Err(key.unfit(match () {
@@ -130,8 +130,8 @@ fn holds(pem: &[u8], word: &str) -> bool {
 mod tests {
     use super::*;
 
-    const fn named<'p>(key: &'static str, path: &'p Path) -> Named<'p> {
-        Named { section: "sip.tls", key, path }
+    const fn named<'p>(key: &'static str, path: &'p Path) -> ConfiguredFile<'p> {
+        ConfiguredFile { section: "sip.tls", key, path }
     }
 
     #[test]

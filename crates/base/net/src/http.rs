@@ -2,7 +2,7 @@
 
 mod tls;
 
-use crate::certificates::trust::Authorities;
+use crate::certificates::trust::CaCertificates;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use percent_encoding::percent_decode_str;
 use std::sync::OnceLock;
@@ -16,13 +16,13 @@ use ureq::unversioned::transport::{Connector as _, TcpConnector};
 use ureq::{Body, SendBody};
 
 /// A simulation's replacement for all HTTP servers.
-pub type Servers = fn(Request<SendBody<'_>>, MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error>;
+pub type SimulatedServers = fn(Request<SendBody<'_>>, MiddlewareNext<'_>) -> Result<Response<Body>, ureq::Error>;
 
-static SIMULATED: OnceLock<Servers> = OnceLock::new();
+static SIMULATED_SERVERS: OnceLock<SimulatedServers> = OnceLock::new();
 
 /// Passes the requests of all later clients to `servers`. Only the first call has an effect.
-pub fn simulate(servers: Servers) {
-    let _ = SIMULATED.set(servers);
+pub fn simulate(servers: SimulatedServers) {
+    let _ = SIMULATED_SERVERS.set(servers);
 }
 
 /// Configures a [`client`]. A request may take `timeout`, including its response's body.
@@ -36,7 +36,7 @@ pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
         .max_redirects(0)
         .proxy(None)
         .user_agent(concat!("Tandem/", env!("CARGO_PKG_VERSION")));
-    match SIMULATED.get() {
+    match SIMULATED_SERVERS.get() {
         Some(servers) => config.middleware(*servers),
         None => config,
     }
@@ -44,14 +44,14 @@ pub fn config(timeout: Duration) -> ConfigBuilder<AgentScope> {
 
 /// A client that trusts `ca`, or else the system's and the node's private CAs.
 #[must_use]
-pub fn client(config: ConfigBuilder<AgentScope>, ca: Option<&Authorities>) -> ureq::Agent {
+pub fn client(config: ConfigBuilder<AgentScope>, ca: Option<&CaCertificates>) -> ureq::Agent {
     client_with_resolver(config, ca, DefaultResolver::default())
 }
 
 /// A [`client`] that connects only to the addresses that `resolver` returns.
 pub fn client_with_resolver(
     config: ConfigBuilder<AgentScope>,
-    ca: Option<&Authorities>,
+    ca: Option<&CaCertificates>,
     resolver: impl Resolver,
 ) -> ureq::Agent {
     let tls = tls::TlsConnector { ca: ca.cloned(), config: OnceLock::new() };
@@ -94,7 +94,7 @@ mod tests {
             }
         });
         let status = |pem: Option<String>| {
-            let ca = pem.map(|pem| Authorities::from_pem(pem.as_bytes()).unwrap());
+            let ca = pem.map(|pem| CaCertificates::from_pem(pem.as_bytes()).unwrap());
             let agent = client(config(Duration::from_secs(30)), ca.as_ref());
             agent.get(&url).call().ok().map(|response| response.status().as_u16())
         };

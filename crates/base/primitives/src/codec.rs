@@ -1,7 +1,7 @@
 //! Codec names: the registered SDP encoding names and their common aliases.
 
 /// Encoding names seen in SIP (RFC 3551, IANA's RTP registry), most frequent first.
-pub const NAMES: [&str; 65] = [
+pub const ENCODING_NAMES: [&str; 65] = [
     "PCMA",
     "PCMU",
     "telephone-event",
@@ -70,16 +70,16 @@ pub const NAMES: [&str; 65] = [
 ];
 
 /// The codecs that the media engine can decode and encode.
-pub const CONVERTIBLE: [&str; 4] = ["PCMA", "PCMU", "G722", "opus"];
+pub const TRANSCODABLE_CODECS: [&str; 4] = ["PCMA", "PCMU", "G722", "opus"];
 
 /// The codecs that it converts only for a trunk that enables them, because their use may need a licence.
-pub const LICENSED: [&str; 3] = ["G729", "AMR", "AMR-WB"];
+pub const LICENSED_CODECS: [&str; 3] = ["G729", "AMR", "AMR-WB"];
 
 /// The codec list entry that excludes DTMF events (RFC 4733), which are otherwise always allowed.
-pub const NO_DIGITS: &str = "no-telephone-event";
+pub const NO_TELEPHONE_EVENT: &str = "no-telephone-event";
 
 /// Codec name aliases, in lower case and without `.`, `-` and `_`, each with its registered name.
-const OTHERS: [(&str, &str); 38] = [
+const CODEC_ALIASES: [(&str, &str); 38] = [
     ("alaw", "PCMA"),
     ("g711a", "PCMA"),
     ("g711alaw", "PCMA"),
@@ -124,8 +124,9 @@ const OTHERS: [(&str, &str); 38] = [
 /// The registered name for any common spelling of a codec; `None` if it is unknown.
 #[must_use]
 pub fn codec_name(written: &str) -> Option<&'static str> {
-    let registered = NAMES.into_iter().find(|name| same_letters(name, written));
-    registered.or_else(|| OTHERS.into_iter().find(|(other, _)| same_letters(other, written)).map(|(_, name)| name))
+    let registered = ENCODING_NAMES.into_iter().find(|name| same_letters(name, written));
+    registered
+        .or_else(|| CODEC_ALIASES.into_iter().find(|(other, _)| same_letters(other, written)).map(|(_, name)| name))
 }
 
 /// Whether two names are equal, ignoring case, `.`, `-` and `_`.
@@ -148,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_of_people_and_phones_lead_to_the_registered_one() {
+    fn aliases_resolve_to_the_registered_name() {
         for (written, name) in [
             ("alaw", "PCMA"),
             ("pcma", "PCMA"),
@@ -171,10 +172,10 @@ mod tests {
 
     #[test]
     fn each_name_means_one_codec() {
-        for name in NAMES {
+        for name in ENCODING_NAMES {
             assert_eq!(codec_name(name), Some(name));
         }
-        for (other, name) in OTHERS {
+        for (other, name) in CODEC_ALIASES {
             assert_eq!(codec_name(other), Some(name), "{other} is a name of its own as well");
         }
     }

@@ -53,7 +53,7 @@ impl Routes for Vec<(Network, Route)> {
 
 /// The scope of an address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Realm {
+pub enum AddressScope {
     /// Globally routable.
     Internet,
     /// Private or carrier-grade NAT address space (RFC 1918, RFC 4193, RFC 6598).
@@ -62,7 +62,7 @@ pub enum Realm {
     Here,
 }
 
-impl Realm {
+impl AddressScope {
     /// Classifies an address.
     #[must_use]
     pub fn of(ip: IpAddr) -> Self {
@@ -95,25 +95,25 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_mean_something_in_different_places() {
+    fn addresses_are_classified_by_scope() {
         for (ip, realm) in [
-            ("192.0.2.1", Realm::Internet),
-            ("2001:db8::1", Realm::Internet),
-            ("10.1.2.3", Realm::Private),
-            ("::ffff:192.168.1.1", Realm::Private),
-            ("100.64.0.1", Realm::Private),
-            ("fd00::1", Realm::Private),
-            ("127.0.0.1", Realm::Here),
-            ("fe80::1", Realm::Here),
-            ("0.0.0.0", Realm::Here),
+            ("192.0.2.1", AddressScope::Internet),
+            ("2001:db8::1", AddressScope::Internet),
+            ("10.1.2.3", AddressScope::Private),
+            ("::ffff:192.168.1.1", AddressScope::Private),
+            ("100.64.0.1", AddressScope::Private),
+            ("fd00::1", AddressScope::Private),
+            ("127.0.0.1", AddressScope::Here),
+            ("fe80::1", AddressScope::Here),
+            ("0.0.0.0", AddressScope::Here),
         ] {
-            assert_eq!(Realm::of(ip.parse().unwrap()), realm, "{ip}");
+            assert_eq!(AddressScope::of(ip.parse().unwrap()), realm, "{ip}");
         }
     }
 
     #[test]
     fn a_private_address_seen_from_outside_is_hidden() {
-        let hides = |named: &str, seen: &str| Realm::hides(named.parse().unwrap(), seen.parse().unwrap());
+        let hides = |named: &str, seen: &str| AddressScope::hides(named.parse().unwrap(), seen.parse().unwrap());
         assert!(hides("192.168.1.7", "203.0.113.9") && hides("192.168.1.7", "127.0.0.1"));
         assert!(
             !hides("192.168.1.7", "10.0.0.1") && !hides("203.0.113.9", "10.0.0.1") && !hides("192.0.2.1", "192.0.2.2")

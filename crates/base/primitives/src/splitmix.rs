@@ -5,7 +5,7 @@
 /// Nodes compare checksums that are built on this function, so its results must not change.
 #[must_use]
 pub const fn mix(word: u64) -> u64 {
-    let word = word.wrapping_add(STEP);
+    let word = word.wrapping_add(GOLDEN_GAMMA);
     let word = (word ^ (word >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
     let word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
     word ^ (word >> 31)
@@ -14,11 +14,11 @@ pub const fn mix(word: u64) -> u64 {
 /// Advances `state` and returns the next pseudo-random number. Any seed is a good one.
 pub const fn next(state: &mut u64) -> u64 {
     let number = mix(*state);
-    *state = state.wrapping_add(STEP);
+    *state = state.wrapping_add(GOLDEN_GAMMA);
     number
 }
 
-const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
+const GOLDEN_GAMMA: u64 = 0x9e37_79b9_7f4a_7c15;
 
 #[cfg(test)]
 mod tests {

@@ -24,19 +24,19 @@ pub fn set(is_bulk: bool) {
 /// Marks this thread's work until the result is dropped. The outermost scope then returns the freed memory to the
 /// kernel, so that the steps of one job reuse it.
 #[must_use]
-pub fn enter() -> Scope {
-    Scope { was_bulk: IS_BULK.replace(true), is_nested: IS_IN_SCOPE.replace(true), _on_one_thread: PhantomData }
+pub fn enter() -> BulkScope {
+    BulkScope { was_bulk: IS_BULK.replace(true), is_nested: IS_IN_SCOPE.replace(true), _on_one_thread: PhantomData }
 }
 
 /// The result of [`enter`].
 #[derive(Debug)]
-pub struct Scope {
+pub struct BulkScope {
     was_bulk: bool,
     is_nested: bool,
     _on_one_thread: PhantomData<*const ()>,
 }
 
-impl Drop for Scope {
+impl Drop for BulkScope {
     fn drop(&mut self) {
         set(self.was_bulk);
         if !self.is_nested {

@@ -17,24 +17,24 @@ const CACHE_PERCENT: usize = 30;
 /// The newest table format that RocksDB 7 reads. Version 9 would write format 6.
 const TABLE_FORMAT_VERSION: i32 = 5;
 
-static MEGABYTES: OnceLock<usize> = OnceLock::new();
-static CACHE: LazyLock<Cache> =
+static BUDGET_MEGABYTES: OnceLock<usize> = OnceLock::new();
+static BLOCK_CACHE: LazyLock<Cache> =
     LazyLock::new(|| Cache::new_lru_cache(share(CACHE_PERCENT)).expect("creating an empty cache cannot fail"));
 
 /// Sets the budget. It has no effect once a store is open.
 pub fn set_budget(megabytes: usize) {
-    MEGABYTES.get_or_init(|| megabytes);
+    BUDGET_MEGABYTES.get_or_init(|| megabytes);
 }
 
 fn share(percent: usize) -> usize {
-    (*MEGABYTES.get_or_init(|| DEFAULT_MEGABYTES) << 20) * percent / 100
+    (*BUDGET_MEGABYTES.get_or_init(|| DEFAULT_MEGABYTES) << 20) * percent / 100
 }
 
 /// Table options that use the shared cache.
 #[must_use]
 pub fn table_options() -> BlockBasedOptions {
     let mut table = BlockBasedOptions::default();
-    table.set_block_cache(&CACHE);
+    table.set_block_cache(&BLOCK_CACHE);
     table.set_format_version(TABLE_FORMAT_VERSION);
     table
 }
@@ -101,6 +101,6 @@ mod tests {
             assert!(bytes("rocksdb.cur-size-all-mem-tables") < Store::Events.write_bytes() * 11 / 10);
         }
         assert_eq!(db.iterator(rocksdb::IteratorMode::Start).count(), 2_000);
-        assert!((1..=share(CACHE_PERCENT)).contains(&CACHE.get_usage()));
+        assert!((1..=share(CACHE_PERCENT)).contains(&BLOCK_CACHE.get_usage()));
     }
 }

@@ -1,7 +1,7 @@
 //! Restart strategies, which ractor leaves to its users. This crate does not depend on the actors it supervises.
 //!
 //! A [`Supervisor`] starts its children in order, and restarts any that exits unexpectedly according to its
-//! [`Strategy`]. After more than [`INTENSITY`] restarts within [`WINDOW`], the supervisor itself fails and escalates to
+//! [`Strategy`]. After more than [`MAX_RESTARTS`] restarts within [`RESTART_WINDOW`], the supervisor itself fails and escalates to
 //! its own supervisor. The root supervisor ends the process, which systemd restarts.
 //!
 //! A [`Service`] is a loop beside the call path. It is restarted with backoff and never escalates. A node's [`Tree`]
@@ -25,13 +25,13 @@ mod workers;
 pub use actor_handle::ActorHandle;
 pub use backlog::Backlog;
 pub use now::{now, see_clocks_through, until_tick};
-pub use service::{Service, Shutdown, Sleeper, State};
+pub use service::{Service, Shutdown, Sleeper, StateGuard};
 pub use slots::{Slot, Slots};
 pub use spawn::spawn;
-pub use status::{Activity, Inspect, Status};
-pub use task::{Task, Work, tasked};
+pub use status::{Activity, Status, StatusRequest};
+pub use task::{Task, TaskFuture, tasked};
 pub use threads::{Threads, blocking, on_own_thread, on_thread_start, simulate_threads, wait_for};
-pub use tree::{Group, Tree};
+pub use tree::{ServiceGroup, Tree};
 pub use workers::{catch_panic, worker_failed};
 
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorStatus, SupervisionEvent};
@@ -41,12 +41,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Maximum restarts within [`WINDOW`].
-pub const INTENSITY: usize = 3;
+/// Maximum restarts within [`RESTART_WINDOW`].
+pub const MAX_RESTARTS: usize = 3;
 /// The time over which restarts are counted.
-pub const WINDOW: Duration = Duration::from_secs(60);
+pub const RESTART_WINDOW: Duration = Duration::from_secs(60);
 /// How long a child may take to stop before it is killed.
-const STOP: Duration = Duration::from_secs(5);
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// An actor's series of `tandem_actor_restarts_total`.
 fn restarts(actor: &str) -> metrics::Counter {
@@ -62,12 +62,12 @@ pub enum Strategy {
     RestForOne,
 }
 
-type Starting = Pin<Box<dyn Future<Output = Result<ActorCell, ActorProcessingErr>> + Send>>;
+type StartFuture = Pin<Box<dyn Future<Output = Result<ActorCell, ActorProcessingErr>> + Send>>;
 
 /// The specification for starting and restarting one child.
 pub struct Child {
     name: &'static str,
-    start: Box<dyn Fn(ActorCell) -> Starting + Send + Sync>,
+    start: Box<dyn Fn(ActorCell) -> StartFuture + Send + Sync>,
     restarts: u64,
     workers: &'static [&'static str],
     queued: Option<Arc<dyn Fn() -> u64 + Send + Sync>>,
@@ -81,7 +81,7 @@ impl Child {
         R: Future<Output = Result<ActorCell, E>> + Send + 'static,
         E: Into<ActorProcessingErr>,
     {
-        let start = move |supervisor| -> Starting {
+        let start = move |supervisor| -> StartFuture {
             let starting = start(supervisor);
             Box::pin(async move { starting.await.map_err(Into::into) })
         };
@@ -112,7 +112,7 @@ impl Child {
 pub struct Supervisor;
 
 /// A supervisor's start arguments.
-pub struct Plan {
+pub struct SupervisorSpec {
     /// The name used in logs and in `actor_restarts_total{actor}`.
     pub name: &'static str,
     /// The restart strategy.
@@ -122,23 +122,27 @@ pub struct Plan {
 }
 
 /// A supervisor's state.
-pub struct Supervision {
-    plan: Plan,
+pub struct SupervisorState {
+    plan: SupervisorSpec,
     running: Vec<Option<ActorCell>>,
     restarts: VecDeque<Instant>,
 }
 
 impl Actor for Supervisor {
-    type Msg = Inspect;
-    type State = Supervision;
-    type Arguments = Plan;
+    type Msg = StatusRequest;
+    type State = SupervisorState;
+    type Arguments = SupervisorSpec;
 
-    async fn pre_start(&self, myself: ActorRef<Inspect>, plan: Plan) -> Result<Supervision, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        myself: ActorRef<StatusRequest>,
+        plan: SupervisorSpec,
+    ) -> Result<SupervisorState, ActorProcessingErr> {
         for child in &plan.children {
             // Export 0 from the start, because Prometheus does not see the first increase of a new series.
             child.workers.iter().chain([&child.name]).for_each(|name| restarts(name).increment(0));
         }
-        let mut state = Supervision { running: Vec::new(), restarts: VecDeque::new(), plan };
+        let mut state = SupervisorState { running: Vec::new(), restarts: VecDeque::new(), plan };
         state.running.resize(state.plan.children.len(), None);
         for index in 0..state.plan.children.len() {
             if let Err(error) = state.start(index, &myself).await {
@@ -151,9 +155,9 @@ impl Actor for Supervisor {
 
     async fn handle(
         &self,
-        _: ActorRef<Inspect>,
-        inspect: Inspect,
-        state: &mut Supervision,
+        _: ActorRef<StatusRequest>,
+        inspect: StatusRequest,
+        state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         let mut status = Status::new(state.plan.name, Activity::Running);
         let children = state.plan.children.iter().zip(&state.running);
@@ -174,9 +178,9 @@ impl Actor for Supervisor {
 
     async fn handle_supervisor_evt(
         &self,
-        myself: ActorRef<Inspect>,
+        myself: ActorRef<StatusRequest>,
         event: SupervisionEvent,
-        state: &mut Supervision,
+        state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         let (who, why) = match event {
             SupervisionEvent::ActorFailed(who, why) => (who.get_id(), why.to_string()),
@@ -196,14 +200,18 @@ impl Actor for Supervisor {
         state.restart(index, &myself).await
     }
 
-    async fn post_stop(&self, _: ActorRef<Inspect>, state: &mut Supervision) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<StatusRequest>,
+        state: &mut SupervisorState,
+    ) -> Result<(), ActorProcessingErr> {
         state.stop_from(0).await;
         Ok(())
     }
 }
 
-impl Supervision {
-    async fn start(&mut self, index: usize, myself: &ActorRef<Inspect>) -> Result<(), ActorProcessingErr> {
+impl SupervisorState {
+    async fn start(&mut self, index: usize, myself: &ActorRef<StatusRequest>) -> Result<(), ActorProcessingErr> {
         let child = &self.plan.children[index];
         let cell = (child.start)(myself.get_cell()).await?;
         self.running[index] = Some(cell);
@@ -217,13 +225,13 @@ impl Supervision {
     fn too_many_restarts(&mut self) -> bool {
         let now = Instant::now();
         self.restarts.push_back(now);
-        while self.restarts.front().is_some_and(|at| now.duration_since(*at) > WINDOW) {
+        while self.restarts.front().is_some_and(|at| now.duration_since(*at) > RESTART_WINDOW) {
             self.restarts.pop_front();
         }
-        self.restarts.len() > INTENSITY
+        self.restarts.len() > MAX_RESTARTS
     }
 
-    async fn restart(&mut self, index: usize, myself: &ActorRef<Inspect>) -> Result<(), ActorProcessingErr> {
+    async fn restart(&mut self, index: usize, myself: &ActorRef<StatusRequest>) -> Result<(), ActorProcessingErr> {
         let last = match self.plan.strategy {
             Strategy::OneForOne => index,
             Strategy::RestForOne => {
@@ -243,7 +251,7 @@ impl Supervision {
             if matches!(cell.get_status(), ActorStatus::Stopped) {
                 continue;
             }
-            if cell.stop_and_wait(Some("supervisor".to_owned()), Some(STOP)).await.is_err() {
+            if cell.stop_and_wait(Some("supervisor".to_owned()), Some(STOP_TIMEOUT)).await.is_err() {
                 cell.kill();
             }
         }
@@ -276,7 +284,7 @@ mod tests {
 
     async fn tree(
         strategy: Strategy,
-    ) -> (ActorRef<Inspect>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
+    ) -> (ActorRef<StatusRequest>, mpsc::Receiver<(&'static str, ActorRef<Fail>)>, Arc<AtomicUsize>) {
         let (starts, started) = mpsc::channel(64);
         let count = Arc::new(AtomicUsize::new(0));
         let child = |name: &'static str| {
@@ -290,7 +298,7 @@ mod tests {
                 }
             })
         };
-        let plan = Plan { name: "test", strategy, children: vec![child("a"), child("b"), child("c")] };
+        let plan = SupervisorSpec { name: "test", strategy, children: vec![child("a"), child("b"), child("c")] };
         let (supervisor, _) = Actor::spawn(None, Supervisor, plan).await.expect("starts");
         (supervisor, started, count)
     }
@@ -312,7 +320,7 @@ mod tests {
         assert_eq!(next(&mut started).await.0, "b");
         assert_eq!(next(&mut started).await.0, "c");
         assert_eq!(cells[0].get_status(), ActorStatus::Running);
-        let status = Status::of("test", &supervisor.get_cell(), status::TIMEOUT).await;
+        let status = Status::of("test", &supervisor.get_cell(), status::STATUS_TIMEOUT).await;
         let restarts: Vec<_> = status.children.iter().map(|child| (child.name.as_str(), child.restarts)).collect();
         assert_eq!(restarts, [("a", 0), ("b", 1), ("c", 0)]);
         supervisor.stop_and_wait(None, None).await.expect("stops");
@@ -324,7 +332,7 @@ mod tests {
         next(&mut started).await;
         let (_, mut b) = next(&mut started).await;
         next(&mut started).await;
-        for _ in 0..INTENSITY {
+        for _ in 0..MAX_RESTARTS {
             b.cast(Fail).expect("alive");
             let (name, again) = next(&mut started).await;
             assert_eq!(name, "b");
@@ -332,6 +340,6 @@ mod tests {
         }
         b.cast(Fail).expect("alive");
         supervisor.wait(Some(Duration::from_secs(5))).await.expect("the supervisor fails in its turn");
-        assert_eq!(count.load(Ordering::Relaxed), 3 + INTENSITY);
+        assert_eq!(count.load(Ordering::Relaxed), 3 + MAX_RESTARTS);
     }
 }

@@ -9,12 +9,12 @@ use tokio::time::Instant as Monotonic;
 const ORIGIN_AT_MICROS: u64 = 365 * 24 * 3_600 * 1_000_000;
 
 /// A simulation's transformation of the clocks.
-static VIEW: OnceLock<fn(Now) -> Now> = OnceLock::new();
+static CLOCK_TRANSFORM: OnceLock<fn(Now) -> Now> = OnceLock::new();
 
 /// Makes [`now`] return the real time transformed by `view`, process-wide, so that a simulation can give each machine
 /// its own clocks. Only the first call has an effect.
 pub fn see_clocks_through(view: fn(Now) -> Now) {
-    let _ = VIEW.set(view);
+    let _ = CLOCK_TRANSFORM.set(view);
 }
 
 /// Both clocks, now. The monotonic origin is the first call of this function in the process.
@@ -26,7 +26,7 @@ pub fn now() -> Now {
     let mono = Instant::from_micros(ORIGIN_AT_MICROS + u64::try_from(elapsed.as_micros()).unwrap_or(u64::MAX / 2));
     let wall = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     let now = Now { mono, wall: Wall(u64::try_from(wall.as_millis()).unwrap_or(u64::MAX)) };
-    VIEW.get().map_or(now, |view| view(now))
+    CLOCK_TRANSFORM.get().map_or(now, |view| view(now))
 }
 
 /// The time until the next multiple of `period` on the monotonic clock. Periodic tasks that sleep for this long wake up

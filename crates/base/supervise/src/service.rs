@@ -2,7 +2,7 @@
 //!
 //! A service's failure never escalates, because no service is worth the calls that a restart of the node would end.
 
-use crate::status::{Activity, Inspect, Status};
+use crate::status::{Activity, Status, StatusRequest};
 use crate::task::Task;
 use crate::threads;
 use primitives::backoff::Backoff;
@@ -15,29 +15,29 @@ use tokio::sync::{Mutex, OwnedMutexGuard, oneshot};
 use tokio::time::{Instant, sleep, timeout};
 
 /// The delay before the first restart. It doubles with each further panic.
-const FIRST_DELAY: Duration = Duration::from_millis(100);
+const MIN_RESTART_DELAY: Duration = Duration::from_millis(100);
 /// The longest delay before a restart.
-const LONGEST_DELAY: Duration = Duration::from_secs(10);
+const MAX_RESTART_DELAY: Duration = Duration::from_secs(10);
 /// A run that has lasted this long resets the delay.
-const STABLE: Duration = Duration::from_secs(60);
+const STABLE_RUN_TIME: Duration = Duration::from_secs(60);
 
 /// A service's state. The next run gets it as a panic has left it.
-pub type State<S> = OwnedMutexGuard<S>;
+pub type StateGuard<S> = OwnedMutexGuard<S>;
 
-type Body = dyn Fn(Shutdown) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
+type ServiceFn = dyn Fn(Shutdown) -> Pin<Box<dyn Future<Output = ()> + Send>> + Send + Sync;
 
 /// The declaration of a service, for [`crate::Tree::start`]. A service that returns has finished, and is not restarted.
 #[must_use = "a service runs only once it is started in a tree"]
 pub struct Service {
     name: String,
-    body: Arc<Body>,
+    body: Arc<ServiceFn>,
     grace: Duration,
     queued: Option<Box<dyn Fn() -> u64 + Send + Sync>>,
 }
 
 impl Service {
     /// A task that is cancelled at shutdown.
-    pub fn new<S, R>(name: &str, state: S, run: fn(State<S>) -> R) -> Self
+    pub fn new<S, R>(name: &str, state: S, run: fn(StateGuard<S>) -> R) -> Self
     where
         S: Send + 'static,
         R: Future<Output = ()> + Send + 'static,
@@ -55,11 +55,11 @@ impl Service {
     pub fn graceful<S, F, R>(name: &str, grace: Duration, state: S, run: F) -> Self
     where
         S: Send + 'static,
-        F: FnOnce(State<S>, Shutdown) -> R + Clone + Send + Sync + 'static,
+        F: FnOnce(StateGuard<S>, Shutdown) -> R + Clone + Send + Sync + 'static,
         R: Future<Output = ()> + Send + 'static,
     {
         let state = Arc::new(Mutex::new(state));
-        let body: Arc<Body> = Arc::new(move |shutdown| {
+        let body: Arc<ServiceFn> = Arc::new(move |shutdown| {
             let (state, run) = (Arc::clone(&state), run.clone());
             Box::pin(async move {
                 let state = state.lock_owned().await;
@@ -126,7 +126,7 @@ struct Thread {
     run: Box<dyn FnMut(&Sleeper) + Send>,
 }
 
-async fn run_thread(mut thread: State<Thread>, shutdown: Shutdown) {
+async fn run_thread(mut thread: StateGuard<Thread>, shutdown: Shutdown) {
     let (done, ended) = oneshot::channel();
     threads::start(thread.name.clone(), move || {
         (thread.run)(&Sleeper(RefCell::new(shutdown.0)));
@@ -145,19 +145,19 @@ pub(crate) enum Message {
     Ended { has_panicked: bool },
     Restart,
     InjectPanic,
-    Inspect(Inspect),
+    Inspect(StatusRequest),
 }
 
-pub(crate) struct Supervised {
+pub(crate) struct ServiceActorState {
     service: Service,
-    run: Run,
+    run: ServiceRun,
     activity: Activity,
     backoff: Backoff,
     restarts: u64,
 }
 
 /// One run of a service's body.
-struct Run {
+struct ServiceRun {
     task: Task,
     signal: Option<oneshot::Sender<InjectedPanic>>,
     /// Closed without a value if the body panics.
@@ -165,7 +165,7 @@ struct Run {
     began: Instant,
 }
 
-impl Run {
+impl ServiceRun {
     fn start(service: &Service, actor: ActorRef<Message>) -> Self {
         let (signal, shutdown) = oneshot::channel();
         let body = (service.body)(Shutdown(shutdown));
@@ -181,10 +181,10 @@ impl Run {
     }
 }
 
-impl Supervised {
+impl ServiceActorState {
     /// Counts a panic, and returns the delay before the next run.
     fn count_panic(&mut self) -> Duration {
-        if self.run.began.elapsed() >= STABLE {
+        if self.run.began.elapsed() >= STABLE_RUN_TIME {
             self.backoff.reset();
         }
         let delay = self.backoff.next_delay();
@@ -196,7 +196,7 @@ impl Supervised {
     }
 
     fn restart(&mut self, myself: ActorRef<Message>) {
-        (self.run, self.activity) = (Run::start(&self.service, myself), Activity::Running);
+        (self.run, self.activity) = (ServiceRun::start(&self.service, myself), Activity::Running);
     }
 
     /// Requests the shutdown, and waits until a run has returned: one that panicked may have left work to deliver.
@@ -223,17 +223,21 @@ impl Supervised {
 
 impl Actor for ServiceActor {
     type Msg = Message;
-    type State = Supervised;
+    type State = ServiceActorState;
     type Arguments = Service;
 
-    async fn pre_start(&self, myself: ActorRef<Message>, service: Service) -> Result<Supervised, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Message>,
+        service: Service,
+    ) -> Result<ServiceActorState, ActorProcessingErr> {
         crate::restarts(&service.name).increment(0);
-        let run = Run::start(&service, myself);
-        Ok(Supervised {
+        let run = ServiceRun::start(&service, myself);
+        Ok(ServiceActorState {
             service,
             run,
             activity: Activity::Running,
-            backoff: Backoff::new(FIRST_DELAY, LONGEST_DELAY),
+            backoff: Backoff::new(MIN_RESTART_DELAY, MAX_RESTART_DELAY),
             restarts: 0,
         })
     }
@@ -242,7 +246,7 @@ impl Actor for ServiceActor {
         &self,
         myself: ActorRef<Message>,
         message: Message,
-        state: &mut Supervised,
+        state: &mut ServiceActorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             Message::Ended { has_panicked: true } => drop(myself.send_after(state.count_panic(), || Message::Restart)),
@@ -254,7 +258,11 @@ impl Actor for ServiceActor {
         Ok(())
     }
 
-    async fn post_stop(&self, myself: ActorRef<Message>, state: &mut Supervised) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        myself: ActorRef<Message>,
+        state: &mut ServiceActorState,
+    ) -> Result<(), ActorProcessingErr> {
         let grace = state.service.grace;
         if !grace.is_zero() {
             let _ = timeout(grace, state.finish(myself)).await;

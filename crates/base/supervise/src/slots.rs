@@ -32,12 +32,12 @@ impl Slots {
 
     /// Waits for a slot of an account, or of the provider. Cancel-safe.
     pub async fn acquire(&self, account: Option<&str>) -> Slot {
-        const OPEN: &str = "the semaphores are never closed";
+        const NEVER_CLOSED: &str = "the semaphores are never closed";
         let share = match account {
-            Some(account) => Some(self.share(account).acquire_owned().await.expect(OPEN)),
+            Some(account) => Some(self.share(account).acquire_owned().await.expect(NEVER_CLOSED)),
             None => None,
         };
-        Slot { _pool: self.pool(account).acquire_owned().await.expect(OPEN), _share: share }
+        Slot { _pool: self.pool(account).acquire_owned().await.expect(NEVER_CLOSED), _share: share }
     }
 
     /// Takes a slot of an account, or of the provider, if one is free.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 
 /// How long a top-level actor may take to report. A supervisor does not while it restarts a child.
-pub(crate) const TIMEOUT: Duration = Duration::from_millis(800);
+pub(crate) const STATUS_TIMEOUT: Duration = Duration::from_millis(800);
 
 /// What an actor is doing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,10 +47,10 @@ impl Status {
 
     /// The status of a supervisor or of any other actor that is no service.
     pub(crate) async fn of(name: &str, cell: &ActorCell, timeout: Duration) -> Self {
-        if cell.is_message_type_of::<Inspect>() != Some(true) {
+        if cell.is_message_type_of::<StatusRequest>() != Some(true) {
             return Self { workers: cell.get_children().len() as u64, ..Self::new(name, Activity::Running) };
         }
-        let status = Inspect::ask(timeout, |inspect| drop(cell.send_message(inspect))).await;
+        let status = StatusRequest::ask(timeout, |inspect| drop(cell.send_message(inspect))).await;
         Self { name: name.to_owned(), ..status.unwrap_or_else(|| Self::new(name, Activity::Unresponsive)) }
     }
 
@@ -69,9 +69,9 @@ impl Status {
 }
 
 /// A request for an actor's [`Status`], and the only message of a [`crate::Supervisor`].
-pub struct Inspect(oneshot::Sender<Status>, Duration);
+pub struct StatusRequest(oneshot::Sender<Status>, Duration);
 
-impl Inspect {
+impl StatusRequest {
     pub(crate) async fn ask(timeout: Duration, send: impl FnOnce(Self)) -> Option<Status> {
         let (reply, status) = oneshot::channel();
         send(Self(reply, timeout));

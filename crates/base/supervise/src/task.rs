@@ -57,38 +57,38 @@ impl<F: FnOnce(String)> Drop for ExitNotifier<F> {
 }
 
 /// A task for [`tasked`]. Any exit fails its actor.
-pub type Work = Pin<Box<dyn Future<Output = String> + Send>>;
+pub type TaskFuture = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// An actor around one long-running task: it lives as long as the task and takes no messages.
 struct TaskActor;
 
 /// Reports why the task ended.
-struct Ended(String);
+struct TaskExit(String);
 
 /// Runs the task under a supervisor until the actor is stopped.
 ///
 /// # Errors
 /// Fails if the actor does not start.
-pub async fn tasked(task: Work, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
+pub async fn tasked(task: TaskFuture, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
     let (actor, _) = Actor::spawn_linked(None, TaskActor, task, supervisor).await?;
     Ok(actor.get_cell())
 }
 
 impl Actor for TaskActor {
-    type Msg = Ended;
+    type Msg = TaskExit;
     type State = Task;
-    type Arguments = Work;
+    type Arguments = TaskFuture;
 
-    async fn pre_start(&self, myself: ActorRef<Ended>, task: Work) -> Result<Task, ActorProcessingErr> {
+    async fn pre_start(&self, myself: ActorRef<TaskExit>, task: TaskFuture) -> Result<Task, ActorProcessingErr> {
         // The actor may be stopping already.
-        Ok(Task::spawn(task, move |why| drop(myself.cast(Ended(why)))))
+        Ok(Task::spawn(task, move |why| drop(myself.cast(TaskExit(why)))))
     }
 
-    async fn handle(&self, _: ActorRef<Ended>, ended: Ended, _: &mut Task) -> Result<(), ActorProcessingErr> {
+    async fn handle(&self, _: ActorRef<TaskExit>, ended: TaskExit, _: &mut Task) -> Result<(), ActorProcessingErr> {
         Err(ended.0.into())
     }
 
-    async fn post_stop(&self, _: ActorRef<Ended>, task: &mut Task) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<TaskExit>, task: &mut Task) -> Result<(), ActorProcessingErr> {
         task.stop().await;
         Ok(())
     }
@@ -101,12 +101,12 @@ mod tests {
     use tokio::sync::{mpsc, oneshot};
     use tokio::time::timeout;
 
-    const TIMEOUT: Duration = Duration::from_secs(5);
+    const TEST_TIMEOUT: Duration = Duration::from_secs(5);
 
     #[tokio::test]
     async fn the_end_of_a_task_is_reported_however_it_comes() {
         let (notify, mut hears) = mpsc::channel(4);
-        let spawn = |task: Work| {
+        let spawn = |task: TaskFuture| {
             let notify = notify.clone();
             Task::spawn(task, move |why| notify.try_send(why).expect("somebody hears"))
         };
@@ -129,17 +129,17 @@ mod tests {
             let _ = begins.send(());
             std::future::pending().await
         };
-        let (actor, _) = Actor::spawn(None, TaskActor, Box::pin(work) as Work).await.expect("starts");
+        let (actor, _) = Actor::spawn(None, TaskActor, Box::pin(work) as TaskFuture).await.expect("starts");
         begun.await.expect("it runs");
         actor.kill();
-        assert!(timeout(TIMEOUT, ends).await.expect("it is gone").is_err());
+        assert!(timeout(TEST_TIMEOUT, ends).await.expect("it is gone").is_err());
     }
 
     #[tokio::test]
     async fn an_actor_fails_with_its_task() {
         let (actor, ended) =
-            Actor::spawn(None, TaskActor, Box::pin(async { "done".to_owned() }) as Work).await.expect("starts");
-        timeout(TIMEOUT, ended).await.expect("in time").expect("ends");
+            Actor::spawn(None, TaskActor, Box::pin(async { "done".to_owned() }) as TaskFuture).await.expect("starts");
+        timeout(TEST_TIMEOUT, ended).await.expect("in time").expect("ends");
         assert_eq!(actor.get_status(), ractor::ActorStatus::Stopped);
     }
 }

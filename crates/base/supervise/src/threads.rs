@@ -14,11 +14,11 @@ pub trait Threads: Sync {
     fn wait(&self, future: Pin<&mut dyn Future<Output = ()>>);
 }
 
-static SIMULATED: OnceLock<&dyn Threads> = OnceLock::new();
+static SIMULATED_THREADS: OnceLock<&dyn Threads> = OnceLock::new();
 
 /// Runs the threads of all services on `threads`, and [`blocking`] work inline. Only the first call has an effect.
 pub fn simulate_threads(threads: &'static dyn Threads) {
-    let _ = SIMULATED.set(threads);
+    let _ = SIMULATED_THREADS.set(threads);
 }
 
 static ON_START: OnceLock<fn()> = OnceLock::new();
@@ -29,7 +29,7 @@ pub fn on_thread_start(prepare: fn()) {
 }
 
 pub(crate) fn start(name: String, work: impl FnOnce() + Send + 'static) {
-    if let Some(threads) = SIMULATED.get() {
+    if let Some(threads) = SIMULATED_THREADS.get() {
         return threads.start(Box::new(work));
     }
     let run = || {
@@ -43,7 +43,7 @@ pub(crate) fn start(name: String, work: impl FnOnce() + Send + 'static) {
 
 /// Runs `work` on a blocking thread. Its panic becomes the caller's, and so reaches the caller's supervisor.
 pub async fn blocking<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> T {
-    if SIMULATED.get().is_some() {
+    if SIMULATED_THREADS.get().is_some() {
         return work();
     }
     match tokio::task::spawn_blocking(work).await {
@@ -65,14 +65,14 @@ pub async fn on_own_thread<T: Send + 'static>(name: &str, work: impl FnOnce() ->
 /// Blocks this thread until `future` is complete; `None` after `limit`. The future must need no runtime, like a channel
 /// or a task's handle. Unlike tokio's `block_on`, this does not panic while the runtime shuts down.
 pub fn wait_for<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T> {
-    if let Some(threads) = SIMULATED.get() {
+    if let Some(threads) = SIMULATED_THREADS.get() {
         let mut result = None;
         threads.wait(pin!(async { result = tokio::time::timeout(limit, future).await.ok() }));
         return result;
     }
     // Within `block_on`, the task's budget would never be refilled.
     let mut future = pin!(tokio::task::coop::unconstrained(future));
-    let (began, waker) = (Instant::now(), Waker::from(Arc::new(Unpark(std::thread::current()))));
+    let (began, waker) = (Instant::now(), Waker::from(Arc::new(ThreadWaker(std::thread::current()))));
     loop {
         if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
             return Some(value);
@@ -81,9 +81,9 @@ pub fn wait_for<T>(limit: Duration, future: impl Future<Output = T>) -> Option<T
     }
 }
 
-struct Unpark(std::thread::Thread);
+struct ThreadWaker(std::thread::Thread);
 
-impl Wake for Unpark {
+impl Wake for ThreadWaker {
     fn wake(self: Arc<Self>) {
         self.0.unpark();
     }

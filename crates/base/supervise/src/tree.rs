@@ -1,7 +1,7 @@
 //! The top of a node's supervision tree: its services, and the supervisor of the call path beside them.
 
 use crate::service::{Message, Service, ServiceActor};
-use crate::status::{Inspect, Status, TIMEOUT};
+use crate::status::{STATUS_TIMEOUT, Status, StatusRequest};
 use arc_swap::ArcSwap;
 use ractor::{Actor, ActorCell, ActorRef};
 use std::sync::Arc;
@@ -17,18 +17,18 @@ enum Branch {
 }
 
 /// Services that were started together. Dropping the group leaves them running.
-pub struct Group(Vec<ActorRef<Message>>);
+pub struct ServiceGroup(Vec<ActorRef<Message>>);
 
 impl Tree {
     /// Starts services in order.
-    pub async fn start(&self, services: Vec<Service>) -> Group {
+    pub async fn start(&self, services: Vec<Service>) -> ServiceGroup {
         let mut actors = Vec::new();
         for service in services {
             let (actor, _) = Actor::spawn(None, ServiceActor, service).await.expect("its `pre_start` cannot fail");
             self.add(&Branch::Service(actor.clone()));
             actors.push(actor);
         }
-        Group(actors)
+        ServiceGroup(actors)
     }
 
     /// Adds a running supervisor. The caller stops it, and handles its failure.
@@ -46,9 +46,9 @@ impl Tree {
         for branch in self.0.load_full().iter() {
             all.extend(match branch {
                 Branch::Service(actor) => {
-                    Inspect::ask(TIMEOUT, |inspect| drop(actor.cast(Message::Inspect(inspect)))).await
+                    StatusRequest::ask(STATUS_TIMEOUT, |inspect| drop(actor.cast(Message::Inspect(inspect)))).await
                 }
-                Branch::Supervisor(name, cell) => Some(Status::of(name, cell, TIMEOUT).await),
+                Branch::Supervisor(name, cell) => Some(Status::of(name, cell, STATUS_TIMEOUT).await),
             });
         }
         all
@@ -64,7 +64,7 @@ impl Tree {
     }
 }
 
-impl Group {
+impl ServiceGroup {
     /// Stops the services one by one, in the reverse of their starting order.
     pub async fn stop(self) {
         for actor in self.0.into_iter().rev() {

@@ -5,7 +5,7 @@ use invoicing::{AccountSummary, Invoice, InvoiceLine, InvoiceParty, InvoiceTax, 
 use schema::TaxCategory;
 
 /// Everything that a reader sees, in order.
-pub struct Content {
+pub struct InvoiceContent {
     /// The kind and number.
     pub title: String,
     /// The issuer.
@@ -138,7 +138,7 @@ pub(crate) fn exemption(tax: &InvoiceTax) -> Option<String> {
     })
 }
 
-impl Content {
+impl InvoiceContent {
     /// Words an invoice or credit note of any release.
     #[must_use]
     pub fn of(invoice: &Invoice) -> Self {

@@ -1,11 +1,11 @@
 //! Lays out an invoice as a printable page, without scripts or external resources.
 
-use crate::content::{Content, Party, Table};
+use crate::content::{InvoiceContent, Party, Table};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
 
-const STYLE: &str = include_str!("invoice.css");
+const STYLESHEET: &str = include_str!("invoice.css");
 
-pub(crate) fn render(content: &Content) -> String {
+pub(crate) fn render(content: &InvoiceContent) -> String {
     let page = html! {
         (DOCTYPE)
         html lang="en" {
@@ -13,7 +13,7 @@ pub(crate) fn render(content: &Content) -> String {
                 meta charset="utf-8";
                 meta name="viewport" content="width=device-width, initial-scale=1";
                 title { (content.title) }
-                style { (PreEscaped(STYLE)) }
+                style { (PreEscaped(STYLESHEET)) }
             }
             body {
                 header { h1 { (content.title) } (party(&content.seller)) }

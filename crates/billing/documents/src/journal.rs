@@ -6,7 +6,7 @@ use rust_decimal::Decimal;
 use std::collections::BTreeMap;
 
 /// The header of the journal. New columns are only appended.
-pub const COLUMNS: [&str; 17] = [
+pub const JOURNAL_COLUMNS: [&str; 17] = [
     "date",
     "kind",
     "document",
@@ -26,8 +26,8 @@ pub const COLUMNS: [&str; 17] = [
     "exchange_rate",
 ];
 
-/// One posting, with a cell for each of [`COLUMNS`].
-pub type Row = [String; COLUMNS.len()];
+/// One posting, with a cell for each of [`JOURNAL_COLUMNS`].
+pub type JournalRow = [String; JOURNAL_COLUMNS.len()];
 
 /// What all postings of an invoice, a credit note or a payment have in common. Unknown values are empty.
 #[derive(Clone, Copy, Debug, Default)]
@@ -57,13 +57,13 @@ impl Voucher<'_> {
     ///
     /// # Errors
     /// The amount is not a decimal number.
-    pub fn receipt(&self, contra: &str, item: &str, amount: &str) -> Result<[Row; 2], Error> {
+    pub fn receipt(&self, contra: &str, item: &str, amount: &str) -> Result<[JournalRow; 2], Error> {
         let amount = decimal(amount)?;
         Ok([self.post(contra, item, amount, &[]), self.post("receivable", item, -amount, &[])])
     }
 
     /// A debit, or a credit if the amount is negative.
-    fn post(&self, ledger_account: &str, item: &str, amount: Decimal, taxes: &[&InvoiceTax]) -> Row {
+    fn post(&self, ledger_account: &str, item: &str, amount: Decimal, taxes: &[&InvoiceTax]) -> JournalRow {
         let shown = amount.abs().to_string();
         let (debit, credit) = if amount.is_sign_negative() { ("", &*shown) } else { (&*shown, "") };
         let list = |part: fn(&InvoiceTax) -> &str| taxes.iter().map(|tax| part(tax)).collect::<Vec<_>>().join(" + ");
@@ -94,7 +94,7 @@ impl Voucher<'_> {
 ///
 /// # Errors
 /// The stored invoice is damaged.
-pub fn postings(invoice: Invoice) -> Result<Vec<Row>, Error> {
+pub fn postings(invoice: Invoice) -> Result<Vec<JournalRow>, Error> {
     let invoice = invoice.upgraded();
     let voucher = Voucher {
         date: &invoice.date,

@@ -52,8 +52,8 @@ impl Format {
     /// The format cannot represent the invoice correctly.
     pub fn render(self, invoice: &Invoice) -> Result<Vec<u8>, Error> {
         match self {
-            Self::Html => Ok(html::render(&content::Content::of(invoice)).into_bytes()),
-            Self::Pdf => pdf::render(&content::Content::of(invoice)),
+            Self::Html => Ok(html::render(&content::InvoiceContent::of(invoice)).into_bytes()),
+            Self::Pdf => pdf::render(&content::InvoiceContent::of(invoice)),
             Self::Xml => ubl::render(&invoice.clone().upgraded()).map(String::into_bytes),
         }
     }

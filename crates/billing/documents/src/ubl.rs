@@ -8,9 +8,9 @@ use crate::{Error, decimal, is_zero, negated};
 use invoicing::{Invoice, InvoiceLine, InvoiceParty, InvoiceUnit};
 use quick_xml::escape::escape;
 use rust_decimal::Decimal;
-use vat::{Category, OUTSIDE_SCOPE, Vat, country, vat_id};
+use vat::{OUTSIDE_SCOPE, Vat, VatCategory, country, vat_id};
 
-const NAMESPACE: &str = "urn:oasis:names:specification:ubl:schema:xsd";
+const UBL_NAMESPACE: &str = "urn:oasis:names:specification:ubl:schema:xsd";
 /// The business process (BT-23) that Peppol and XRechnung expect.
 const BILLING_PROCESS: &str = "urn:fdc:peppol.eu:2017:poacc:billing:01:1.0";
 
@@ -18,8 +18,8 @@ pub(crate) fn render(invoice: &Invoice) -> Result<String, Error> {
     let ubl = Ubl::new(invoice)?;
     let root = ubl.root;
     let mut xml = format!(
-        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root} xmlns=\"{NAMESPACE}:{root}-2\" \
-         xmlns:cac=\"{NAMESPACE}:CommonAggregateComponents-2\" xmlns:cbc=\"{NAMESPACE}:CommonBasicComponents-2\">\n"
+        "<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n<{root} xmlns=\"{UBL_NAMESPACE}:{root}-2\" \
+         xmlns:cac=\"{UBL_NAMESPACE}:CommonAggregateComponents-2\" xmlns:cbc=\"{UBL_NAMESPACE}:CommonBasicComponents-2\">\n"
     );
     xml.extend([
         ubl.heading(),
@@ -68,7 +68,7 @@ fn cents(amount: &str) -> Result<Decimal, Error> {
     if amount.scale() > 2 { Err(Error::Unsupported("amounts with more than two decimal places")) } else { Ok(amount) }
 }
 
-fn tax_category(name: &str, Category { code, percent }: Category, reason: &str) -> String {
+fn tax_category(name: &str, VatCategory { code, percent }: VatCategory, reason: &str) -> String {
     let scheme = group("TaxScheme", [field("ID", "VAT")]);
     group(name, [field("ID", code), optional("Percent", percent), field("TaxExemptionReason", reason), scheme])
 }

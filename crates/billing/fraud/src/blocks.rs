@@ -8,9 +8,9 @@ use std::collections::BTreeMap;
 
 /// The enforced incidents by account.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Blocks(BTreeMap<Name, Vec<Incident>>);
+pub struct BlockIndex(BTreeMap<Name, Vec<Incident>>);
 
-impl Blocks {
+impl BlockIndex {
     pub(crate) fn of<'i>(incidents: impl Iterator<Item = &'i Incident>) -> Self {
         let mut blocks = Self::default();
         for incident in incidents.filter(|incident| incident.is_enforced()) {

@@ -5,7 +5,7 @@ use schema::{Account, FraudLimit, Prefix, Tables};
 
 /// The premium prefix that `number` begins with.
 pub(crate) fn premium_prefix(tables: &Tables, number: Prefix) -> Option<Prefix> {
-    premium_range(number).or_else(|| zone_prefix(tables, FraudLimit::PREMIUM, number))
+    premium_range(number).or_else(|| zone_prefix(tables, FraudLimit::GROUP_PREMIUM, number))
 }
 
 pub(crate) fn zone_prefix(tables: &Tables, zone: &str, number: Prefix) -> Option<Prefix> {
@@ -32,9 +32,9 @@ pub fn is_caribbean(number: Prefix) -> bool {
 /// Whether `number` is in a destination group, for calls of `account`.
 pub(crate) fn is_in_group(tables: &Tables, account: &Account, group: &str, number: Prefix) -> bool {
     match group {
-        FraudLimit::ALL => true,
-        FraudLimit::INTERNATIONAL => is_international(account, number),
-        FraudLimit::PREMIUM => premium_prefix(tables, number).is_some(),
+        FraudLimit::GROUP_ALL => true,
+        FraudLimit::GROUP_INTERNATIONAL => is_international(account, number),
+        FraudLimit::GROUP_PREMIUM => premium_prefix(tables, number).is_some(),
         zone => zone_prefix(tables, zone, number).is_some(),
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The number of destinations beyond which further ones are widened to three digits, which bounds the list.
-const EXACT_DESTINATIONS: usize = 200;
+const MAX_EXACT_DESTINATIONS: usize = 200;
 
 /// What opened an incident.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -58,7 +58,7 @@ pub struct Finding {
 
 /// When an action was taken or undone, and by whom.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct ActionStamp {
     /// The time.
     pub at: Wall,
     /// The name of the operator's API token, which may be empty; `None` if Tandem acted by itself.
@@ -67,11 +67,11 @@ pub struct Stamp {
 
 /// The latest use of one action in an incident.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Taken {
+pub struct ActionRecord {
     /// When the action was taken.
-    pub taken: Stamp,
+    pub taken: ActionStamp,
     /// When it was undone; `None` while it is active.
-    pub undone: Option<Stamp>,
+    pub undone: Option<ActionStamp>,
 }
 
 /// A finding with its actions. It is open until its alert is undone.
@@ -82,7 +82,7 @@ pub struct Incident {
     /// The first finding, with the destinations of later ones added.
     pub finding: Finding,
     /// Every action taken so far. It always includes the alert.
-    pub actions: BTreeMap<FraudAction, Taken>,
+    pub actions: BTreeMap<FraudAction, ActionRecord>,
 }
 
 impl Incident {
@@ -107,7 +107,7 @@ impl Incident {
     /// When an action was last taken or undone.
     #[must_use]
     pub fn changed(&self) -> Wall {
-        let last = |taken: &Taken| taken.undone.as_ref().unwrap_or(&taken.taken).at;
+        let last = |taken: &ActionRecord| taken.undone.as_ref().unwrap_or(&taken.taken).at;
         self.actions.values().map(last).max().unwrap_or(Wall(0))
     }
 
@@ -127,17 +127,17 @@ impl Incident {
     pub(crate) fn extend(&mut self, destinations: &BTreeSet<Prefix>, actions: &[FraudAction], at: Wall) {
         for destination in destinations {
             if !self.lists(*destination) {
-                let is_full = self.finding.destinations.len() >= EXACT_DESTINATIONS;
+                let is_full = self.finding.destinations.len() >= MAX_EXACT_DESTINATIONS;
                 self.finding.destinations.insert(if is_full { destination.first(3) } else { *destination });
             }
         }
         for action in actions.iter().chain(&[FraudAction::Alert]) {
-            self.actions.entry(*action).or_insert(Taken { taken: Stamp { at, by: None }, undone: None });
+            self.actions.entry(*action).or_insert(ActionRecord { taken: ActionStamp { at, by: None }, undone: None });
         }
     }
 
     /// Undoes an action. Undoing the alert undoes all actions, and so closes the incident.
-    pub(crate) fn undo(&mut self, action: FraudAction, stamp: &Stamp) {
+    pub(crate) fn undo(&mut self, action: FraudAction, stamp: &ActionStamp) {
         for (_, taken) in self.actions.iter_mut().filter(|(one, _)| **one == action || action == FraudAction::Alert) {
             taken.undone.get_or_insert_with(|| stamp.clone());
         }

@@ -4,21 +4,21 @@ use crate::currency::{approximate_rate, points_per_unit};
 use crate::destination::{is_in_group, premium_prefix, zone_prefix};
 use ledger::credit::Money;
 use primitives::clock::Wall;
-use rating::{Deal, Tariff};
+use rating::{LegRating, Tariff};
 use rust_decimal::Decimal;
 use schema::country::is_service_number;
 use schema::{Account, FraudLimit, Name, Prefix, Tables};
 use serde::{Deserialize, Serialize};
 
 /// The price of a minute from which a destination is expensive: 0.20 in a reference currency.
-const EXPENSIVE: Decimal = Decimal::from_parts(20, 0, 0, false, 2);
+const EXPENSIVE_MINUTE_PRICE: Decimal = Decimal::from_parts(20, 0, 0, false, 2);
 
 /// The risk points per minute above which a call is costly. A premium number without a rate scores as much.
-pub(crate) const COSTLY: Money = Money(1_000_000);
+pub(crate) const COSTLY_POINTS_PER_MINUTE: Money = Money(1_000_000);
 
 /// What a leg is counted under.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub struct Class {
+pub struct LegClass {
     /// The groups of the account's limits that the number is in.
     pub(crate) groups: Vec<Name>,
     /// The prefix of a high-risk destination: a premium or an expensive one.
@@ -33,7 +33,7 @@ pub struct Leg {
     pub account: Name,
     /// The called number, in international form.
     pub number: Prefix,
-    pub(crate) class: Class,
+    pub(crate) class: LegClass,
     /// The tariff that counts as spend, and the exchange rate from its currency to the account's.
     tariff: Option<(Tariff, Decimal)>,
     risk: Risk,
@@ -52,15 +52,21 @@ impl Leg {
     /// Classifies a leg to the international `number` at the rates of `deal`. `None` for an ordinary leg, which is not
     /// counted.
     #[must_use]
-    pub fn classify(tables: &Tables, account: &Account, number: Prefix, deal: Option<&Deal>, at: Wall) -> Option<Self> {
+    pub fn classify(
+        tables: &Tables,
+        account: &Account,
+        number: Prefix,
+        deal: Option<&LegRating>,
+        at: Wall,
+    ) -> Option<Self> {
         let (sold, bought) = deal.map_or((None, None), |deal| (deal.sold, deal.bought));
         // The provider's cost shows where revenue is shared. The retail price stands in for it without a buy rate, and
         // for a costly range that the buy deck does not single out.
-        let (buy, sell) = (bought.as_ref().and_then(|tariff| Cost::of(tables, tariff, at)), sold.as_ref());
+        let (buy, sell) = (bought.as_ref().and_then(|tariff| RiskTariff::of(tables, tariff, at)), sold.as_ref());
         let sell =
             sell.filter(|sell| buy.is_none_or(|buy| !buy.is_costly() && buy.tariff.prefix.len() < sell.prefix.len()));
         let cost = sell
-            .and_then(|tariff| Cost::of(tables, tariff, at))
+            .and_then(|tariff| RiskTariff::of(tables, tariff, at))
             .filter(|sell| buy.is_none() || sell.is_costly())
             .or(buy);
         let premium = premium_prefix(tables, number);
@@ -77,14 +83,14 @@ impl Leg {
             |tariff: &Tariff| approximate_rate(tables, tariff.currency, account.currency, at).unwrap_or(Decimal::ONE);
         let risk = match cost {
             _ if destination.is_none() => Risk::PerMinute(Money::ZERO),
-            None => Risk::PerMinute(COSTLY),
+            None => Risk::PerMinute(COSTLY_POINTS_PER_MINUTE),
             Some(cost) if cost.is_costly() => Risk::Billed(Box::new((*cost.tariff, cost.points_per_unit))),
-            Some(cost) => Risk::PerMinute(Money::of_charge(cost.first_minute.max(EXPENSIVE))),
+            Some(cost) => Risk::PerMinute(Money::of_charge(cost.first_minute.max(EXPENSIVE_MINUTE_PRICE))),
         };
         Some(Self {
             account: account.name.clone(),
             number,
-            class: Class { groups, destination, is_premium: premium.is_some() },
+            class: LegClass { groups, destination, is_premium: premium.is_some() },
             tariff: sold.or(bought).map(|tariff| (tariff, worth(&tariff))),
             risk,
         })
@@ -124,14 +130,14 @@ fn billed((tariff, worth): &(Tariff, Decimal), duration_ms: u64) -> Money {
 
 /// A tariff in risk points.
 #[derive(Clone, Copy)]
-struct Cost<'t> {
+struct RiskTariff<'t> {
     tariff: &'t Tariff,
     points_per_unit: Decimal,
     first_minute: Decimal,
 }
 
-impl<'t> Cost<'t> {
-    /// Whether the first minute is above [`COSTLY`].
+impl<'t> RiskTariff<'t> {
+    /// Whether the first minute is above [`COSTLY_POINTS_PER_MINUTE`].
     fn is_costly(&self) -> bool {
         self.first_minute > Decimal::ONE
     }
@@ -149,15 +155,21 @@ fn high_risk_destination(
     account: &Account,
     number: Prefix,
     premium: Option<Prefix>,
-    cost: Option<Cost<'_>>,
+    cost: Option<RiskTariff<'_>>,
 ) -> Option<Prefix> {
     let is_domestic = || account.country().is_some_and(|home| home.has_number(number));
     if let Some(range) = premium {
         // Some countries class cheap hotlines as premium. Only a rate for the range itself shows that.
-        let is_cheap = cost.is_some_and(|cost| cost.first_minute < EXPENSIVE && range.begins(cost.tariff.prefix));
-        return if is_cheap && is_domestic() { zone_prefix(tables, FraudLimit::PREMIUM, number) } else { premium };
+        let is_cheap =
+            cost.is_some_and(|cost| cost.first_minute < EXPENSIVE_MINUTE_PRICE && range.begins(cost.tariff.prefix));
+        return if is_cheap && is_domestic() {
+            zone_prefix(tables, FraudLimit::GROUP_PREMIUM, number)
+        } else {
+            premium
+        };
     }
-    let cost = cost.filter(|cost| cost.first_minute >= EXPENSIVE && (!is_domestic() || is_service_number(number)))?;
+    let cost = cost
+        .filter(|cost| cost.first_minute >= EXPENSIVE_MINUTE_PRICE && (!is_domestic() || is_service_number(number)))?;
     // A catch-all rate must not make the whole world one destination.
     Some(number.first(cost.tariff.prefix.len().max(3)))
 }

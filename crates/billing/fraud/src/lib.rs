@@ -4,7 +4,7 @@
 //! 2. Each node's [`Meter`] follows those legs, and sums them into one [`Activity`] per account and second.
 //! 3. Every node's [`Monitor`] adds up the activity of all nodes, so a new Raft leader continues with the same counts.
 //! 4. The leader checks the counts against limits and [detectors](Rule), and proposes a [`Change`].
-//! 5. The replicated [`Store`] holds the incidents and the accounts' history, and yields the [`Blocks`] for routing.
+//! 5. The replicated [`Store`] holds the incidents and the accounts' history, and yields the [`BlockIndex`] for routing.
 //!
 //! Pure: no I/O, clock or randomness.
 
@@ -21,12 +21,12 @@ mod store;
 mod usage;
 mod wire;
 
-pub use blocks::Blocks;
+pub use blocks::BlockIndex;
 pub use currency::approximate_rate;
 pub use destination::is_caribbean;
 pub use history::History;
-pub use incident::{Finding, Incident, Rule, Stamp, Taken};
-pub use leg::{Class, Leg};
+pub use incident::{ActionRecord, ActionStamp, Finding, Incident, Rule};
+pub use leg::{Leg, LegClass};
 pub use meter::{Activity, Meter, Observation};
 pub use monitor::Monitor;
-pub use store::{Change, Key, Outcome, Store};
+pub use store::{Change, ChangeOutcome, RecordKey, Store};

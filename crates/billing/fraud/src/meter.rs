@@ -1,6 +1,6 @@
 //! Follows the counted legs of one node, and reports what they add while they are up.
 
-use crate::leg::{Class, Leg};
+use crate::leg::{Leg, LegClass};
 use crate::usage::Usage;
 use primitives::clock::Instant;
 use schema::{Name, Prefix};
@@ -9,11 +9,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// An answered call that ends sooner than this is a short call.
-const SHORT: Duration = Duration::from_secs(15);
+const SHORT_CALL_DURATION: Duration = Duration::from_secs(15);
 /// How long a node's count of concurrent calls stays valid without a new report.
-pub(crate) const CHANNELS_VALID: Duration = Duration::from_secs(3);
+pub(crate) const CHANNEL_COUNT_TTL: Duration = Duration::from_secs(3);
 /// The most high-risk numbers per account in one report, and in the sequential dialling detector.
-pub(crate) const NUMBERS: usize = 256;
+pub(crate) const MAX_TRACKED_NUMBERS: usize = 256;
 
 /// An event in the life of a counted leg.
 #[derive(Clone, PartialEq, Debug)]
@@ -34,7 +34,7 @@ pub enum Observation {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Activity {
     pub(crate) account: Name,
-    pub(crate) counts: Vec<Count>,
+    pub(crate) counts: Vec<ClassUsage>,
     /// The high-risk numbers that were dialled.
     pub(crate) numbers: Vec<Prefix>,
 }
@@ -48,22 +48,22 @@ impl Activity {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Count {
-    pub(crate) class: Class,
+pub(crate) struct ClassUsage {
+    pub(crate) class: LegClass,
     pub(crate) usage: Usage,
     /// The answered calls that are up now.
     pub(crate) channels: u32,
 }
 
 #[derive(Debug)]
-struct Live {
+struct ActiveLeg {
     leg: Box<Leg>,
     /// When this node saw the answer, and the talk time before that.
     answered: Option<(Instant, Duration)>,
     reported_ms: u64,
 }
 
-impl Live {
+impl ActiveLeg {
     /// The usage between the previous report and this talk time.
     fn advance(&mut self, talked: Duration) -> Usage {
         let (from, to) = (self.reported_ms, millis(talked).max(self.reported_ms));
@@ -75,16 +75,16 @@ impl Live {
 
 /// An account's activity while it is being summed.
 #[derive(Debug, Default)]
-struct Pending {
-    counts: BTreeMap<Class, (Usage, u32)>,
+struct PendingActivity {
+    counts: BTreeMap<LegClass, (Usage, u32)>,
     numbers: Vec<Prefix>,
 }
 
 /// The counted legs of one node, by call, attempt number and charge, of which 0 is the leg's own. `C` identifies a call.
 #[derive(Debug)]
 pub struct Meter<C> {
-    legs: BTreeMap<(C, u32, usize), Live>,
-    pending: BTreeMap<Name, Pending>,
+    legs: BTreeMap<(C, u32, usize), ActiveLeg>,
+    pending: BTreeMap<Name, PendingActivity>,
 }
 
 impl<C> Default for Meter<C> {
@@ -97,18 +97,18 @@ impl<C: Copy + Ord> Meter<C> {
     /// Records an event of a leg. Events of legs that are not counted are ignored.
     pub fn observe(&mut self, now: Instant, (call, attempt): (C, u32), observation: Observation) {
         let key = (call, attempt, 0);
-        let resumed = |leg, talked| Live { leg, answered: Some((now, talked)), reported_ms: millis(talked) };
+        let resumed = |leg, talked| ActiveLeg { leg, answered: Some((now, talked)), reported_ms: millis(talked) };
         match observation {
             Observation::Attempted(leg) => {
                 let mut earlier = self.legs.range((call, 0, 0)..=(call, u32::MAX, 0));
                 let is_failover = earlier.any(|(_, live)| live.answered.is_none() && live.leg.number == leg.number);
                 if !is_failover {
                     let pending = add(&mut self.pending, &leg, Usage { calls: 1, ..Usage::default() }, 0);
-                    if leg.class.destination.is_some() && pending.numbers.len() < NUMBERS {
+                    if leg.class.destination.is_some() && pending.numbers.len() < MAX_TRACKED_NUMBERS {
                         pending.numbers.push(leg.number);
                     }
                 }
-                self.legs.insert(key, Live { leg, answered: None, reported_ms: 0 });
+                self.legs.insert(key, ActiveLeg { leg, answered: None, reported_ms: 0 });
             }
             Observation::Answered => {
                 if let Some(live) = self.legs.get_mut(&key) {
@@ -129,8 +129,10 @@ impl<C: Copy + Ord> Meter<C> {
                     let Some(mut live) = self.legs.remove(&ended).filter(|live| live.answered.is_some()) else {
                         continue;
                     };
-                    let usage =
-                        Usage { short_calls: u64::from(ended == key && talked < SHORT), ..live.advance(talked) };
+                    let usage = Usage {
+                        short_calls: u64::from(ended == key && talked < SHORT_CALL_DURATION),
+                        ..live.advance(talked)
+                    };
                     add(&mut self.pending, &live.leg, usage, 0);
                 }
             }
@@ -153,18 +155,23 @@ impl<C: Copy + Ord> Meter<C> {
             let Some((since, before)) = live.answered else { continue };
             let usage = live.advance(before + now.since(since));
             // A leg that has just moved here is still in the last count of its previous node.
-            let is_counted = before.is_zero() || now.since(since) > CHANNELS_VALID;
+            let is_counted = before.is_zero() || now.since(since) > CHANNEL_COUNT_TTL;
             add(&mut self.pending, &live.leg, usage, u32::from(is_counted));
         }
-        let activity = |(account, Pending { counts, numbers }): (Name, Pending)| {
-            let counts = counts.into_iter().map(|(class, (usage, channels))| Count { class, usage, channels });
+        let activity = |(account, PendingActivity { counts, numbers }): (Name, PendingActivity)| {
+            let counts = counts.into_iter().map(|(class, (usage, channels))| ClassUsage { class, usage, channels });
             Activity { account, counts: counts.collect(), numbers }
         };
         std::mem::take(&mut self.pending).into_iter().map(activity).collect()
     }
 }
 
-fn add<'p>(all: &'p mut BTreeMap<Name, Pending>, leg: &Leg, usage: Usage, channels: u32) -> &'p mut Pending {
+fn add<'p>(
+    all: &'p mut BTreeMap<Name, PendingActivity>,
+    leg: &Leg,
+    usage: Usage,
+    channels: u32,
+) -> &'p mut PendingActivity {
     let pending = all.entry(leg.account.clone()).or_default();
     let count = pending.counts.entry(leg.class.clone()).or_default();
     count.0 += usage;

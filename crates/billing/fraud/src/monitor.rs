@@ -1,12 +1,12 @@
 //! Adds up the activity of all nodes per account, and checks it against the account's limits and the detectors.
 
-use crate::detectors::{self, Destination, Evidence};
+use crate::detectors::{self, DestinationUsage, Evidence};
 use crate::history::{History, LocalTime};
 use crate::incident::{Finding, Rule};
-use crate::leg::Class;
-use crate::meter::{Activity, CHANNELS_VALID, Count, NUMBERS};
+use crate::leg::LegClass;
+use crate::meter::{Activity, CHANNEL_COUNT_TTL, ClassUsage, MAX_TRACKED_NUMBERS};
 use crate::store::{Change, Store};
-use crate::usage::Window;
+use crate::usage::UsageWindow;
 use ledger::credit::Money;
 use primitives::clock::{Instant, Now};
 use schema::{Account, FraudLimit, FraudPeriod, Name, Prefix, Tables};
@@ -17,37 +17,37 @@ use std::time::Duration;
 /// How long a dialled number counts towards sequential dialling.
 const SEQUENCE_SPAN: Duration = Duration::from_secs(15 * 60);
 /// The number of destinations per account beyond which further ones are widened to three digits.
-const EXACT_DESTINATIONS: usize = 1000;
+const MAX_EXACT_DESTINATIONS: usize = 1000;
 
 /// One account's recent calls on all nodes.
 #[derive(Debug, Default)]
-struct Counters {
-    groups: BTreeMap<(Name, FraudPeriod), Window>,
+struct AccountCounters {
+    groups: BTreeMap<(Name, FraudPeriod), UsageWindow>,
     /// The last hour per high-risk destination, and whether it is a premium one.
-    destinations: BTreeMap<(Prefix, bool), Window>,
+    destinations: BTreeMap<(Prefix, bool), UsageWindow>,
     /// Each node's latest counts, for their concurrent calls.
-    nodes: BTreeMap<u64, (Instant, Vec<Count>)>,
+    nodes: BTreeMap<u64, (Instant, Vec<ClassUsage>)>,
     numbers: VecDeque<(Instant, Prefix)>,
 }
 
-impl Counters {
+impl AccountCounters {
     /// Drops what is too old to count, and returns whether anything remains.
     fn expire(&mut self, now: Instant) -> bool {
         self.groups.retain(|_, window| window.expire(now));
         self.destinations.retain(|_, window| window.expire(now));
-        self.nodes.retain(|_, (at, _)| now.since(*at) <= CHANNELS_VALID);
+        self.nodes.retain(|_, (at, _)| now.since(*at) <= CHANNEL_COUNT_TTL);
         self.numbers.retain(|(at, _)| now.since(*at) <= SEQUENCE_SPAN);
         !self.groups.is_empty() || !self.destinations.is_empty()
     }
 
-    fn live(&self) -> impl Iterator<Item = (&Class, u64)> {
+    fn live(&self) -> impl Iterator<Item = (&LegClass, u64)> {
         self.nodes.values().flat_map(|(_, counts)| counts).map(|count| (&count.class, u64::from(count.channels)))
     }
 
     /// A finding for each threshold of `limit` that the account exceeds.
     fn exceeded(&self, account: &Account, limit: &FraudLimit) -> impl Iterator<Item = Finding> + use<> {
         let FraudLimit { group, per, .. } = limit;
-        let usage = self.groups.get(&(group.clone(), *per)).map(Window::total).unwrap_or_default();
+        let usage = self.groups.get(&(group.clone(), *per)).map(UsageWindow::total).unwrap_or_default();
         let channels = self.live().filter(|(class, _)| class.groups.contains(group)).map(|(_, up)| up).sum::<u64>();
         let over = |value: u64, most: u32, unit: u64| (most > 0 && value > u64::from(most) * unit).then_some(most);
         let finding = |value: &dyn Display, unit: &str, most: &dyn Display| Finding {
@@ -70,14 +70,14 @@ impl Counters {
         .flatten()
     }
 
-    fn high_risk(&self) -> Vec<Destination> {
+    fn high_risk(&self) -> Vec<DestinationUsage> {
         let mut channels = BTreeMap::<Prefix, u64>::new();
         for (class, up) in self.live() {
             if let Some(prefix) = class.destination {
                 *channels.entry(prefix).or_default() += up;
             }
         }
-        let destination = |(&(prefix, is_premium), window): (&(Prefix, bool), &Window)| Destination {
+        let destination = |(&(prefix, is_premium), window): (&(Prefix, bool), &UsageWindow)| DestinationUsage {
             prefix,
             is_premium,
             usage: window.total(),
@@ -105,7 +105,7 @@ impl Counters {
 /// The recent calls of all accounts that have counted legs. Its size is bounded by the accounts in the tables.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    accounts: BTreeMap<Name, Counters>,
+    accounts: BTreeMap<Name, AccountCounters>,
     /// The accounts with activity since the last check.
     active: BTreeSet<Name>,
 }
@@ -115,22 +115,26 @@ impl Monitor {
     pub fn add(&mut self, now: Instant, node: u64, activity: Activity) {
         let Activity { account, counts, numbers } = activity;
         let counters = self.accounts.entry(account.clone()).or_default();
-        for Count { class, usage, .. } in &counts {
+        for ClassUsage { class, usage, .. } in &counts {
             for group in &class.groups {
                 for per in [FraudPeriod::Hour, FraudPeriod::Day] {
-                    counters.groups.entry((group.clone(), per)).or_insert_with(|| Window::new(per)).add(now, *usage);
+                    counters
+                        .groups
+                        .entry((group.clone(), per))
+                        .or_insert_with(|| UsageWindow::new(per))
+                        .add(now, *usage);
                 }
             }
             if let Some(prefix) = class.destination {
                 let (all, exact) = (&mut counters.destinations, (prefix, class.is_premium));
-                let fits = all.len() < EXACT_DESTINATIONS || all.contains_key(&exact);
+                let fits = all.len() < MAX_EXACT_DESTINATIONS || all.contains_key(&exact);
                 let key = if fits { exact } else { (prefix.first(3), class.is_premium) };
-                all.entry(key).or_insert_with(|| Window::new(FraudPeriod::Hour)).add(now, *usage);
+                all.entry(key).or_insert_with(|| UsageWindow::new(FraudPeriod::Hour)).add(now, *usage);
             }
         }
         counters.nodes.insert(node, (now, counts));
         counters.numbers.extend(numbers.into_iter().map(|number| (now, number)));
-        counters.numbers.drain(..counters.numbers.len().saturating_sub(NUMBERS));
+        counters.numbers.drain(..counters.numbers.len().saturating_sub(MAX_TRACKED_NUMBERS));
         self.active.insert(account);
     }
 
@@ -162,11 +166,11 @@ impl Monitor {
         self.expire(now.mono);
         let enforced = store.incidents.values().filter(|incident| incident.is_enforced());
         let enforced: BTreeSet<&Name> = enforced.map(|incident| &incident.finding.account).collect();
-        let learnt = |(name, counters): (&Name, &Counters)| {
+        let learnt = |(name, counters): (&Name, &AccountCounters)| {
             let account = tables.accounts().get(name).filter(|_| !enforced.contains(name))?;
             let mut called = counters.high_risk();
             called.retain(|destination| destination.usage.talk_ms > 0);
-            let score = detectors::points(called.iter().map(Destination::capped_score).sum());
+            let score = detectors::points(called.iter().map(DestinationUsage::capped_score).sum());
             let costly =
                 detectors::points(called.iter().filter(|one| one.is_costly()).map(|one| one.usage.score).sum());
             let known = store.histories.get(name);

@@ -1,20 +1,20 @@
 //! The replicated state of fraud control: incidents and account histories. Every node applies the same changes.
 
-use crate::blocks::Blocks;
+use crate::blocks::BlockIndex;
 use crate::history::History;
-use crate::incident::{Finding, Incident, Stamp, Taken};
+use crate::incident::{ActionRecord, ActionStamp, Finding, Incident};
 use primitives::clock::Wall;
 use schema::{FraudAction, Name};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most incidents kept. The oldest closed one makes room for a new one.
-const INCIDENTS: usize = 10_000;
+const MAX_INCIDENTS: usize = 10_000;
 /// How long after an operator closes an incident the same threshold opens no new one. The calls that caused it stay in
 /// the hourly counts for that long.
-const GRACE_MS: u64 = 3_600_000;
+const REOPEN_GRACE_MS: u64 = 3_600_000;
 /// How long an incident that only alerts stays open.
-const ALERT_MS: u64 = 24 * 3_600_000;
+const ALERT_LIFETIME_MS: u64 = 24 * 3_600_000;
 
 /// A change of the [`Store`]. Applying one twice has the same result as applying it once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -36,7 +36,7 @@ pub enum Change {
         /// The action.
         action: FraudAction,
         /// The time and the operator.
-        stamp: Stamp,
+        stamp: ActionStamp,
     },
     /// Undoes an action. Undoing the alert closes the incident.
     Undo {
@@ -45,7 +45,7 @@ pub enum Change {
         /// The action.
         action: FraudAction,
         /// The time and the operator.
-        stamp: Stamp,
+        stamp: ActionStamp,
     },
     /// Replaces the histories of these accounts. `None` deletes one.
     Learn(Vec<(Name, Option<History>)>),
@@ -53,7 +53,7 @@ pub enum Change {
 
 /// The result of a [`Change`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum ChangeOutcome {
     /// The store is as the change requires.
     Done,
     /// There is no such incident.
@@ -66,7 +66,7 @@ pub enum Outcome {
 
 /// A record that a [`Change`] has written or deleted.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Key {
+pub enum RecordKey {
     /// The incident with this ID.
     Incident(u64),
     /// The history of this account.
@@ -84,21 +84,21 @@ pub struct Store {
 
 impl Store {
     /// Applies a change, and returns the records to write to disk.
-    pub fn apply(&mut self, change: &Change) -> (Outcome, Vec<Key>) {
+    pub fn apply(&mut self, change: &Change) -> (ChangeOutcome, Vec<RecordKey>) {
         match change {
             Change::Detect { finding, actions, at } => self.detect(finding, actions, *at),
             Change::Take { id, action, stamp } => self.update(*id, |incident| {
                 if !incident.is_open() {
-                    return Outcome::Closed;
+                    return ChangeOutcome::Closed;
                 }
                 if !incident.is_active(*action) {
-                    incident.actions.insert(*action, Taken { taken: stamp.clone(), undone: None });
+                    incident.actions.insert(*action, ActionRecord { taken: stamp.clone(), undone: None });
                 }
-                Outcome::Done
+                ChangeOutcome::Done
             }),
             Change::Undo { id, action, stamp } => self.update(*id, |incident| {
                 incident.undo(*action, stamp);
-                Outcome::Done
+                ChangeOutcome::Done
             }),
             Change::Learn(histories) => {
                 for (account, history) in histories {
@@ -107,28 +107,35 @@ impl Store {
                         None => self.histories.remove(account),
                     };
                 }
-                (Outcome::Done, histories.iter().map(|(account, _)| Key::History(account.clone())).collect())
+                (
+                    ChangeOutcome::Done,
+                    histories.iter().map(|(account, _)| RecordKey::History(account.clone())).collect(),
+                )
             }
         }
     }
 
-    fn update(&mut self, id: u64, change: impl FnOnce(&mut Incident) -> Outcome) -> (Outcome, Vec<Key>) {
-        let Some(incident) = self.incidents.get_mut(&id) else { return (Outcome::NotFound, Vec::new()) };
-        (change(incident), vec![Key::Incident(id)])
+    fn update(
+        &mut self,
+        id: u64,
+        change: impl FnOnce(&mut Incident) -> ChangeOutcome,
+    ) -> (ChangeOutcome, Vec<RecordKey>) {
+        let Some(incident) = self.incidents.get_mut(&id) else { return (ChangeOutcome::NotFound, Vec::new()) };
+        (change(incident), vec![RecordKey::Incident(id)])
     }
 
-    fn detect(&mut self, finding: &Finding, actions: &[FraudAction], at: Wall) -> (Outcome, Vec<Key>) {
+    fn detect(&mut self, finding: &Finding, actions: &[FraudAction], at: Wall) -> (ChangeOutcome, Vec<RecordKey>) {
         if !self.is_news(finding, actions, at) {
-            return (Outcome::Done, Vec::new());
+            return (ChangeOutcome::Done, Vec::new());
         }
         let next = self.incidents.last_key_value().map_or(1, |(id, _)| id + 1);
         let id = self.open(finding).map_or(next, |incident| incident.id);
-        let mut keys = vec![Key::Incident(id)];
-        if id == next && self.incidents.len() >= INCIDENTS {
+        let mut keys = vec![RecordKey::Incident(id)];
+        if id == next && self.incidents.len() >= MAX_INCIDENTS {
             let closed = self.incidents.values().find(|incident| !incident.is_open()).map(|incident| incident.id);
-            let Some(closed) = closed else { return (Outcome::Full, Vec::new()) };
+            let Some(closed) = closed else { return (ChangeOutcome::Full, Vec::new()) };
             self.incidents.remove(&closed);
-            keys.push(Key::Incident(closed));
+            keys.push(RecordKey::Incident(closed));
         }
         let opened = || Incident {
             id,
@@ -136,7 +143,7 @@ impl Store {
             actions: BTreeMap::new(),
         };
         self.incidents.entry(id).or_insert_with(opened).extend(&finding.destinations, actions, at);
-        (Outcome::Done, keys)
+        (ChangeOutcome::Done, keys)
     }
 
     /// The incidents of the finding's account and rule, the newest first. Only the newest can be open.
@@ -158,7 +165,7 @@ impl Store {
         let excuses = |incident: &Incident| {
             let closed = incident.actions.get(&FraudAction::Alert).and_then(|alert| alert.undone.as_ref());
             let thresholds = incident.finding.threshold.as_ref().zip(finding.threshold.as_ref());
-            closed.is_some_and(|closed| closed.by.is_some() && at.0 < closed.at.0.saturating_add(GRACE_MS))
+            closed.is_some_and(|closed| closed.by.is_some() && at.0 < closed.at.0.saturating_add(REOPEN_GRACE_MS))
                 && thresholds.is_none_or(|(then, now)| then == now)
         };
         !self.related(finding).any(excuses)
@@ -166,16 +173,16 @@ impl Store {
 
     /// The index of the incidents that block or end calls.
     #[must_use]
-    pub fn blocks(&self) -> Blocks {
-        Blocks::of(self.incidents.values())
+    pub fn blocks(&self) -> BlockIndex {
+        BlockIndex::of(self.incidents.values())
     }
 
     /// The changes that close old alerts, and that clean up after deleted accounts.
     #[must_use]
     pub fn expired(&self, at: Wall, exists: impl Fn(&str) -> bool) -> Vec<Change> {
-        let is_old = |incident: &Incident| !incident.is_enforced() && at.0 >= incident.changed().0 + ALERT_MS;
+        let is_old = |incident: &Incident| !incident.is_enforced() && at.0 >= incident.changed().0 + ALERT_LIFETIME_MS;
         let open = self.incidents.values().filter(|incident| incident.is_open());
-        let close = |id| Change::Undo { id, action: FraudAction::Alert, stamp: Stamp { at, by: None } };
+        let close = |id| Change::Undo { id, action: FraudAction::Alert, stamp: ActionStamp { at, by: None } };
         let closed = open.filter(|one| is_old(one) || !exists(&one.finding.account)).map(|one| close(one.id));
         let deleted = self.histories.keys().filter(|account| !exists(account));
         closed.chain(deleted.map(|account| Change::Learn(vec![(account.clone(), None)]))).collect()

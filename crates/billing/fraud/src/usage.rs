@@ -10,7 +10,7 @@ use std::ops::AddAssign;
 use std::time::Duration;
 
 /// The buckets per window. A bucket leaves the window as a whole, so a sum may be too low by that share, never too high.
-const BUCKETS: u32 = 60;
+const WINDOW_BUCKETS: u32 = 60;
 
 /// What some calls have added in some interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -47,13 +47,13 @@ impl Sum for Usage {
 
 /// The usage of the last hour or day.
 #[derive(Clone, Debug)]
-pub(crate) struct Window {
+pub(crate) struct UsageWindow {
     span: Duration,
     /// The start and the usage of each bucket that has any, oldest first.
     buckets: VecDeque<(Instant, Usage)>,
 }
 
-impl Window {
+impl UsageWindow {
     pub(crate) const fn new(period: FraudPeriod) -> Self {
         let hours = match period {
             FraudPeriod::Hour => 1,
@@ -65,7 +65,7 @@ impl Window {
     pub(crate) fn add(&mut self, now: Instant, usage: Usage) {
         self.expire(now);
         match self.buckets.back_mut() {
-            Some((start, bucket)) if now.since(*start) < self.span / BUCKETS => *bucket += usage,
+            Some((start, bucket)) if now.since(*start) < self.span / WINDOW_BUCKETS => *bucket += usage,
             Some(_) | None => self.buckets.push_back((now, usage)),
         }
     }
@@ -78,7 +78,7 @@ impl Window {
         !self.buckets.is_empty()
     }
 
-    /// The sum as of the last [`Window::expire`].
+    /// The sum as of the last [`UsageWindow::expire`].
     pub(crate) fn total(&self) -> Usage {
         self.buckets.iter().map(|(_, usage)| *usage).sum()
     }

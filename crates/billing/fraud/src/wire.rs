@@ -1,13 +1,13 @@
 //! A node's activity as the messages of `fraud.proto`.
 
-use crate::leg::Class;
-use crate::meter::{Activity, Count};
+use crate::leg::LegClass;
+use crate::meter::{Activity, ClassUsage};
 use crate::usage::Usage;
 use ledger::credit::Money;
 use proto::{Convert, FraudActivity, FraudClass, FraudUsage};
 
-proto::convert!(Count, FraudCount);
-proto::convert_required!(Class, FraudClass);
+proto::convert!(ClassUsage, FraudCount);
+proto::convert_required!(LegClass, FraudClass);
 proto::convert_required!(Usage, FraudUsage);
 
 impl Convert<FraudActivity> for Activity {
@@ -22,7 +22,7 @@ impl Convert<FraudActivity> for Activity {
     }
 }
 
-impl Convert<FraudClass> for Class {
+impl Convert<FraudClass> for LegClass {
     fn into_wire(self) -> FraudClass {
         let destination = self.destination.map(|prefix| prefix.to_string());
         FraudClass { groups: self.groups.into_wire(), destination, is_premium: self.is_premium }

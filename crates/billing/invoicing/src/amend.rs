@@ -2,16 +2,16 @@
 //!
 //! They are computed from the stored lines, so they need no CDRs, and each changes the balance by its total.
 
+use crate::draft::{DraftDocument, DraftLine, prorate, stored};
 use crate::error::Error;
-use crate::history::{Body, Correction, History};
+use crate::history::{BillingHistory, Correction, RecordBody};
 use crate::input;
 use crate::invoice::Invoice;
 use crate::period::Period;
 use crate::rerate::RerateOptions;
-use crate::sheet::{Line, Sheet, prorate, stored};
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use ledger::credit::{Day, Money};
-use ledger::{Change, Item, LedgerEntry};
+use ledger::{Change, EntryKind, LedgerEntry};
 use schema::{Name, Supply};
 use std::collections::BTreeMap;
 
@@ -35,26 +35,32 @@ pub enum Amendment {
 
 /// The result of an [`Amendment`].
 #[derive(Debug, Default)]
-pub struct Amended {
+pub struct AmendmentResult {
     /// Its documents. Those that are still to be issued have no number.
     pub documents: Vec<Invoice>,
     /// The changes that issue them, in order.
     pub changes: Vec<Change>,
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// Corrects an invoice. Repeating it returns the same documents and no changes.
     ///
     /// # Errors
     /// The request is invalid, or the document cannot be corrected in this way.
-    pub fn amend(&self, number: &str, amendment: &Amendment, reason: &str, token: &str) -> Result<Amended, Error> {
+    pub fn amend(
+        &self,
+        number: &str,
+        amendment: &Amendment,
+        reason: &str,
+        token: &str,
+    ) -> Result<AmendmentResult, Error> {
         let reason = input::text("reason", reason)?;
         let invoice = self.history.documents().find(|it| it.number == number && !it.is_credit_note());
         let invoice = invoice.ok_or_else(|| Error::NotAnInvoice(number.to_owned()))?;
-        let body = Body { token: token.to_owned(), ..Body::default() };
-        let mut writer = Writer::new(self);
+        let body = RecordBody { token: token.to_owned(), ..RecordBody::default() };
+        let mut writer = AmendmentWriter::new(self);
         if let Amendment::Credit { amount, line, reference } = amendment {
-            let body = Body { reference: Some(input::text("reference", reference)?), ..body };
+            let body = RecordBody { reference: Some(input::text("reference", reference)?), ..body };
             writer.credit(invoice, (input::amount(amount, 1, self.account.currency)?, *line), &reason, body)?;
         } else {
             writer.cancel(invoice, reason, body.clone())?;
@@ -82,30 +88,31 @@ impl Billing<'_> {
             let invoice = self.history.current(original);
             corrected.extend((!parts.is_empty()).then_some(invoice));
             for ((days, supply), amount) in parts {
-                let is_affected = |line: &Line| {
+                let is_affected = |line: &DraftLine| {
                     line.text.kind == "calls" && line.class.days == days && Some(line.class.supply) == supply
                 };
                 let shares = shares(&self.uncancelled(invoice)?, invoice, is_affected, ("adjustment", &reason), amount);
-                lines.extend(shares.into_iter().map(|line| Line { batch: corrected.len(), ..line }));
+                lines.extend(shares.into_iter().map(|line| DraftLine { batch: corrected.len(), ..line }));
             }
         }
-        let body = Body { rerated, token: options.token.clone(), ..Body::default() };
+        let body = RecordBody { rerated, token: options.token.clone(), ..RecordBody::default() };
         if difference < Money::ZERO && body.rerated.iter().all(|it| self.history.covering(it.day).is_some()) {
-            let (mut writer, sheet) = (Writer::new(self), Sheet { currency: self.account.currency, lines });
+            let (mut writer, sheet) =
+                (AmendmentWriter::new(self), DraftDocument { currency: self.account.currency, lines });
             writer.credit_note(&corrected, options.period, &sheet, None, body)?;
             return Ok((Invoice::CREDIT_NOTE, writer.amended.changes.remove(0)));
         }
         // It is dated with its last call, so that the invoice for those calls has it if that is still to come.
         let is_open = |day: &Day| self.first_day() <= Some(*day) && self.history.closed_through() < Some(*day);
         let day = body.rerated.last().map(|it| it.day).filter(is_open).unwrap_or(self.today());
-        let (id, item) = (format!("rerating-{}", self.history.sequence()), Item::Adjustment { reason });
+        let (id, item) = (format!("rerating-{}", self.history.sequence()), EntryKind::Adjustment { reason });
         let (book, amount) = (self.side.book_name(&self.account.name), Money::ZERO - difference);
         let entry = LedgerEntry { account: book.clone(), day, id, at: Some(self.now.0), amount, item };
         Ok(("adjustment", self.history.append(&book, None, &body, vec![entry])))
     }
 
     /// What is left of an invoice that is not cancelled.
-    fn uncancelled(&self, invoice: &Invoice) -> Result<Sheet, Error> {
+    fn uncancelled(&self, invoice: &Invoice) -> Result<DraftDocument, Error> {
         match self.history.cancellation(invoice) {
             Some(_) => Err(Error::Cancelled(invoice.number.clone())),
             None => self.history.remainder(invoice),
@@ -115,15 +122,16 @@ impl Billing<'_> {
 
 /// Lines that correct an invoice by `amount`, taxed like its affected lines in proportion, or like all if none is.
 fn shares(
-    sheet: &Sheet,
+    sheet: &DraftDocument,
     invoice: &Invoice,
-    is_affected: impl Fn(&Line) -> bool,
+    is_affected: impl Fn(&DraftLine) -> bool,
     (kind, reason): (&str, &str),
     amount: Money,
-) -> Vec<Line> {
+) -> Vec<DraftLine> {
     let is_any = sheet.lines.iter().any(&is_affected);
-    let lines: Vec<&Line> = sheet.lines.iter().filter(|line| !is_any || is_affected(line)).collect();
-    let is_alike = |one: &Line, other: &Line| one.taxes == other.taxes && one.class.supply == other.class.supply;
+    let lines: Vec<&DraftLine> = sheet.lines.iter().filter(|line| !is_any || is_affected(line)).collect();
+    let is_alike =
+        |one: &DraftLine, other: &DraftLine| one.taxes == other.taxes && one.class.supply == other.class.supply;
     let weights = lines.iter().filter_map(|line| Some((lines.iter().position(|it| is_alike(it, line))?, line.exact)));
     let line = |(at, share): (usize, Money)| {
         let class = lines.get(at)?.class;
@@ -134,7 +142,7 @@ fn shares(
         } else {
             class.describe(reason)
         };
-        let mut line = Line::new(kind, text, class, share);
+        let mut line = DraftLine::new(kind, text, class, share);
         (line.taxes, line.text.corrects) = (lines[at].taxes.clone(), Some(invoice.number.clone()));
         Some(line)
     };
@@ -146,16 +154,16 @@ fn period_of(invoice: &Invoice) -> Result<Period, Error> {
 }
 
 /// Writes documents that follow each other.
-struct Writer<'a> {
-    billing: &'a Billing<'a>,
+struct AmendmentWriter<'a> {
+    billing: &'a AccountSnapshot<'a>,
     /// The account's history with the documents so far.
-    history: History,
-    amended: Amended,
+    history: BillingHistory,
+    amended: AmendmentResult,
 }
 
-impl<'a> Writer<'a> {
-    fn new(billing: &'a Billing<'a>) -> Self {
-        Self { billing, history: billing.history.clone(), amended: Amended::default() }
+impl<'a> AmendmentWriter<'a> {
+    fn new(billing: &'a AccountSnapshot<'a>) -> Self {
+        Self { billing, history: billing.history.clone(), amended: AmendmentResult::default() }
     }
 
     fn credit(
@@ -163,7 +171,7 @@ impl<'a> Writer<'a> {
         invoice: &Invoice,
         (amount, line): (Money, Option<usize>),
         reason: &str,
-        body: Body,
+        body: RecordBody,
     ) -> Result<(), Error> {
         let (billing, number, net) = (self.billing, &invoice.number, Money::ZERO - amount);
         if let Some(reference) = &body.reference
@@ -195,7 +203,7 @@ impl<'a> Writer<'a> {
         self.credit_note(&[invoice], period_of(invoice)?, &sheet, None, body)
     }
 
-    fn cancel(&mut self, invoice: &Invoice, reason: String, body: Body) -> Result<(), Error> {
+    fn cancel(&mut self, invoice: &Invoice, reason: String, body: RecordBody) -> Result<(), Error> {
         if let Some(note) = self.history.cancellation(invoice) {
             self.amended.documents.push(note.clone());
             return Ok(());
@@ -204,23 +212,23 @@ impl<'a> Writer<'a> {
         for line in &mut sheet.lines {
             (line.exact, line.text.corrects) = (Money::ZERO - line.exact, Some(invoice.number.clone()));
         }
-        let body = Body { cancels: Some(invoice.number.clone()), ..body };
+        let body = RecordBody { cancels: Some(invoice.number.clone()), ..body };
         self.credit_note(&[invoice], period_of(invoice)?, &sheet, Some(reason), body)
     }
 
-    fn replace(&mut self, invoice: &Invoice, body: Body) -> Result<(), Error> {
+    fn replace(&mut self, invoice: &Invoice, body: RecordBody) -> Result<(), Error> {
         if let Some(replacement) = self.history.replacement(invoice) {
             self.amended.documents.push(replacement.clone());
             return Ok(());
         }
         let (billing, period) = (self.billing, period_of(invoice)?);
-        let (parties, Sheet { currency, mut lines }) = (billing.parties()?, self.history.remainder(invoice)?);
+        let (parties, DraftDocument { currency, mut lines }) = (billing.parties()?, self.history.remainder(invoice)?);
         lines.iter_mut().for_each(|line| line.text.corrects = None);
-        let sheet = Sheet::taxed(currency, lines, &parties.schedule());
+        let sheet = DraftDocument::taxed(currency, lines, &parties.schedule());
         let (replaces, timezone) = (Some(invoice.number.clone()), invoice.timezone.clone());
         let mut new = Invoice { replaces, timezone, ..billing.write_invoice(period, &sheet)? };
         let reissued = self.history.covering(period.last).map(|(_, billed)| billed.clone());
-        let body = Body { invoice: Some(new.clone()), reissued, ..body };
+        let body = RecordBody { invoice: Some(new.clone()), reissued, ..body };
         new.prepaid = self.history.with(&body).prepaid(&billing.entries)?.map(|paid| billing.shown(paid));
         self.issue(new, parties.seller.series.clone(), &sheet, body)
     }
@@ -230,9 +238,9 @@ impl<'a> Writer<'a> {
         &mut self,
         corrected: &[&Invoice],
         period: Period,
-        sheet: &Sheet,
+        sheet: &DraftDocument,
         reason: Option<String>,
-        body: Body,
+        body: RecordBody,
     ) -> Result<(), Error> {
         let terms = |it: &Invoice| {
             let rate = it.seller_tax.as_ref().map(|tax| tax.rate.clone());
@@ -268,13 +276,13 @@ impl<'a> Writer<'a> {
         self.issue(sheet.fill(heading, exchange), series, sheet, body)
     }
 
-    fn issue(&mut self, document: Invoice, series: Name, sheet: &Sheet, body: Body) -> Result<(), Error> {
+    fn issue(&mut self, document: Invoice, series: Name, sheet: &DraftDocument, body: RecordBody) -> Result<(), Error> {
         let (account, when) = (self.billing.account, (self.billing.today(), self.billing.now.0));
         if sheet.currency != account.currency {
             return Err(Error::OtherCurrency);
         }
         let entries = sheet.entries(&account.name, self.history.sequence(), when, Money::ZERO - sheet.exact());
-        let body = Body { invoice: Some(document.clone()), ..body };
+        let body = RecordBody { invoice: Some(document.clone()), ..body };
         self.amended.changes.push(self.history.append(&account.name, Some(series), &body, entries));
         self.amended.documents.push(document);
         self.history = self.history.with(&body);

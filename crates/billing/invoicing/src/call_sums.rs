@@ -1,10 +1,10 @@
 //! Sums an account's calls into the lines of an invoice.
 
-use crate::calls::{Calls, Usage, country, label};
+use crate::calls::{ChargeReader, Usage, country, label};
+use crate::draft::DraftLine;
 use crate::invoice::InvoiceUnit;
 use crate::period::Period;
-use crate::sheet::Line;
-use crate::tax::{Class, Split};
+use crate::tax::{TaxClass, TaxSplit};
 use cdr::Cdr;
 use ledger::credit::Money;
 use primitives::clock::Wall;
@@ -19,43 +19,43 @@ const MAX_CALL_LINES: usize = 5_000;
 
 /// What has a line of its own. Calls get the finest detail that stays within [`MAX_CALL_LINES`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Detail {
+enum LineDetail {
     Rate,
     Destination,
     Country,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Group {
+pub(crate) struct CallGroupKey {
     pub(crate) label: Box<str>,
-    class: Class,
+    class: TaxClass,
     /// The price per minute in the account's currency; `None` for several.
     pub(crate) rate: Option<Decimal>,
     country: Option<Country>,
     is_inbound: bool,
 }
 
-impl Group {
-    fn reduced_to(self, detail: Detail) -> Self {
+impl CallGroupKey {
+    fn reduced_to(self, detail: LineDetail) -> Self {
         let label = match (detail, self.country) {
-            (Detail::Rate, _) => return self,
-            (Detail::Destination, _) => self.label,
-            (Detail::Country, _) if self.is_inbound => "Inbound calls".into(),
-            (Detail::Country, Some(country)) => format!("Calls to {}", country.name()).into(),
-            (Detail::Country, None) => "Calls to global networks and short codes".into(),
+            (LineDetail::Rate, _) => return self,
+            (LineDetail::Destination, _) => self.label,
+            (LineDetail::Country, _) if self.is_inbound => "Inbound calls".into(),
+            (LineDetail::Country, Some(country)) => format!("Calls to {}", country.name()).into(),
+            (LineDetail::Country, None) => "Calls to global networks and short codes".into(),
         };
         Self { label, rate: None, ..self }
     }
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Sum {
+struct CallGroupSum {
     usage: Usage,
     /// The charges that continue a call that is already counted.
     continued: u64,
 }
 
-impl AddAssign for Sum {
+impl AddAssign for CallGroupSum {
     fn add_assign(&mut self, more: Self) {
         self.usage += more.usage;
         self.continued += more.continued;
@@ -64,43 +64,45 @@ impl AddAssign for Sum {
 
 /// The calls that an invoice covers, and how it divides them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Scope {
+pub(crate) struct CallScope {
     pub(crate) currency: Currency,
     pub(crate) period: Period,
     pub(crate) span: Range<Wall>,
-    pub(crate) split: Split,
+    pub(crate) split: TaxSplit,
 }
 
 /// The sums of one account's calls, as far as they have been read.
 #[derive(Clone, Debug)]
 pub struct CallSums {
-    pub(crate) scope: Scope,
+    pub(crate) scope: CallScope,
     /// The part of the scope's span that has been read.
     pub(crate) read: Range<Wall>,
-    groups: BTreeMap<Group, Sum>,
-    detail: Detail,
+    groups: BTreeMap<CallGroupKey, CallGroupSum>,
+    detail: LineDetail,
     /// The charges of the calls that each bundle covers.
-    pub(crate) bundled: BTreeMap<(String, Class), Money>,
+    pub(crate) bundled: BTreeMap<(String, TaxClass), Money>,
     /// The number of answered outbound calls without a price.
     pub(crate) unpriced: u64,
 }
 
 impl CallSums {
-    pub(crate) fn new(scope: Scope) -> Self {
+    pub(crate) fn new(scope: CallScope) -> Self {
         let read = scope.span.start..scope.span.start;
-        Self { scope, read, groups: BTreeMap::new(), detail: Detail::Rate, bundled: BTreeMap::new(), unpriced: 0 }
+        Self { scope, read, groups: BTreeMap::new(), detail: LineDetail::Rate, bundled: BTreeMap::new(), unpriced: 0 }
     }
 
-    pub(crate) fn add(&mut self, calls: &Calls<'_>, row: &Cdr) {
+    pub(crate) fn add(&mut self, calls: &ChargeReader<'_>, row: &Cdr) {
         self.unpriced += u64::from(calls.lacks_price(row));
         for (charge, usage) in calls.charges(row) {
             let class = self.scope.split.class(self.scope.period, row.ended(), &charge);
             let (label, rate) = (label(&charge).into(), Some(calls.rate(row, &charge)));
-            let group = Group { label, class, rate, country: country(&charge), is_inbound: charge.role.is_inbound() };
+            let group =
+                CallGroupKey { label, class, rate, country: country(&charge), is_inbound: charge.role.is_inbound() };
             *self.groups.entry(group.reduced_to(self.detail)).or_default() +=
-                Sum { usage, continued: (charge.is_continued() && !row.is_correction()).into() };
-            while self.groups.len() > MAX_CALL_LINES && self.detail != Detail::Country {
-                self.detail = if self.detail == Detail::Rate { Detail::Destination } else { Detail::Country };
+                CallGroupSum { usage, continued: (charge.is_continued() && !row.is_correction()).into() };
+            while self.groups.len() > MAX_CALL_LINES && self.detail != LineDetail::Country {
+                self.detail =
+                    if self.detail == LineDetail::Rate { LineDetail::Destination } else { LineDetail::Country };
                 self.groups = self.merged(|group| group.reduced_to(self.detail));
             }
             if let Some(bundle) = charge.bundle() {
@@ -110,7 +112,7 @@ impl CallSums {
     }
 
     /// Reads the rest of the span.
-    pub(crate) fn complete(mut self, calls: &Calls<'_>) -> Result<Self, cdr::Error> {
+    pub(crate) fn complete(mut self, calls: &ChargeReader<'_>) -> Result<Self, cdr::Error> {
         let span = self.scope.span.clone();
         for rest in [span.start..self.read.start, self.read.end..span.end].iter().filter(|rest| !rest.is_empty()) {
             calls.scan_answered(rest, |row| {
@@ -121,8 +123,8 @@ impl CallSums {
         Ok(Self { read: span, ..self })
     }
 
-    pub(crate) fn by_class(&self) -> BTreeMap<Class, Usage> {
-        let mut classes = BTreeMap::<Class, Usage>::new();
+    pub(crate) fn by_class(&self) -> BTreeMap<TaxClass, Usage> {
+        let mut classes = BTreeMap::<TaxClass, Usage>::new();
         for (group, sum) in &self.groups {
             *classes.entry(group.class).or_default() += sum.usage;
         }
@@ -133,8 +135,8 @@ impl CallSums {
         sum_of(self.groups.values().map(|sum| sum.usage))
     }
 
-    fn merged(&self, coarser: impl Fn(Group) -> Group) -> BTreeMap<Group, Sum> {
-        let mut merged = BTreeMap::<Group, Sum>::new();
+    fn merged(&self, coarser: impl Fn(CallGroupKey) -> CallGroupKey) -> BTreeMap<CallGroupKey, CallGroupSum> {
+        let mut merged = BTreeMap::<CallGroupKey, CallGroupSum>::new();
         for (group, sum) in &self.groups {
             *merged.entry(coarser(group.clone())).or_default() += *sum;
         }
@@ -142,8 +144,8 @@ impl CallSums {
     }
 
     /// The calls by destination, rate and class, the dearest first.
-    pub(crate) fn destinations(&self) -> Vec<(Group, Usage)> {
-        let groups = self.merged(|group| Group { country: None, ..group }).into_iter();
+    pub(crate) fn destinations(&self) -> Vec<(CallGroupKey, Usage)> {
+        let groups = self.merged(|group| CallGroupKey { country: None, ..group }).into_iter();
         let mut all = Vec::from_iter(
             groups.map(|(group, sum)| (group, Usage { calls: sum.usage.calls - sum.continued, ..sum.usage })),
         );
@@ -152,8 +154,9 @@ impl CallSums {
     }
 
     /// A line for each of [`Self::destinations`].
-    pub(crate) fn lines(&self) -> Vec<Line> {
-        let line = |(group, usage): (Group, Usage)| call_line("calls", &group.label, group.class, usage, group.rate);
+    pub(crate) fn lines(&self) -> Vec<DraftLine> {
+        let line =
+            |(group, usage): (CallGroupKey, Usage)| call_line("calls", &group.label, group.class, usage, group.rate);
         self.destinations().into_iter().map(line).collect()
     }
 }
@@ -164,8 +167,8 @@ pub(crate) fn sum_of(parts: impl Iterator<Item = Usage>) -> Usage {
     sum
 }
 
-pub(crate) fn call_line(kind: &str, label: &str, class: Class, usage: Usage, rate: Option<Decimal>) -> Line {
-    let mut line = Line::new(kind, class.describe(label), class, usage.amount);
+pub(crate) fn call_line(kind: &str, label: &str, class: TaxClass, usage: Usage, rate: Option<Decimal>) -> DraftLine {
+    let mut line = DraftLine::new(kind, class.describe(label), class, usage.amount);
     (line.text.calls, line.text.billed_seconds) = (Some(usage.calls), Some(usage.seconds));
     if usage.seconds == 0 || rate == Some(Decimal::ZERO) && usage.amount != Money::ZERO {
         line.counting(usage.calls.into(), InvoiceUnit::Call, None)

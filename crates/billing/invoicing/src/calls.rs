@@ -10,14 +10,14 @@ use std::ops::{AddAssign, Range, Sub};
 
 /// Which of an account's two balances is meant.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Side {
+pub enum BalanceSide {
     /// The one for the calls that it pays.
     Customer,
     /// The one for the calls that it carries.
     Vendor,
 }
 
-impl Side {
+impl BalanceSide {
     /// The name under which the ledger keeps this balance, its entries and its billing records.
     #[must_use]
     pub fn book_name(self, account: &str) -> schema::Name {
@@ -80,15 +80,15 @@ pub(crate) fn country(charge: &Charge) -> Option<schema::Country> {
 
 /// The calls that are charged to one balance.
 #[derive(Clone, Copy)]
-pub(crate) struct Calls<'a> {
+pub(crate) struct ChargeReader<'a> {
     pub(crate) store: &'a dyn Store,
     pub(crate) tables: &'a Tables,
     pub(crate) account: &'a str,
     pub(crate) currency: Currency,
-    pub(crate) side: Side,
+    pub(crate) side: BalanceSide,
 }
 
-impl Calls<'_> {
+impl ChargeReader<'_> {
     /// The exchange rate from `currency` to the account's for a charge. It comes from the tables only if the charge
     /// is of an older release, or is re-rated in another currency.
     pub(crate) fn exchange_rate(&self, row: &Cdr, charge: &Charge, currency: &str) -> Decimal {
@@ -103,8 +103,8 @@ impl Calls<'_> {
     /// Whether a row is an answered outbound call that should have been charged to the balance.
     pub(crate) fn lacks_price(&self, row: &Cdr) -> bool {
         match self.side {
-            Side::Customer => row.customer() == self.account && row.is_unpriced(),
-            Side::Vendor => {
+            BalanceSide::Customer => row.customer() == self.account && row.is_unpriced(),
+            BalanceSide::Vendor => {
                 row.get(Column::EgressAccount) == self.account
                     && row.get(Column::BuyAmount).is_empty()
                     && matches!(row.get(Column::Direction), "outbound" | "forwarded")
@@ -132,15 +132,16 @@ impl Calls<'_> {
         span: &Range<Wall>,
         visit: impl FnMut(&Cdr) -> Result<(), E>,
     ) -> Result<(), E> {
-        let on = |side: Side| (self.side == side).then(|| self.account.to_owned());
-        let (since, until, payer, vendor) = (Some(span.start), Some(span.end), on(Side::Customer), on(Side::Vendor));
+        let on = |side: BalanceSide| (self.side == side).then(|| self.account.to_owned());
+        let (since, until, payer, vendor) =
+            (Some(span.start), Some(span.end), on(BalanceSide::Customer), on(BalanceSide::Vendor));
         let filter = Filter { since, until, payer, vendor, outcome: Some(Outcome::Answered), ..Filter::default() };
         cdr::scan(self.store, filter, visit)
     }
 
     /// The charges of a row that go to the balance, each with its amount in the account's currency.
     pub(crate) fn charges(&self, row: &Cdr) -> impl Iterator<Item = (Charge, Usage)> {
-        let pays = self.side == Side::Customer;
+        let pays = self.side == BalanceSide::Customer;
         let all = row.other_charges().into_iter().chain(if pays { row.sell_charge() } else { row.buy_charge() });
         all.filter(move |charge| charge.account == self.account && charge.pays() == pays).map(move |charge| {
             let amount = match charge.terms {
@@ -161,12 +162,12 @@ impl Calls<'_> {
         if span.is_empty() {
             return Ok(sum);
         }
-        let party = if self.side == Side::Customer { Dimension::Payer } else { Dimension::Vendor };
+        let party = if self.side == BalanceSide::Customer { Dimension::Payer } else { Dimension::Vendor };
         let usage = |Group { measures, .. }: &Group| match self.side {
-            Side::Customer => {
+            BalanceSide::Customer => {
                 Usage { calls: measures.charges, seconds: measures.billed_seconds, amount: Money(measures.revenue.0) }
             }
-            Side::Vendor => Usage { amount: Money(measures.owed.0), ..Usage::default() },
+            BalanceSide::Vendor => Usage { amount: Money(measures.owed.0), ..Usage::default() },
         };
         let (only, by) = (vec![(party, self.account.to_owned())], vec![Dimension::Currency]);
         let query = TotalsQuery { since: span.start, until: span.end, only, by, ..TotalsQuery::default() };

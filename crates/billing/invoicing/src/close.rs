@@ -1,21 +1,21 @@
 //! Closes a period by writing its invoice.
 
-use crate::call_sums::{CallSums, Scope};
+use crate::call_sums::{CallScope, CallSums};
+use crate::draft::DraftDocument;
 use crate::entry_lines::key_of;
 use crate::error::Error;
-use crate::history::{Billed, Body};
+use crate::history::{BilledAmounts, RecordBody};
 use crate::invoice::{AccountSummary, Invoice};
 use crate::late::LateCalls;
 use crate::period::Period;
-use crate::sheet::Sheet;
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use crate::tax::day_of;
 use ledger::Change;
 use ledger::credit::{Day, Money};
 
 /// The result of a request to close a period.
 #[derive(Debug)]
-pub enum Closing {
+pub enum CloseOutcome {
     /// This invoice already covers the period's last day, and nothing is left to invoice before it.
     Closed(Box<Invoice>),
     /// There is nothing to invoice, so the period stays open.
@@ -24,7 +24,7 @@ pub enum Closing {
     Draft(Box<Invoice>, Box<Change>),
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// The day before which the account was invoiced elsewhere.
     pub(crate) fn first_day(&self) -> Option<Day> {
         self.account.invoice.as_ref()?.first_day.map(day_of)
@@ -42,7 +42,7 @@ impl Billing<'_> {
         (first.max(period.first) <= last).then_some(Period { first, last })
     }
 
-    fn scope(&self, period: Period) -> Scope {
+    fn scope(&self, period: Period) -> CallScope {
         let period = self.open_days(period).unwrap_or(period);
         let mut span = self.span(period);
         // Adjacent invoices meet at one instant, even if the time zone has changed between them.
@@ -54,7 +54,7 @@ impl Billing<'_> {
             }
         }
         let split = self.parties().map(|parties| parties.schedule().split(period, &self.calendar()));
-        Scope { currency: self.account.currency, period, span, split: split.unwrap_or_default() }
+        CallScope { currency: self.account.currency, period, span, split: split.unwrap_or_default() }
     }
 
     /// The empty sums that a [`survey`](crate::survey) fills for closing `period`.
@@ -91,7 +91,7 @@ impl Billing<'_> {
     ///
     /// # Errors
     /// The period is not over or not completely stored, or the account is not set up for invoices.
-    pub fn close(&self, period: Period, token: &str) -> Result<Closing, Error> {
+    pub fn close(&self, period: Period, token: &str) -> Result<CloseOutcome, Error> {
         self.close_with(period, &self.read_calls(period, None)?, token)
     }
 
@@ -99,20 +99,22 @@ impl Billing<'_> {
     ///
     /// # Errors
     /// The store failed, or the account is not set up for invoices.
-    pub fn close_with(&self, period: Period, sums: &CallSums, token: &str) -> Result<Closing, Error> {
+    pub fn close_with(&self, period: Period, sums: &CallSums, token: &str) -> Result<CloseOutcome, Error> {
         if self.open_days(period).is_some()
             && let Some(draft) = self.draft(sums, token)?
         {
             return Ok(draft);
         }
         let closed = self.history.covering(period.last);
-        Ok(closed.map_or(Closing::Empty, |(invoice, _)| Closing::Closed(self.history.current(invoice).clone().into())))
+        Ok(closed.map_or(CloseOutcome::Empty, |(invoice, _)| {
+            CloseOutcome::Closed(self.history.current(invoice).clone().into())
+        }))
     }
 
     /// The previous balance, payments, credit notes and the amount that is not itemised, in whole minor units. Their
     /// running sum is rounded, so that they still add up to the rounded closing balance.
     fn summary(&self, parts: [Money; 4], total: Money) -> AccountSummary {
-        let unit = 10_i64.pow(rating::PLACES - ledger::places(self.account.currency));
+        let unit = 10_i64.pow(rating::AMOUNT_DECIMALS - ledger::places(self.account.currency));
         let (mut exact, mut rounded) = (Money::ZERO, Money::ZERO);
         let [previous_balance, payments, credit_notes, not_itemised] = parts.map(|part| {
             let before = rounded;
@@ -130,8 +132,8 @@ impl Billing<'_> {
         }
     }
 
-    fn draft(&self, sums: &CallSums, token: &str) -> Result<Option<Closing>, Error> {
-        let (parties, Scope { currency, period, span, split }) = (self.parties()?, sums.scope.clone());
+    fn draft(&self, sums: &CallSums, token: &str) -> Result<Option<CloseOutcome>, Error> {
+        let (parties, CallScope { currency, period, span, split }) = (self.parties()?, sums.scope.clone());
         let newest = self.history.invoices().next_back().map(|(_, billed)| billed);
         // An invoice for days before a later invoice has only its own days, and leaves late charges to the next one.
         let is_backfill = newest.is_some_and(|billed| billed.period > period);
@@ -139,7 +141,8 @@ impl Billing<'_> {
         let classes: Vec<_> = sums.by_class().into_iter().chain(late.classes).collect();
         let is_due = |day| period.contains(day) || !is_backfill && self.history.covering(day).is_some();
         let mut taken = self.take_entries(is_due, sums, &classes);
-        let sheet = Sheet::taxed(currency, [sums.lines(), late.lines, taken.lines].concat(), &parties.schedule());
+        let sheet =
+            DraftDocument::taxed(currency, [sums.lines(), late.lines, taken.lines].concat(), &parties.schedule());
         if sheet.lines.is_empty() {
             return Ok(None);
         }
@@ -158,7 +161,7 @@ impl Billing<'_> {
         }
         let (calls, late, entries) = (sums.total(), late.periods, taken.entries);
         let previous_balance = Some(opening);
-        let billed = Some(Billed {
+        let billed = Some(BilledAmounts {
             period,
             span,
             calls,
@@ -171,11 +174,16 @@ impl Billing<'_> {
             classes,
         });
         let (billed, backfilled) = if is_backfill { (None, billed) } else { (billed, None) };
-        let mut body =
-            Body { invoice: Some(invoice.clone()), billed, backfilled, token: token.to_owned(), ..Body::default() };
+        let mut body = RecordBody {
+            invoice: Some(invoice.clone()),
+            billed,
+            backfilled,
+            token: token.to_owned(),
+            ..RecordBody::default()
+        };
         invoice.prepaid = self.history.with(&body).prepaid(&self.entries)?.map(|paid| self.shown(paid));
         body.invoice = Some(invoice.clone());
         let change = self.history.append(&self.account.name, Some(parties.seller.series.clone()), &body, posted);
-        Ok(Some(Closing::Draft(Box::new(invoice), Box::new(change))))
+        Ok(Some(CloseOutcome::Draft(Box::new(invoice), Box::new(change))))
     }
 }

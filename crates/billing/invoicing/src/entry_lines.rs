@@ -2,32 +2,32 @@
 
 use crate::call_sums::CallSums;
 use crate::calls::Usage;
+use crate::draft::{DraftLine, prorate};
 use crate::history::EntryKey;
 use crate::invoice::InvoiceUnit;
 use crate::period::Period;
-use crate::sheet::{Line, prorate};
-use crate::snapshot::Billing;
-use crate::tax::Class;
+use crate::snapshot::AccountSnapshot;
+use crate::tax::TaxClass;
 use ledger::credit::{Day, Money};
-use ledger::{Item, LedgerEntry};
+use ledger::{EntryKind, LedgerEntry};
 use rust_decimal::Decimal;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{FeeUnit, Supply};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The most DIDs that the line of a fee names.
-const MAX_NUMBERS: usize = 50;
+const MAX_LISTED_DIDS: usize = 50;
 
 /// The entries that an invoice takes up.
 #[derive(Default)]
-pub(crate) struct Taken {
+pub(crate) struct InvoicedEntries {
     pub(crate) entries: Vec<(EntryKey, Money)>,
-    pub(crate) lines: Vec<Line>,
+    pub(crate) lines: Vec<DraftLine>,
     pub(crate) payments: Money,
     pub(crate) credit_notes: Money,
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// The entries of some days, each with the part of its amount that no invoice has taken up.
     pub(crate) fn open_entries(&self, is_due: impl Fn(Day) -> bool) -> Vec<(&LedgerEntry, Money)> {
         let mut invoiced = BTreeMap::<&EntryKey, Money>::new();
@@ -44,34 +44,35 @@ impl Billing<'_> {
         &self,
         is_due: impl Fn(Day) -> bool,
         sums: &CallSums,
-        calls: &[(Class, Usage)],
-    ) -> Taken {
-        let (scope, mut taken, mut named) = (&sums.scope, Taken::default(), BTreeSet::new());
+        calls: &[(TaxClass, Usage)],
+    ) -> InvoicedEntries {
+        let (scope, mut taken, mut named) = (&sums.scope, InvoicedEntries::default(), BTreeSet::new());
         let spread = |kind: &str, text: &str, days: Period, owed: Money, mut weights: Vec<(Supply, Money)>| {
             if weights.is_empty() {
                 weights.extend(calls.iter().map(|(class, usage)| (class.supply, usage.amount)));
             }
             let shares = prorate(owed, scope.currency, weights, scope.split.unknown()).into_iter();
-            let shares = shares.map(|(supply, share)| (Class { days, supply }, share));
-            shares.map(|(class, share)| Line::new(kind, class.describe(text), class, share)).collect::<Vec<_>>()
+            let shares = shares.map(|(supply, share)| (TaxClass { days, supply }, share));
+            shares.map(|(class, share)| DraftLine::new(kind, class.describe(text), class, share)).collect::<Vec<_>>()
         };
         let mut bundles = BTreeMap::<(&str, Period), Money>::new();
         for (entry, amount) in self.open_entries(is_due) {
             taken.entries.push((key_of(entry), amount));
             let (owed, days) = (Money::ZERO - amount, Period { first: entry.day, last: entry.day });
             match &entry.item {
-                Item::Payment(_) => taken.payments += amount,
-                Item::Invoice { .. } => taken.credit_notes += amount,
-                Item::Bundle { name, .. } => {
+                EntryKind::Payment(_) => taken.payments += amount,
+                EntryKind::Invoice { .. } => taken.credit_notes += amount,
+                EntryKind::Bundle { name, .. } => {
                     let days = match self.history.covering(entry.day) {
                         Some((_, closed)) => closed.split.around(closed.period, entry.day),
                         None => scope.split.around(scope.period, entry.day),
                     };
                     *bundles.entry((&**name, days)).or_default() += owed;
                 }
-                Item::Adjustment { reason } => match self.history.one_off(&entry.id) {
+                EntryKind::Adjustment { reason } => match self.history.one_off(&entry.id) {
                     Some(charge) => {
-                        let line = Line::new("one_off", reason.clone(), Class { days, supply: Supply::OneOff }, owed);
+                        let line =
+                            DraftLine::new("one_off", reason.clone(), TaxClass { days, supply: Supply::OneOff }, owed);
                         taken.lines.push(line.counting(charge.quantity.into(), InvoiceUnit::Piece, Some(charge.price)));
                     }
                     None => taken.lines.extend(
@@ -79,7 +80,7 @@ impl Billing<'_> {
                             .unwrap_or_else(|| spread("adjustment", reason, days, owed, Vec::new())),
                     ),
                 },
-                Item::Fee { name, price, quantity, .. } => {
+                EntryKind::Fee { name, price, quantity, .. } => {
                     let mut line = self.fee_line(name, entry.day, (*quantity, *price), owed);
                     if *quantity > 0 && named.insert(name) {
                         line.text.note = self.numbers_of(name);
@@ -97,35 +98,35 @@ impl Billing<'_> {
     }
 
     /// A line per jurisdiction, if the entry is of a re-rating that has recorded them.
-    fn rerating_lines(&self, entry: &LedgerEntry, reason: &str, owed: Money) -> Option<Vec<Line>> {
+    fn rerating_lines(&self, entry: &LedgerEntry, reason: &str, owed: Money) -> Option<Vec<DraftLine>> {
         let amounts = self.history.rerating(&entry.id).filter(|it| it.values().copied().sum::<Money>() == owed)?;
         let line = |(supply, amount): (Supply, Money)| {
-            let class = Class { days: Period { first: entry.day, last: entry.day }, supply };
-            Line::new("adjustment", class.describe(reason), class, amount)
+            let class = TaxClass { days: Period { first: entry.day, last: entry.day }, supply };
+            DraftLine::new("adjustment", class.describe(reason), class, amount)
         };
         Some(amounts.into_iter().map(line).collect())
     }
 
-    fn fee_line(&self, name: &str, first: Day, (quantity, price): (i64, Money), owed: Money) -> Line {
+    fn fee_line(&self, name: &str, first: Day, (quantity, price): (i64, Money), owed: Money) -> DraftLine {
         let month = Period::month_of(first);
         let days = Period { first, ..month };
         let description = format!("{name}: {quantity} × {} per month, {days}", self.shown(price));
         let months = Decimal::from(quantity) * Decimal::from(days.days()) / Decimal::from(month.days());
-        let line = Line::new("fee", description, Class { days, supply: Supply::Fees }, owed);
+        let line = DraftLine::new("fee", description, TaxClass { days, supply: Supply::Fees }, owed);
         line.counting(months, InvoiceUnit::Month, Some(price.to_decimal()))
     }
 
     /// Names the DIDs of a fee. The ledger has only their count, so these are today's.
     fn numbers_of(&self, fee: &str) -> Option<String> {
         let fee = self.account.fees.iter().find(|it| *it.name == *fee && it.per == FeeUnit::Number)?;
-        let owned = self.view.tables().numbers().find(Term::Account(&self.account.name));
+        let owned = self.view.tables().numbers().find(IndexTerm::Account(&self.account.name));
         let mut numbers = owned.filter(|row| fee.counts(row)).fuse();
-        let mut named: Vec<String> = numbers.by_ref().take(MAX_NUMBERS).map(|row| row.number.to_string()).collect();
+        let mut named: Vec<String> = numbers.by_ref().take(MAX_LISTED_DIDS).map(|row| row.number.to_string()).collect();
         named.extend(Some(numbers.count()).filter(|more| *more > 0).map(|more| format!("and {more} more")));
         (!named.is_empty()).then(|| format!("Numbers on {}: {}", self.today(), named.join(", ")))
     }
 }
 
 pub(crate) fn key_of(entry: &LedgerEntry) -> EntryKey {
-    ((!matches!(entry.item, Item::Payment(_))).then_some(entry.day), entry.id.clone())
+    ((!matches!(entry.item, EntryKind::Payment(_))).then_some(entry.day), entry.id.clone())
 }

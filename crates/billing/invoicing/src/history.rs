@@ -1,12 +1,12 @@
 //! The content of an account's billing records, and what they have covered so far.
 
 use crate::calls::Usage;
+use crate::draft::{DraftDocument, DraftLine, stored};
 use crate::error::Error;
 use crate::invoice::Invoice;
 use crate::period::Period;
-use crate::sheet::{Line, Sheet, stored};
 use crate::statement_types::VendorStatement;
-use crate::tax::{Class, Split};
+use crate::tax::{TaxClass, TaxSplit};
 use ledger::credit::{Day, Money};
 use ledger::{BillingRecord, Change, LedgerEntry};
 use primitives::clock::Wall;
@@ -18,11 +18,11 @@ use std::ops::Range;
 
 /// The stored content of a [`BillingRecord`]. A new field needs `#[serde(default)]`.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Body {
+pub(crate) struct RecordBody {
     /// The invoice or credit note. Its number is kept in the record.
     pub(crate) invoice: Option<Invoice>,
     /// What an invoice has billed.
-    pub(crate) billed: Option<Billed>,
+    pub(crate) billed: Option<BilledAmounts>,
     /// What a re-rating has added to the charges of each day's calls.
     pub(crate) rerated: Vec<Correction>,
     /// The token that authorised the record.
@@ -30,15 +30,15 @@ pub(crate) struct Body {
     /// Replaces `billed` for a period before an existing invoice. Older releases must not see it, because they continue
     /// from the last record's period.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) backfilled: Option<Billed>,
+    pub(crate) backfilled: Option<BilledAmounts>,
     /// What the invoice that this one replaces has billed, for its itemised calls.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) reissued: Option<Billed>,
+    pub(crate) reissued: Option<BilledAmounts>,
     /// The number of the invoice that this credit note cancels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) cancels: Option<String>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) one_off: Option<OneOff>,
+    pub(crate) one_off: Option<OneOffDetails>,
     /// The requester's key for a one-off charge or a credit note.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) reference: Option<String>,
@@ -49,7 +49,7 @@ pub(crate) struct Body {
 
 /// The details of a one-off charge that its ledger entry lacks.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct OneOff {
+pub(crate) struct OneOffDetails {
     /// The ID of the entry.
     pub(crate) entry: String,
     pub(crate) quantity: u32,
@@ -73,7 +73,7 @@ pub(crate) struct Correction {
 
 /// The exact amounts behind an invoice.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Billed {
+pub(crate) struct BilledAmounts {
     pub(crate) period: Period,
     /// The period as instants, which stay valid if the account's time zone changes.
     pub(crate) span: Range<Wall>,
@@ -90,16 +90,16 @@ pub(crate) struct Billed {
     #[serde(default)]
     pub(crate) not_itemised: Money,
     #[serde(default)]
-    pub(crate) split: Split,
+    pub(crate) split: TaxSplit,
     /// `calls` and `late` by class.
     #[serde(default)]
-    pub(crate) classes: Vec<(Class, Usage)>,
+    pub(crate) classes: Vec<(TaxClass, Usage)>,
 }
 
 /// Identifies a ledger entry by day and ID. A payment has no day here, because that depends on the time zone.
 pub(crate) type EntryKey = (Option<Day>, String);
 
-impl Body {
+impl RecordBody {
     pub(crate) fn parse(record: &BillingRecord) -> Result<Self, Error> {
         let mut body: Self =
             serde_json::from_str(&record.body).map_err(|error| Error::Unreadable(error.to_string()))?;
@@ -115,20 +115,20 @@ impl Body {
 /// # Errors
 /// The record is unreadable.
 pub fn invoice_of(record: &BillingRecord) -> Result<Option<Invoice>, Error> {
-    Body::parse(record).map(|body| body.invoice)
+    RecordBody::parse(record).map(|body| body.invoice)
 }
 
 /// An account's billing records, oldest first.
 #[derive(Clone, Debug, Default)]
-pub struct History(Vec<Body>);
+pub struct BillingHistory(Vec<RecordBody>);
 
-impl History {
+impl BillingHistory {
     /// Parses all records of one account.
     ///
     /// # Errors
     /// A record is unreadable.
     pub fn parse(records: &[BillingRecord]) -> Result<Self, Error> {
-        records.iter().map(Body::parse).collect::<Result<_, _>>().map(Self)
+        records.iter().map(RecordBody::parse).collect::<Result<_, _>>().map(Self)
     }
 
     /// All invoices and credit notes, in the order of issue.
@@ -137,7 +137,7 @@ impl History {
     }
 
     /// The documents that have closed a period, in the order of their periods.
-    pub(crate) fn invoices(&self) -> impl DoubleEndedIterator<Item = (&Invoice, &Billed)> {
+    pub(crate) fn invoices(&self) -> impl DoubleEndedIterator<Item = (&Invoice, &BilledAmounts)> {
         let closings =
             self.0.iter().filter_map(|it| it.invoice.as_ref().zip(it.billed.as_ref().or(it.backfilled.as_ref())));
         let mut closings: Vec<_> = closings.collect();
@@ -158,7 +158,7 @@ impl History {
     }
 
     /// The document that has closed a day.
-    pub(crate) fn covering(&self, day: Day) -> Option<(&Invoice, &Billed)> {
+    pub(crate) fn covering(&self, day: Day) -> Option<(&Invoice, &BilledAmounts)> {
         self.invoices().find(|(_, billed)| billed.period.contains(day))
     }
 
@@ -181,22 +181,22 @@ impl History {
     }
 
     /// An invoice's lines, followed by those with which credit notes have corrected it, except a cancellation.
-    pub(crate) fn remainder(&self, invoice: &Invoice) -> Result<Sheet, Error> {
-        let mut lines = Line::all_of(invoice, 0)?;
+    pub(crate) fn remainder(&self, invoice: &Invoice) -> Result<DraftDocument, Error> {
+        let mut lines = DraftLine::all_of(invoice, 0)?;
         let notes = self.0.iter().filter(|body| body.cancels.is_none()).filter_map(|body| body.invoice.as_ref());
         for (note, batch) in notes.filter(|note| note.corrects.contains(&invoice.number)).zip(1..) {
-            let all = Line::all_of(note, batch)?.into_iter();
+            let all = DraftLine::all_of(note, batch)?.into_iter();
             lines.extend(all.filter(|line| line.text.corrects.as_ref() == Some(&invoice.number)));
         }
-        Ok(Sheet { currency: stored(&invoice.currency)?, lines })
+        Ok(DraftDocument { currency: stored(&invoice.currency)?, lines })
     }
 
-    pub(crate) fn referenced(&self, reference: &str) -> Option<&Body> {
+    pub(crate) fn referenced(&self, reference: &str) -> Option<&RecordBody> {
         self.0.iter().find(|body| body.reference.as_deref() == Some(reference))
     }
 
     /// The one-off charge that posted the entry with this ID.
-    pub(crate) fn one_off(&self, entry: &str) -> Option<&OneOff> {
+    pub(crate) fn one_off(&self, entry: &str) -> Option<&OneOffDetails> {
         self.0.iter().filter_map(|body| body.one_off.as_ref()).find(|charge| charge.entry == entry)
     }
 
@@ -211,7 +211,7 @@ impl History {
     }
 
     /// The history once a record is appended.
-    pub(crate) fn with(&self, body: &Body) -> Self {
+    pub(crate) fn with(&self, body: &RecordBody) -> Self {
         Self(self.0.iter().chain([body]).cloned().collect())
     }
 
@@ -230,7 +230,7 @@ impl History {
         &self,
         account: &Name,
         series: Option<Name>,
-        body: &Body,
+        body: &RecordBody,
         entries: Vec<LedgerEntry>,
     ) -> Change {
         let body = serde_json::to_string(body).expect("a body has no map, so it always serialises");

@@ -1,13 +1,13 @@
 //! The itemised calls of an invoice. They show only the customer's own side: no cost, carrier or other account.
 
-use crate::calls::Side;
-use crate::calls::{Calls, Usage};
+use crate::calls::BalanceSide;
+use crate::calls::{ChargeReader, Usage};
 use crate::error::Error;
-use crate::history::Body;
+use crate::history::RecordBody;
 use cdr::{Column, Store};
 use ledger::BillingRecord;
 use ledger::credit::Money;
-use rating::Role;
+use rating::ChargeRole;
 use schema::{Supply, Tables};
 
 /// The header of the itemised calls.
@@ -38,17 +38,17 @@ pub fn itemise<E: From<Error> + From<cdr::Error>>(
     store: &dyn Store,
     mut write: impl FnMut([&str; ITEMISED_COLUMNS.len()]) -> Result<(), E>,
 ) -> Result<(), E> {
-    let body = Body::parse(record)?;
+    let body = RecordBody::parse(record)?;
     let Some((invoice, billed)) = body.invoice.zip(body.billed.or(body.backfilled).or(body.reissued)) else {
         return Ok(());
     };
     let currency = invoice.currency.parse().map_err(|_| Error::Unreadable("its currency".to_owned()))?;
     let mut listed = Usage::default();
-    let calls = Calls { store, tables, account: &record.account, currency, side: Side::Customer };
+    let calls = ChargeReader { store, tables, account: &record.account, currency, side: BalanceSide::Customer };
     calls.scan(&billed.span, |row, charge, usage| {
         listed += usage;
         // Another party's number may have been withheld, which the CDR does not record.
-        let caller = if charge.role == Role::Caller { row.get(Column::CallerIn) } else { "" };
+        let caller = if charge.role == ChargeRole::Caller { row.get(Column::CallerIn) } else { "" };
         write([
             row.id(),
             row.get(Column::Answered),

@@ -1,11 +1,11 @@
 //! One-off charges, such as a setup fee. The balance has them at once, and the next invoice lists and taxes them.
 
 use crate::error::Error;
-use crate::history::{Body, OneOff};
+use crate::history::{OneOffDetails, RecordBody};
 use crate::input;
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use ledger::credit::{Day, Money};
-use ledger::{Change, Item, LedgerEntry};
+use ledger::{Change, EntryKind, LedgerEntry};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -29,7 +29,7 @@ pub struct OneOffCharge {
     pub reference: String,
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// Returns the entry of a one-off charge, and the change that posts it unless it is posted already.
     ///
     /// # Errors
@@ -41,7 +41,7 @@ impl Billing<'_> {
         }
         let price = input::amount(&request.amount, 1, currency)?.to_decimal();
         let amount = Money::ZERO - input::amount(&request.amount, quantity, currency)?;
-        let item = Item::Adjustment { reason: input::text("description", &request.description)? };
+        let item = EntryKind::Adjustment { reason: input::text("description", &request.description)? };
         let reference = input::text("reference", &request.reference)?;
         if let Some(known) = self.history.referenced(&reference) {
             let entry = known.one_off.as_ref().and_then(|it| self.entries.iter().find(|entry| entry.id == it.entry));
@@ -50,8 +50,8 @@ impl Billing<'_> {
         }
         let day = request.date.as_deref().map_or(Ok(self.today()), |date| self.open_day(date))?;
         let id = format!("charge-{}", self.history.sequence());
-        let one_off = Some(OneOff { entry: id.clone(), quantity, price });
-        let body = Body { one_off, reference: Some(reference), token: token.to_owned(), ..Body::default() };
+        let one_off = Some(OneOffDetails { entry: id.clone(), quantity, price });
+        let body = RecordBody { one_off, reference: Some(reference), token: token.to_owned(), ..RecordBody::default() };
         let entry = LedgerEntry { account: self.account.name.clone(), day, id, at: Some(self.now.0), amount, item };
         Ok((entry.clone(), Some(self.history.append(&self.account.name, None, &body, vec![entry]))))
     }

@@ -1,11 +1,11 @@
 //! The seller and the customer of an invoice, and the legal details that it needs from them.
 
+use crate::draft::DraftDocument;
 use crate::error::Error;
 use crate::invoice::Invoice;
 use crate::period::Period;
-use crate::sheet::Sheet;
-use crate::snapshot::Billing;
-use crate::tax::Schedule;
+use crate::snapshot::AccountSnapshot;
+use crate::tax::TaxSchedule;
 use ledger::credit::{Calendar, Day, Money};
 use primitives::clock::Wall;
 use schema::{Account, Invoicing, TaxCategory};
@@ -17,8 +17,8 @@ pub(crate) struct Parties<'a> {
 }
 
 impl Parties<'_> {
-    pub(crate) const fn schedule(&self) -> Schedule<'_> {
-        Schedule { customer: self.customer, seller: self.seller }
+    pub(crate) const fn schedule(&self) -> TaxSchedule<'_> {
+        TaxSchedule { customer: self.customer, seller: self.seller }
     }
 
     /// The day of issue. It is the seller's, so that the dates of a series never go backwards.
@@ -57,7 +57,7 @@ impl Parties<'_> {
     }
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     pub(crate) fn parties(&self) -> Result<Parties<'_>, Error> {
         let customer = self.account.invoice.as_deref().ok_or(Error::NoSeller)?;
         let name = customer.seller.as_ref().ok_or(Error::NoSeller)?;
@@ -73,7 +73,7 @@ impl Billing<'_> {
     }
 
     /// Writes an invoice with today's details of both parties. With a negative total it is a credit note.
-    pub(crate) fn write_invoice(&self, period: Period, sheet: &Sheet) -> Result<Invoice, Error> {
+    pub(crate) fn write_invoice(&self, period: Period, sheet: &DraftDocument) -> Result<Invoice, Error> {
         let parties = self.parties()?;
         let (today, is_owed) = (parties.day(self.now), sheet.total() >= Money::ZERO);
         let previous = self.history.invoices().rfind(|(it, billed)| billed.period < period && !it.is_credit_note());

@@ -7,7 +7,7 @@ use std::fmt;
 use std::str::FromStr;
 
 /// 2200-01-01. A later date is a typing error.
-const END: Day = Day(84_006);
+const MAX_DAY: Day = Day(84_006);
 
 /// The days from `first` to `last`, both included.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -21,7 +21,7 @@ pub struct Period {
 /// The text is not a period.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("`{0}` is not a period; write a month (2026-12), a day (2026-12-31) or a range (2026-12-01..2026-12-15)")]
-pub struct BadPeriod(String);
+pub struct ParsePeriodError(String);
 
 impl Period {
     /// The calendar month of a day.
@@ -67,9 +67,9 @@ impl Period {
 }
 
 impl FromStr for Period {
-    type Err = BadPeriod;
+    type Err = ParsePeriodError;
 
-    fn from_str(text: &str) -> Result<Self, BadPeriod> {
+    fn from_str(text: &str) -> Result<Self, ParsePeriodError> {
         let days = |text: &str| {
             let month = || Day::parse(&format!("{text}-01")).map(Day::month).map(|it| (it.start, Day(it.end.0 - 1)));
             Day::parse(text).map(|day| (day, day)).or_else(month)
@@ -77,8 +77,8 @@ impl FromStr for Period {
         let (from, to) = text.split_once("..").unwrap_or((text, text));
         let period = days(from).zip(days(to)).map(|((first, _), (_, last))| Self { first, last });
         period
-            .filter(|it| Day(0) <= it.first && it.first <= it.last && it.last < END)
-            .ok_or_else(|| BadPeriod(text.to_owned()))
+            .filter(|it| Day(0) <= it.first && it.first <= it.last && it.last < MAX_DAY)
+            .ok_or_else(|| ParsePeriodError(text.to_owned()))
     }
 }
 

@@ -6,11 +6,11 @@ use crate::calls::label;
 use crate::error::Error;
 use crate::history::Correction;
 use crate::period::Period;
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use cdr::{Cdr, Charge, Column, Terms};
 use ledger::credit::{Day, Money};
-use ledger::{Change, Item, LedgerEntry};
-use legacy::Continuing;
+use ledger::{Change, EntryKind, LedgerEntry};
+use legacy::ContinuedCharges;
 use primitives::clock::Wall;
 use rating::{Quote, Tariff};
 use schema::{Name, Prefix, Supply};
@@ -94,13 +94,13 @@ pub struct ReratedDestination {
 
 /// Some charges with their old and new amounts.
 #[derive(Clone, Copy, Default)]
-struct Comparison {
+struct ChargeComparison {
     calls: u64,
     old: Money,
     new: Money,
 }
 
-impl Comparison {
+impl ChargeComparison {
     fn add(&mut self, old: Money, new: Money) {
         *self = Self { calls: self.calls + 1, old: self.old + old, new: self.new + new };
     }
@@ -111,29 +111,36 @@ impl Comparison {
 }
 
 #[derive(Default)]
-struct Sums {
-    all: Comparison,
+struct RerateSums {
+    all: ChargeComparison,
     unrated: u64,
     unpriced: u64,
     /// The number of rated charges per day.
     rated: BTreeMap<Day, Correction>,
-    changed: BTreeMap<String, Comparison>,
+    changed: BTreeMap<String, ChargeComparison>,
     /// By day and covering bundle.
-    days: BTreeMap<(Day, Option<Name>), Comparison>,
+    days: BTreeMap<(Day, Option<Name>), ChargeComparison>,
     /// The changes within each of `days`, by jurisdiction.
     changes: BTreeMap<(Day, Option<Name>, Supply), Money>,
 }
 
 /// The outcome for one charge.
 #[derive(Default)]
-struct Rerated {
+struct ReratedCharge {
     /// `None` if it cannot be rated.
     amount: Option<Money>,
     bundle: Option<Name>,
 }
 
-impl Sums {
-    fn add(&mut self, day: Day, supply: Supply, charge: &Charge, old: Money, Rerated { amount, bundle }: Rerated) {
+impl RerateSums {
+    fn add(
+        &mut self,
+        day: Day,
+        supply: Supply,
+        charge: &Charge,
+        old: Money,
+        ReratedCharge { amount, bundle }: ReratedCharge,
+    ) {
         self.unrated += u64::from(amount.is_none());
         self.rated.entry(day).or_default().rated += u64::from(amount.is_some());
         let new = amount.unwrap_or(old);
@@ -148,7 +155,7 @@ impl Sums {
     }
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// Rates the calls of a period by the rates that their decks now have for their time. Returns the preview, and the
     /// change that posts it unless there is no difference.
     ///
@@ -185,7 +192,7 @@ impl Billing<'_> {
             (difference != Money::ZERO).then(|| self.post_rerating(options, difference, rerated)).transpose()?;
         let mut changed: Vec<_> = sums.changed.into_iter().collect();
         changed.sort_by_key(|(_, sum)| Reverse(sum.change().0.unsigned_abs()));
-        let destination = |(description, sum): (String, Comparison)| ReratedDestination {
+        let destination = |(description, sum): (String, ChargeComparison)| ReratedDestination {
             description,
             calls: sum.calls,
             charged: self.shown(sum.old),
@@ -210,11 +217,11 @@ impl Billing<'_> {
     }
 
     /// Divides a day's correction among the jurisdictions of the calls that changed, because their taxes differ.
-    fn by_jurisdiction(&self, due: Correction, sums: &Sums) -> Vec<Correction> {
+    fn by_jurisdiction(&self, due: Correction, sums: &RerateSums) -> Vec<Correction> {
         let mut amounts = BTreeMap::<Supply, Money>::new();
         for ((day, bundle, supply), change) in sums.changes.iter().filter(|(key, _)| key.0 == due.day) {
             let all = sums.days[&(*day, bundle.clone())];
-            let own = Comparison { new: all.old + *change, ..all };
+            let own = ChargeComparison { new: all.old + *change, ..all };
             let covered = bundle.as_ref().map_or(Money::ZERO, |bundle| self.covered(*day, bundle, own));
             *amounts.entry(*supply).or_default() += *change - covered;
         }
@@ -230,10 +237,10 @@ impl Billing<'_> {
         amounts.into_iter().map(|(supply, amount)| Correction { supply: Some(supply), amount, ..due }).collect()
     }
 
-    fn compare(&self, options: &RerateOptions) -> Result<Sums, Error> {
-        let (mut sums, mut calendar) = (Sums::default(), self.calendar());
+    fn compare(&self, options: &RerateOptions) -> Result<RerateSums, Error> {
+        let (mut sums, mut calendar) = (RerateSums::default(), self.calendar());
         let (calls, span) = (self.calls(), self.span(options.period));
-        let (mut continuing, uncertain_days) = (Continuing::default(), self.days_of_cancelled_bundles());
+        let (mut continuing, uncertain_days) = (ContinuedCharges::default(), self.days_of_cancelled_bundles());
         let closed: Vec<_> = self.history.invoices().map(|(_, billed)| billed).collect();
         let open = self.parties().map(|it| it.schedule().split(options.period, &calendar)).unwrap_or_default();
         calls.scan_answered(&(Wall(span.start.0.saturating_sub(LOOK_BACK_MS))..span.end), |row| {
@@ -247,16 +254,16 @@ impl Billing<'_> {
                 let deck = options
                     .deck
                     .as_deref()
-                    .filter(|_| charge.role.pays_outbound() || charge.role == rating::Role::Vendor);
+                    .filter(|_| charge.role.pays_outbound() || charge.role == rating::ChargeRole::Vendor);
                 let rerated = match &charge.terms {
-                    Some(terms) => Rerated {
+                    Some(terms) => ReratedCharge {
                         amount: self
                             .tariff((row, &charge), terms, deck.unwrap_or(&charge.deck))
                             .map(|it| self.amount(row, &charge, &it)),
                         bundle: charge.bundle().map(Name::from),
                     },
-                    None if charge.role.pays_outbound() && uncertain_days.contains(&day) => Rerated::default(),
-                    None if continuing.is_erased(row) || !charge.pays() => Rerated::default(),
+                    None if charge.role.pays_outbound() && uncertain_days.contains(&day) => ReratedCharge::default(),
+                    None if continuing.is_erased(row) || !charge.pays() => ReratedCharge::default(),
                     None => self.rerate_legacy((row, &charge), usage.amount, deck, earlier.as_ref()),
                 };
                 sums.rated.entry(day).or_default().erased +=
@@ -303,9 +310,9 @@ impl Billing<'_> {
     }
 
     /// The part of a day's change that falls on the calls that a bundle has credited.
-    fn covered(&self, day: Day, bundle: &Name, sum: Comparison) -> Money {
+    fn covered(&self, day: Day, bundle: &Name, sum: ChargeComparison) -> Money {
         let is_credit = |entry: &&LedgerEntry| {
-            entry.day == day && matches!(&entry.item, Item::Bundle { name, .. } if name == bundle)
+            entry.day == day && matches!(&entry.item, EntryKind::Bundle { name, .. } if name == bundle)
         };
         let credit = self.entries.iter().find(is_credit).map_or(Money::ZERO, |entry| entry.amount).min(sum.old);
         let share = (i128::from(sum.change().0) * i128::from(credit.0)).checked_div(sum.old.0.into());

@@ -1,16 +1,16 @@
 //! What closing a period leaves without an invoice, and what the operator should check first.
 
 use crate::call_sums::CallSums;
-use crate::close::Closing;
+use crate::close::CloseOutcome;
 use crate::error::Error;
-use crate::history::Body;
+use crate::history::RecordBody;
 use crate::invoice::Invoice;
 use crate::period::Period;
 use crate::settlement::previous_balance;
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use cdr::{Dimension, TotalsQuery};
 use ledger::credit::{Day, Money};
-use ledger::{Change, Item};
+use ledger::{Change, EntryKind};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -71,23 +71,31 @@ impl Uninvoiced {
     }
 }
 
-impl Billing<'_> {
-    /// What has no invoice after `closing`, which is [`Closing::Empty`] for an account that is not invoiced.
+impl AccountSnapshot<'_> {
+    /// What has no invoice after `closing`, which is [`CloseOutcome::Empty`] for an account that is not invoiced.
     ///
     /// # Errors
     /// The store failed, or a record is unreadable.
-    pub fn uninvoiced(&self, period: Period, sums: &CallSums, closing: &Closing) -> Result<Vec<Uninvoiced>, Error> {
+    pub fn uninvoiced(
+        &self,
+        period: Period,
+        sums: &CallSums,
+        closing: &CloseOutcome,
+    ) -> Result<Vec<Uninvoiced>, Error> {
         use UninvoicedCause as Cause;
         let (days, mut found) = (sums.scope.period, Vec::new());
         match closing {
-            Closing::Draft(_, change) => {
-                let body =
-                    if let Change::Bill { record, .. } = &**change { Body::parse(record)? } else { Body::default() };
+            CloseOutcome::Draft(_, change) => {
+                let body = if let Change::Bill { record, .. } = &**change {
+                    RecordBody::parse(record)?
+                } else {
+                    RecordBody::default()
+                };
                 let missing = body.billed.or(body.backfilled).map_or(Money::ZERO, |billed| billed.not_itemised);
                 let text = "in its balance that no stored CDR explains; check the CDR store".to_owned();
                 found.push((Cause::NotItemised, Money::ZERO - missing, text));
             }
-            Closing::Closed(invoice) => {
+            CloseOutcome::Closed(invoice) => {
                 let next = self.history.invoices().next_back().map_or(period, |(_, billed)| billed.period).end();
                 let calls: Money = self.late_calls(next)?.lines.iter().map(|line| line.exact).sum();
                 let late = calls + self.open_charges(|day| self.history.covering(day).is_some());
@@ -98,7 +106,7 @@ impl Billing<'_> {
                     found.push((Cause::Cancelled, self.history.remainder(invoice)?.net(), text));
                 }
             }
-            Closing::Empty if self.open_days(period).is_some() => {
+            CloseOutcome::Empty if self.open_days(period).is_some() => {
                 let (cause, text) = match self.view.account(&self.account.name) {
                     Some(_) => (Cause::NoSeller, "gets no invoice; set `seller` in its [account.invoice]"),
                     None => (Cause::Deleted, "is deleted; create it again to invoice them"),
@@ -106,7 +114,7 @@ impl Billing<'_> {
                 let amount = sums.total().amount + self.open_charges(|day| days.contains(day));
                 found.push((cause, amount, format!("in {days}, but {text}")));
             }
-            Closing::Empty => {}
+            CloseOutcome::Empty => {}
         }
         if self.parties().is_ok() {
             for (Period { first, last }, amount) in self.earlier_charges(days)? {
@@ -129,7 +137,8 @@ impl Billing<'_> {
     /// The fees, credits and adjustments of some days that no invoice has.
     fn open_charges(&self, is_due: impl Fn(Day) -> bool) -> Money {
         let open = self.open_entries(is_due).into_iter();
-        let charges = open.filter(|(entry, _)| !matches!(entry.item, Item::Payment(_) | Item::Invoice { .. }));
+        let charges =
+            open.filter(|(entry, _)| !matches!(entry.item, EntryKind::Payment(_) | EntryKind::Invoice { .. }));
         Money::ZERO - charges.map(|(_, amount)| amount).sum::<Money>()
     }
 
@@ -159,7 +168,7 @@ impl Billing<'_> {
     fn charges_before(&self, start: Day) -> Result<Option<(Period, Money)>, Error> {
         let balance = self.history.covering(start).map_or_else(|| self.balance_at(start), previous_balance)?;
         let earlier = || self.listed().filter(move |entry| entry.day < start);
-        let paid: Money = earlier().filter(|it| matches!(it.item, Item::Payment(_))).map(|it| it.amount).sum();
+        let paid: Money = earlier().filter(|it| matches!(it.item, EntryKind::Payment(_))).map(|it| it.amount).sum();
         let amount = self.book.opening() + paid - balance;
         if amount <= Money::ZERO {
             return Ok(None);

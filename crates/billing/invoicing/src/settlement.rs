@@ -1,12 +1,12 @@
 //! Works out which invoices are paid. The result is not stored, so it always agrees with the ledger.
 
+use crate::draft::{round, stored};
 use crate::error::Error;
-use crate::history::{Billed, History};
+use crate::history::{BilledAmounts, BillingHistory};
 use crate::invoice::{Invoice, InvoiceStatus, Settlement};
-use crate::sheet::{round, stored};
 use crate::snapshot::stands_for_calls;
 use ledger::credit::{Day, Money};
-use ledger::{Item, LedgerEntry};
+use ledger::{EntryKind, LedgerEntry};
 use std::collections::BTreeMap;
 
 /// The current invoice of a period, with its total less credit notes and the part of that which is paid.
@@ -16,7 +16,7 @@ struct Debt<'a> {
     paid: Money,
 }
 
-impl History {
+impl BillingHistory {
     /// Applies each payment to the invoice that its reference names, and all other funds to the oldest debt.
     fn debts(&self, entries: &[LedgerEntry]) -> Result<Vec<Debt<'_>>, Error> {
         let Some((first, since)) = self.invoices().next() else { return Ok(Vec::new()) };
@@ -28,7 +28,7 @@ impl History {
         }
         let mut funds = previous_balance((first, since))?;
         for entry in entries.iter().filter(|entry| entry.day >= since.period.first && !stands_for_calls(entry)) {
-            let Item::Payment(payment) = &entry.item else { continue };
+            let EntryKind::Payment(payment) = &entry.item else { continue };
             funds += payment.amount;
             let reference = payment.reference.to_uppercase();
             let named = self.documents().find(|it| has_word(&reference, &it.number.to_uppercase()));
@@ -103,7 +103,7 @@ fn has_word(text: &str, word: &str) -> bool {
 }
 
 /// The exact balance with which an invoice begins.
-pub(crate) fn previous_balance((invoice, billed): (&Invoice, &Billed)) -> Result<Money, Error> {
+pub(crate) fn previous_balance((invoice, billed): (&Invoice, &BilledAmounts)) -> Result<Money, Error> {
     let shown = invoice.summary.as_ref().map_or("0", |it| &it.previous_balance);
     billed.previous_balance.map_or_else(|| stored(shown).map(Money::of_charge), Ok)
 }

@@ -1,41 +1,41 @@
 //! The state of one account from which it is billed.
 
-use crate::calls::{Calls, Side};
+use crate::calls::{BalanceSide, ChargeReader};
 use crate::error::Error;
-use crate::history::History;
+use crate::history::BillingHistory;
 use crate::period::Period;
 use cdr::Store;
-use ledger::credit::{Book, Calendar, Day, Money};
-use ledger::{Item, LedgerEntry, Payment};
+use ledger::credit::{AccountBook, Calendar, Day, Money};
+use ledger::{EntryKind, LedgerEntry, Payment};
 use primitives::clock::Wall;
 use routing::View;
 use schema::Account;
 use std::ops::Range;
 
 /// A snapshot of one account.
-pub struct Billing<'a> {
+pub struct AccountSnapshot<'a> {
     /// The current tables.
     pub view: &'a View,
     /// The account's row in them.
     pub account: &'a Account,
     /// The balance that `book`, `entries` and `history` belong to. A vendor has only statements and re-ratings.
-    pub side: Side,
+    pub side: BalanceSide,
     /// The account's balance.
-    pub book: Book,
+    pub book: AccountBook,
     /// All its ledger entries, oldest first.
     pub entries: Vec<LedgerEntry>,
     /// Its invoices and re-ratings.
-    pub history: History,
+    pub history: BillingHistory,
     /// The cluster's CDRs.
     pub store: &'a dyn Store,
     /// The time of the snapshot.
     pub now: Wall,
 }
 
-impl Billing<'_> {
-    pub(crate) fn calls(&self) -> Calls<'_> {
+impl AccountSnapshot<'_> {
+    pub(crate) fn calls(&self) -> ChargeReader<'_> {
         let (account, currency) = (&*self.account.name, self.account.currency);
-        Calls { store: self.store, tables: self.view.tables(), account, currency, side: self.side }
+        ChargeReader { store: self.store, tables: self.view.tables(), account, currency, side: self.side }
     }
 
     pub(crate) fn calendar(&self) -> Calendar {
@@ -81,5 +81,5 @@ impl Billing<'_> {
 
 /// Whether an entry replaces the call charges of a restored backup, and so has no meaningful date.
 pub(crate) fn stands_for_calls(entry: &LedgerEntry) -> bool {
-    matches!(&entry.item, Item::Payment(it) if !it.correction.is_empty() && it.reference.starts_with(Payment::RESTORED))
+    matches!(&entry.item, EntryKind::Payment(it) if !it.correction.is_empty() && it.reference.starts_with(Payment::RESTORE_REFERENCE_PREFIX))
 }

@@ -3,12 +3,12 @@
 use crate::calls::Usage;
 use crate::error::Error;
 use crate::period::Period;
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use crate::statement_types::Statement;
 use ledger::credit::Money;
-use ledger::{InvoicePart, Item};
+use ledger::{EntryKind, InvoicePart};
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// The statement for a period, from the CDRs and entries as they are now.
     ///
     /// # Errors
@@ -26,14 +26,14 @@ impl Billing<'_> {
         let mut closing = opening - calls.amount;
         for entry in self.listed().filter(|entry| period.contains(entry.day)) {
             let sum = match &entry.item {
-                Item::Fee { .. } => &mut fees,
-                Item::Bundle { .. } => &mut bundles,
-                Item::Payment(payment) if payment.correction.is_empty() => &mut payments,
-                Item::Invoice { part: InvoicePart::Tax, .. } => &mut tax,
-                Item::Invoice { part: InvoicePart::Rounding, .. } => &mut rounding,
-                Item::Payment(_) | Item::Adjustment { .. } | Item::Invoice { part: InvoicePart::Refund, .. } => {
-                    &mut adjustments
-                }
+                EntryKind::Fee { .. } => &mut fees,
+                EntryKind::Bundle { .. } => &mut bundles,
+                EntryKind::Payment(payment) if payment.correction.is_empty() => &mut payments,
+                EntryKind::Invoice { part: InvoicePart::Tax, .. } => &mut tax,
+                EntryKind::Invoice { part: InvoicePart::Rounding, .. } => &mut rounding,
+                EntryKind::Payment(_)
+                | EntryKind::Adjustment { .. }
+                | EntryKind::Invoice { part: InvoicePart::Refund, .. } => &mut adjustments,
             };
             *sum += entry.amount;
             closing += entry.amount;

@@ -40,12 +40,12 @@ impl TaxRate {
 
 /// Charges that are taxed alike.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub(crate) struct Class {
+pub(crate) struct TaxClass {
     pub(crate) days: Period,
     pub(crate) supply: Supply,
 }
 
-impl Class {
+impl TaxClass {
     pub(crate) fn has_jurisdiction(self) -> bool {
         is_jurisdiction(self.supply)
     }
@@ -62,18 +62,18 @@ fn is_jurisdiction(supply: Supply) -> bool {
 
 /// How the calls of an invoice are divided into classes. It is stored, so that late calls are divided in the same way.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Split {
+pub(crate) struct TaxSplit {
     /// The days within the period on which a tax changes, with their first instants, in order.
     changes: Vec<(Day, Wall)>,
     /// Whether every call gets a jurisdiction, and not only those whose charge has one.
     by_jurisdiction: bool,
 }
 
-impl Split {
+impl TaxSplit {
     /// The class of a charge whose call ended in `period`.
-    pub(crate) fn class(&self, period: Period, ended: Wall, charge: &Charge) -> Class {
+    pub(crate) fn class(&self, period: Period, ended: Wall, charge: &Charge) -> TaxClass {
         let days = self.part(period, self.changes.partition_point(|(_, start)| *start <= ended));
-        Class { days, supply: self.supply(charge) }
+        TaxClass { days, supply: self.supply(charge) }
     }
 
     /// The days of `period` that have the same taxes as `day`.
@@ -107,27 +107,27 @@ impl Split {
 }
 
 /// The taxes between a seller and a customer over time.
-pub(crate) struct Schedule<'a> {
+pub(crate) struct TaxSchedule<'a> {
     pub(crate) customer: &'a Invoicing,
     pub(crate) seller: &'a Invoicing,
 }
 
-impl Schedule<'_> {
+impl TaxSchedule<'_> {
     fn rows(&self) -> impl Iterator<Item = &Tax> {
         self.seller.customer_taxes.iter().chain(&self.customer.taxes)
     }
 
-    pub(crate) fn split(&self, period: Period, calendar: &Calendar) -> Split {
+    pub(crate) fn split(&self, period: Period, calendar: &Calendar) -> TaxSplit {
         let ends = self.rows().flat_map(|tax| [tax.from.map(day_of), tax.through.map(|it| Day(day_of(it).0 + 1))]);
         let within = ends.flatten().filter(|day| period.first < *day && *day <= period.last);
         let changes: BTreeMap<Day, Wall> = within.map(|day| (day, calendar.start(day))).collect();
         let by_jurisdiction = self.seller.country.is_some_and(|country| country.as_str() == "US")
             || self.rows().any(|tax| tax.on.iter().copied().any(is_jurisdiction));
-        Split { changes: changes.into_iter().collect(), by_jurisdiction }
+        TaxSplit { changes: changes.into_iter().collect(), by_jurisdiction }
     }
 
     /// The sum of a class's taxes, in percent.
-    pub(crate) fn percent(&self, class: Class) -> Decimal {
+    pub(crate) fn percent(&self, class: TaxClass) -> Decimal {
         self.rates(class).iter().map(|rate| rate.percent).sum()
     }
 
@@ -137,11 +137,11 @@ impl Schedule<'_> {
         let supplies =
             [Supply::Calls, Supply::Interstate, Supply::Intrastate, Supply::Indeterminate, Supply::International];
         let parts = (0..=split.changes.len()).map(|index| split.part(period, index));
-        parts.flat_map(|days| supplies.map(|supply| self.percent(Class { days, supply }))).max().unwrap_or_default()
+        parts.flat_map(|days| supplies.map(|supply| self.percent(TaxClass { days, supply }))).max().unwrap_or_default()
     }
 
     /// The taxes on the last day of a class. There is at least one, which may be 0 %.
-    pub(crate) fn rates(&self, class: Class) -> Vec<TaxRate> {
+    pub(crate) fn rates(&self, class: TaxClass) -> Vec<TaxRate> {
         let Invoicing { tax_name, tax_percent, taxes, .. } = self.customer;
         let undated = |name: &str, percent| TaxRate::new(name, TaxCategory::Standard, percent, None);
         let mut by_name = in_effect(&self.seller.customer_taxes, class);
@@ -156,7 +156,7 @@ impl Schedule<'_> {
 }
 
 /// For each name, the tax that began last; `None` if that one is for other supplies.
-fn in_effect(taxes: &[Tax], Class { days, supply }: Class) -> BTreeMap<&str, Option<TaxRate>> {
+fn in_effect(taxes: &[Tax], TaxClass { days, supply }: TaxClass) -> BTreeMap<&str, Option<TaxRate>> {
     let midnight = Calendar::of(None).start(days.last);
     let applies = |tax: &&Tax| tax.from.is_none_or(|it| it <= midnight) && tax.through.is_none_or(|it| midnight <= it);
     let mut taxes: Vec<&Tax> = taxes.iter().filter(applies).collect();

@@ -2,10 +2,10 @@
 
 use crate::error::Error;
 use crate::period::Period;
-use crate::snapshot::Billing;
-use crate::tax::Class;
+use crate::snapshot::AccountSnapshot;
+use crate::tax::TaxClass;
 use ledger::credit::{Day, Money};
-use ledger::{Item, TaxReserve};
+use ledger::{EntryKind, TaxReserve};
 use rust_decimal::Decimal;
 use schema::{Account, Name, Supply};
 
@@ -16,7 +16,7 @@ pub fn reserving_seller(account: &Account) -> Option<&Name> {
     invoicing.seller.as_ref().filter(|_| account.billing == schema::Billing::Prepaid)
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// The figures of the account's tax reserve; `None` if it is not invoiced, or not yet. `funding` is its
     /// [`ledger::Ledger::funding`] before the snapshot.
     ///
@@ -36,12 +36,14 @@ impl Billing<'_> {
         let (schedule, mut on_fees) = (parties.schedule(), Money::ZERO);
         for (entry, amount) in self.open_entries(|day| day >= first || self.history.covering(day).is_some()) {
             let percent = match &entry.item {
-                Item::Payment(_) | Item::Invoice { .. } => Decimal::ZERO,
-                Item::Fee { .. } => schedule.percent(Class { days: Period::month_of(entry.day), supply: Supply::Fees }),
-                Item::Adjustment { .. } if self.history.one_off(&entry.id).is_some() => schedule
-                    .percent(Class { days: Period { first: entry.day, last: entry.day }, supply: Supply::OneOff }),
+                EntryKind::Payment(_) | EntryKind::Invoice { .. } => Decimal::ZERO,
+                EntryKind::Fee { .. } => {
+                    schedule.percent(TaxClass { days: Period::month_of(entry.day), supply: Supply::Fees })
+                }
+                EntryKind::Adjustment { .. } if self.history.one_off(&entry.id).is_some() => schedule
+                    .percent(TaxClass { days: Period { first: entry.day, last: entry.day }, supply: Supply::OneOff }),
                 // These change what calls have cost, and not the money for calls.
-                Item::Adjustment { .. } | Item::Bundle { .. } => continue,
+                EntryKind::Adjustment { .. } | EntryKind::Bundle { .. } => continue,
             };
             let tax = Money::of_charge(-amount.to_decimal() * percent / Decimal::ONE_HUNDRED);
             on_fees += tax;

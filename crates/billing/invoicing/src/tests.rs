@@ -6,13 +6,14 @@ mod rerating;
 mod taxes;
 mod uninvoiced;
 
-use crate::{Billing, Closing, Error, History, Invoice, invoice_of};
+use crate::{AccountSnapshot, BillingHistory, CloseOutcome, Error, Invoice, invoice_of};
 use cdr::{Amount, Cdr, Column, MemoryStore, Page, Search, Sink, Store, Totals, TotalsQuery};
 use ledger::credit::{Calendar, Day, Money};
 use ledger::{
-    ApplyContext, BillingRecord, Booking, Change, Ledger, LedgerEntry, Outcome, Payment, Subscriptions, Usage,
+    ApplyContext, BillingRecord, BundleUsage, CdrPosting, Change, ChangeOutcome, Ledger, LedgerEntry, Payment,
+    Subscriptions,
 };
-use placement::{Cluster, ClusterChange, Liveness, Member, PROTOCOL};
+use placement::{Cluster, ClusterChange, Liveness, Member, PROTOCOL_VERSION};
 use primitives::clock::Wall;
 use routing::View;
 use schema::{Document, Tables};
@@ -85,7 +86,7 @@ fn day_of(time: Wall) -> Day {
 impl World {
     fn new(currency: &str, more: &str) -> Self {
         let (name, site, mesh, http) = ("n".into(), "s".into(), "127.0.0.1:7060".into(), "".into());
-        let (sip, liveness, protocol) = (Vec::new(), Liveness::Up, PROTOCOL);
+        let (sip, liveness, protocol) = (Vec::new(), Liveness::Up, PROTOCOL_VERSION);
         let founder = Member { id: 0, name, site, mesh, http, sip, witness: false, incarnation: 0, liveness, protocol };
         let mut cluster = Cluster::default();
         cluster.apply(&ClusterChange::Found { id: "c".into(), secret: [0; 32], founder });
@@ -110,7 +111,7 @@ impl World {
         );
     }
 
-    fn apply(&mut self, change: &Change) -> Outcome {
+    fn apply(&mut self, change: &Change) -> ChangeOutcome {
         let (outcome, writes) =
             self.ledger.apply(change, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
         self.entries.extend(writes.entries.into_iter().map(|entry| ((entry.day, entry.id.clone()), entry)));
@@ -122,11 +123,11 @@ impl World {
     fn charge(&mut self, ended: &str, amount: Money, bundle: Option<u32>) -> u64 {
         let (account, day, after) = (schema::Name::from("acme"), day_of(at(ended)), self.ledger.place(1));
         let usage =
-            |minutes| Usage { account: account.clone(), bundle: "uk".into(), minutes, day, seconds: 60, amount };
+            |minutes| BundleUsage { account: account.clone(), bundle: "uk".into(), minutes, day, seconds: 60, amount };
         let (usage, until) = (bundle.map(usage).into_iter().collect(), after.unwrap_or(0) + 1);
         let charges = vec![ledger::Charge { account, run: None, day, amount }];
-        let booking = Booking { node: 1, outbox: 1, after, until, charges, usage, settled: Vec::new() };
-        assert_eq!(self.apply(&Change::Book(booking)), Outcome::Done);
+        let booking = CdrPosting { node: 1, outbox: 1, after, until, charges, usage, settled: Vec::new() };
+        assert_eq!(self.apply(&Change::Book(booking)), ChangeOutcome::Done);
         until
     }
 
@@ -176,27 +177,27 @@ impl World {
         self.entries.insert((entry.day, entry.id.clone()), entry);
     }
 
-    fn with<T>(&self, job: impl FnOnce(&Billing<'_>) -> T) -> T {
+    fn with<T>(&self, job: impl FnOnce(&AccountSnapshot<'_>) -> T) -> T {
         let view = View::build(&self.tables, 1);
-        job(&Billing {
-            side: crate::Side::Customer,
+        job(&AccountSnapshot {
+            side: crate::BalanceSide::Customer,
             view: &view,
             account: view.account("acme").unwrap(),
             book: self.ledger.books().book("acme").cloned().unwrap_or_default(),
             entries: self.entries.values().cloned().collect(),
-            history: History::parse(&self.records).unwrap(),
+            history: BillingHistory::parse(&self.records).unwrap(),
             store: &self.store,
             now: self.now,
         })
     }
 
-    fn draft(&self, period: &str) -> Result<Closing, Error> {
+    fn draft(&self, period: &str) -> Result<CloseOutcome, Error> {
         self.with(|billing| billing.close(period.parse().unwrap(), ""))
     }
 
     fn close(&mut self, period: &str) -> Invoice {
-        let Ok(Closing::Draft(_, change)) = self.draft(period) else { panic!("{:?}", self.draft(period)) };
-        assert_eq!(self.apply(&change), Outcome::Done);
+        let Ok(CloseOutcome::Draft(_, change)) = self.draft(period) else { panic!("{:?}", self.draft(period)) };
+        assert_eq!(self.apply(&change), ChangeOutcome::Done);
         self.last()
     }
 

@@ -1,12 +1,12 @@
 //! A vendor's statements, the closing of its periods, and netting with its balance as a customer.
 
-use crate::call_sums::{CallSums, Scope};
+use crate::call_sums::{CallScope, CallSums};
 use crate::error::Error;
-use crate::history::Body;
+use crate::history::RecordBody;
 use crate::period::Period;
-use crate::snapshot::Billing;
+use crate::snapshot::AccountSnapshot;
 use crate::statement_types::{Netting, Statement, VendorDestination, VendorStatement};
-use crate::tax::Split;
+use crate::tax::TaxSplit;
 use ledger::Change;
 use ledger::credit::Money;
 
@@ -15,7 +15,7 @@ fn exact(amount: &str) -> Result<Money, Error> {
     cdr::Amount::parse(amount).map(|it| Money(it.0)).ok_or_else(|| Error::Unreadable(format!("the amount `{amount}`")))
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// A vendor's statement: as it was closed, or else from the CDRs and entries as they are now. `invoiced` is the
     /// total of the vendor's invoice without tax.
     ///
@@ -35,7 +35,8 @@ impl Billing<'_> {
     }
 
     fn open_statement(&self, period: Period) -> Result<VendorStatement, Error> {
-        let scope = Scope { currency: self.account.currency, period, span: self.span(period), split: Split::default() };
+        let scope =
+            CallScope { currency: self.account.currency, period, span: self.span(period), split: TaxSplit::default() };
         let sums = CallSums::new(scope).complete(&self.calls())?;
         let destinations = sums.destinations().into_iter().map(|(group, usage)| VendorDestination {
             description: group.label.into(),
@@ -73,7 +74,8 @@ impl Billing<'_> {
             statement.late = self.shown(late);
         }
         statement.closed = Some(self.today().to_string());
-        let body = Body { vendor_period: Some((period, statement)), token: token.to_owned(), ..Body::default() };
+        let body =
+            RecordBody { vendor_period: Some((period, statement)), token: token.to_owned(), ..RecordBody::default() };
         Ok(Some(self.history.append(&self.side.book_name(&self.account.name), None, &body, Vec::new())))
     }
 
@@ -89,7 +91,7 @@ impl Billing<'_> {
         let (their_opening, received, their_closing) = amounts(&customer)?;
         let (our_opening, paid, our_closing) = amounts(&vendor)?;
         let mutual = (Money::ZERO - their_closing.max(our_closing)).max(Money::ZERO);
-        let minor_unit = 10_i64.pow(rating::PLACES - ledger::places(self.account.currency));
+        let minor_unit = 10_i64.pow(rating::AMOUNT_DECIMALS - ledger::places(self.account.currency));
         Ok(Netting {
             opening: self.shown(our_opening - their_opening),
             sales: self.shown(their_opening + received - their_closing),

@@ -1,13 +1,13 @@
 //! Orders and numbers billing records, and posts their entries in the same step.
 
-use crate::billing_record::{BillingRecord, Counter};
-use crate::entry::{Item, LedgerEntry};
-use crate::{ApplyContext, Key, Ledger, Outcome, Writes, total};
+use crate::billing_record::{BillingRecord, RecordCounter};
+use crate::entry::{EntryKind, LedgerEntry};
+use crate::{ApplyContext, ChangeOutcome, Ledger, StorageKey, StorageWrites, total};
 
 impl Ledger {
     /// The value of a counter.
     #[must_use]
-    pub fn count(&self, counter: &Counter) -> u64 {
+    pub fn count(&self, counter: &RecordCounter) -> u64 {
         self.counters.get(counter).copied().unwrap_or(0)
     }
 
@@ -17,35 +17,35 @@ impl Ledger {
         record: &BillingRecord,
         entries: &[LedgerEntry],
         around: ApplyContext<'_>,
-        writes: &mut Writes,
-    ) -> Outcome {
-        let serial = record.series.clone().map_or(0, |series| self.count(&Counter::Series(series)) + 1);
+        writes: &mut StorageWrites,
+    ) -> ChangeOutcome {
+        let serial = record.series.clone().map_or(0, |series| self.count(&RecordCounter::Series(series)) + 1);
         let record = BillingRecord { serial, ..record.clone() };
         if !self.append(&record, writes) {
-            return Outcome::Elsewhere(Some(self.count(&Counter::Account(record.account))));
+            return ChangeOutcome::Elsewhere(Some(self.count(&RecordCounter::Account(record.account))));
         }
         let mut entries = entries.to_vec();
         for entry in &mut entries {
-            if let Item::Invoice { number, .. } = &mut entry.item {
+            if let EntryKind::Invoice { number, .. } = &mut entry.item {
                 *number = record.number().unwrap_or_default();
             }
         }
         // A backup has the entries of the accounts that have a plan.
         self.plans.entry(record.account.clone()).or_default();
         self.post(&record.account, (total(&entries), entries), around, writes);
-        Outcome::Done
+        ChangeOutcome::Done
     }
 
     /// Stores a numbered record if it is the account's next one, and returns whether it was.
-    pub(crate) fn append(&mut self, record: &BillingRecord, writes: &mut Writes) -> bool {
-        let account = Counter::Account(record.account.clone());
+    pub(crate) fn append(&mut self, record: &BillingRecord, writes: &mut StorageWrites) -> bool {
+        let account = RecordCounter::Account(record.account.clone());
         if self.count(&account) != record.sequence {
             return false;
         }
-        let series = record.series.clone().map(|series| (Counter::Series(series), record.serial));
+        let series = record.series.clone().map(|series| (RecordCounter::Series(series), record.serial));
         for (counter, count) in series.into_iter().chain([(account, record.sequence + 1)]) {
             self.counters.insert(counter.clone(), count.max(self.count(&counter)));
-            writes.keys.insert(Key::Counter(counter));
+            writes.keys.insert(StorageKey::Counter(counter));
         }
         writes.records.push(record.clone());
         true

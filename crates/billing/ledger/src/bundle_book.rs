@@ -4,8 +4,10 @@
 //! billed second, its balance is always zero, and its credit limit is the seconds that are left. Nodes allocate and
 //! reserve from it exactly as they do with money.
 
-use crate::credit::{BUNDLE_PREFIX, Book, Calendar, CreditRequest, Day, Money, Run, Standing, Terms};
-use crate::{ApplyContext, Booking, Key, Ledger, carriers};
+use crate::credit::{
+    AccountBook, BUNDLE_PREFIX, Calendar, CreditRequest, CreditStanding, CreditTerms, Day, Money, NodeRun,
+};
+use crate::{ApplyContext, CdrPosting, Ledger, StorageKey, carriers};
 use primitives::clock::Wall;
 use rating::Tariff;
 use schema::{Account, Name};
@@ -25,7 +27,7 @@ impl<'a> BundleBook<'a> {
     /// The book whose seconds a tariff uses at a time; `None` without a bundle, or if the balance has no limit.
     #[must_use]
     pub fn of(account: &'a Account, tariff: &Tariff, at: Wall) -> Option<Self> {
-        let (bundle, _) = tariff.basis?.bundle.filter(|_| Terms::of(account, true).credit.is_some())?;
+        let (bundle, _) = tariff.basis?.bundle.filter(|_| CreditTerms::of(account, true).credit.is_some())?;
         let month = Calendar::of(account.timezone.as_deref()).day(at).month().start;
         Some(Self { account: &account.name, bundle: bundle.as_str(), month })
     }
@@ -68,30 +70,30 @@ impl Ledger {
     #[must_use]
     pub fn may_use_bundles(&self, account: &Account, today: Day) -> bool {
         let (terms, book) = (self.books.terms(account), self.books.book(&account.name));
-        let balance = book.map_or_else(|| account.balance.map_or(Money::ZERO, Money::of_charge), Book::balance);
+        let balance = book.map_or_else(|| account.balance.map_or(Money::ZERO, Money::of_charge), AccountBook::balance);
         terms.credit.is_none_or(|credit| balance + credit >= Money::ZERO)
             && terms.daily.is_none_or(|daily| book.map_or(Money::ZERO, |book| book.spent_on(today)) < daily)
     }
 
     /// The limits of the book `name`, which is the account's balance less its tax reserve, or one of its bundles.
     #[must_use]
-    pub fn terms(&self, account: &Account, name: &str) -> Terms {
+    pub fn terms(&self, account: &Account, name: &str) -> CreditTerms {
         match BundleBook::named(name) {
-            Some(book) => Terms { credit: Some(self.bundle_left(account, book)), daily: None },
+            Some(book) => CreditTerms { credit: Some(self.bundle_left(account, book)), daily: None },
             None => {
                 let terms = self.books.terms(account);
-                Terms { credit: terms.credit.map(|credit| credit - self.tax_reserve(name)), ..terms }
+                CreditTerms { credit: terms.credit.map(|credit| credit - self.tax_reserve(name)), ..terms }
             }
         }
     }
 
     /// The state of the book `name` as seen by one node process.
     #[must_use]
-    pub fn standing(&self, account: &Account, name: &str, run: Run) -> Standing {
+    pub fn standing(&self, account: &Account, name: &str, run: NodeRun) -> CreditStanding {
         if BundleBook::named(name).is_none() && self.books.book(name).is_none() {
             return self.books.standing(account, run);
         }
-        let unused = Book::default();
+        let unused = AccountBook::default();
         self.books.book(name).unwrap_or(&unused).standing(run, &self.terms(account, name), self.books.settled())
     }
 
@@ -101,19 +103,19 @@ impl Ledger {
         book: BundleBook<'_>,
         request: &CreditRequest,
         around: ApplyContext<'_>,
-        changed: &mut BTreeSet<Key>,
+        changed: &mut BTreeSet<StorageKey>,
     ) {
         let name = book.name();
         if self.books.book(&name).is_none() {
-            changed.extend(self.books.remove_if(|other| book.supersedes(other)).into_iter().map(Key::Book));
+            changed.extend(self.books.remove_if(|other| book.supersedes(other)).into_iter().map(StorageKey::Book));
         }
         let terms = around.tables.accounts().get(book.account).map(|row| self.terms(row, &name)).unwrap_or_default();
         self.books.change(&name, |book, settled| book.lend(request, &terms, carriers(around.cluster), settled));
-        changed.insert(Key::Book(name));
+        changed.insert(StorageKey::Book(name));
     }
 
     /// Takes posted seconds out of the allocations from which they were reserved.
-    pub(crate) fn consume_seconds(&mut self, booking: &Booking, changed: &mut BTreeSet<Key>) {
+    pub(crate) fn consume_seconds(&mut self, booking: &CdrPosting, changed: &mut BTreeSet<StorageKey>) {
         for usage in &booking.usage {
             let name =
                 BundleBook { account: &usage.account, bundle: &usage.bundle, month: usage.day.month().start }.name();
@@ -124,7 +126,7 @@ impl Ledger {
             let mut sums = booking.charges.iter().filter(|sum| sum.account == usage.account && sum.day == usage.day);
             let run = sums.next().and_then(|sum| sum.run).filter(|_| sums.next().is_none());
             self.books.change(&name, |book, _| book.consume(run, units(usage.seconds)));
-            changed.insert(Key::Book(name));
+            changed.insert(StorageKey::Book(name));
         }
     }
 }

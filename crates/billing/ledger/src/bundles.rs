@@ -6,21 +6,21 @@
 //! or the batches in which the nodes post them.
 
 use crate::Ledger;
+use crate::call_cost::posted;
 use crate::credit::{Day, Money};
-use crate::entry::{Item, LedgerEntry, share};
-use crate::worth::posted;
+use crate::entry::{EntryKind, LedgerEntry, share};
 use primitives::clock::Wall;
-use rating::{Deal, Role, covering_bundle};
+use rating::{ChargeRole, LegRating, covering_bundle};
 use schema::{Bundle, E164, Name, Prefix, Tables};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// How many months of an account's usage are kept for late CDRs. A CDR of an earlier month gets no credit.
-const MONTHS: usize = 3;
+const USAGE_RETENTION_MONTHS: usize = 3;
 
 /// The calls of one account and day that one bundle covers.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Usage {
+pub struct BundleUsage {
     /// The account.
     pub account: Name,
     /// The bundle's name.
@@ -39,7 +39,7 @@ pub struct Usage {
 #[derive(Clone, Copy, Debug)]
 pub struct RatedCall<'a> {
     /// The call's charges.
-    pub deal: &'a Deal,
+    pub deal: &'a LegRating,
     /// The number that was finally called, if it is an E.164 number.
     pub destination: Option<E164>,
     /// When the call began.
@@ -50,7 +50,7 @@ pub struct RatedCall<'a> {
 
 /// Sums the bundle usage of a batch of CDRs.
 #[derive(Debug, Default)]
-pub struct UsageSums(BTreeMap<(Name, Name, Day), Usage>);
+pub struct UsageSums(BTreeMap<(Name, Name, Day), BundleUsage>);
 
 impl UsageSums {
     /// Adds a call's outbound charges, each to the bundle that covered it at the answer. `day_of` returns
@@ -63,7 +63,7 @@ impl UsageSums {
             let bundle = match tariff.basis {
                 Some(basis) => basis.bundle.map(|(name, minutes)| (Name::from(name.as_str()), minutes)),
                 None => tables.accounts().get(account).and_then(|row| {
-                    let bundle = covering_bundle(&row.bundles, Role::Caller, number, tariff.prefix)?;
+                    let bundle = covering_bundle(&row.bundles, ChargeRole::Caller, number, tariff.prefix)?;
                     Some((bundle.name.clone(), bundle.minutes))
                 }),
             };
@@ -75,7 +75,7 @@ impl UsageSums {
                 continue;
             }
             let day = day_of(account);
-            self.add_usage(&Usage {
+            self.add_usage(&BundleUsage {
                 account: account.clone(),
                 bundle: name,
                 minutes,
@@ -87,9 +87,9 @@ impl UsageSums {
     }
 
     /// Adds one charge that a bundle covers.
-    pub fn add_usage(&mut self, usage: &Usage) {
+    pub fn add_usage(&mut self, usage: &BundleUsage) {
         let key = (usage.account.clone(), usage.bundle.clone(), usage.day);
-        let sum = self.0.entry(key).or_insert_with(|| Usage { seconds: 0, amount: Money::ZERO, ..usage.clone() });
+        let sum = self.0.entry(key).or_insert_with(|| BundleUsage { seconds: 0, amount: Money::ZERO, ..usage.clone() });
         sum.seconds = sum.seconds.saturating_add(usage.seconds);
         sum.amount += usage.amount;
         sum.minutes = sum.minutes.max(usage.minutes);
@@ -101,9 +101,9 @@ impl UsageSums {
         self.0.len()
     }
 
-    /// The sums, for [`Booking::usage`](crate::Booking::usage).
+    /// The sums, for [`Booking::usage`](crate::CdrPosting::usage).
     #[must_use]
-    pub fn into_vec(self) -> Vec<Usage> {
+    pub fn into_vec(self) -> Vec<BundleUsage> {
         self.0.into_values().collect()
     }
 }
@@ -120,12 +120,12 @@ impl Volume {
 
 /// The usage of one bundle in one month.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-struct Meter {
+struct BundleMeter {
     minutes: u32,
     days: BTreeMap<Day, Volume>,
 }
 
-impl Meter {
+impl BundleMeter {
     /// The part of each day's calls that the bundle covers.
     fn credits(&self) -> impl Iterator<Item = (Day, Volume)> {
         let mut left = u64::from(self.minutes) * 60;
@@ -158,14 +158,14 @@ impl Meter {
 
 /// An account's bundle usage, by the first day of the month and the bundle's name.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Meters(BTreeMap<Day, BTreeMap<Name, Meter>>);
+pub(crate) struct BundleMeters(BTreeMap<Day, BTreeMap<Name, BundleMeter>>);
 
-impl Meters {
+impl BundleMeters {
     /// Adds usage. Returns the change of the balance, and the entries to write or rewrite.
-    pub(crate) fn add(&mut self, usage: &Usage) -> (Money, Vec<LedgerEntry>) {
+    pub(crate) fn add(&mut self, usage: &BundleUsage) -> (Money, Vec<LedgerEntry>) {
         let month = usage.day.month().start;
         self.0.entry(month).or_default();
-        if self.0.len() > MONTHS {
+        if self.0.len() > USAGE_RETENTION_MONTHS {
             self.0.pop_first();
         }
         let is_past = self.0.last_key_value().is_some_and(|(last, _)| *last > month);
@@ -179,7 +179,7 @@ impl Meters {
         (meter.credit() - before, entries.collect())
     }
 
-    fn all(&self) -> impl Iterator<Item = (&Name, &Meter)> {
+    fn all(&self) -> impl Iterator<Item = (&Name, &BundleMeter)> {
         self.0.values().flatten()
     }
 
@@ -189,10 +189,10 @@ impl Meters {
     }
 
     /// The usage from which these meters can be rebuilt.
-    pub(crate) fn usage(&self, account: &Name) -> Vec<Usage> {
+    pub(crate) fn usage(&self, account: &Name) -> Vec<BundleUsage> {
         let mut usage = Vec::new();
         for (bundle, meter) in self.all() {
-            usage.extend(meter.days.iter().map(|(day, Volume(seconds, amount))| Usage {
+            usage.extend(meter.days.iter().map(|(day, Volume(seconds, amount))| BundleUsage {
                 account: account.clone(),
                 bundle: bundle.clone(),
                 minutes: meter.minutes,
@@ -216,7 +216,7 @@ impl Meters {
 }
 
 fn entry(account: &Name, bundle: &Name, (day, Volume(seconds, amount)): (Day, Volume)) -> LedgerEntry {
-    let item = Item::Bundle { name: bundle.clone(), seconds };
+    let item = EntryKind::Bundle { name: bundle.clone(), seconds };
     LedgerEntry { account: account.clone(), day, id: format!("bundle-{bundle}"), at: None, amount, item }
 }
 
@@ -253,7 +253,7 @@ impl Ledger {
         BundleStatus {
             minutes: meter.map_or(0, |meter| meter.minutes).max(bundle.minutes),
             used_seconds: meter.map_or(0, |meter| meter.days.values().map(|Volume(seconds, _)| seconds).sum()),
-            credit: meter.map_or(Money::ZERO, Meter::credit),
+            credit: meter.map_or(Money::ZERO, BundleMeter::credit),
         }
     }
 }

@@ -2,13 +2,13 @@
 //! `#[serde(default)]`.
 
 use crate::billing_record::BillingRecord;
-use crate::bundles::Usage;
-use crate::credit::{Day, Entry, Money, Run};
+use crate::bundles::BundleUsage;
+use crate::credit::{BalanceOperation, Day, Money, NodeRun};
 use crate::entry::LedgerEntry;
-use crate::fees::Renewal;
+use crate::fees::FeeRenewal;
 use crate::payment::Payment;
 use crate::plan::PlanBackup;
-use crate::recovery::Recovery;
+use crate::recovery::RecoveryStep;
 use placement::NodeId;
 use schema::Name;
 use serde::{Deserialize, Serialize};
@@ -17,11 +17,11 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub enum Change {
     /// Entries for credit allocation and for opening accounts.
-    Enter(Vec<Entry>),
+    Enter(Vec<BalanceOperation>),
     /// A payment or a correction.
     Pay(Payment),
     /// The charges from a node's CDRs.
-    Book(Booking),
+    Book(CdrPosting),
     /// Records that the operator was warned of a low balance, or clears the warning.
     Warned {
         /// The account.
@@ -32,7 +32,7 @@ pub enum Change {
     /// The payments from another cluster's backup.
     Restore(Vec<Payment>),
     /// The monthly fees that are due. Since inter-node protocol 10.
-    Renew(Vec<Renewal>),
+    Renew(Vec<FeeRenewal>),
     /// The fees and bundles from another cluster's backup. Since inter-node protocol 10.
     RestorePlans {
         /// The ID of the cluster that was backed up.
@@ -50,13 +50,13 @@ pub enum Change {
     /// The billing records from another cluster's backup, each account's in order. Since inter-node protocol 10.
     RestoreBilling(Vec<BillingRecord>),
     /// A further step of restoring another cluster's backup. Since inter-node protocol 15.
-    Recover(Recovery),
+    Recover(RecoveryStep),
 }
 
 /// The summed charges of the CDRs between two offsets of one node's CDR log (outbox). The offset advances atomically
 /// with the sums, so no row counts twice.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
-pub struct Booking {
+pub struct CdrPosting {
     /// The posting node. It must be a member, because a removed node's CDRs belong to another node.
     pub node: NodeId,
     /// The permanent ID of the node's CDR log (outbox).
@@ -69,7 +69,7 @@ pub struct Booking {
     pub charges: Vec<Charge>,
     /// The part of the charges that bundles cover. Since inter-node protocol 10, like bundles.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub usage: Vec<Usage>,
+    pub usage: Vec<BundleUsage>,
     /// For each node, the process (run) number before which all CDRs are now posted.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub settled: Vec<(NodeId, u64)>,
@@ -82,7 +82,7 @@ pub struct Charge {
     pub account: Name,
     /// The node process that carried the calls; absent if that is uncertain.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub run: Option<Run>,
+    pub run: Option<NodeRun>,
     /// The day on which the calls ended, in the account's time zone.
     pub day: Day,
     /// The cost, in the account's currency.
@@ -91,7 +91,7 @@ pub struct Charge {
 
 /// The outcome of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum ChangeOutcome {
     /// The change was applied.
     Done,
     /// A payment with this reference already exists. Nothing changed.

@@ -2,11 +2,11 @@
 //! for another node.
 //!
 //! [`Books`] are replicated and identical on every node after the same entry. The order of entries alone decides each
-//! allocation, and a majority of nodes knows it before it is spent. A [`Member`] on each node holds that node's
+//! allocation, and a majority of nodes knows it before it is spent. A [`NodeCredit`] on each node holds that node's
 //! allocation, and calls reserve from it. There is no credit leader whose failure would need a recount, no lease and no
 //! dependence on clocks.
 //!
-//! An allocation is an allowance: the total that the calls of one [`Run`] (one process of a node) may cost since its
+//! An allocation is an allowance: the total that the calls of one [`NodeRun`] (one process of a node) may cost since its
 //! start. Their charges are posted later, which does not change the free credit. The allowance of a terminated run
 //! stays allocated until all its CDRs are posted.
 //!
@@ -20,28 +20,28 @@ mod money;
 mod request;
 mod terms;
 
-pub use book::{Book, Settled};
+pub use book::{AccountBook, SettledRuns};
 pub(crate) use books::{BUNDLE_PREFIX, VENDOR_PREFIX};
-pub use books::{Books, Changed, Entry};
+pub use books::{BalanceChanges, BalanceOperation, Books};
 pub use calendar::{Calendar, Day};
-pub use member::{Member, Refusal, Reservation, Reserve, Ticket, Want};
+pub use member::{CreditRefusal, NodeCredit, Reservation, ReservationRequest, ReservationResult, WaitTicket};
 pub use money::Money;
-pub use request::{CreditRequest, Funds, Run, Standing};
-pub use terms::{Limits, Terms, book_of, daily_name};
+pub use request::{CreditRequest, CreditStanding, Funds, NodeRun};
+pub use terms::{CreditTerms, LimitScope, book_of, daily_name};
 
 use std::time::Duration;
 
 /// The longest that a call waits for credit: as long as a Raft leader election may take.
-pub const MAX_WAIT: Duration = Duration::from_secs(4);
+pub const MAX_CREDIT_WAIT: Duration = Duration::from_secs(4);
 /// The most calls per account that may wait for credit on one node.
-pub const MAX_WAITING: usize = 4096;
+pub const MAX_WAITING_CALLS: usize = 4096;
 /// The timeout after which the ledger counts as unreachable.
-pub const TIMEOUT: Duration = Duration::from_secs(2);
+pub const LEDGER_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long other nodes have to return unused credit after being asked to.
-pub const RECALL: Duration = Duration::from_millis(500);
+pub const RECALL_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a node sends no further credit request for an exhausted account, unless credit becomes available.
-pub const EMPTY: Duration = Duration::from_secs(1);
+pub const EXHAUSTED_BACKOFF: Duration = Duration::from_secs(1);
 /// The minimum interval between non-urgent credit requests.
-pub const PAUSE: Duration = Duration::from_secs(1);
-/// How often [`Member::review`] is due.
+pub const MIN_REQUEST_INTERVAL: Duration = Duration::from_secs(1);
+/// How often [`NodeCredit::review`] is due.
 pub const REVIEW_INTERVAL: Duration = Duration::from_secs(60);

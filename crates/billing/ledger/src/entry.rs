@@ -19,12 +19,12 @@ pub struct LedgerEntry {
     /// The effect on the balance, in the account's currency: a fee is negative.
     pub amount: Money,
     /// What the amount is for.
-    pub item: Item,
+    pub item: EntryKind,
 }
 
 /// What a [`LedgerEntry`] is for.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Item {
+pub enum EntryKind {
     /// A payment or a correction.
     Payment(Payment),
     /// A monthly fee or its refund, from the entry's day to the end of that month.
@@ -72,19 +72,19 @@ pub enum InvoicePart {
 }
 
 /// The place of an entry in its account's listing: its day, the time of posting and its ID.
-pub type Position = (Day, u64, String);
+pub type EntryPosition = (Day, u64, String);
 
 impl LedgerEntry {
     /// The entry for a payment that was posted on `day`.
     #[must_use]
     pub fn of_payment(payment: Payment, day: Day) -> Self {
         let (account, id) = (payment.account.clone(), format!("payment-{}", payment.reference));
-        Self { account, day, id, at: Some(payment.at), amount: payment.amount, item: Item::Payment(payment) }
+        Self { account, day, id, at: Some(payment.at), amount: payment.amount, item: EntryKind::Payment(payment) }
     }
 
     /// The entry's place in its account's listing.
     #[must_use]
-    pub fn position(&self) -> Position {
+    pub fn position(&self) -> EntryPosition {
         (self.day, self.at.unwrap_or(0), self.id.clone())
     }
 }

@@ -6,19 +6,19 @@
 
 use crate::Ledger;
 use crate::credit::{Calendar, Day, Money};
-use crate::entry::{Item, LedgerEntry, share};
+use crate::entry::{EntryKind, LedgerEntry, share};
 use primitives::clock::Wall;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{Account, Fee, FeeUnit, Name, Tables};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The most missed months that one [`Renewal`] posts. The next one continues.
-const MAX_MONTHS: usize = 12;
+/// The most missed months that one [`FeeRenewal`] posts. The next one continues.
+const MAX_CATCH_UP_MONTHS: usize = 12;
 
 /// One fee of an account with its number of units.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Line {
+pub struct FeeLine {
     /// The fee's name.
     pub name: Name,
     /// What is counted.
@@ -35,18 +35,18 @@ pub struct Subscription {
     /// The account's time zone, which is still needed for the refund after the account is deleted.
     pub timezone: Option<Name>,
     /// The fees, sorted by name.
-    pub lines: Vec<Line>,
+    pub lines: Vec<FeeLine>,
 }
 
 impl Subscription {
     fn of(tables: &Tables, account: &Account) -> Self {
-        let line = |fee: &Fee| Line {
+        let line = |fee: &Fee| FeeLine {
             name: fee.name.clone(),
             per: fee.per,
             price: Money::of_charge(fee.amount),
             quantity: fee_units(tables, account, fee),
         };
-        let mut lines: Vec<Line> = account.fees.iter().map(line).filter(|line| line.quantity > 0).collect();
+        let mut lines: Vec<FeeLine> = account.fees.iter().map(line).filter(|line| line.quantity > 0).collect();
         lines.sort_by(|a, b| a.name.cmp(&b.name));
         Self { timezone: account.timezone.clone(), lines }
     }
@@ -61,7 +61,7 @@ impl Subscription {
 /// The number of units that an account pays a fee for.
 #[must_use]
 pub fn fee_units(tables: &Tables, account: &Account, fee: &Fee) -> u32 {
-    let owned = Term::Account(&account.name);
+    let owned = IndexTerm::Account(&account.name);
     match fee.per {
         FeeUnit::Account => 1,
         FeeUnit::Channel if account.channels > 0 => account.channels,
@@ -93,7 +93,7 @@ impl Subscriptions {
 
 /// A request to bring an account's fees up to date.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Renewal {
+pub struct FeeRenewal {
     /// The account.
     pub account: Name,
     /// The revision of the tables from which `subscription` was counted.
@@ -132,7 +132,7 @@ impl PostedFees {
     }
 
     /// Applies a renewal and returns the entries to post.
-    pub(crate) fn renew(&mut self, renewal: &Renewal) -> Vec<LedgerEntry> {
+    pub(crate) fn renew(&mut self, renewal: &FeeRenewal) -> Vec<LedgerEntry> {
         let mut entries = Vec::new();
         // A delayed request, or one from a leader that lagged behind, would undo a newer change.
         if renewal.revision < self.revision {
@@ -144,7 +144,7 @@ impl PostedFees {
             self.month = renewal.day.month().start;
         }
         // The tables cannot change while the cluster is down, so missed months are charged as the last one was.
-        for _ in 0..MAX_MONTHS {
+        for _ in 0..MAX_CATCH_UP_MONTHS {
             let next = self.month.month().end;
             if renewal.day < next {
                 break;
@@ -168,14 +168,20 @@ impl PostedFees {
         let Self { total, last: (at, day), .. } = std::mem::replace(self, Self { revision: 0, ..backup.clone() });
         let reason = "fees that the restored backup replaces".to_owned();
         let (id, amount) = (format!("fee-{at}-cancelled"), Money::ZERO - total);
-        let entry =
-            LedgerEntry { account: account.clone(), day, id, at: Some(at), amount, item: Item::Adjustment { reason } };
+        let entry = LedgerEntry {
+            account: account.clone(),
+            day,
+            id,
+            at: Some(at),
+            amount,
+            item: EntryKind::Adjustment { reason },
+        };
         if total == Money::ZERO { Vec::new() } else { vec![entry] }
     }
 
     /// The entries that replace the lines `from` by `to` for the rest of the month.
-    fn change(&mut self, renewal: &Renewal, day: Day, from: &[Line], to: &[Line]) -> Vec<LedgerEntry> {
-        let units = |lines: &[Line], like: &Line| {
+    fn change(&mut self, renewal: &FeeRenewal, day: Day, from: &[FeeLine], to: &[FeeLine]) -> Vec<LedgerEntry> {
+        let units = |lines: &[FeeLine], like: &FeeLine| {
             let same =
                 lines.iter().find(|line| (&line.name, line.per, line.price) == (&like.name, like.per, like.price));
             same.map_or(0, |line| i64::from(line.quantity))
@@ -186,7 +192,7 @@ impl PostedFees {
     }
 
     /// The entry for `quantity` units from `day` to the end of its month.
-    fn entry(&mut self, renewal: &Renewal, day: Day, line: &Line, quantity: i64) -> LedgerEntry {
+    fn entry(&mut self, renewal: &FeeRenewal, day: Day, line: &FeeLine, quantity: i64) -> LedgerEntry {
         self.count += 1;
         let month = day.month();
         let (days, of) = (month.end.0 - day.0, month.end.0 - month.start.0);
@@ -198,14 +204,14 @@ impl PostedFees {
             id: format!("fee-{}-{:06}", renewal.at, self.count),
             at: Some(renewal.at),
             amount,
-            item: Item::Fee { name: line.name.clone(), per: line.per, price: line.price, quantity },
+            item: EntryKind::Fee { name: line.name.clone(), per: line.per, price: line.price, quantity },
         }
     }
 }
 
 impl Ledger {
     /// The renewals that are due at `now`: for accounts whose month has ended, or whose fees or units have changed.
-    pub fn renewals<'a>(&'a self, wanted: &'a Subscriptions, now: Wall) -> impl Iterator<Item = Renewal> + 'a {
+    pub fn renewals<'a>(&'a self, wanted: &'a Subscriptions, now: Wall) -> impl Iterator<Item = FeeRenewal> + 'a {
         let mut days = BTreeMap::<Option<Name>, Day>::new();
         let ended = self.plans.iter().filter(move |(account, _)| !wanted.accounts.contains_key(*account));
         let ended = ended.map(|(account, plan)| {
@@ -220,7 +226,7 @@ impl Ledger {
                 None => !subscription.lines.is_empty(),
             };
             let (account, revision) = (account.clone(), wanted.revision);
-            is_due.then_some(Renewal { account, revision, at: now.0, day, subscription })
+            is_due.then_some(FeeRenewal { account, revision, at: now.0, day, subscription })
         })
     }
 

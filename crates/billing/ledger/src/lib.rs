@@ -12,6 +12,7 @@ mod billing;
 mod billing_record;
 pub mod bundle_book;
 mod bundles;
+mod call_cost;
 mod change;
 pub mod credit;
 mod entry;
@@ -21,21 +22,20 @@ mod plan;
 mod recovery;
 mod tax_reserve;
 pub mod vendor;
-mod worth;
 
-pub use billing_record::{BillingRecord, Counter};
-pub use bundles::{BundleStatus, RatedCall, Usage, UsageSums};
-pub use change::{Booking, Change, Charge, Outcome};
-pub use entry::{InvoicePart, Item, LedgerEntry, Position};
-pub use fees::{Line, Renewal, Subscription, Subscriptions, fee_units};
-pub use payment::{BadPayment, Payment, amount, places, shown};
+pub use billing_record::{BillingRecord, RecordCounter};
+pub use bundles::{BundleStatus, BundleUsage, RatedCall, UsageSums};
+pub use call_cost::{converted, costs};
+pub use change::{CdrPosting, Change, ChangeOutcome, Charge};
+pub use entry::{EntryKind, EntryPosition, InvoicePart, LedgerEntry};
+pub use fees::{FeeLine, FeeRenewal, Subscription, Subscriptions, fee_units};
+pub use payment::{Payment, PaymentError, amount, places, shown};
 pub use plan::{PlanBackup, ServicePlan, total};
-pub use recovery::{DayCharge, LateCharges, Recovery, Stage, StoredCharges};
+pub use recovery::{DayCharge, LateCharges, RecoveryStage, RecoveryStep, StoredCharges};
 pub use tax_reserve::TaxReserve;
-pub use worth::{converted, costs};
 
 use crate::bundle_book::BundleBook;
-use crate::credit::{Book, Books, Entry, Money, Settled};
+use crate::credit::{AccountBook, BalanceOperation, Books, Money, SettledRuns};
 use placement::{Cluster, Liveness};
 use schema::{Name, Tables};
 use serde::{Deserialize, Serialize};
@@ -52,7 +52,7 @@ pub struct Ledger {
     /// The accounts that have or had fees or bundles.
     plans: BTreeMap<Name, ServicePlan>,
     /// The billing records per account, and the invoice numbers per series.
-    counters: BTreeMap<Counter, u64>,
+    counters: BTreeMap<RecordCounter, u64>,
     /// See [`Ledger::restores`]. It is not stored.
     restores: u64,
     /// See [`Ledger::tax_reserve`]. They are not stored, and applying a change must not read them.
@@ -61,9 +61,9 @@ pub struct Ledger {
 
 /// What the storage layer has to write after a change.
 #[derive(Clone, Debug, Default)]
-pub struct Writes {
+pub struct StorageWrites {
     /// The changed parts of the ledger.
-    pub keys: BTreeSet<Key>,
+    pub keys: BTreeSet<StorageKey>,
     /// New entries other than payments, in order. Each replaces one with the same account, day and ID.
     pub entries: Vec<LedgerEntry>,
     /// New billing records.
@@ -81,28 +81,28 @@ pub struct ApplyContext<'a> {
 
 /// Identifies a part of the ledger that is stored as one value.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Key {
-    /// The key of an account's balance and credit allocations, [`Kept::Book`].
+pub enum StorageKey {
+    /// The key of an account's balance and credit allocations, [`StorageValue::Book`].
     Book(Name),
-    /// The key of the record of node processes whose CDRs are all posted, [`Kept::Settled`].
+    /// The key of the record of node processes whose CDRs are all posted, [`StorageValue::Settled`].
     Settled,
-    /// The key of a CDR log's posting offset, [`Kept::PostingOffset`].
+    /// The key of a CDR log's posting offset, [`StorageValue::PostingOffset`].
     PostingOffset(u64),
-    /// The key of an account's low-balance warning, [`Kept::Warned`].
+    /// The key of an account's low-balance warning, [`StorageValue::Warned`].
     Warned(Name),
-    /// The key of an account's fees and bundle usage, [`Kept::Plan`].
+    /// The key of an account's fees and bundle usage, [`StorageValue::Plan`].
     Plan(Name),
-    /// The key of a billing counter, [`Kept::Counter`].
-    Counter(Counter),
+    /// The key of a billing counter, [`StorageValue::Counter`].
+    Counter(RecordCounter),
 }
 
-/// The value of a [`Key`].
+/// The value of a [`StorageKey`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum Kept {
+pub enum StorageValue {
     /// An account's balance and credit allocations.
-    Book(Name, Box<Book>),
+    Book(Name, Box<AccountBook>),
     /// The node processes whose CDRs are all posted.
-    Settled(Settled),
+    Settled(SettledRuns),
     /// The ID of a node's CDR log (outbox), and the offset up to which it is posted.
     #[serde(rename = "Place")]
     PostingOffset(u64, u64),
@@ -111,7 +111,7 @@ pub enum Kept {
     /// An account's posted fees and bundle usage.
     Plan(Name, Box<ServicePlan>),
     /// A billing counter and its value.
-    Counter(Counter, u64),
+    Counter(RecordCounter, u64),
 }
 
 impl Ledger {
@@ -156,17 +156,22 @@ impl Ledger {
 
     /// Applies a change. `known` holds the existing payments with the references in a [`Change::Pay`] or
     /// [`Change::Restore`]. Returns the outcome and what to store.
-    pub fn apply(&mut self, change: &Change, around: ApplyContext<'_>, known: &[Payment]) -> (Outcome, Writes) {
-        let (mut changed, mut writes) = (BTreeSet::new(), Writes::default());
+    pub fn apply(
+        &mut self,
+        change: &Change,
+        around: ApplyContext<'_>,
+        known: &[Payment],
+    ) -> (ChangeOutcome, StorageWrites) {
+        let (mut changed, mut writes) = (BTreeSet::new(), StorageWrites::default());
         let outcome = match change {
             Change::Enter(entries) => {
                 entries.iter().for_each(|entry| self.enter(entry, around, &mut changed));
-                Outcome::Done
+                ChangeOutcome::Done
             }
             Change::Pay(payment) => self.pay(payment, around, known, &mut changed),
             Change::Book(booking) => {
                 let outcome = self.book(booking, around, &mut changed);
-                if outcome == Outcome::Done {
+                if outcome == ChangeOutcome::Done {
                     booking.usage.iter().for_each(|usage| self.use_bundle(usage, around, &mut writes));
                     self.consume_seconds(booking, &mut changed);
                 }
@@ -174,24 +179,24 @@ impl Ledger {
             }
             Change::Renew(renewals) => {
                 renewals.iter().for_each(|renewal| self.renew(renewal, around, &mut writes));
-                Outcome::Done
+                ChangeOutcome::Done
             }
             Change::RestorePlans { cluster, plans } => {
                 plans.iter().for_each(|plan| self.restore_plan(cluster, plan, around, &mut writes));
-                Outcome::Done
+                ChangeOutcome::Done
             }
             Change::Bill { record, entries } => self.bill(record, entries, around, &mut writes),
             Change::RestoreBilling(records) => {
                 for record in records {
                     self.append(record, &mut writes);
                 }
-                Outcome::Done
+                ChangeOutcome::Done
             }
             Change::Recover(step) => {
                 if self.recover(step, around, &mut writes) {
-                    Outcome::Done
+                    ChangeOutcome::Done
                 } else {
-                    Outcome::Elsewhere(None)
+                    ChangeOutcome::Elsewhere(None)
                 }
             }
             Change::Warned { account, below } => {
@@ -199,15 +204,15 @@ impl Ledger {
                     Some(below) => self.warned.insert(account.clone(), *below),
                     None => self.warned.remove(account),
                 };
-                changed.insert(Key::Warned(account.clone()));
-                Outcome::Done
+                changed.insert(StorageKey::Warned(account.clone()));
+                ChangeOutcome::Done
             }
             Change::Restore(payments) => {
                 let is_new = |payment: &&Payment| !known.iter().any(|known| known.is_of(payment));
                 for payment in payments.iter().filter(is_new) {
                     self.enter_payment(payment, around, &mut changed);
                 }
-                Outcome::Done
+                ChangeOutcome::Done
             }
         };
         writes.keys.append(&mut changed);
@@ -219,84 +224,95 @@ impl Ledger {
         payment: &Payment,
         around: ApplyContext<'_>,
         known: &[Payment],
-        changed: &mut BTreeSet<Key>,
-    ) -> Outcome {
+        changed: &mut BTreeSet<StorageKey>,
+    ) -> ChangeOutcome {
         if let Some(known) = known.first() {
-            return Outcome::Known(known.clone());
+            return ChangeOutcome::Known(known.clone());
         }
         let account = &payment.account;
         if !around.tables.accounts().contains_key(account) && self.books.book(account).is_none() {
-            return Outcome::NoAccount;
+            return ChangeOutcome::NoAccount;
         }
         self.enter_payment(payment, around, changed);
-        Outcome::Done
+        ChangeOutcome::Done
     }
 
-    fn enter_payment(&mut self, payment: &Payment, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) {
+    fn enter_payment(&mut self, payment: &Payment, around: ApplyContext<'_>, changed: &mut BTreeSet<StorageKey>) {
         let (account, amount) = (payment.account.clone(), payment.amount);
-        self.enter(&Entry::Pay { account, amount }, around, changed);
+        self.enter(&BalanceOperation::Pay { account, amount }, around, changed);
     }
 
-    fn book(&mut self, booking: &Booking, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) -> Outcome {
-        let Booking { node, outbox, after, until, charges, settled, .. } = booking;
+    fn book(
+        &mut self,
+        booking: &CdrPosting,
+        around: ApplyContext<'_>,
+        changed: &mut BTreeSet<StorageKey>,
+    ) -> ChangeOutcome {
+        let CdrPosting { node, outbox, after, until, charges, settled, .. } = booking;
         if around.cluster.member(*node).is_none() {
-            return Outcome::Stranger;
+            return ChangeOutcome::Stranger;
         }
         let place = self.place(*outbox);
         if place != *after || place.is_some_and(|place| place > *until) {
-            return Outcome::Elsewhere(place);
+            return ChangeOutcome::Elsewhere(place);
         }
         self.places.insert(*outbox, *until);
-        changed.insert(Key::PostingOffset(*outbox));
+        changed.insert(StorageKey::PostingOffset(*outbox));
         for Charge { account, run, day, amount } in charges.iter().cloned() {
-            self.enter(&Entry::Charge { account, run, day, amount }, around, changed);
+            self.enter(&BalanceOperation::Charge { account, run, day, amount }, around, changed);
         }
         for (node, before) in settled.iter().copied() {
-            self.enter(&Entry::Settle { node, before }, around, changed);
+            self.enter(&BalanceOperation::Settle { node, before }, around, changed);
         }
-        Outcome::Done
+        ChangeOutcome::Done
     }
 
-    fn enter(&mut self, entry: &Entry, around: ApplyContext<'_>, changed: &mut BTreeSet<Key>) {
-        if let Entry::Lend { account, request } = entry {
+    fn enter(&mut self, entry: &BalanceOperation, around: ApplyContext<'_>, changed: &mut BTreeSet<StorageKey>) {
+        if let BalanceOperation::Lend { account, request } = entry {
             if !request.inherited.is_empty() {
                 let is_fenced = |node| around.cluster.member(node).is_some_and(|it| it.liveness == Liveness::Fenced);
                 self.books.change(account, |book, settled| book.inherit(request, is_fenced, settled));
-                changed.insert(Key::Book(account.clone()));
+                changed.insert(StorageKey::Book(account.clone()));
             }
             if let Some(book) = BundleBook::named(account) {
                 return self.lend_seconds(book, request, around, changed);
             }
         }
         let made = self.books.apply(entry, around.tables, carriers(around.cluster));
-        changed.extend(made.account.map(Key::Book));
-        changed.extend(made.settled.then_some(Key::Settled));
+        changed.extend(made.account.map(StorageKey::Book));
+        changed.extend(made.settled.then_some(StorageKey::Settled));
     }
 
     /// The value to store for a key; `None` if it was deleted.
     #[must_use]
-    pub fn kept(&self, key: &Key) -> Option<Kept> {
+    pub fn kept(&self, key: &StorageKey) -> Option<StorageValue> {
         match key {
-            Key::Book(account) => {
-                self.books.book(account).map(|book| Kept::Book(account.clone(), Box::new(book.clone())))
+            StorageKey::Book(account) => {
+                self.books.book(account).map(|book| StorageValue::Book(account.clone(), Box::new(book.clone())))
             }
-            Key::Settled => Some(Kept::Settled(self.books.settled().clone())),
-            Key::PostingOffset(outbox) => self.place(*outbox).map(|place| Kept::PostingOffset(*outbox, place)),
-            Key::Warned(account) => self.warned(account).map(|below| Kept::Warned(account.clone(), below)),
-            Key::Counter(counter) => Some(Kept::Counter(counter.clone(), self.count(counter))),
-            Key::Plan(account) => self.plans.get(account).map(|plan| Kept::Plan(account.clone(), plan.clone().into())),
+            StorageKey::Settled => Some(StorageValue::Settled(self.books.settled().clone())),
+            StorageKey::PostingOffset(outbox) => {
+                self.place(*outbox).map(|place| StorageValue::PostingOffset(*outbox, place))
+            }
+            StorageKey::Warned(account) => {
+                self.warned(account).map(|below| StorageValue::Warned(account.clone(), below))
+            }
+            StorageKey::Counter(counter) => Some(StorageValue::Counter(counter.clone(), self.count(counter))),
+            StorageKey::Plan(account) => {
+                self.plans.get(account).map(|plan| StorageValue::Plan(account.clone(), plan.clone().into()))
+            }
         }
     }
 
     /// Restores a stored value.
-    pub fn insert(&mut self, kept: Kept) {
+    pub fn insert(&mut self, kept: StorageValue) {
         match kept {
-            Kept::Book(account, book) => self.books.insert(account, *book),
-            Kept::Settled(settled) => self.books.set_settled(settled),
-            Kept::PostingOffset(outbox, place) => drop(self.places.insert(outbox, place)),
-            Kept::Warned(account, below) => drop(self.warned.insert(account, below)),
-            Kept::Counter(counter, count) => drop(self.counters.insert(counter, count)),
-            Kept::Plan(account, plan) => drop(self.plans.insert(account, *plan)),
+            StorageValue::Book(account, book) => self.books.insert(account, *book),
+            StorageValue::Settled(settled) => self.books.set_settled(settled),
+            StorageValue::PostingOffset(outbox, place) => drop(self.places.insert(outbox, place)),
+            StorageValue::Warned(account, below) => drop(self.warned.insert(account, below)),
+            StorageValue::Counter(counter, count) => drop(self.counters.insert(counter, count)),
+            StorageValue::Plan(account, plan) => drop(self.plans.insert(account, *plan)),
         }
     }
 }

@@ -6,12 +6,12 @@ use schema::{Currency, Name};
 use serde::{Deserialize, Serialize};
 
 /// The maximum length of a reference, in characters.
-const REFERENCE: usize = 128;
+const MAX_REFERENCE_CHARS: usize = 128;
 /// The maximum length of a correction's reason, in characters.
-const REASON: usize = 1024;
+const MAX_REASON_CHARS: usize = 1024;
 
 /// Currencies whose minor unit is not a hundredth (ISO 4217), with their decimal places.
-const PLACES: [(&str, u32); 24] = [
+const CURRENCY_DECIMALS: [(&str, u32); 24] = [
     ("BHD", 3),
     ("BIF", 0),
     ("CLF", 4),
@@ -65,7 +65,7 @@ pub struct Payment {
 
 /// Why a payment is rejected.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadPayment {
+pub enum PaymentError {
     /// The text is not an amount.
     #[error("`{0}` is not a valid amount; write it with a decimal point and without spaces, such as 250.00")]
     Amount(String),
@@ -94,18 +94,18 @@ pub enum BadPayment {
     Negative(Decimal),
     /// The reference is missing, too long or unprintable.
     #[error(
-        "a payment reference must have 1 to {REFERENCE} characters and no control characters; use the bank's reference"
+        "a payment reference must have 1 to {MAX_REFERENCE_CHARS} characters and no control characters; use the bank's reference"
     )]
     Reference,
     /// The correction's reason is too long or unprintable.
-    #[error("the reason for a correction must have at most {REASON} characters and no control characters")]
+    #[error("the reason for a correction must have at most {MAX_REASON_CHARS} characters and no control characters")]
     Reason,
 }
 
 /// The decimal places of a currency's minor unit.
 #[must_use]
 pub fn places(currency: Currency) -> u32 {
-    PLACES.iter().find(|(name, _)| *name == currency.as_str()).map_or(2, |(_, places)| *places)
+    CURRENCY_DECIMALS.iter().find(|(name, _)| *name == currency.as_str()).map_or(2, |(_, places)| *places)
 }
 
 /// Formats an amount with the currency's decimal places, or more if it has more.
@@ -123,38 +123,38 @@ pub fn shown(money: Money, currency: Option<Currency>) -> String {
 ///
 /// # Errors
 /// The error describes the problem and the expected format.
-pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Result<Money, BadPayment> {
+pub fn amount(text: &str, currency: Option<Currency>, is_correction: bool) -> Result<Money, PaymentError> {
     let is_plain = |text: &str| text.bytes().all(|sign| sign.is_ascii_digit() || matches!(sign, b'.' | b'-' | b'+'));
     let read = Some(text).filter(|text| is_plain(text)).and_then(|text| Decimal::from_str_exact(text).ok());
-    let amount = read.ok_or_else(|| BadPayment::Amount(text.to_owned()))?;
+    let amount = read.ok_or_else(|| PaymentError::Amount(text.to_owned()))?;
     // Count the decimals as written, because 1.000 may be meant as a thousand.
     let (places, allowed) = (amount.scale(), currency.map_or(0, places));
     match Money::from_decimal(amount) {
-        _ if amount.is_zero() => Err(BadPayment::Nothing),
-        _ if amount.is_sign_negative() && !is_correction => Err(BadPayment::Negative(amount)),
+        _ if amount.is_zero() => Err(PaymentError::Nothing),
+        _ if amount.is_sign_negative() && !is_correction => Err(PaymentError::Negative(amount)),
         _ if places > allowed && !is_correction => {
             let currency = currency.map_or_else(String::new, |currency| currency.to_string());
-            Err(BadPayment::DecimalPlaces { amount, places, currency, allowed })
+            Err(PaymentError::DecimalPlaces { amount, places, currency, allowed })
         }
         Some(money) => Ok(money),
-        None => Err(BadPayment::Precision(amount)),
+        None => Err(PaymentError::Precision(amount)),
     }
 }
 
 impl Payment {
     /// The start of the reference of the correction that stands for the call charges in a restored backup.
-    pub const RESTORED: &str = "backup of cluster ";
+    pub const RESTORE_REFERENCE_PREFIX: &str = "backup of cluster ";
 
     /// Checks that the reference and reason are printable and not too long.
     ///
     /// # Errors
     /// The error names the invalid field.
-    pub fn check(&self) -> Result<(), BadPayment> {
+    pub fn check(&self) -> Result<(), PaymentError> {
         let is_readable = |text: &str, most: usize| text.chars().count() <= most && !text.chars().any(char::is_control);
-        if self.reference.trim().is_empty() || !is_readable(&self.reference, REFERENCE) {
-            return Err(BadPayment::Reference);
+        if self.reference.trim().is_empty() || !is_readable(&self.reference, MAX_REFERENCE_CHARS) {
+            return Err(PaymentError::Reference);
         }
-        if is_readable(&self.correction, REASON) { Ok(()) } else { Err(BadPayment::Reason) }
+        if is_readable(&self.correction, MAX_REASON_CHARS) { Ok(()) } else { Err(PaymentError::Reason) }
     }
 
     /// Whether both payments have the same account and reference.
@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_payment_is_of_whole_coins() {
+    fn payment_must_be_in_whole_minor_units() {
         assert_eq!(read("250", "EUR", false), Ok(Money(250_000_000)));
         assert_eq!(read("250.10", "EUR", false), Ok(Money(250_100_000)));
         assert_eq!(read("1.005", "KWD", false), Ok(Money(1_005_000)));
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_correction_takes_money_away_and_has_the_places_of_calls() {
+    fn only_a_correction_may_be_negative_or_have_call_precision() {
         assert!(read("-5", "EUR", false).expect_err("a payment").contains("--correction"));
         assert_eq!(read("-5.000001", "EUR", true), Ok(Money(-5_000_001)));
         assert!(read("0.0000001", "EUR", true).expect_err("too fine").contains("six decimals"));
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_reference_can_be_read_later() {
+    fn blank_multiline_or_overlong_reference_is_rejected() {
         let payment = |reference: &str| Payment {
             account: "acme".into(),
             reference: reference.to_owned(),
@@ -219,8 +219,8 @@ mod tests {
             request: 0,
         };
         assert_eq!(payment("SEPA 2026-12/7").check(), Ok(()));
-        for bad in ["", "  ", "a\nb", &"x".repeat(REFERENCE + 1)] {
-            assert_eq!(payment(bad).check(), Err(BadPayment::Reference), "{bad:?}");
+        for bad in ["", "  ", "a\nb", &"x".repeat(MAX_REFERENCE_CHARS + 1)] {
+            assert_eq!(payment(bad).check(), Err(PaymentError::Reference), "{bad:?}");
         }
     }
 }

@@ -1,23 +1,23 @@
 //! An account's posted fees and bundle usage: applying changes to them, and moving them to another cluster.
 
-use crate::bundles::{Meters, Usage};
+use crate::bundles::{BundleMeters, BundleUsage};
 use crate::credit::Money;
-use crate::entry::{Item, LedgerEntry};
-use crate::fees::{PostedFees, Renewal};
-use crate::{ApplyContext, Key, Ledger, Writes};
+use crate::entry::{EntryKind, LedgerEntry};
+use crate::fees::{FeeRenewal, PostedFees};
+use crate::{ApplyContext, Ledger, StorageKey, StorageWrites};
 use schema::Name;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// The most entries of one account in a backup, so that one Raft entry can restore them.
-const BACKED_UP: usize = 5_000;
+const MAX_BACKUP_ENTRIES: usize = 5_000;
 
 /// The state of an account's fees and bundles.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ServicePlan {
     pub(crate) fees: PostedFees,
-    pub(crate) bundles: Meters,
+    pub(crate) bundles: BundleMeters,
     /// The IDs of the clusters whose backups were restored.
     pub(crate) restored: Vec<String>,
 }
@@ -34,19 +34,19 @@ pub struct PlanBackup {
 }
 
 impl Ledger {
-    pub(crate) fn renew(&mut self, renewal: &Renewal, around: ApplyContext<'_>, writes: &mut Writes) {
+    pub(crate) fn renew(&mut self, renewal: &FeeRenewal, around: ApplyContext<'_>, writes: &mut StorageWrites) {
         let entries = self.plans.entry(renewal.account.clone()).or_default().fees.renew(renewal);
         self.post(&renewal.account, (total(&entries), entries), around, writes);
     }
 
-    pub(crate) fn use_bundle(&mut self, usage: &Usage, around: ApplyContext<'_>, writes: &mut Writes) {
+    pub(crate) fn use_bundle(&mut self, usage: &BundleUsage, around: ApplyContext<'_>, writes: &mut StorageWrites) {
         let credited = self.plans.entry(usage.account.clone()).or_default().bundles.add(usage);
         self.post(&usage.account, credited, around, writes);
     }
 
     /// Adds `amount` to a balance for texts, and counts it against the daily limit. `entry` is their new sum.
-    pub fn post_entry(&mut self, amount: Money, entry: LedgerEntry, around: ApplyContext<'_>) -> Writes {
-        let (account, mut writes) = (entry.account.clone(), Writes::default());
+    pub fn post_entry(&mut self, amount: Money, entry: LedgerEntry, around: ApplyContext<'_>) -> StorageWrites {
+        let (account, mut writes) = (entry.account.clone(), StorageWrites::default());
         // A backup has the entries of the accounts that have a plan.
         self.plans.entry(account.clone()).or_default();
         self.books.change(&account, |book, _| book.count_texts(entry.day, Money::ZERO - amount));
@@ -60,13 +60,13 @@ impl Ledger {
         account: &Name,
         (amount, entries): (Money, Vec<LedgerEntry>),
         around: ApplyContext<'_>,
-        writes: &mut Writes,
+        writes: &mut StorageWrites,
     ) {
         if amount != Money::ZERO {
             self.books.post(account, amount, around.tables);
-            writes.keys.insert(Key::Book(account.clone()));
+            writes.keys.insert(StorageKey::Book(account.clone()));
         }
-        writes.keys.insert(Key::Plan(account.clone()));
+        writes.keys.insert(StorageKey::Plan(account.clone()));
         writes.entries.extend(entries);
     }
 
@@ -79,7 +79,7 @@ impl Ledger {
             // Bundle credits may have changed since they were read, and must match the usage.
             let all = by_account.remove(account).into_iter().flatten().chain(plan.bundles.entries(account));
             let latest: BTreeMap<_, _> = all.map(|entry| (entry.position(), entry)).collect();
-            let entries = latest.into_values().rev().take(BACKED_UP).collect();
+            let entries = latest.into_values().rev().take(MAX_BACKUP_ENTRIES).collect();
             PlanBackup { account: account.clone(), plan: plan.clone(), entries }
         };
         self.plans.iter().map(backup).collect()
@@ -97,7 +97,7 @@ impl Ledger {
         cluster: &str,
         backup: &PlanBackup,
         around: ApplyContext<'_>,
-        writes: &mut Writes,
+        writes: &mut StorageWrites,
     ) {
         let (account, plan) = (&backup.account, self.plans.entry(backup.account.clone()).or_default());
         if plan.restored.iter().any(|known| known == cluster) {
@@ -113,8 +113,11 @@ impl Ledger {
         for credit in own.entries(account) {
             amount -= credit.amount;
             let item = match credit.item {
-                Item::Bundle { name, .. } => Item::Bundle { name, seconds: 0 },
-                other @ (Item::Payment(_) | Item::Fee { .. } | Item::Adjustment { .. } | Item::Invoice { .. }) => other,
+                EntryKind::Bundle { name, .. } => EntryKind::Bundle { name, seconds: 0 },
+                other @ (EntryKind::Payment(_)
+                | EntryKind::Fee { .. }
+                | EntryKind::Adjustment { .. }
+                | EntryKind::Invoice { .. }) => other,
             };
             entries.push(LedgerEntry { amount: Money::ZERO, item, ..credit });
         }

@@ -2,11 +2,11 @@
 //!
 //! The state is in counters whose names no number series can have, so that older releases can read the ledger.
 
-use crate::billing_record::Counter;
-use crate::bundles::Usage;
-use crate::credit::{Book, Day, Entry, Money};
+use crate::billing_record::RecordCounter;
+use crate::bundles::BundleUsage;
+use crate::credit::{AccountBook, BalanceOperation, Day, Money};
 use crate::plan::PlanBackup;
-use crate::{ApplyContext, Key, Ledger, Writes};
+use crate::{ApplyContext, Ledger, StorageKey, StorageWrites};
 use primitives::clock::Wall;
 use schema::Name;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ pub type DayCharge = (Name, Day, Money);
 /// A step of a restore. Applying it twice has the effect of applying it once. `cluster` is the ID of the lost cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[allow(missing_docs, reason = "each variant describes its fields")]
-pub enum Recovery {
+pub enum RecoveryStep {
     /// Records which backup is restored, by the time when it was `made`, and stops invoices if it `has_invoicing`.
     /// It is repeated to add [`Ledger::restored_until`], which releases before protocol 17 ignore. Without a
     /// `cluster` and a time, it does only that.
@@ -34,14 +34,14 @@ pub enum Recovery {
     /// Charges the calls that the backup lacks. The outcome is `Elsewhere` if a book was skipped.
     Charge(Vec<LateCharges>),
     /// Records the progress.
-    Reach { cluster: String, stage: Stage },
+    Reach { cluster: String, stage: RecoveryStage },
     /// Allows invoices again, after these serial numbers of their series.
     ResumeInvoices(Vec<(Name, u64)>),
 }
 
 /// What a restore has completed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Stage {
+pub enum RecoveryStage {
     /// The tables and the ledger.
     Balances = 1,
     /// Also the logins and tokens.
@@ -53,10 +53,10 @@ pub enum Stage {
 pub struct LateCharges {
     /// The book's name.
     pub account: Name,
-    /// The [`Book::charged`] from which the rest was computed. The book is skipped if it has another by now.
+    /// The [`AccountBook::charged`] from which the rest was computed. The book is skipped if it has another by now.
     expected: Money,
     days: Vec<(Day, Money)>,
-    usage: Vec<Usage>,
+    usage: Vec<BundleUsage>,
 }
 
 /// The sums of stored CDRs, from the start of a day before a backup.
@@ -67,7 +67,7 @@ pub struct StoredCharges(BTreeMap<Name, BookSums>);
 #[derive(Debug, Default)]
 struct BookSums {
     days: BTreeMap<Day, [Money; 2]>,
-    bundles: BTreeMap<(Name, Day), [Usage; 2]>,
+    bundles: BTreeMap<(Name, Day), [BundleUsage; 2]>,
 }
 
 impl StoredCharges {
@@ -77,8 +77,8 @@ impl StoredCharges {
     }
 
     /// Adds the bundle usage of a charge.
-    pub fn add_usage(&mut self, usage: &Usage, is_after_backup: bool) {
-        let none = || std::array::from_fn(|_| Usage { seconds: 0, amount: Money::ZERO, ..usage.clone() });
+    pub fn add_usage(&mut self, usage: &BundleUsage, is_after_backup: bool) {
+        let none = || std::array::from_fn(|_| BundleUsage { seconds: 0, amount: Money::ZERO, ..usage.clone() });
         let bundles = &mut self.0.entry(usage.account.clone()).or_default().bundles;
         let sum =
             &mut bundles.entry((usage.bundle.clone(), usage.day)).or_insert_with(none)[usize::from(is_after_backup)];
@@ -87,8 +87,8 @@ impl StoredCharges {
     }
 }
 
-fn counter(what: &str, cluster: &str) -> Counter {
-    Counter::Series(format!("restore:{what}:{cluster}").into())
+fn counter(what: &str, cluster: &str) -> RecordCounter {
+    RecordCounter::Series(format!("restore:{what}:{cluster}").into())
 }
 
 impl Ledger {
@@ -114,14 +114,14 @@ impl Ledger {
     /// The counters of one kind, by their cluster or node.
     fn times(&self, what: &'static str) -> impl Iterator<Item = (&str, Wall)> {
         self.counters.range(counter(what, "")..).map_while(move |(counter, time)| {
-            let Counter::Series(name) = counter else { return None };
+            let RecordCounter::Series(name) = counter else { return None };
             Some((name.strip_prefix("restore:")?.strip_prefix(what)?.strip_prefix(':')?, Wall(*time)))
         })
     }
 
     /// Whether the restore of a cluster has come this far.
     #[must_use]
-    pub fn has_reached(&self, cluster: &str, stage: Stage) -> bool {
+    pub fn has_reached(&self, cluster: &str, stage: RecoveryStage) -> bool {
         self.count(&counter("stage", cluster)) >= stage as u64
     }
 
@@ -151,7 +151,7 @@ impl Ledger {
         let plans: BTreeMap<_, _> = plans.iter().map(|backup| (&backup.account, backup)).collect();
         let mut all = Vec::new();
         for (account, sums) in &stored.0 {
-            let expected = self.books.book(account).map_or(Money::ZERO, Book::charged);
+            let expected = self.books.book(account).map_or(Money::ZERO, AccountBook::charged);
             // What this cluster has posted itself are the latest calls.
             let (mut own, mut days) = (expected, Vec::new());
             for (day, [before, after]) in sums.days.iter().rev() {
@@ -169,65 +169,77 @@ impl Ledger {
         all
     }
 
-    fn late_usage(&self, account: &Name, sums: &BookSums, cluster: &str, backup: Option<&PlanBackup>) -> Vec<Usage> {
+    fn late_usage(
+        &self,
+        account: &Name,
+        sums: &BookSums,
+        cluster: &str,
+        backup: Option<&PlanBackup>,
+    ) -> Vec<BundleUsage> {
         let plan = self.plans.get(account);
         let backed_up = backup.map(|backup| backup.plan.bundles.usage(account)).unwrap_or_default();
         let mut counted = plan.map(|plan| plan.bundles.usage(account)).unwrap_or_default();
         if !plan.is_some_and(|plan| plan.restored.iter().any(|known| known == cluster)) {
             counted.extend(backed_up.iter().cloned());
         }
-        let lacking = |[before, after]: &[Usage; 2]| {
-            let sum = |all: &[Usage]| {
+        let lacking = |[before, after]: &[BundleUsage; 2]| {
+            let sum = |all: &[BundleUsage]| {
                 let same = all.iter().filter(|it| it.bundle == after.bundle && it.day == after.day);
                 same.fold((Money::ZERO, 0), |(amount, seconds), it| (amount + it.amount, seconds + it.seconds))
             };
             let (earlier, counted) = (sum(&backed_up).max((before.amount, before.seconds)), sum(&counted));
             let amount = earlier.0 + after.amount - counted.0;
             let seconds = (earlier.1 + after.seconds).saturating_sub(counted.1);
-            (amount > Money::ZERO).then(|| Usage { amount, seconds, ..after.clone() })
+            (amount > Money::ZERO).then(|| BundleUsage { amount, seconds, ..after.clone() })
         };
         sums.bundles.values().filter_map(lacking).collect()
     }
 
     /// Applies a step, and returns whether no book was skipped.
-    pub(crate) fn recover(&mut self, step: &Recovery, around: ApplyContext<'_>, writes: &mut Writes) -> bool {
+    pub(crate) fn recover(
+        &mut self,
+        step: &RecoveryStep,
+        around: ApplyContext<'_>,
+        writes: &mut StorageWrites,
+    ) -> bool {
         match step {
-            Recovery::Begin { cluster, made, has_invoicing, restored_until } => {
+            RecoveryStep::Begin { cluster, made, has_invoicing, restored_until } => {
                 if self.restored_backup(cluster).is_none() {
                     self.raise(counter("made", cluster), made.0, writes);
                     self.raise(counter("hold", ""), u64::from(*has_invoicing), writes);
                 }
                 restored_until.iter().for_each(|(node, ended)| self.raise(counter("until", node), ended.0, writes));
             }
-            Recovery::Days { cluster, part, charges } if self.count(&counter("days", cluster)) == *part => {
+            RecoveryStep::Days { cluster, part, charges } if self.count(&counter("days", cluster)) == *part => {
                 self.raise(counter("days", cluster), part + 1, writes);
                 for (account, day, amount) in charges {
                     self.books.change(account, |book, _| book.date(*day, *amount));
-                    writes.keys.insert(Key::Book(account.clone()));
+                    writes.keys.insert(StorageKey::Book(account.clone()));
                 }
             }
-            Recovery::Days { .. } => {}
-            Recovery::Charge(all) => return self.charge_late(all, around, writes),
-            Recovery::Reach { cluster, stage } => self.raise(counter("stage", cluster), *stage as u64, writes),
-            Recovery::ResumeInvoices(last) => {
-                last.iter().for_each(|(series, serial)| self.raise(Counter::Series(series.clone()), *serial, writes));
+            RecoveryStep::Days { .. } => {}
+            RecoveryStep::Charge(all) => return self.charge_late(all, around, writes),
+            RecoveryStep::Reach { cluster, stage } => self.raise(counter("stage", cluster), *stage as u64, writes),
+            RecoveryStep::ResumeInvoices(last) => {
+                last.iter()
+                    .for_each(|(series, serial)| self.raise(RecordCounter::Series(series.clone()), *serial, writes));
                 self.counters.insert(counter("hold", ""), 0);
-                writes.keys.insert(Key::Counter(counter("hold", "")));
+                writes.keys.insert(StorageKey::Counter(counter("hold", "")));
             }
         }
         true
     }
 
-    fn charge_late(&mut self, all: &[LateCharges], around: ApplyContext<'_>, writes: &mut Writes) -> bool {
+    fn charge_late(&mut self, all: &[LateCharges], around: ApplyContext<'_>, writes: &mut StorageWrites) -> bool {
         let mut is_whole = true;
         for LateCharges { account, expected, days, usage } in all {
-            if self.books.book(account).map_or(Money::ZERO, Book::charged) != *expected {
+            if self.books.book(account).map_or(Money::ZERO, AccountBook::charged) != *expected {
                 is_whole = false;
                 continue;
             }
             for (day, amount) in days.iter().rev().copied() {
                 self.enter(
-                    &Entry::Charge { account: account.clone(), run: None, day, amount },
+                    &BalanceOperation::Charge { account: account.clone(), run: None, day, amount },
                     around,
                     &mut writes.keys,
                 );
@@ -237,25 +249,28 @@ impl Ledger {
         is_whole
     }
 
-    fn raise(&mut self, counter: Counter, least: u64, writes: &mut Writes) {
+    fn raise(&mut self, counter: RecordCounter, least: u64, writes: &mut StorageWrites) {
         self.counters.insert(counter.clone(), least.max(self.count(&counter)));
-        writes.keys.insert(Key::Counter(counter));
+        writes.keys.insert(StorageKey::Counter(counter));
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Change, Outcome};
+    use crate::{Change, ChangeOutcome};
 
     const DAY: Day = Day(20_000);
 
-    fn apply(ledger: &mut Ledger, change: &Change) -> Outcome {
+    fn apply(ledger: &mut Ledger, change: &Change) -> ChangeOutcome {
         ledger.apply(change, ApplyContext { tables: &Default::default(), cluster: &Default::default() }, &[]).0
     }
 
     fn post(ledger: &mut Ledger, amount: Money) {
-        apply(ledger, &Change::Enter(vec![Entry::Charge { account: "acme".into(), run: None, day: DAY, amount }]));
+        apply(
+            ledger,
+            &Change::Enter(vec![BalanceOperation::Charge { account: "acme".into(), run: None, day: DAY, amount }]),
+        );
     }
 
     /// The backup has posted 100. The store has calls for `before` until then, and for 30 within a bundle after it.
@@ -264,10 +279,10 @@ mod tests {
         stored.add((account.clone(), DAY, Money(before)), false);
         stored.add((account.clone(), DAY, Money(30)), true);
         stored.add_usage(
-            &Usage { account, bundle: "uk".into(), minutes: 1, day: DAY, seconds: 120, amount: Money(30) },
+            &BundleUsage { account, bundle: "uk".into(), minutes: 1, day: DAY, seconds: 120, amount: Money(30) },
             true,
         );
-        Change::Recover(Recovery::Charge(ledger.late_charges(
+        Change::Recover(RecoveryStep::Charge(ledger.late_charges(
             &stored,
             "lost",
             &[("acme".into(), DAY, Money(100))],
@@ -281,10 +296,10 @@ mod tests {
             let mut ledger = Ledger::default();
             let outdated = late(&ledger, before);
             post(&mut ledger, Money(5));
-            assert_eq!(apply(&mut ledger, &outdated), Outcome::Elsewhere(None));
+            assert_eq!(apply(&mut ledger, &outdated), ChangeOutcome::Elsewhere(None));
             for _ in 0..2 {
                 let change = late(&ledger, before);
-                assert_eq!(apply(&mut ledger, &change), Outcome::Done);
+                assert_eq!(apply(&mut ledger, &change), ChangeOutcome::Done);
                 apply(&mut ledger, &change);
                 let book = ledger.books().book("acme").unwrap();
                 assert_eq!((book.charged(), book.balance()), (Money(charged), Money(15 - charged)));
@@ -295,19 +310,20 @@ mod tests {
     #[test]
     fn repeated_restore_neither_holds_invoices_again_nor_doubles_the_days_spending() {
         let mut ledger = Ledger::default();
-        let begin = Recovery::Begin {
+        let begin = RecoveryStep::Begin {
             cluster: "lost".into(),
             made: Wall(1),
             has_invoicing: true,
             restored_until: BTreeMap::new(),
         };
-        let days = Recovery::Days { cluster: "lost".into(), part: 0, charges: vec![("acme".into(), DAY, Money(9))] };
+        let days =
+            RecoveryStep::Days { cluster: "lost".into(), part: 0, charges: vec![("acme".into(), DAY, Money(9))] };
         for (is_held, last) in [(true, 7), (false, 3)] {
             apply(&mut ledger, &Change::Recover(begin.clone()));
             apply(&mut ledger, &Change::Recover(days.clone()));
             assert_eq!(ledger.holds_invoices(), is_held);
-            apply(&mut ledger, &Change::Recover(Recovery::ResumeInvoices(vec![("INV".into(), last)])));
-            assert_eq!(ledger.count(&Counter::Series("INV".into())), 7);
+            apply(&mut ledger, &Change::Recover(RecoveryStep::ResumeInvoices(vec![("INV".into(), last)])));
+            assert_eq!(ledger.count(&RecordCounter::Series("INV".into())), 7);
             assert_eq!(ledger.books().book("acme").unwrap().charged_on(DAY), Money(9));
         }
     }

@@ -4,7 +4,7 @@
 //! applied. Instead, a node's credit request carries it in entries that every release applies alike.
 
 use crate::Ledger;
-use crate::credit::{CreditRequest, Entry, Money};
+use crate::credit::{BalanceOperation, CreditRequest, Money};
 use rust_decimal::Decimal;
 use schema::Name;
 
@@ -55,12 +55,16 @@ impl Ledger {
 
     /// The entries of a credit request, which must be in one change. They take the tax reserve out of the balance while
     /// the request is applied.
-    pub fn credit_entries(&self, book: &Name, request: CreditRequest) -> impl Iterator<Item = Entry> + use<> {
+    pub fn credit_entries(
+        &self,
+        book: &Name,
+        request: CreditRequest,
+    ) -> impl Iterator<Item = BalanceOperation> + use<> {
         // A payment would start credit control for an account that was never funded.
         let tax = Some(self.tax_reserve(book))
-            .filter(|tax| *tax > Money::ZERO && self.books.book(book).is_some_and(crate::credit::Book::is_open));
-        let pay = |amount| Entry::Pay { account: book.clone(), amount };
-        let lend = Entry::Lend { account: book.clone(), request };
+            .filter(|tax| *tax > Money::ZERO && self.books.book(book).is_some_and(crate::credit::AccountBook::is_open));
+        let pay = |amount| BalanceOperation::Pay { account: book.clone(), amount };
+        let lend = BalanceOperation::Lend { account: book.clone(), request };
         [tax.map(|tax| pay(Money::ZERO - tax)), Some(lend), tax.map(pay)].into_iter().flatten()
     }
 }

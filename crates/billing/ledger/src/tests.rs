@@ -2,8 +2,8 @@ mod allocations;
 mod recurring;
 
 use super::*;
-use crate::credit::{Day, Run};
-use placement::{ClusterChange, Member, PROTOCOL};
+use crate::credit::{Day, NodeRun};
+use placement::{ClusterChange, Member, PROTOCOL_VERSION};
 use schema::Document;
 
 /// The outbox of node 1, and that of node 2.
@@ -27,7 +27,7 @@ fn member(name: &str) -> Member {
         witness: false,
         incarnation: 0,
         liveness: Liveness::Up,
-        protocol: PROTOCOL,
+        protocol: PROTOCOL_VERSION,
     }
 }
 
@@ -49,7 +49,7 @@ impl World {
         self.tables.apply(&schema::Change { put, delete: Vec::new() }).expect("it is valid");
     }
 
-    fn make(&mut self, change: &Change) -> Outcome {
+    fn make(&mut self, change: &Change) -> ChangeOutcome {
         let asked: Vec<&Payment> = match change {
             Change::Pay(payment) => vec![payment],
             Change::Restore(payments) => payments.iter().collect(),
@@ -61,7 +61,7 @@ impl World {
         let known: Vec<Payment> = self.payments.iter().filter(is_known).cloned().collect();
         let around = ApplyContext { tables: &self.tables, cluster: &self.cluster };
         let (outcome, _) = self.ledger.apply(change, around, &known);
-        if outcome == Outcome::Done {
+        if outcome == ChangeOutcome::Done {
             let news = asked.into_iter().filter(|payment| !known.iter().any(|known| known.is_of(payment)));
             self.payments.extend(news.cloned().collect::<Vec<_>>());
         }
@@ -69,7 +69,8 @@ impl World {
     }
 
     fn open(&mut self) {
-        let entries = self.ledger.unopened(&self.tables).map(|account| Entry::Open { account: account.clone() });
+        let entries =
+            self.ledger.unopened(&self.tables).map(|account| BalanceOperation::Open { account: account.clone() });
         let entries = entries.collect();
         self.make(&Change::Enter(entries));
     }
@@ -95,12 +96,12 @@ fn payment(account: &str, reference: &str, millionths: i64) -> Payment {
 fn booking(node: usize, (after, until): (Option<u64>, u64), charges: &[(&str, i64)]) -> Change {
     let charge = |(account, amount): &(&str, i64)| Charge {
         account: (*account).into(),
-        run: Some(Run { node: node as u64 + 1, number: 1 }),
+        run: Some(NodeRun { node: node as u64 + 1, number: 1 }),
         day: Day(20_000),
         amount: Money(*amount),
     };
     let (outbox, node) = (OUTBOXES[node], node as u64 + 1);
-    Change::Book(Booking {
+    Change::Book(CdrPosting {
         usage: Vec::new(),
         node,
         outbox,
@@ -114,11 +115,11 @@ fn booking(node: usize, (after, until): (Option<u64>, u64), charges: &[(&str, i6
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250.00\"\n";
 
 #[test]
-fn a_file_that_is_applied_again_refills_nothing() {
+fn reapplying_a_file_does_not_refill_the_balance() {
     let mut world = World::new(ACME);
     assert_eq!(world.ledger.unopened(&world.tables).count(), 1);
     world.open();
-    assert_eq!(world.make(&booking(0, (None, 5), &[("acme", 236_800_000)])), Outcome::Done);
+    assert_eq!(world.make(&booking(0, (None, 5), &[("acme", 236_800_000)])), ChangeOutcome::Done);
     assert_eq!(world.balance("acme"), "13.200000");
     world.rows(ACME);
     world.rows(&ACME.replace("250", "300"));
@@ -146,35 +147,35 @@ fn an_account_may_get_its_opening_balance_later() {
 fn a_payment_counts_once_for_each_reference_of_its_account() {
     let mut world = World::new(&format!("{ACME}[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n"));
     let first = payment("acme", "SEPA 1", 100_000_000);
-    assert_eq!(world.make(&Change::Pay(first.clone())), Outcome::Done);
+    assert_eq!(world.make(&Change::Pay(first.clone())), ChangeOutcome::Done);
     let again = Payment { amount: Money(5), at: 2, ..first.clone() };
-    assert_eq!(world.make(&Change::Pay(again)), Outcome::Known(first));
+    assert_eq!(world.make(&Change::Pay(again)), ChangeOutcome::Known(first));
     assert_eq!(world.balance("acme"), "350.000000", "with its opening balance");
-    assert_eq!(world.make(&Change::Pay(payment("other", "SEPA 1", 1))), Outcome::Done, "another account's");
-    assert_eq!(world.make(&Change::Pay(payment("acne", "SEPA 2", 1))), Outcome::NoAccount);
+    assert_eq!(world.make(&Change::Pay(payment("other", "SEPA 1", 1))), ChangeOutcome::Done, "another account's");
+    assert_eq!(world.make(&Change::Pay(payment("acne", "SEPA 2", 1))), ChangeOutcome::NoAccount);
     // One that was taken out of the tables can still be settled.
     world.tables.delete(&schema::RowKey::Account("acme".into()));
-    assert_eq!(world.make(&Change::Pay(payment("acme", "back", -350_000_000))), Outcome::Done);
+    assert_eq!(world.make(&Change::Pay(payment("acme", "back", -350_000_000))), ChangeOutcome::Done);
     assert_eq!(world.balance("acme"), "0.000000");
 }
 
 #[test]
-fn records_are_booked_from_where_the_last_ones_ended() {
+fn cdrs_are_posted_from_the_previous_offset() {
     let mut world = World::new(ACME);
     let first = booking(0, (None, 5), &[("acme", 1)]);
-    assert_eq!(world.make(&first), Outcome::Done);
-    assert_eq!(world.make(&first), Outcome::Elsewhere(Some(5)), "asked again over a lost answer");
-    assert_eq!(world.make(&booking(0, (Some(4), 9), &[("acme", 1)])), Outcome::Elsewhere(Some(5)));
-    assert_eq!(world.make(&booking(0, (Some(5), 9), &[("acme", 2), ("gone", 3)])), Outcome::Done);
-    assert_eq!(world.make(&booking(0, (Some(9), 8), &[])), Outcome::Elsewhere(Some(9)), "never back");
-    assert_eq!(world.make(&booking(1, (None, 3), &[("acme", 10)])), Outcome::Done, "another outbox");
+    assert_eq!(world.make(&first), ChangeOutcome::Done);
+    assert_eq!(world.make(&first), ChangeOutcome::Elsewhere(Some(5)), "asked again over a lost answer");
+    assert_eq!(world.make(&booking(0, (Some(4), 9), &[("acme", 1)])), ChangeOutcome::Elsewhere(Some(5)));
+    assert_eq!(world.make(&booking(0, (Some(5), 9), &[("acme", 2), ("gone", 3)])), ChangeOutcome::Done);
+    assert_eq!(world.make(&booking(0, (Some(9), 8), &[])), ChangeOutcome::Elsewhere(Some(9)), "never back");
+    assert_eq!(world.make(&booking(1, (None, 3), &[("acme", 10)])), ChangeOutcome::Done, "another outbox");
     assert_eq!((world.balance("acme").as_str(), world.balance("gone").as_str()), ("249.999987", "-0.000003"));
     world.cluster.apply(&ClusterChange::Remove(2));
-    assert_eq!(world.make(&booking(1, (Some(3), 4), &[("acme", 10)])), Outcome::Stranger);
+    assert_eq!(world.make(&booking(1, (Some(3), 4), &[("acme", 10)])), ChangeOutcome::Stranger);
 }
 
 #[test]
-fn what_was_written_is_the_ledger_again() {
+fn ledger_is_rebuilt_from_its_stored_values() {
     let mut world = World::new(ACME);
     let changes = [
         booking(0, (None, 5), &[("acme", 11)]),
@@ -183,8 +184,8 @@ fn what_was_written_is_the_ledger_again() {
     ];
     let (mut written, around) = (Vec::new(), ApplyContext { tables: &world.tables, cluster: &world.cluster });
     for change in &changes {
-        let (outcome, Writes { keys, .. }) = world.ledger.apply(change, around, &[]);
-        assert_eq!(outcome, Outcome::Done);
+        let (outcome, StorageWrites { keys, .. }) = world.ledger.apply(change, around, &[]);
+        assert_eq!(outcome, ChangeOutcome::Done);
         written.extend(keys.iter().filter_map(|key| world.ledger.kept(key)));
     }
     let mut again = Ledger::default();
@@ -205,5 +206,5 @@ fn a_backup_of_another_cluster_is_entered_once() {
     world.make(&Change::Restore(restored));
     assert_eq!(world.balance("acme"), "310.000000");
     let known = world.make(&Change::Pay(payment("acme", "SEPA 1", 100_000_000)));
-    assert!(matches!(known, Outcome::Known(_)), "its references are known here");
+    assert!(matches!(known, ChangeOutcome::Known(_)), "its references are known here");
 }

@@ -5,11 +5,11 @@
 //! case. Nodes of an older release apply the same entries with the same result.
 
 use crate::Ledger;
+use crate::call_cost::posted;
 use crate::credit::VENDOR_PREFIX;
-use crate::credit::{Book, Money};
-use crate::worth::posted;
+use crate::credit::{AccountBook, Money};
 use primitives::clock::Wall;
-use rating::Deal;
+use rating::LegRating;
 use schema::{Account, Name, Tables};
 
 /// The name under which the ledger keeps an account's vendor balance.
@@ -28,7 +28,7 @@ pub fn account_of(book_name: &str) -> Option<&str> {
 /// trunk. A vendor that both delivered and terminated the call is listed twice.
 pub fn costs<'a>(
     tables: &'a Tables,
-    deal: &'a Deal,
+    deal: &'a LegRating,
     egress_account: &'a Name,
     duration_ms: u64,
     at: Wall,
@@ -42,14 +42,15 @@ pub fn costs<'a>(
 impl Ledger {
     /// An account's vendor balance; `None` before its first call or payment.
     #[must_use]
-    pub fn vendor_book(&self, account: &str) -> Option<&Book> {
+    pub fn vendor_book(&self, account: &str) -> Option<&AccountBook> {
         self.books.book(&book_name(account))
     }
 
     /// A warning if changing an account to `now` would abandon its vendor balance, or relabel it with another currency.
     #[must_use]
     pub fn vendor_balance_loss(&self, was: &Account, now: Option<&Account>) -> Option<String> {
-        let balance = self.vendor_book(&was.name).map(Book::balance).filter(|balance| *balance != Money::ZERO)?;
+        let balance =
+            self.vendor_book(&was.name).map(AccountBook::balance).filter(|balance| *balance != Money::ZERO)?;
         let (name, balance) = (&was.name, format!("{} {}", crate::shown(balance, Some(was.currency)), was.currency));
         match now.map(|now| now.currency) {
             None => Some(format!("account {name} is deleted with a vendor balance of {balance}")),
@@ -64,6 +65,6 @@ impl Ledger {
     #[must_use]
     pub fn vendor_credit(&self, account: &Account) -> Option<Money> {
         let limit = Money::of_charge(account.vendor_credit_limit?);
-        Some(self.vendor_book(&account.name).map_or(Money::ZERO, Book::balance) + limit)
+        Some(self.vendor_book(&account.name).map_or(Money::ZERO, AccountBook::balance) + limit)
     }
 }

@@ -8,7 +8,7 @@ use schema::{Currency, Jurisdiction, Prefix};
 /// How a tariff was selected, and how its amount is posted. It is fixed when the call is answered and stored in the CDR,
 /// so that no later change of the tables alters the charge.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Basis {
+pub struct RatingBasis {
     /// The rate deck.
     pub deck: Label,
     /// The digits that were looked up: the LRN of a ported number.

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 /// Why a party is charged or paid.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Role {
+pub enum ChargeRole {
     /// The party dialled the number, or transferred the call to it.
     Caller,
     /// The party forwarded or redirected the call to the number.
@@ -19,7 +19,7 @@ pub enum Role {
     IngressVendor,
 }
 
-impl Role {
+impl ChargeRole {
     const ALL: [Self; 5] = [Self::Caller, Self::Forwarder, Self::Vendor, Self::Called, Self::IngressVendor];
 
     /// The name in CDRs, checkpoints and the API. Released names never change.
@@ -34,7 +34,7 @@ impl Role {
         }
     }
 
-    /// The role with this [`Role::name`].
+    /// The role with this [`ChargeRole::name`].
     #[must_use]
     pub fn named(name: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|role| role.name() == name)
@@ -66,7 +66,7 @@ impl Role {
 #[derive(Clone, PartialEq, Debug)]
 pub struct Charge {
     /// Why the party is charged or paid.
-    pub role: Role,
+    pub role: ChargeRole,
     /// The party's account; empty for a vendor's trunk without one.
     pub account: Name,
     /// The number that is rated.
@@ -80,7 +80,7 @@ pub struct Charge {
 /// The first bundle that covers a charge. If the charge was rated for another number, such as the LRN of a ported one,
 /// the rate's prefix stands for that number.
 #[must_use]
-pub fn covering_bundle(bundles: &[Bundle], role: Role, number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
+pub fn covering_bundle(bundles: &[Bundle], role: ChargeRole, number: Prefix, rate_prefix: Prefix) -> Option<&Bundle> {
     let number = if rate_prefix.begins(number) { number } else { rate_prefix };
     bundles.iter().find(|bundle| role.pays_outbound() && bundle.destinations.covers(number))
 }

@@ -5,10 +5,10 @@ use rust_decimal::{Decimal, RoundingStrategy};
 use schema::{Currency, Tables};
 
 /// The decimal places of an exchange rate that is derived as an inverse or a cross rate.
-pub const PLACES: u32 = 10;
+pub const EXCHANGE_RATE_DECIMALS: u32 = 10;
 
 /// The exchange rate from `from` to `to` at a given time. Uses the `[[exchange]]` row, else its inverse, else a cross
-/// rate through the alphabetically first common currency. Derived rates are rounded to [`PLACES`]. Returns `None` if no
+/// rate through the alphabetically first common currency. Derived rates are rounded to [`EXCHANGE_RATE_DECIMALS`]. Returns `None` if no
 /// rate can be derived.
 #[must_use]
 pub fn rate(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<Decimal> {
@@ -25,7 +25,7 @@ pub fn rate(tables: &Tables, from: Currency, to: Currency, at: Wall) -> Option<D
         let by = |third: Currency| direct(tables, from, third, at)?.checked_mul(direct(tables, third, to, at)?);
         between.into_iter().filter(|third| ![from, to].contains(third)).find_map(by)
     });
-    derived.map(|rate| rate.round_dp_with_strategy(PLACES, RoundingStrategy::MidpointAwayFromZero))
+    derived.map(|rate| rate.round_dp_with_strategy(EXCHANGE_RATE_DECIMALS, RoundingStrategy::MidpointAwayFromZero))
 }
 
 /// The exchange rate for this currency pair, if one is configured in either direction.
@@ -50,7 +50,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_is_found_as_it_is_written_turned_round_and_by_one_between() {
+    fn direct_inverse_and_cross_rates_are_found() {
         let tables = tables();
         let pairs: Vec<String> = tables.exchanged().map(|(from, to)| format!("{from}{to}")).collect();
         assert_eq!(pairs, ["GBPEUR", "USDEUR"], "each once, whatever it was worth before");

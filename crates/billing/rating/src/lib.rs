@@ -1,7 +1,7 @@
-//! Call rating: a rate deck, a number and a time give a [`Tariff`]; a tariff and a duration give a [`Billed`].
+//! Call rating: a rate deck, a number and a time give a [`Tariff`]; a tariff and a duration give a [`BilledAmount`].
 //!
 //! A call leg has one [`Charge`] per party that pays or is paid, each with its own billed seconds and currency. A
-//! [`Deal`] fixes all their tariffs when the call starts, so later configuration changes do not affect its price.
+//! [`LegRating`] fixes all their tariffs when the call starts, so later configuration changes do not affect its price.
 //!
 //! **Rounding.** Duration is rounded to whole seconds, then up to the billing increments: `initial`, then multiples of
 //! `next`. The amount is computed exactly and rounded once, at the end. The deck's [`schema::Rounding`] sets both
@@ -11,12 +11,12 @@
 
 mod basis;
 mod charge;
-mod deal;
 pub mod exchange;
+mod leg_rating;
 mod packed;
 mod tariff;
 
-pub use basis::Basis;
-pub use charge::{Charge, Role, covering_bundle};
-pub use deal::{Bill, Deal};
-pub use tariff::{Billed, PLACES, Quote, Tariff, USUAL_MS};
+pub use basis::RatingBasis;
+pub use charge::{Charge, ChargeRole, covering_bundle};
+pub use leg_rating::{Bill, LegRating};
+pub use tariff::{AMOUNT_DECIMALS, BilledAmount, Quote, TYPICAL_CALL_MS, Tariff};

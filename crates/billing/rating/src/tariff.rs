@@ -1,6 +1,6 @@
 //! The tariff for one prefix, and the charge for a call of a given duration.
 
-use crate::{Basis, exchange};
+use crate::{RatingBasis, exchange};
 use primitives::clock::Wall;
 use rust_decimal::{Decimal, RoundingStrategy};
 use schema::qualifier::Label;
@@ -9,13 +9,13 @@ use schema::{Breakout, CallClass, Currency, Prefix, Price, Round, Rounding, Shor
 use serde::{Deserialize, Serialize};
 
 /// Decimal places of every amount.
-pub const PLACES: u32 = 6;
+pub const AMOUNT_DECIMALS: u32 = 6;
 
 /// The call duration used to compare prices, in milliseconds: three minutes.
-pub const USUAL_MS: u64 = 180_000;
+pub const TYPICAL_CALL_MS: u64 = 180_000;
 
 /// Minimum prefix length for rating a short number. Shorter prefixes are country codes.
-const SHORTEST: usize = 3;
+const MIN_SHORT_PREFIX_DIGITS: usize = 3;
 
 /// A rate in effect: one row of a rate deck, with the deck's currency.
 #[derive(Clone, Copy, PartialEq, Debug, Serialize, Deserialize)]
@@ -54,15 +54,15 @@ pub struct Tariff {
     pub short_calls: ShortCalls,
     /// `None` in a mere quote, and for a call that an older release answered.
     #[serde(skip)]
-    pub basis: Option<Basis>,
+    pub basis: Option<RatingBasis>,
 }
 
 /// What a tariff bills for one call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Billed {
+pub struct BilledAmount {
     /// Billed seconds, in whole increments.
     pub seconds: u64,
-    /// The amount, with [`PLACES`] decimal places.
+    /// The amount, with [`AMOUNT_DECIMALS`] decimal places.
     pub amount: Decimal,
 }
 
@@ -103,7 +103,7 @@ impl Quote {
     /// Like [`Quote::of`], with the deck lookup already done.
     #[must_use]
     pub fn of_price(deck: &DeckRows, price: Option<Price>, is_short: bool) -> Self {
-        match price.filter(|price| !is_short || price.prefix.len() >= SHORTEST) {
+        match price.filter(|price| !is_short || price.prefix.len() >= MIN_SHORT_PREFIX_DIGITS) {
             None => Self::Unknown,
             Some(price) if price.closed => Self::Closed(price.prefix),
             Some(price) => Self::Price(Tariff {
@@ -138,20 +138,20 @@ impl Tariff {
     /// The charge for an answered call. A zero duration is free: the call ended immediately, or its end time is
     /// unknown. The amount is negative if it returns the short-call fee of an earlier CDR of the same call.
     #[must_use]
-    pub fn charge(&self, duration_ms: u64) -> Billed {
+    pub fn charge(&self, duration_ms: u64) -> BilledAmount {
         if self.earlier_ms == 0 {
             return self.charge_from_start(duration_ms);
         }
         let earlier = self.charge_from_start(self.earlier_ms.into());
         let whole = self.charge_from_start(duration_ms.saturating_add(self.earlier_ms.into()));
         let amount = rounded(whole.amount.saturating_sub(earlier.amount));
-        Billed { seconds: whole.seconds.saturating_sub(earlier.seconds), amount }
+        BilledAmount { seconds: whole.seconds.saturating_sub(earlier.seconds), amount }
     }
 
-    fn charge_from_start(&self, duration_ms: u64) -> Billed {
+    fn charge_from_start(&self, duration_ms: u64) -> BilledAmount {
         match self.billed(duration_ms) {
-            0 => Billed { seconds: 0, amount: Decimal::new(0, PLACES) },
-            seconds => Billed { seconds, amount: self.amount(seconds, self.fee(duration_ms)) },
+            0 => BilledAmount { seconds: 0, amount: Decimal::new(0, AMOUNT_DECIMALS) },
+            seconds => BilledAmount { seconds, amount: self.amount(seconds, self.fee(duration_ms)) },
         }
     }
 
@@ -165,7 +165,7 @@ impl Tariff {
         }
     }
 
-    /// The exchange rate by which amounts are posted to `account`. A tariff without a [`Basis`] takes it from the tables.
+    /// The exchange rate by which amounts are posted to `account`. A tariff without a [`RatingBasis`] takes it from the tables.
     #[must_use]
     pub fn exchange_rate(&self, tables: &Tables, account: &str, at: Wall) -> Decimal {
         let conversion = match self.basis {
@@ -175,7 +175,7 @@ impl Tariff {
         conversion.map_or(Decimal::ONE, |(_, rate)| rate)
     }
 
-    /// The value for [`Basis::conversion`]. Without an exchange rate it is 1:1, so that such calls are not free.
+    /// The value for [`RatingBasis::conversion`]. Without an exchange rate it is 1:1, so that such calls are not free.
     #[must_use]
     pub fn conversion(&self, tables: &Tables, to: Currency, at: Wall) -> Option<(Currency, Decimal)> {
         (to != self.currency).then(|| (to, exchange::rate(tables, self.currency, to, at).unwrap_or(Decimal::ONE)))
@@ -242,14 +242,14 @@ impl Tariff {
     /// those with no more decimal places than a charged amount.
     fn amount_in_integers(&self, seconds: u64, fee: Decimal) -> Option<Decimal> {
         let add = |sum: u64, (price, seconds): (Decimal, u64)| {
-            let missing = PLACES.checked_sub(price.scale())?;
+            let missing = AMOUNT_DECIMALS.checked_sub(price.scale())?;
             let units = u64::try_from(price.mantissa()).ok()?.checked_mul(10u64.pow(missing))?;
             sum.checked_add(units.checked_mul(seconds)?)
         };
         let sixtieths = self.parts(seconds, fee).into_iter().try_fold(0, add)?;
-        let step = 10u64.pow(PLACES.saturating_sub(self.rounding.decimals.into()));
+        let step = 10u64.pow(AMOUNT_DECIMALS.saturating_sub(self.rounding.decimals.into()));
         let units = divided(sixtieths, 60 * step, self.rounding.amount) * step;
-        Some(Decimal::new(i64::try_from(units).ok()?, PLACES))
+        Some(Decimal::new(i64::try_from(units).ok()?, AMOUNT_DECIMALS))
     }
 }
 
@@ -264,8 +264,8 @@ const fn divided(value: u64, by: u64, round: Round) -> u64 {
 
 /// Rounds to the decimal places of an amount, keeping trailing zeros.
 pub(crate) fn rounded(amount: Decimal) -> Decimal {
-    let mut amount = amount.round_dp_with_strategy(PLACES, RoundingStrategy::MidpointAwayFromZero);
-    amount.rescale(PLACES);
+    let mut amount = amount.round_dp_with_strategy(AMOUNT_DECIMALS, RoundingStrategy::MidpointAwayFromZero);
+    amount.rescale(AMOUNT_DECIMALS);
     amount
 }
 

@@ -16,7 +16,7 @@ const WEEK_MINUTES: u64 = 7 * 24 * 60;
 const SAMPLE_WEEKS: [u64; 4] = [20_465, 20_528, 20_640, 20_752];
 
 /// Calls that every rate treats alike.
-pub(crate) struct Class {
+pub(crate) struct RatingClass {
     origins: Vec<Label>,
     jurisdiction: Option<Jurisdiction>,
     bands: Vec<Label>,
@@ -26,7 +26,7 @@ pub(crate) struct Class {
     pub(crate) qualifiers: Vec<Qualifier>,
 }
 
-impl Class {
+impl RatingClass {
     pub(crate) fn call(&self) -> CallClass<'_> {
         CallClass {
             origins: &self.origins,
@@ -51,7 +51,7 @@ pub(crate) fn is_north_american(prefix: Prefix) -> bool {
 }
 
 /// Every class that occurs in the decks, the least specific first. Without qualified rates there is one.
-pub(crate) fn classes(tables: &Tables, chains: &[DeckChain<'_>]) -> Result<Vec<Class>, Error> {
+pub(crate) fn classes(tables: &Tables, chains: &[DeckChain<'_>]) -> Result<Vec<RatingClass>, Error> {
     let decks = chains.iter().flat_map(DeckChain::decks);
     let used: Vec<Conditions<'_>> = decks.flat_map(|deck| deck.qualifiers()).map(Qualifier::conditions).collect();
     let origins = origin_lists(tables, &used.iter().filter_map(|used| used.origin).collect());
@@ -68,7 +68,7 @@ pub(crate) fn classes(tables: &Tables, chains: &[DeckChain<'_>]) -> Result<Vec<C
                 let (origin, band) = (origins.first().copied(), bands.first().copied());
                 let qualifiers = generalisations(Conditions { origin, jurisdiction, band, surcharge: false })?;
                 let (origins, bands) = (labels(origins), labels(bands));
-                classes.push(Class { origins, jurisdiction, bands, by_jurisdiction, qualifiers });
+                classes.push(RatingClass { origins, jurisdiction, bands, by_jurisdiction, qualifiers });
             }
         }
     }

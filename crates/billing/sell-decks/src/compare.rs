@@ -3,8 +3,8 @@
 use crate::Error;
 use crate::class::{ZoneIndex, bands_at, is_north_american, ranked};
 use crate::derive::exchange;
-use crate::terms::Terms;
-use crate::walk::{Ancestors, Walk, chain};
+use crate::terms::PriceTerms;
+use crate::walk::{AncestorStack, PrefixWalk, chain};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::qualifier::Label;
@@ -19,7 +19,7 @@ const MAX_ROWS: usize = 1_000_000;
 
 /// Which decks to compare, and for which calls.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Comparison {
+pub struct ComparisonRequest {
     /// The vendors' decks.
     pub decks: Vec<Name>,
     /// Only numbers that start with this prefix.
@@ -52,7 +52,7 @@ pub struct Destination {
 /// What one deck offers for a destination.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Offer {
-    /// The deck's index in [`Comparison::decks`].
+    /// The deck's index in [`ComparisonRequest::decks`].
     pub deck: usize,
     /// The number of prefixes for which it has a price.
     pub offered: u64,
@@ -74,8 +74,8 @@ pub struct PriceRange {
 }
 
 impl Offer {
-    fn add(&mut self, terms: &Terms, exchange: Decimal, is_cheapest: bool) {
-        let shown = |amount: Decimal| amount.round_dp(rating::PLACES).normalize();
+    fn add(&mut self, terms: &PriceTerms, exchange: Decimal, is_cheapest: bool) {
+        let shown = |amount: Decimal| amount.round_dp(rating::AMOUNT_DECIMALS).normalize();
         let (rate, cost) = (shown(terms.rate.saturating_mul(exchange)), shown(terms.usual_cost(exchange)));
         let range = self.prices.get_or_insert(PriceRange { min_rate: rate, max_rate: rate, max_cost: cost });
         (range.min_rate, range.max_rate) = (range.min_rate.min(rate), range.max_rate.max(rate));
@@ -89,8 +89,8 @@ impl Offer {
 ///
 /// # Errors
 /// Fails if a deck or an exchange rate is missing, or the result would be too large.
-pub fn compare(tables: &Tables, comparison: &Comparison, pause: fn()) -> Result<Vec<Destination>, Error> {
-    let Comparison { ref decks, by_prefix, currency, at, caller, jurisdiction, .. } = *comparison;
+pub fn compare(tables: &Tables, comparison: &ComparisonRequest, pause: fn()) -> Result<Vec<Destination>, Error> {
+    let ComparisonRequest { ref decks, by_prefix, currency, at, caller, jurisdiction, .. } = *comparison;
     let too_many = |field, what: &str, hint| Err(Error::Setting { field, what: what.to_owned(), hint });
     if decks.len() > MAX_DECKS {
         return too_many("decks", "there are more than 100 decks to compare", "name fewer decks");
@@ -108,7 +108,7 @@ pub fn compare(tables: &Tables, comparison: &Comparison, pause: fn()) -> Result<
         pause();
         class.jurisdiction = is_north_american(prefix).then_some(jurisdiction);
         let quote = |(deck, chain): (usize, &DeckChain<'_>)| {
-            Terms::offered(chain.price(prefix, at, &class)).map(|terms| (deck, terms, terms.rank(rates[deck])))
+            PriceTerms::offered(chain.price(prefix, at, &class)).map(|terms| (deck, terms, terms.rank(rates[deck])))
         };
         let quotes: Vec<_> = chains.iter().enumerate().filter_map(quote).collect();
         let Some(lowest) = quotes.iter().map(|(_, _, rank)| *rank).min() else { continue };
@@ -135,8 +135,9 @@ pub fn compare(tables: &Tables, comparison: &Comparison, pause: fn()) -> Result<
 }
 
 /// The requested prefix and the longer ones in any deck, each with its name.
-fn prefixes(chains: &[DeckChain<'_>], comparison: &Comparison, pause: fn()) -> Vec<(Prefix, Breakout)> {
-    let (mut walk, mut ancestors) = (Walk::of_chains(chains, comparison.at, pause), Ancestors::new(Breakout::NONE));
+fn prefixes(chains: &[DeckChain<'_>], comparison: &ComparisonRequest, pause: fn()) -> Vec<(Prefix, Breakout)> {
+    let (mut walk, mut ancestors) =
+        (PrefixWalk::of_chains(chains, comparison.at, pause), AncestorStack::new(Breakout::NONE));
     let mut found = vec![(comparison.prefix, Breakout::NONE)];
     while let Some(prefix) = walk.advance() {
         let inherited = *ancestors.parent(prefix);

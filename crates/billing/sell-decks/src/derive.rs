@@ -11,9 +11,9 @@ pub use recipe::Recipe;
 pub(crate) use recipe::exchange;
 
 use crate::Error;
-use crate::class::{Class, classes};
-use crate::terms::{Terms, is_increase};
-use crate::walk::{Ancestors, Walk, chain, check_cases, with_dates};
+use crate::class::{RatingClass, classes};
+use crate::terms::{PriceTerms, is_increase};
+use crate::walk::{AncestorStack, PrefixWalk, chain, check_cases, with_dates};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::tables::DeckChain;
@@ -25,7 +25,7 @@ use std::rc::Rc;
 const MAX_RATES: usize = 10_000_000;
 
 /// A value per class of call, for consecutive periods.
-struct Schedule<T> {
+struct ClassSchedule<T> {
     /// The start of each period. The first is the time of the derivation, and the last period has no end.
     times: Vec<Wall>,
     /// The values of each period: one per class, or a single one for all classes. `None` if calls are not offered.
@@ -34,7 +34,7 @@ struct Schedule<T> {
     width: usize,
 }
 
-impl<T> Schedule<T> {
+impl<T> ClassSchedule<T> {
     fn unoffered(times: Vec<Wall>) -> Self {
         Self { values: times.iter().map(|_| None).collect(), times, width: 1 }
     }
@@ -48,7 +48,7 @@ impl<T> Schedule<T> {
 /// A deck's price for a call.
 struct Quote {
     /// In the deck's currency.
-    terms: Terms,
+    terms: PriceTerms,
     /// The exchange rate to the sell deck's currency.
     exchange: Decimal,
     rank: i128,
@@ -56,7 +56,7 @@ struct Quote {
 
 /// Whether a prefix needs rates for the sake of its destination name.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Naming {
+enum NameSource {
     /// The rates of a shorter prefix have the same name.
     Inherited,
     /// A vendor lists it, and its calls would otherwise be billed under another name.
@@ -66,12 +66,12 @@ enum Naming {
 }
 
 /// The prices of one prefix.
-struct Node {
+struct PrefixNode {
     name: Breakout,
-    naming: Naming,
+    naming: NameSource,
     /// What the sell deck has promised so far, then what each vendor charges.
-    quotes: Vec<Rc<Schedule<Quote>>>,
-    derived: Schedule<Terms>,
+    quotes: Vec<Rc<ClassSchedule<Quote>>>,
+    derived: ClassSchedule<PriceTerms>,
     /// Whether a vendor offers calls that the sell deck does not.
     is_omitted: bool,
 }
@@ -81,7 +81,7 @@ struct Deriver<'t> {
     recipe: &'t Recipe,
     /// The sell deck, then the vendors' decks.
     chains: Vec<DeckChain<'t>>,
-    classes: Vec<Class>,
+    classes: Vec<RatingClass>,
     /// The classes, grouped by their closest qualifier. A deck can have only one price for a group.
     groups: Vec<Vec<usize>>,
     now: Wall,
@@ -90,7 +90,7 @@ struct Deriver<'t> {
 
 /// The result of a derivation.
 #[derive(Clone, PartialEq, Debug)]
-pub struct Derived {
+pub struct DerivedDeck {
     /// All rates of the deck, in order. Its recent history is among them.
     pub rates: Vec<Price>,
     /// The prefixes that are not sold, for some or all calls, because the vendors' offer ends within the notice period.
@@ -101,7 +101,7 @@ pub struct Derived {
 ///
 /// # Errors
 /// Fails if the recipe is invalid, an exchange rate is missing, or the result exceeds a limit.
-pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: fn()) -> Result<Derived, Error> {
+pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: fn()) -> Result<DerivedDeck, Error> {
     let names = std::iter::once(deck).chain(&recipe.vendors);
     let chains = names.map(|name| chain(tables, name)).collect::<Result<Vec<_>, _>>()?;
     recipe.check(tables, &chains[0], &chains[1..], now)?;
@@ -111,8 +111,8 @@ pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: f
     let (groups, notice_end) = (groups.into_values().collect(), recipe.notice_end(now));
     let deriver = Deriver { tables, recipe, chains, classes, groups, now, notice_end };
 
-    let (mut walk, mut rates) = (Walk::of_chains(&deriver.chains, now, pause), Vec::new());
-    let (mut ancestors, mut omitted) = (Ancestors::new(deriver.root()), Vec::new());
+    let (mut walk, mut rates) = (PrefixWalk::of_chains(&deriver.chains, now, pause), Vec::new());
+    let (mut ancestors, mut omitted) = (AncestorStack::new(deriver.root()), Vec::new());
     while let Some(prefix) = walk.advance() {
         let parent = ancestors.parent(prefix);
         let node = deriver.node(prefix, parent, &walk)?;
@@ -123,11 +123,11 @@ pub fn derive(tables: &Tables, deck: &Name, recipe: &Recipe, now: Wall, pause: f
         omitted.extend(node.is_omitted.then_some(prefix));
         ancestors.push(prefix, node);
     }
-    Ok(Derived { rates: rows::with_history(rates, deriver.chains[0].deck(), now, recipe.kept_since), omitted })
+    Ok(DerivedDeck { rates: rows::with_history(rates, deriver.chains[0].deck(), now, recipe.kept_since), omitted })
 }
 
 impl Deriver<'_> {
-    fn root(&self) -> Node {
+    fn root(&self) -> PrefixNode {
         let quotes = self.chains.iter().map(|chain| {
             let is_foreign = chain.head().currency != self.chains[0].head().currency;
             let dates = self.tables.exchanges().filter_map(|exchange| exchange.since);
@@ -135,18 +135,18 @@ impl Deriver<'_> {
                 dates.filter(|since| is_foreign && *since > self.now).chain([self.now]).collect();
             times.sort_unstable();
             times.dedup();
-            Rc::new(Schedule::unoffered(times))
+            Rc::new(ClassSchedule::unoffered(times))
         });
-        Node {
+        PrefixNode {
             name: Breakout::NONE,
-            naming: Naming::Inherited,
+            naming: NameSource::Inherited,
             quotes: quotes.collect(),
-            derived: Schedule::unoffered(vec![self.now]),
+            derived: ClassSchedule::unoffered(vec![self.now]),
             is_omitted: false,
         }
     }
 
-    fn node(&self, prefix: Prefix, parent: &Node, walk: &Walk<'_>) -> Result<Node, Error> {
+    fn node(&self, prefix: Prefix, parent: &PrefixNode, walk: &PrefixWalk<'_>) -> Result<PrefixNode, Error> {
         let (mut quotes, mut times) = (parent.quotes.clone(), vec![self.now, self.notice_end]);
         for ((chain, quotes), rates) in self.chains.iter().zip(&mut quotes).zip(&walk.rates) {
             if !rates.is_empty() {
@@ -159,34 +159,39 @@ impl Deriver<'_> {
         check_cases(prefix, times.len(), self.classes.len())?;
         let (derived, is_omitted) = self.prices(prefix, times, &quotes);
         let name = walk.name().unwrap_or(parent.name);
-        let naming = if name == parent.name && parent.naming != Naming::Leftover {
-            Naming::Inherited
+        let naming = if name == parent.name && parent.naming != NameSource::Leftover {
+            NameSource::Inherited
         } else if walk.rates[1..].iter().all(Vec::is_empty) {
-            Naming::Leftover
+            NameSource::Leftover
         } else {
-            Naming::Own
+            NameSource::Own
         };
-        Ok(Node { name, naming, quotes, derived, is_omitted })
+        Ok(PrefixNode { name, naming, quotes, derived, is_omitted })
     }
 
     /// Looks up a prefix in a deck, at each of `times`.
-    fn quotes(&self, chain: &DeckChain<'_>, prefix: Prefix, times: Vec<Wall>) -> Result<Schedule<Quote>, Error> {
+    fn quotes(&self, chain: &DeckChain<'_>, prefix: Prefix, times: Vec<Wall>) -> Result<ClassSchedule<Quote>, Error> {
         let width = if chain.is_qualified() { self.classes.len() } else { 1 };
         check_cases(prefix, times.len(), width)?;
         let mut values = Vec::with_capacity(times.len() * width);
         for &at in &times {
             let exchange = exchange(self.tables, chain.head(), self.chains[0].head().currency, at)?;
             values.extend(self.classes[..width].iter().map(|class| {
-                let terms = Terms::offered(chain.price(prefix, at, &class.call()))?;
+                let terms = PriceTerms::offered(chain.price(prefix, at, &class.call()))?;
                 Some(Quote { terms, exchange, rank: terms.rank(exchange) })
             }));
         }
-        Ok(Schedule { times, values, width })
+        Ok(ClassSchedule { times, values, width })
     }
 
     /// The sell prices of a prefix. Works backwards in time, because a decrease must not be undone without notice.
     /// Also returns whether an offer was left out for that reason.
-    fn prices(&self, prefix: Prefix, times: Vec<Wall>, quotes: &[Rc<Schedule<Quote>>]) -> (Schedule<Terms>, bool) {
+    fn prices(
+        &self,
+        prefix: Prefix,
+        times: Vec<Wall>,
+        quotes: &[Rc<ClassSchedule<Quote>>],
+    ) -> (ClassSchedule<PriceTerms>, bool) {
         let (width, mut is_omitted) = (self.classes.len(), false);
         let mut values = vec![None; times.len() * width];
         for group in self.groups.iter().filter(|group| self.classes[group[0]].occurs(prefix)) {
@@ -212,11 +217,11 @@ impl Deriver<'_> {
                 later = price;
             }
         }
-        (Schedule { times, values, width }, is_omitted)
+        (ClassSchedule { times, values, width }, is_omitted)
     }
 
     /// The quote of the nth cheapest vendor, or of the most expensive if there are fewer.
-    fn choose<'q>(&self, vendors: &'q [Rc<Schedule<Quote>>], at: Wall, class: usize) -> Option<&'q Quote> {
+    fn choose<'q>(&self, vendors: &'q [Rc<ClassSchedule<Quote>>], at: Wall, class: usize) -> Option<&'q Quote> {
         let mut quotes: Vec<&Quote> = vendors.iter().filter_map(|vendor| vendor.get(at, class)).collect();
         quotes.sort_by_key(|quote| quote.rank);
         quotes.get(self.recipe.nth - 1).or(quotes.last()).copied()

@@ -4,7 +4,7 @@ mod flatten;
 
 use crate::Error;
 use crate::class::classes;
-use crate::walk::{Walk, chain, check_cases, with_dates};
+use crate::walk::{PrefixWalk, chain, check_cases, with_dates};
 use flatten::flatten;
 use primitives::clock::Wall;
 use schema::{Name, Price, Tables};
@@ -12,7 +12,7 @@ use std::cmp::Reverse;
 
 /// Which rates to export.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Period {
+pub enum ExportPeriod {
     /// Those in effect at this time.
     At(Wall),
     /// Those in effect at this time or later.
@@ -23,13 +23,13 @@ pub enum Period {
 ///
 /// # Errors
 /// Fails if the deck does not exist, or a prefix has too many dates.
-pub fn export(tables: &Tables, deck: &Name, period: Period, pause: fn()) -> Result<Vec<Price>, Error> {
-    let (Period::At(start) | Period::From(start)) = period;
+pub fn export(tables: &Tables, deck: &Name, period: ExportPeriod, pause: fn()) -> Result<Vec<Price>, Error> {
+    let (ExportPeriod::At(start) | ExportPeriod::From(start)) = period;
     let chains = [chain(tables, deck)?];
     let levels = chains[0].decks().iter().map(|&deck| vec![&**deck]).collect();
     // Computed only if a prefix needs them.
     let mut all_classes = None;
-    let (mut walk, mut exported) = (Walk::new(levels, start, pause), Vec::new());
+    let (mut walk, mut exported) = (PrefixWalk::new(levels, start, pause), Vec::new());
     while let Some(prefix) = walk.advance() {
         let levels = walk.rates.iter().enumerate();
         let mut rates: Vec<_> =
@@ -49,15 +49,17 @@ pub fn export(tables: &Tables, deck: &Name, period: Period, pause: fn()) -> Resu
                 None => &*all_classes.insert(classes(tables, &chains)?),
             };
             let flat = flatten(&of_kind().collect::<Vec<_>>(), classes, start)?;
-            exported.extend(flat.into_iter().filter(|rate| period == Period::From(start) || rate.is_in_effect(start)));
+            exported.extend(
+                flat.into_iter().filter(|rate| period == ExportPeriod::From(start) || rate.is_in_effect(start)),
+            );
             rates.retain(|rate| !is_of_kind(rate));
         }
         for rivals in rates.chunk_by(|(_, one), (_, other)| one.qualifier == other.qualifier) {
             let resolved = resolve(rivals, start).into_iter();
             match period {
-                Period::From(_) => exported.extend(resolved),
+                ExportPeriod::From(_) => exported.extend(resolved),
                 // A later one may be in effect too, but it is overridden for now.
-                Period::At(_) => exported.extend(resolved.take(1).filter(|rate| rate.is_in_effect(start))),
+                ExportPeriod::At(_) => exported.extend(resolved.take(1).filter(|rate| rate.is_in_effect(start))),
             }
         }
     }

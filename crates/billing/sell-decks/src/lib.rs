@@ -16,10 +16,10 @@ mod notice;
 mod terms;
 mod walk;
 
-pub use compare::{Comparison, Destination, Offer, PriceRange, compare};
-pub use derive::{Derived, Recipe, derive};
+pub use compare::{ComparisonRequest, Destination, Offer, PriceRange, compare};
+pub use derive::{DerivedDeck, Recipe, derive};
 pub use error::Error;
-pub use export::{Period, export};
+pub use export::{ExportPeriod, export};
 pub use notice::{Change, ChangeKind, changes};
 pub use rust_decimal::Decimal;
-pub use terms::{Terms, is_increase};
+pub use terms::{PriceTerms, is_increase};

@@ -2,10 +2,10 @@
 
 use crate::Error;
 use crate::class::classes;
-use crate::terms::{Terms, is_increase};
-use crate::walk::{Ancestors, Walk, chain, check_cases, with_dates};
+use crate::terms::{PriceTerms, is_increase};
+use crate::walk::{AncestorStack, PrefixWalk, chain, check_cases, with_dates};
 use primitives::clock::Wall;
-use schema::tables::Selection;
+use schema::tables::RateSelection;
 use schema::{Breakout, Conditions, Name, Prefix, Qualifier, Tables};
 
 /// What happens to a prefix.
@@ -51,9 +51,9 @@ pub struct Change {
     /// When it happens.
     pub effective: Wall,
     /// The price until then; `None` if calls were not offered.
-    pub previous: Option<Terms>,
+    pub previous: Option<PriceTerms>,
     /// The price from then on.
-    pub terms: Option<Terms>,
+    pub terms: Option<PriceTerms>,
     /// Whether the prefix has a rate of its own from then on, even a blocking one. If not, shorter prefixes apply.
     pub is_listed: bool,
     /// The shorter prefix that applies from then on, if this one no longer has a rate.
@@ -73,7 +73,7 @@ pub fn changes(
 ) -> Result<(), Error> {
     let chains = [chain(tables, deck)?];
     let (classes, start) = (classes(tables, &chains)?, Wall(since.0.saturating_sub(1)));
-    let (mut walk, mut ancestors) = (Walk::of_chains(&chains, start, pause), Ancestors::new(vec![start]));
+    let (mut walk, mut ancestors) = (PrefixWalk::of_chains(&chains, start, pause), AncestorStack::new(vec![start]));
     while let Some(prefix) = walk.advance() {
         let times = with_dates(ancestors.parent(prefix), &walk.rates[0]);
         check_cases(prefix, times.len(), classes.len())?;
@@ -91,8 +91,13 @@ pub fn changes(
 }
 
 /// The line for a prefix and one class of call. `None` if nothing changes, or the line of a shorter prefix covers it.
-fn change(prefix: Prefix, effective: Wall, old: Option<Selection<'_>>, new: Option<Selection<'_>>) -> Option<Change> {
-    let rows = |found: Option<Selection<'_>>| {
+fn change(
+    prefix: Prefix,
+    effective: Wall,
+    old: Option<RateSelection<'_>>,
+    new: Option<RateSelection<'_>>,
+) -> Option<Change> {
+    let rows = |found: Option<RateSelection<'_>>| {
         [found.map(|found| found.rate.price), found.and_then(|found| found.surcharge).map(|added| added.price)]
     };
     let (old_rows, new_rows) = (rows(old), rows(new));
@@ -100,7 +105,7 @@ fn change(prefix: Prefix, effective: Wall, old: Option<Selection<'_>>, new: Opti
         [old_rows, new_rows].map(|rows| rows.iter().flatten().any(|row| row.prefix == prefix));
     let [old_qualifier, new_qualifier] =
         [old_rows, new_rows].map(|rows| union(rows.map(|row| row.map(|row| row.qualifier))));
-    let [previous, terms] = [old, new].map(|found| Terms::offered(found.map(|found| found.total())));
+    let [previous, terms] = [old, new].map(|found| PriceTerms::offered(found.map(|found| found.total())));
     let is_requalified = old_qualifier != new_qualifier;
     let is_added = is_listed && (!was_listed || is_requalified && !new_qualifier.is_none());
     let kind = match (previous, terms) {

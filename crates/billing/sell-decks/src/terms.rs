@@ -1,12 +1,12 @@
 //! The part of a rate that determines what a call costs.
 
-use rating::USUAL_MS;
+use rating::TYPICAL_CALL_MS;
 use rust_decimal::Decimal;
 use schema::{Price, ShortCalls};
 
 /// The amounts and billing increments of a rate.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Terms {
+pub struct PriceTerms {
     /// Price per minute.
     pub rate: Decimal,
     /// Price per minute of the initial increment, if it differs.
@@ -21,7 +21,7 @@ pub struct Terms {
     pub short_calls: ShortCalls,
 }
 
-impl Terms {
+impl PriceTerms {
     /// The terms of a rate, even if it is blocked.
     #[must_use]
     pub const fn of(price: &Price) -> Self {
@@ -58,14 +58,14 @@ impl Terms {
 
     /// The price of a three-minute call at an exchange rate.
     pub(crate) fn usual_cost(&self, exchange: Decimal) -> Decimal {
-        self.sixtieths(USUAL_MS / 1000).saturating_mul(exchange) / Decimal::from(60)
+        self.sixtieths(TYPICAL_CALL_MS / 1000).saturating_mul(exchange) / Decimal::from(60)
     }
 
-    /// An integer that orders terms by [`Terms::usual_cost`], as LCR does.
+    /// An integer that orders terms by [`PriceTerms::usual_cost`], as LCR does.
     pub(crate) fn rank(&self, exchange: Decimal) -> i128 {
-        const PLACES: u32 = 16;
-        let cost = self.sixtieths(USUAL_MS / 1000).saturating_mul(exchange).round_dp(PLACES);
-        cost.mantissa().saturating_mul(10i128.pow(PLACES - cost.scale()))
+        const RANK_DECIMALS: u32 = 16;
+        let cost = self.sixtieths(TYPICAL_CALL_MS / 1000).saturating_mul(exchange).round_dp(RANK_DECIMALS);
+        cost.mantissa().saturating_mul(10i128.pow(RANK_DECIMALS - cost.scale()))
     }
 
     /// Whether a call of some duration costs more than under `old`.
@@ -88,6 +88,6 @@ impl Terms {
 
 /// Whether a change needs notice: it closes the destination, or makes a call of some duration more expensive.
 #[must_use]
-pub fn is_increase(old: Option<Terms>, new: Option<Terms>) -> bool {
+pub fn is_increase(old: Option<PriceTerms>, new: Option<PriceTerms>) -> bool {
     old.is_some_and(|old| new.is_none_or(|new| new.exceeds(&old)))
 }

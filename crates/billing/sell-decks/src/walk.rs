@@ -9,7 +9,7 @@ use std::iter::Peekable;
 /// The most combinations of effective date and call class for one prefix.
 pub(crate) const MAX_CASES: usize = 20_000;
 
-type Rates<'t> = Peekable<Box<dyn Iterator<Item = Price> + 't>>;
+type RateIter<'t> = Peekable<Box<dyn Iterator<Item = Price> + 't>>;
 
 /// A deck with its bases.
 pub(crate) fn chain<'t>(tables: &'t Tables, name: &Name) -> Result<DeckChain<'t>, Error> {
@@ -17,15 +17,15 @@ pub(crate) fn chain<'t>(tables: &'t Tables, name: &Name) -> Result<DeckChain<'t>
 }
 
 /// A merge of the sorted rates of several groups of decks.
-pub(crate) struct Walk<'t> {
+pub(crate) struct PrefixWalk<'t> {
     /// The remaining rates of each deck, with its group.
-    decks: Vec<(usize, Rates<'t>)>,
+    decks: Vec<(usize, RateIter<'t>)>,
     /// The rates of the current prefix in each group.
     pub(crate) rates: Vec<Vec<Price>>,
     pause: fn(),
 }
 
-impl<'t> Walk<'t> {
+impl<'t> PrefixWalk<'t> {
     /// Starts before the first prefix. Rates that have ended by `start` are skipped.
     pub(crate) fn new(groups: Vec<Vec<&'t DeckRows>>, start: Wall, pause: fn()) -> Self {
         let (rates, mut decks) = (vec![Vec::new(); groups.len()], Vec::new());
@@ -39,7 +39,7 @@ impl<'t> Walk<'t> {
         Self { decks, rates, pause }
     }
 
-    /// Like [`Walk::new`], with one group for each deck and its bases.
+    /// Like [`PrefixWalk::new`], with one group for each deck and its bases.
     pub(crate) fn of_chains(chains: &[DeckChain<'t>], start: Wall, pause: fn()) -> Self {
         let members = |chain: &DeckChain<'t>| chain.decks().iter().map(|&deck| &**deck).collect();
         Self::new(chains.iter().map(members).collect(), start, pause)
@@ -66,12 +66,12 @@ impl<'t> Walk<'t> {
 }
 
 /// A value for each visited prefix that the current one starts with.
-pub(crate) struct Ancestors<T> {
+pub(crate) struct AncestorStack<T> {
     root: T,
     stack: Vec<(Prefix, T)>,
 }
 
-impl<T> Ancestors<T> {
+impl<T> AncestorStack<T> {
     /// `root` is the value for numbers that match no prefix.
     pub(crate) const fn new(root: T) -> Self {
         Self { root, stack: Vec::new() }

@@ -5,17 +5,17 @@ use primitives::clock::Wall;
 use std::collections::BTreeMap;
 
 /// This many consecutive failures are an outage. Fewer occur by chance on a busy wholesale route.
-const MANY: u32 = 10;
-/// This many are an outage if they are spread over [`LASTING_MS`].
-const FEW: u32 = 3;
-const LASTING_MS: u64 = 10_000;
+const OUTAGE_FAILURES: u32 = 10;
+/// This many are an outage if they are spread over [`SLOW_OUTAGE_MS`].
+const SLOW_OUTAGE_FAILURES: u32 = 3;
+const SLOW_OUTAGE_MS: u64 = 10_000;
 /// Failures that are further apart say nothing about the time between them.
-const GAP_MS: u64 = 900_000;
+const MAX_GAP_MS: u64 = 900_000;
 /// The same while all are rejections of one number, which may be the only one that does not work.
 const REDIAL_GAP_MS: u64 = 10_000;
 
 #[derive(Debug)]
-struct Run {
+struct FailureRun {
     first: Wall,
     last: Wall,
     count: u32,
@@ -25,24 +25,25 @@ struct Run {
 
 /// The runs of consecutive failed calls on one node. An outage lasts from the first failure to the last.
 #[derive(Debug, Default)]
-pub struct Failures {
-    runs: BTreeMap<(Subject, Condition), Run>,
+pub struct FailureTracker {
+    runs: BTreeMap<(Subject, Condition), FailureRun>,
 }
 
-impl Failures {
+impl FailureTracker {
     /// Counts a failed call, and returns the outage that it belongs to, if it is one by now.
     /// `rejected` identifies the called number if a peer rejected the call.
     pub fn fail(&mut self, subject: Subject, condition: Condition, rejected: Option<u64>, now: Wall) -> Option<Span> {
-        let new = || Run { first: now, last: now, count: 0, only: rejected };
+        let new = || FailureRun { first: now, last: now, count: 0, only: rejected };
         let run = self.runs.entry((subject.clone(), condition)).or_insert_with(new);
         run.only = run.only.filter(|only| rejected == Some(*only));
-        let gap_ms = if run.only.is_some() { REDIAL_GAP_MS } else { GAP_MS };
+        let gap_ms = if run.only.is_some() { REDIAL_GAP_MS } else { MAX_GAP_MS };
         if now.0.abs_diff(run.last.0) > gap_ms {
             *run = new();
         }
         (run.last, run.count) = (now.max(run.last), run.count.saturating_add(1));
-        let is_lasting = run.only.is_none() && run.count >= FEW && run.last.0 - run.first.0 >= LASTING_MS;
-        let is_outage = run.count >= MANY || is_lasting;
+        let is_lasting =
+            run.only.is_none() && run.count >= SLOW_OUTAGE_FAILURES && run.last.0 - run.first.0 >= SLOW_OUTAGE_MS;
+        let is_outage = run.count >= OUTAGE_FAILURES || is_lasting;
         is_outage.then_some(Span { subject, condition, since: run.first, until: Some(Wall(run.last.0 + 1)) })
     }
 
@@ -53,7 +54,7 @@ impl Failures {
 
     /// Forgets the runs that no failure can continue. Returns whether any are left.
     pub fn expire(&mut self, now: Wall) -> bool {
-        self.runs.retain(|_, run| now.0.abs_diff(run.last.0) <= GAP_MS);
+        self.runs.retain(|_, run| now.0.abs_diff(run.last.0) <= MAX_GAP_MS);
         !self.runs.is_empty()
     }
 }

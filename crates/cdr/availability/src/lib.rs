@@ -10,7 +10,7 @@ mod span;
 mod tests;
 mod timeline;
 
-pub use failures::Failures;
-pub use log::{Change, KEPT_MS, Log};
+pub use failures::FailureTracker;
+pub use log::{Change, Log, RETENTION_MS};
 pub use span::{Condition, Span, Subject, Uptime};
 pub use timeline::{ServiceTime, Timeline};

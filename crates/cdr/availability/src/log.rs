@@ -6,11 +6,11 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How long a span is kept after its end, in milliseconds.
-pub const KEPT_MS: u64 = 400 * DAY_MS;
+pub const RETENTION_MS: u64 = 400 * DAY_MS;
 /// The most spans of one subject, so that a flapping trunk cannot displace the history of others.
-const SPANS: usize = 1_000;
+const MAX_SUBJECT_SPANS: usize = 1_000;
 
-type Key = (Subject, Wall, Condition);
+type SpanKey = (Subject, Wall, Condition);
 
 /// A change of the replicated log.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -24,16 +24,16 @@ pub struct Change {
 /// A bounded set of spans.
 #[derive(Debug, Default)]
 pub struct Log {
-    ends: BTreeMap<Key, Option<Wall>>,
+    ends: BTreeMap<SpanKey, Option<Wall>>,
     /// The spans without an end, which are read every second.
-    open: BTreeSet<Key>,
+    open: BTreeSet<SpanKey>,
 }
 
-fn key(span: &Span) -> Key {
+fn key(span: &Span) -> SpanKey {
     (span.subject.clone(), span.since, span.condition)
 }
 
-fn span(((subject, since, condition), until): (&Key, &Option<Wall>)) -> Span {
+fn span(((subject, since, condition), until): (&SpanKey, &Option<Wall>)) -> Span {
     Span { subject: subject.clone(), condition: *condition, since: *since, until: *until }
 }
 
@@ -63,7 +63,7 @@ impl Log {
     pub fn insert(&mut self, new: &Span) -> Option<Span> {
         let known = self.ends.len();
         self.merge(new);
-        if self.ends.len() == known || self.of(&new.subject).count() <= SPANS {
+        if self.ends.len() == known || self.of(&new.subject).count() <= MAX_SUBJECT_SPANS {
             return None;
         }
         let worth = |span: &Span| {

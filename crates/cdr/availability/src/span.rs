@@ -7,7 +7,7 @@ use std::sync::Arc;
 /// A node that misses its ticks for longer than this was frozen, and served no calls.
 const STALL_MS: u64 = 10_000;
 /// The wall clock was set if it departs from the monotonic one by more than this between two ticks.
-const STEP_MS: u64 = 10_000;
+const CLOCK_STEP_MS: u64 = 10_000;
 
 /// What a span is about.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
@@ -96,7 +96,7 @@ impl Uptime {
     pub fn tick(&mut self, now: Now, is_serving: bool, is_recorded: bool) -> Option<Span> {
         let elapsed_ms = self.elapsed_ms(now.mono);
         let last = self.span.as_ref().and_then(|span| span.until);
-        let is_stepped = last.is_some_and(|last| now.wall.0.abs_diff(last.0 + elapsed_ms) > STEP_MS);
+        let is_stepped = last.is_some_and(|last| now.wall.0.abs_diff(last.0 + elapsed_ms) > CLOCK_STEP_MS);
         let ended = self.span.take_if(|_| !is_serving || is_stepped || elapsed_ms > STALL_MS);
         self.ticked = now.mono;
         self.resumes |= is_stepped || !is_recorded;

@@ -95,7 +95,7 @@ fn a_node_records_its_time_in_service_when_another_starts() {
 
 #[test]
 fn only_a_run_of_failures_is_an_outage() {
-    let mut failures = Failures::default();
+    let mut failures = FailureTracker::default();
     for call in 0..100 {
         assert_eq!(failures.fail(alpha(), CallsFailed, None, Wall(call)), None);
         if call % 9 == 0 {
@@ -138,7 +138,7 @@ fn a_restore_and_a_clock_step_are_not_measured_but_a_later_outage_is() {
 #[test]
 fn redialling_one_rejected_number_is_no_outage() {
     for (rejected, is_outage) in [(Some(1), false), (None, true)] {
-        let mut failures = Failures::default();
+        let mut failures = FailureTracker::default();
         let mut seconds = [0, 8, 16].into_iter().chain((1..30).map(|minute| minute * 60));
         assert_eq!(seconds.any(|it| failures.fail(alpha(), CallsFailed, rejected, at(it)).is_some()), is_outage);
     }

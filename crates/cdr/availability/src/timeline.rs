@@ -1,6 +1,6 @@
 //! Turns recorded spans into lists of outages and time in service.
 
-use crate::log::KEPT_MS;
+use crate::log::RETENTION_MS;
 use crate::span::{Condition, Span, Subject};
 use primitives::clock::Wall;
 use std::collections::{BTreeMap, BTreeSet};
@@ -50,7 +50,7 @@ impl AddAssign for ServiceTime {
 impl Timeline {
     /// Evaluates spans in any order.
     pub fn new(spans: impl IntoIterator<Item = Span>, now: Wall) -> Self {
-        let kept = Wall(now.0.saturating_sub(KEPT_MS))..now;
+        let kept = Wall(now.0.saturating_sub(RETENTION_MS))..now;
         let mut outages = BTreeMap::<Subject, Vec<Span>>::new();
         for span in spans.into_iter().filter(|span| overlaps(span, &kept)) {
             outages.entry(span.subject.clone()).or_default().push(span);

@@ -1,12 +1,12 @@
 //! The [`Terms`] of a row's charges: what their tariffs record beyond the other CDR columns.
 
-use call::record::Row;
+use call::record::CdrRow;
 use cdr::{Conversion, Terms};
 use rating::Tariff;
 use schema::Prefix;
 
 /// `None` for a call that an older release answered.
-pub(crate) fn of(row: &Row, tariff: &Tariff) -> Option<Terms> {
+pub(crate) fn of(row: &CdrRow, tariff: &Tariff) -> Option<Terms> {
     let basis = tariff.basis?;
     let called = row.extension.destination.and_then(|it| it.number()).map(schema::E164::digits);
     let caller = row.caller_in.trim_start_matches('+').parse::<Prefix>().ok();
@@ -30,7 +30,7 @@ pub(crate) fn of(row: &Row, tariff: &Tariff) -> Option<Terms> {
 }
 
 /// The value of the column `sell_terms` or `buy_terms`.
-pub(crate) fn written(row: &Row, tariff: Option<&Tariff>) -> String {
+pub(crate) fn written(row: &CdrRow, tariff: Option<&Tariff>) -> String {
     let terms = tariff.and_then(|tariff| of(row, tariff)).filter(|terms| *terms != Terms::default());
     terms.and_then(|terms| serde_json::to_string(&terms).ok()).unwrap_or_default()
 }

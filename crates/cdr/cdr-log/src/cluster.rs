@@ -30,7 +30,7 @@ pub trait Cluster: Send + Sync + 'static {
     fn encoding(&self, node: NodeId) -> proto::Encoding;
 
     /// Sends a query to another node, which responds through [`Handle::receive`](crate::Handle::receive).
-    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_>;
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> ResponseFuture<'_>;
 
     /// Which of these calls this node has taken over or may still take over.
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims;
@@ -48,7 +48,7 @@ pub struct Peer {
 }
 
 /// Another node's response; `None` on timeout.
-pub type Answer<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
+pub type ResponseFuture<'a> = Pin<Box<dyn Future<Output = Option<Bytes>> + Send + 'a>>;
 
 /// Which calls of a given set a node has taken over or may still take over.
 #[derive(PartialEq, Debug, Default, Serialize, Deserialize)]

@@ -3,11 +3,11 @@
 
 use crate::csv_file;
 use crate::error::Error;
-use crate::finished::{Finished, Origin};
+use crate::finished_row::{FinishedRow, Origin};
 use crate::outbox::Outbox;
 use crate::outbox::reader::Reader;
 use crate::read::Columns;
-use call::record::Row;
+use call::record::CdrRow;
 use std::sync::Arc;
 
 /// A consumer's position in the CDR log. While the consumer is open, the log keeps the rows that it has not committed,
@@ -65,7 +65,7 @@ impl Consumer {
             let has_room = rows.len() < limit;
             if has_room {
                 // The CSV export reports an unreadable row and sets it aside.
-                rows.extend(Finished::read(value).ok().map(|row| csv_file::columns(&own, &row)));
+                rows.extend(FinishedRow::read(value).ok().map(|row| csv_file::columns(&own, &row)));
             }
             has_room
         })?;
@@ -93,8 +93,8 @@ impl Consumer {
 
     /// The CSV columns for a CDR row of this node that is not stored in the log.
     #[must_use]
-    pub fn columns(&self, row: Row) -> Columns {
-        csv_file::columns(&self.own(), &Finished::own(row))
+    pub fn columns(&self, row: CdrRow) -> Columns {
+        csv_file::columns(&self.own(), &FinishedRow::own(row))
     }
 
     fn own(&self) -> Origin {

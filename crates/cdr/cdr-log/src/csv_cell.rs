@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use std::fmt::Write as _;
 
 /// Characters that start a formula. Japanese spreadsheets also accept the full-width forms.
-const FORMULA: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
+const FORMULA_PREFIXES: [char; 8] = ['=', '+', '-', '@', '＝', '＋', '－', '＠'];
 
 /// Percent-encodes control characters, and any character that would start a formula. E.164 numbers and negative amounts
 /// stay as they are, and so does text that this function has returned.
@@ -17,7 +17,8 @@ pub fn csv_cell(text: &str) -> Cow<'_, str> {
     }
     let (mut safe, mut is_start) = (String::with_capacity(text.len() + 8), true);
     for sign in text.chars() {
-        if sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}') || is_start && FORMULA.contains(&sign) {
+        if sign.is_control() || matches!(sign, '\u{2028}' | '\u{2029}') || is_start && FORMULA_PREFIXES.contains(&sign)
+        {
             for byte in sign.encode_utf8(&mut [0; 4]).bytes() {
                 let _ = write!(safe, "%{byte:02X}");
             }

@@ -1,9 +1,9 @@
 //! Writes one CDR CSV file: under a temporary name, then synced and renamed.
 
 use super::csv_cell::csv_cell;
-use super::finished::{Finished, Origin};
+use super::finished_row::{FinishedRow, Origin};
 use super::{audio_columns, charge_terms, other_charges};
-use call::record::{EndedBy, Row};
+use call::record::{CdrRow, EndedBy};
 pub use cdr::COLUMNS;
 use csv::ByteRecord;
 use jiff::Timestamp;
@@ -16,7 +16,7 @@ use std::io::{self, BufWriter, Write};
 use std::path::Path;
 
 /// The extension of a file while it is being written.
-const UNFINISHED: &str = "part";
+const PARTIAL_EXTENSION: &str = "part";
 
 /// Converts an RFC 3339 UTC time to the form `20261121T120000Z`.
 pub(super) fn stamp(time: &str) -> String {
@@ -50,7 +50,7 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
     let mut newest = String::new();
     for entry in fs::read_dir(folder)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|extension| extension == UNFINISHED) {
+        if path.extension().is_some_and(|extension| extension == PARTIAL_EXTENSION) {
             fs::remove_file(path)?;
         } else if let Some((stamp, _)) = place(&path).and_then(|place| place.split_once('-'))
             && *stamp > *newest
@@ -63,8 +63,8 @@ pub(super) fn remove_unfinished(folder: &Path) -> io::Result<String> {
 
 /// Writes, syncs and renames the file, then syncs the directory. Rows that name no originating node are written with
 /// the node and site in `own`. The file may exist even after an error.
-pub(super) fn write<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>) -> io::Result<()> {
-    let hidden = path.with_extension(UNFINISHED);
+pub(super) fn write<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a FinishedRow>) -> io::Result<()> {
+    let hidden = path.with_extension(PARTIAL_EXTENSION);
     if let Err(error) = fill(&hidden, own, rows).and_then(|()| fs::rename(&hidden, path)) {
         // The retry uses another name, and a full disk needs the space.
         let _ = fs::remove_file(hidden);
@@ -78,10 +78,10 @@ pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
     File::open(folder)?.sync_all()
 }
 
-fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>) -> io::Result<()> {
+fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a FinishedRow>) -> io::Result<()> {
     let mut out = csv::Writer::from_writer(BufWriter::new(File::create(path)?));
     out.write_record(COLUMNS)?;
-    let mut line = Line::default();
+    let mut line = RowBuffers::default();
     for row in rows {
         out.write_byte_record(line.of(own, row))?;
     }
@@ -91,22 +91,22 @@ fn fill<'a>(path: &Path, own: &Origin, rows: impl Iterator<Item = &'a Finished>)
 }
 
 /// A row's values by column name, as a file would have them.
-pub(super) fn columns(own: &Origin, row: &Finished) -> BTreeMap<String, String> {
-    let mut line = Line::default();
+pub(super) fn columns(own: &Origin, row: &FinishedRow) -> BTreeMap<String, String> {
+    let mut line = RowBuffers::default();
     let values = line.of(own, row).iter().map(|value| String::from_utf8_lossy(value).into_owned());
     COLUMNS.into_iter().map(str::to_owned).zip(values).collect()
 }
 
 /// Buffers for formatting a row, reused between rows.
 #[derive(Default)]
-pub(super) struct Line {
+pub(super) struct RowBuffers {
     columns: ByteRecord,
     written: Vec<u8>,
 }
 
-impl Line {
+impl RowBuffers {
     /// A row with the values that a file would have.
-    pub(super) fn cdr(&mut self, own: &Origin, row: &Finished) -> cdr::Cdr {
+    pub(super) fn cdr(&mut self, own: &Origin, row: &FinishedRow) -> cdr::Cdr {
         let values = self.of(own, row);
         let ends = (0..values.len()).filter_map(|index| Some(values.range(index)?.end));
         cdr::Cdr::from_joined(values.as_slice(), ends).expect("each column is written once, as text")
@@ -127,7 +127,7 @@ impl Line {
         self.text(at.and_then(time).as_ref().map_or("", |written| std::str::from_utf8(written).unwrap_or("")));
     }
 
-    fn of(&mut self, own: &Origin, Finished { row, origin, .. }: &Finished) -> &ByteRecord {
+    fn of(&mut self, own: &Origin, FinishedRow { row, origin, .. }: &FinishedRow) -> &ByteRecord {
         self.columns.clear();
         match &row.extension.columns[..] {
             [] => self.format(origin.as_ref().unwrap_or(own), row),
@@ -136,7 +136,7 @@ impl Line {
         &self.columns
     }
 
-    fn format(&mut self, Origin { node, site }: &Origin, row: &Row) {
+    fn format(&mut self, Origin { node, site }: &Origin, row: &CdrRow) {
         self.figure(format_args!("{}-{}", row.call, row.attempt));
         self.figure(format_args!("{}", row.call));
         self.figure(format_args!("{}", row.attempt));
@@ -207,7 +207,7 @@ impl Line {
     }
 
     /// Appends the columns from `sell_deck` on.
-    fn last_columns(&mut self, row: &Row) {
+    fn last_columns(&mut self, row: &CdrRow) {
         let [sold, bought] = row.deal.as_deref().map_or([None; 2], |deal| [deal.sold.as_ref(), deal.bought.as_ref()]);
         for tariff in [sold, bought] {
             self.text(tariff.and_then(|tariff| tariff.basis).map_or("", |basis| basis.deck.as_str()));
@@ -233,7 +233,7 @@ impl Line {
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.
-    fn rating_details(&mut self, row: &Row) {
+    fn rating_details(&mut self, row: &CdrRow) {
         let deal = row.deal.as_deref();
         let sides = [deal.and_then(|deal| deal.sold.as_ref()), deal.and_then(|deal| deal.bought.as_ref())];
         for (tariff, unrated) in sides.into_iter().zip(row.extension.unrated_destinations()) {
@@ -276,7 +276,7 @@ impl Line {
 }
 
 /// The column `headers`: a JSON object, or empty if no header was recorded.
-fn headers(row: &Row) -> String {
+fn headers(row: &CdrRow) -> String {
     let by_name: BTreeMap<_, _> = row.extension.headers.iter().map(|header| (&header.name, &header.value)).collect();
     if by_name.is_empty() { String::new() } else { serde_json::to_string(&by_name).unwrap_or_default() }
 }

@@ -12,7 +12,7 @@ use cdr::{Cdr, Column};
 use rust_decimal::Decimal;
 
 /// Columns that reveal nothing about the other party of a call.
-const NEUTRAL: [&str; 12] = [
+const NEUTRAL_COLUMNS: [&str; 12] = [
     "id",
     "call_id",
     "started",
@@ -26,9 +26,9 @@ const NEUTRAL: [&str; 12] = [
     "corrects",
     "corrected_duration_ms",
 ];
-/// The CDR columns that a customer's export has in addition to `NEUTRAL`. This is an allowlist, so that a new column
+/// The CDR columns that a customer's export has in addition to `NEUTRAL_COLUMNS`. This is an allowlist, so that a new column
 /// stays hidden from customers until it is added here.
-const CUSTOMER: [&str; 17] = [
+const CUSTOMER_COLUMNS: [&str; 17] = [
     "billed_seconds",
     "ingress_trunk",
     "ingress_account",
@@ -47,8 +47,8 @@ const CUSTOMER: [&str; 17] = [
     "sell_increments",
     "sell_connect_fee",
 ];
-/// The CDR columns that a carrier's export has in addition to `NEUTRAL`.
-const CARRIER: [&str; 13] = [
+/// The CDR columns that a carrier's export has in addition to `NEUTRAL_COLUMNS`.
+const CARRIER_COLUMNS: [&str; 13] = [
     "egress_trunk",
     "caller_out",
     "called_out",
@@ -65,8 +65,8 @@ const CARRIER: [&str; 13] = [
 ];
 /// The ingress columns, which are hidden for a call that the customer forwarded. They describe a carrier or another
 /// customer, and may include a withheld number.
-const INGRESS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
-const SOLD: [&str; 11] = [
+const INGRESS_COLUMNS: [&str; 4] = ["ingress_trunk", "ingress_account", "caller_in", "ingress_call_id"];
+const SELL_COLUMNS: [&str; 11] = [
     "sell_deck",
     "sell_terms",
     "sell_rate",
@@ -79,7 +79,7 @@ const SOLD: [&str; 11] = [
     "exchange_rate",
     "profit",
 ];
-const BOUGHT: [&str; 12] = [
+const BUY_COLUMNS: [&str; 12] = [
     "buy_deck",
     "buy_terms",
     "buy_rate",
@@ -101,9 +101,9 @@ pub fn columns(filter: &Filter) -> Vec<&'static str> {
 }
 
 fn has_column(filter: &Filter, column: &str) -> bool {
-    NEUTRAL.contains(&column)
-        || (filter.payer.is_none() || CUSTOMER.contains(&column))
-            && (filter.carrier.is_none() || CARRIER.contains(&column))
+    NEUTRAL_COLUMNS.contains(&column)
+        || (filter.payer.is_none() || CUSTOMER_COLUMNS.contains(&column))
+            && (filter.carrier.is_none() || CARRIER_COLUMNS.contains(&column))
 }
 
 /// Moves an account's entries of `other_charges` into the sell columns, so that `sell_amount` is all that it paid for the
@@ -178,15 +178,15 @@ pub fn row(filter: &Filter, mut row: Columns) -> Option<Columns> {
     let caller_pays = value("payer") == value("ingress_account");
     let mut hidden = Vec::new();
     if differs(&filter.account, "payer") {
-        hidden.extend(SOLD);
+        hidden.extend(SELL_COLUMNS);
     }
     // Include the buy cost only if the trunk's account is also the one that paid for the call.
     if differs(&filter.trunk, "egress_trunk") && (!caller_pays || value("sell_amount").is_empty()) {
-        hidden.extend(BOUGHT);
+        hidden.extend(BUY_COLUMNS);
     }
     if filter.payer.is_some() {
         if !caller_pays {
-            hidden.extend(INGRESS);
+            hidden.extend(INGRESS_COLUMNS);
         }
         // The name then comes from the carrier's deck. Rows of older releases lack the column that tells.
         if row.get("sell_destination").is_some_and(String::is_empty) {
@@ -272,7 +272,7 @@ fn own_side(account: &str, mut columns: Columns, is_incoming: bool) -> Option<Co
         return None;
     };
     columns.retain(|column, _| has_column(&filter, column));
-    let is_shown = |column: &str| NEUTRAL.contains(&column) || own.contains(&column);
+    let is_shown = |column: &str| NEUTRAL_COLUMNS.contains(&column) || own.contains(&column);
     columns.iter_mut().filter(|(column, _)| !is_shown(column)).for_each(|(_, value)| value.clear());
     Some(columns)
 }

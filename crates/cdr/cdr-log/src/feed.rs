@@ -1,14 +1,14 @@
 //! Feeds a [`Sink`] from the CDR log, on its own thread and with its own cursor, so that a sink that is down or slow
 //! affects neither calls nor other sinks.
 
-use crate::csv_file::Line;
+use crate::csv_file::RowBuffers;
 use crate::error::Error;
-use crate::finished::{Finished, Origin};
+use crate::finished_row::{FinishedRow, Origin};
 use crate::outbox::Outbox;
 use crate::outbox::reader::Reader;
 use crate::rejected::RejectedFile;
 use crate::{Handle, count};
-use cdr::{Cdr, Rejected, Sink};
+use cdr::{Cdr, RejectedRow, Sink};
 use parking_lot::Mutex;
 use primitives::backoff::Backoff;
 use primitives::clock::Wall;
@@ -18,10 +18,10 @@ use std::time::Duration;
 use supervise::{Service, Sleeper};
 
 /// The first and the longest delay before a failed batch is retried.
-const FIRST_RETRY: Duration = Duration::from_millis(250);
-const LONGEST_RETRY: Duration = Duration::from_secs(10);
+const MIN_RETRY_DELAY: Duration = Duration::from_millis(250);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
 /// How long a stopping feed may take to deliver its last rows.
-const LAST_ROWS: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How a sink is fed.
 #[derive(Clone, Debug)]
@@ -36,11 +36,11 @@ pub struct FeedOptions {
 
 /// A handle to a feed's progress.
 pub struct Feed {
-    progress: Arc<Progress>,
+    progress: Arc<FeedProgress>,
 }
 
 /// How far a sink has been fed.
-pub(crate) struct Progress {
+pub(crate) struct FeedProgress {
     name: String,
     started: Wall,
     /// The first row that the sink does not have, and [`Feed::complete_until`].
@@ -58,7 +58,7 @@ impl Feed {
     }
 }
 
-impl Progress {
+impl FeedProgress {
     /// Publishes the lag. The feed's own thread cannot, because it may be blocked in its sink.
     pub(crate) fn publish(&self, outbox: &Outbox) {
         let (cursor, complete_until) = *self.position.lock();
@@ -88,7 +88,7 @@ impl Handle {
         self.feeds.lock().push(Arc::downgrade(&progress));
         let feed = Feed { progress: Arc::clone(&progress) };
         let service =
-            Service::thread(&format!("sink:{}", progress.name), LAST_ROWS, move |sleeper| feeder.run(sleeper));
+            Service::thread(&format!("sink:{}", progress.name), SHUTDOWN_TIMEOUT, move |sleeper| feeder.run(sleeper));
         Ok((service.with_queue(move || progress.lag_rows.load(Ordering::Relaxed)), feed))
     }
 
@@ -113,15 +113,15 @@ pub(crate) struct Feeder {
     options: FeedOptions,
     sink: Box<dyn Sink>,
     reader: Reader,
-    progress: Arc<Progress>,
+    progress: Arc<FeedProgress>,
     /// The log's next row number at some time. Once the cursor reaches it, the sink is complete until that time.
     goal: Option<(u64, Wall)>,
     /// The batch at the cursor, if it was read while the sink wrote the one before.
-    ahead: Option<Batch>,
+    ahead: Option<FeedBatch>,
 }
 
 /// Rows from the log, for one [`Sink::write`].
-struct Batch {
+struct FeedBatch {
     rows: Vec<Cdr>,
     /// The position after the rows.
     reader: Reader,
@@ -129,16 +129,16 @@ struct Batch {
     has_more: bool,
 }
 
-impl Batch {
+impl FeedBatch {
     fn read(outbox: &Outbox, mut reader: Reader, most_rows: usize) -> Result<Self, Error> {
         let own = Origin { node: (*outbox.options.node).into(), site: (*outbox.options.site).into() };
-        let (bound, mut line) = (outbox.visible(true)?, Line::default());
+        let (bound, mut line) = (outbox.visible(true)?, RowBuffers::default());
         let (mut rows, mut has_more) = (Vec::new(), false);
         outbox.read(&mut reader, bound, |_, value| {
             has_more = rows.len() >= most_rows;
             if !has_more {
                 // The CSV export reports an unreadable row and sets it aside.
-                rows.extend(Finished::read(value).ok().map(|found| line.cdr(&own, &found)));
+                rows.extend(FinishedRow::read(value).ok().map(|found| line.cdr(&own, &found)));
             }
             !has_more
         })?;
@@ -157,12 +157,12 @@ impl Feeder {
         // Alerts see an increase only in a counter that exists beforehand.
         metrics::counter!("tandem_cdr_sink_rejected_total", "sink" => name.clone()).increment(0);
         let progress =
-            Arc::new(Progress { name, started, position: Mutex::new((cursor, None)), lag_rows: AtomicU64::new(0) });
+            Arc::new(FeedProgress { name, started, position: Mutex::new((cursor, None)), lag_rows: AtomicU64::new(0) });
         Ok(Self { outbox, options, sink, reader: Reader::at(cursor), progress, goal: None, ahead: None })
     }
 
     fn run(&mut self, sleeper: &Sleeper) {
-        let (sink, mut retry) = (self.options.name.clone(), Backoff::new(FIRST_RETRY, LONGEST_RETRY));
+        let (sink, mut retry) = (self.options.name.clone(), Backoff::new(MIN_RETRY_DELAY, MAX_RETRY_DELAY));
         loop {
             let pause = match self.deliver() {
                 Ok(has_more) => {
@@ -195,7 +195,7 @@ impl Feeder {
         let (goal, since) = *self.goal.get_or_insert((next_row, now));
         let mut has_more = false;
         if self.reader.next() < next_row {
-            let read = || Batch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
+            let read = || FeedBatch::read(&self.outbox, self.reader.clone(), self.options.batch_rows);
             let batch = self.ahead.take().map_or_else(read, Ok).map_err(|error| error.to_string())?;
             let ahead = self.write_and_read_ahead(&batch)?;
             let cursor = batch.reader.next();
@@ -215,10 +215,10 @@ impl Feeder {
 
     /// Writes a batch. During a backlog, a second thread reads the next one meanwhile, so that decoding rows and waiting
     /// for the sink overlap. If that fails, the next delivery reads the batch again and reports the error.
-    fn write_and_read_ahead(&mut self, batch: &Batch) -> Result<Option<Batch>, String> {
+    fn write_and_read_ahead(&mut self, batch: &FeedBatch) -> Result<Option<FeedBatch>, String> {
         let (outbox, most_rows) = (Arc::clone(&self.outbox), self.options.batch_rows);
         std::thread::scope(|scope| {
-            let read = || Batch::read(&outbox, batch.reader.clone(), most_rows).ok();
+            let read = || FeedBatch::read(&outbox, batch.reader.clone(), most_rows).ok();
             let reading = batch.has_more.then(|| std::thread::Builder::new().spawn_scoped(scope, read).ok()).flatten();
             if !batch.rows.is_empty() {
                 self.write(&batch.rows)?;
@@ -237,7 +237,7 @@ impl Feeder {
         Ok(())
     }
 
-    fn set_aside(&self, rows: &[Cdr], rejected: &[Rejected]) -> std::io::Result<()> {
+    fn set_aside(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> std::io::Result<()> {
         let sink = &self.options.name;
         let file = RejectedFile::new(&self.outbox.options.data_dir, sink);
         file.append(rows, rejected)?;

@@ -10,24 +10,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// The file extension of a segment.
-const SUFFIX: &str = "log";
+const SEGMENT_EXTENSION: &str = "log";
 /// The file extension of the saved copy of a partly unreadable segment.
-const DAMAGED: &str = "damaged";
+const DAMAGED_EXTENSION: &str = "damaged";
 
 /// An in-memory disk that preserves a node's CDRs while it is down. Clones share the same storage.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryFolder(Arc<Mutex<Content>>);
+pub struct MemoryFolder(Arc<Mutex<MemoryFiles>>);
 
 #[derive(Clone, Debug, Default)]
-struct Content {
-    files: BTreeMap<u64, Stored>,
+struct MemoryFiles {
+    files: BTreeMap<u64, MemoryFile>,
     /// Free bytes; `None` is unlimited.
     room: Option<usize>,
     refuses_syncs: bool,
 }
 
 #[derive(Clone, Debug, Default)]
-struct Stored {
+struct MemoryFile {
     bytes: Vec<u8>,
     /// The number of bytes that survive a machine crash.
     synced: usize,
@@ -52,12 +52,12 @@ impl MemoryFolder {
 
 /// The segment directory, on disk or in memory.
 #[derive(Clone, Debug)]
-pub(crate) enum Folder {
+pub(crate) enum SegmentDir {
     Disk(PathBuf),
     Memory(MemoryFolder),
 }
 
-impl Folder {
+impl SegmentDir {
     pub(crate) fn open(path: PathBuf) -> io::Result<Self> {
         fs::create_dir_all(&path)?;
         Ok(Self::Disk(path))
@@ -77,7 +77,7 @@ impl Folder {
         let mut all = Vec::new();
         for entry in fs::read_dir(folder)? {
             let path = entry?.path();
-            let is_segment = path.extension().is_some_and(|extension| extension == SUFFIX);
+            let is_segment = path.extension().is_some_and(|extension| extension == SEGMENT_EXTENSION);
             let number = path.file_stem().and_then(|stem| stem.to_str()?.parse::<u64>().ok());
             all.extend(number.filter(|_| is_segment));
         }
@@ -86,11 +86,11 @@ impl Folder {
     }
 
     /// Creates a segment durably and preallocates `room` bytes.
-    pub(crate) fn create(&self, number: u64, room: u64) -> io::Result<File> {
+    pub(crate) fn create(&self, number: u64, room: u64) -> io::Result<SegmentFile> {
         match self {
             Self::Disk(folder) => {
                 let path = path(folder, number);
-                let file = File::Disk(Arc::new(OpenOptions::new().append(true).create_new(true).open(&path)?));
+                let file = SegmentFile::Disk(Arc::new(OpenOptions::new().append(true).create_new(true).open(&path)?));
                 if let Err(error) = file.keep_room(0, room).and_then(|()| sync_folder(folder)) {
                     // If removal fails, the empty segment is skipped on reading.
                     let _ = fs::remove_file(path);
@@ -99,9 +99,9 @@ impl Folder {
                 Ok(file)
             }
             Self::Memory(memory) => {
-                let file = File::Memory(memory.clone(), number);
+                let file = SegmentFile::Memory(memory.clone(), number);
                 file.keep_room(0, room)?;
-                memory.0.lock().files.insert(number, Stored::default());
+                memory.0.lock().files.insert(number, MemoryFile::default());
                 Ok(file)
             }
         }
@@ -145,7 +145,7 @@ impl Folder {
     pub(crate) fn set_aside(&self, number: u64) -> io::Result<()> {
         let Self::Disk(folder) = self else { return Ok(()) };
         let path = path(folder, number);
-        fs::copy(&path, path.with_extension(DAMAGED)).map(|_| ())
+        fs::copy(&path, path.with_extension(DAMAGED_EXTENSION)).map(|_| ())
     }
 
     /// Free bytes available to this process.
@@ -165,7 +165,7 @@ impl Folder {
 }
 
 fn path(folder: &Path, number: u64) -> PathBuf {
-    folder.join(format!("{number:012}.{SUFFIX}"))
+    folder.join(format!("{number:012}.{SEGMENT_EXTENSION}"))
 }
 
 fn sync_folder(folder: &Path) -> io::Result<()> {
@@ -174,12 +174,12 @@ fn sync_folder(folder: &Path) -> io::Result<()> {
 
 /// A segment open for writing. Clones share the same file.
 #[derive(Clone, Debug)]
-pub(crate) enum File {
+pub(crate) enum SegmentFile {
     Disk(Arc<fs::File>),
     Memory(MemoryFolder, u64),
 }
 
-impl File {
+impl SegmentFile {
     /// Appends. A failure may leave a partial write.
     pub(crate) fn write(&self, bytes: &[u8]) -> io::Result<()> {
         match self {

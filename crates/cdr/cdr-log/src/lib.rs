@@ -2,44 +2,42 @@
 //! receives rows, and queries other nodes through [`Cluster`].
 //!
 //! A row is in the [log] before the message it accounts for is sent. It is written immediately, which survives a
-//! process crash, and synced in groups every [`GROUP`], which survives a machine crash. Another node holds a replica
-//! ([`copying`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
+//! process crash, and synced in groups every [`SYNC_INTERVAL`], which survives a machine crash. Another node holds a replica
+//! ([`replication`]), which survives disk loss; a row is exported only once it is replicated or the wait has timed out. The
 //! CSV export is the log's first [reader](outbox::reader), and its cursor passes a row when the file containing it is
 //! closed, synced and renamed.
 
 mod audio_columns;
-mod booking;
+mod backlog;
 mod charge_terms;
 mod cluster;
 mod consumer;
-mod copying;
 mod csv_cell;
 mod csv_file;
 mod error;
 pub mod export;
 mod feed;
-mod finished;
+mod finished_row;
 mod folder;
-mod lag;
 mod log;
 pub mod mirror;
 mod observations;
 mod op;
 mod other_charges;
 mod outbox;
+mod posting;
 pub mod read;
-mod recall;
 mod rejected;
 mod removed_nodes;
-mod scale;
+mod replica_restore;
+mod replication;
+mod row_charges;
 #[cfg(test)]
 mod tests;
 mod wire;
 
-use booking::Progress;
-pub use booking::{Booked, Heard, Ledger, RestoredUntil};
-use call::record::Record;
-pub use cluster::{Answer, Cluster, Peer, TakeoverClaims};
+use call::record::CdrOperation;
+pub use cluster::{Cluster, Peer, ResponseFuture, TakeoverClaims};
 pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
 pub use csv_file::COLUMNS;
@@ -47,13 +45,15 @@ pub use error::Error;
 pub use feed::{Feed, FeedOptions};
 pub use folder::MemoryFolder;
 use outbox::Outbox;
-pub use outbox::booked::Scale;
-use outbox::files::Pace;
+use outbox::files::ExportThrottle;
+pub use outbox::ledger_reader::ChargeFn;
 pub use outbox::sinks::STORE_SINK;
+use posting::PostingProgress;
+pub use posting::{CreditReportFuture, Ledger, PostingFuture, RestoredUntil};
 use primitives::clock::Instant;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
-pub use rejected::{RejectedFile, Sent};
-pub use scale::{bundle_of, posted_amount, scale};
+pub use rejected::{RejectedFile, SendOutcome};
+pub use row_charges::{bundle_of, posted_amount, scale};
 use std::path::PathBuf;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Weak};
@@ -62,15 +62,15 @@ use supervise::ActorHandle;
 
 /// The interval at which the CDR log is synced to disk. Entries written since the last sync are lost in a power
 /// failure.
-const GROUP: Duration = Duration::from_millis(50);
+const SYNC_INTERVAL: Duration = Duration::from_millis(50);
 /// The default CSV export interval; `node.toml` can override it.
-pub const FILE_EVERY: Duration = Duration::from_secs(5);
+pub const DEFAULT_EXPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// How long CSV export pauses when this node is about to be removed.
-const HELD: Duration = Duration::from_secs(10);
+const REMOVAL_EXPORT_PAUSE: Duration = Duration::from_secs(10);
 /// How long a node that is about to be removed waits for its CDR replica to catch up.
-const COMPLETE: Duration = Duration::from_secs(3);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(3);
 /// The polling interval while waiting for the last rows to be replicated.
-const GLANCE: Duration = Duration::from_millis(20);
+const REPLICA_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// CDR storage settings.
 #[derive(Clone, Debug)]
@@ -94,15 +94,15 @@ pub struct Options {
 pub struct Handle {
     outbox: Arc<Outbox>,
     file_every: Duration,
-    mailbox: ActorHandle<Tick>,
+    mailbox: ActorHandle<CdrActorMessage>,
     /// Whether a removed node's CDRs are being taken over.
     is_inheriting: Arc<AtomicBool>,
     /// The state of merging this node's observations.
     merger: Arc<observations::Merger>,
     /// How far the charges of this node's CDRs have been posted to the account balances.
-    booking: Arc<tokio::sync::Mutex<Progress>>,
+    booking: Arc<tokio::sync::Mutex<PostingProgress>>,
     /// The sinks that are being fed.
-    feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::Progress>>>>,
+    feeds: Arc<parking_lot::Mutex<Vec<Weak<feed::FeedProgress>>>>,
 }
 
 impl Handle {
@@ -144,12 +144,12 @@ impl Handle {
     ///
     /// # Errors
     /// [`Error::Storage`] if the buffer is full; the CDR is lost.
-    pub fn put(&self, record: &Record) -> Result<(), Error> {
+    pub fn put(&self, record: &CdrOperation) -> Result<(), Error> {
         match record {
-            Record::Open(row) => self.outbox.put_open(row),
-            Record::Revise(row) if row.reason.is_empty() => self.outbox.put_open(row),
-            Record::End(row) | Record::Revise(row) => self.outbox.put_ended(row),
-            Record::Close(row) => self.outbox.put_closed(row),
+            CdrOperation::Open(row) => self.outbox.put_open(row),
+            CdrOperation::Revise(row) if row.reason.is_empty() => self.outbox.put_open(row),
+            CdrOperation::End(row) | CdrOperation::Revise(row) => self.outbox.put_ended(row),
+            CdrOperation::Close(row) => self.outbox.put_closed(row),
         }
     }
 
@@ -158,7 +158,7 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn hold(&self, row: &call::record::Row) -> Result<(), Error> {
+    pub fn hold(&self, row: &call::record::CdrRow) -> Result<(), Error> {
         self.outbox.put_held(row)
     }
 
@@ -173,7 +173,7 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn defer(&self, row: Box<call::record::Row>) -> Result<(), Error> {
+    pub fn defer(&self, row: Box<call::record::CdrRow>) -> Result<(), Error> {
         self.outbox.defer(row)
     }
 
@@ -290,12 +290,12 @@ impl Handle {
         self.outbox.state().has_booked_its_past()
     }
 
-    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`HELD`], because the node that holds
+    /// Prepares this node for removal from the cluster. Pauses the CSV export for [`REMOVAL_EXPORT_PAUSE`], because the node that holds
     /// the replica will export the same rows. Then waits briefly for the replica to catch up, and returns whether it
     /// did.
     pub async fn hand_over(&self) -> bool {
         let (reply, held) = tokio::sync::oneshot::channel();
-        if !self.mailbox.cast(Tick::Hold(reply)) || held.await.is_err() {
+        if !self.mailbox.cast(CdrActorMessage::Hold(reply)) || held.await.is_err() {
             return false;
         }
         let is_safe = || {
@@ -304,10 +304,10 @@ impl Handle {
         };
         let complete = async {
             while !is_safe() {
-                tokio::time::sleep(GLANCE).await;
+                tokio::time::sleep(REPLICA_POLL_INTERVAL).await;
             }
         };
-        tokio::time::timeout(COMPLETE, complete).await.is_ok()
+        tokio::time::timeout(CATCH_UP_TIMEOUT, complete).await.is_ok()
     }
 
     /// Marks this node as permanently removed. Replicated rows are left for the replica holder to export.
@@ -342,7 +342,7 @@ impl Handle {
 
     /// Starts a CSV export ahead of its time, unless one is running or they are paused.
     pub fn export_now(&self) {
-        let _ = self.mailbox.cast(Tick::ExportNow);
+        let _ = self.mailbox.cast(CdrActorMessage::ExportNow);
     }
 
     /// Receives the [ID](mirror) of each new CSV file.
@@ -386,7 +386,7 @@ impl Handle {
     ) -> Result<ractor::ActorCell, Error> {
         // Recheck before calls start, because other stores opened since the log have used space too.
         self.outbox.look_for_room();
-        let (actor, _) = Actor::spawn_linked(None, Cdrs, (self.clone(), ledger), supervisor).await?;
+        let (actor, _) = Actor::spawn_linked(None, CdrActor, (self.clone(), ledger), supervisor).await?;
         Ok(actor.get_cell())
     }
 
@@ -399,15 +399,15 @@ impl Handle {
         cluster: Arc<dyn Ledger>,
         supervisor: ractor::ActorCell,
     ) -> Result<ractor::ActorCell, Error> {
-        copying::spawn(self.clone(), cluster, supervisor).await
+        replication::spawn(self.clone(), cluster, supervisor).await
     }
 }
 
 /// The actor that periodically syncs the CDR log to disk and exports CSV files.
-struct Cdrs;
+struct CdrActor;
 
-/// Messages to the `Cdrs` actor.
-enum Tick {
+/// Messages to the `CdrActor` actor.
+enum CdrActorMessage {
     Sync,
     Book,
     Export,
@@ -418,7 +418,7 @@ enum Tick {
     Exported(Result<Result<u64, Error>, tokio::task::JoinError>),
 }
 
-struct State {
+struct CdrActorState {
     handle: Handle,
     ledger: Option<Arc<dyn Ledger>>,
     held_until: Option<Instant>,
@@ -432,7 +432,7 @@ struct State {
     next_sync: tokio::task::JoinSet<()>,
 }
 
-impl State {
+impl CdrActorState {
     /// Returns whether any row is pending.
     fn publish_gauges(&self) -> bool {
         let (finished, deferred, (unreplicated, oldest)) = {
@@ -449,21 +449,21 @@ impl State {
     }
 
     /// Exports in a separate task so that syncs continue; many calls' CDRs depend on them.
-    fn export(&mut self, myself: ActorRef<Tick>, is_timer_set: bool) {
+    fn export(&mut self, myself: ActorRef<CdrActorMessage>, is_timer_set: bool) {
         (self.exports, self.is_timer_set) = (true, is_timer_set);
         let (handle, ledger) = (self.handle.clone(), self.ledger.clone());
         supervise::spawn(async move {
             // Where possible, post rows to the ledger before exporting them.
             supervise::catch_panic("charging", handle.book_in_time(ledger.as_deref())).await;
             let exported = apart(Arc::clone(&handle.outbox), |outbox| {
-                let written = outbox.export(Pace::steady());
+                let written = outbox.export(ExportThrottle::steady());
                 // After the export, which advanced its cursor past the rows.
-                outbox.settle(&mut Pace::steady());
+                outbox.settle(&mut ExportThrottle::steady());
                 written
             });
             let exported = exported.await;
             // If the actor has stopped, the rows are exported at shutdown.
-            let _ = myself.send_message(Tick::Exported(exported));
+            let _ = myself.send_message(CdrActorMessage::Exported(exported));
         });
     }
 
@@ -475,7 +475,7 @@ impl State {
     /// requested it may have failed.
     fn hold(&mut self) {
         if !self.holders.is_empty() {
-            self.held_until = Some(supervise::now().mono + HELD);
+            self.held_until = Some(supervise::now().mono + REMOVAL_EXPORT_PAUSE);
         }
         for holder in self.holders.drain(..) {
             let _ = holder.send(());
@@ -483,21 +483,21 @@ impl State {
     }
 }
 
-impl Actor for Cdrs {
-    type Msg = Tick;
-    type State = State;
+impl Actor for CdrActor {
+    type Msg = CdrActorMessage;
+    type State = CdrActorState;
     type Arguments = (Handle, Option<Arc<dyn Ledger>>);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Tick>,
+        myself: ActorRef<CdrActorMessage>,
         (handle, ledger): Self::Arguments,
-    ) -> Result<State, ActorProcessingErr> {
+    ) -> Result<CdrActorState, ActorProcessingErr> {
         handle.mailbox.open(myself.clone());
-        myself.send_after(GROUP, || Tick::Sync);
-        myself.send_after(booking::EVERY, || Tick::Book);
-        myself.send_after(handle.file_every, || Tick::Export);
-        Ok(State {
+        myself.send_after(SYNC_INTERVAL, || CdrActorMessage::Sync);
+        myself.send_after(posting::POSTING_INTERVAL, || CdrActorMessage::Book);
+        myself.send_after(handle.file_every, || CdrActorMessage::Export);
+        Ok(CdrActorState {
             handle,
             ledger,
             held_until: None,
@@ -508,16 +508,21 @@ impl Actor for Cdrs {
         })
     }
 
-    async fn handle(&self, myself: ActorRef<Tick>, tick: Tick, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        myself: ActorRef<CdrActorMessage>,
+        tick: CdrActorMessage,
+        state: &mut CdrActorState,
+    ) -> Result<(), ActorProcessingErr> {
         let outbox = Arc::clone(&state.handle.outbox);
         match tick {
-            Tick::Hold(reply) => {
+            CdrActorMessage::Hold(reply) => {
                 state.holders.push(reply);
                 if !state.exports {
                     state.hold();
                 }
             }
-            Tick::Sync => {
+            CdrActorMessage::Sync => {
                 // A disk error must not end live calls, so log it and retry.
                 if let Err(error) = apart(outbox, |outbox| outbox.tick()).await? {
                     tracing::error!(%error, "cdr: failed to sync CDRs to disk");
@@ -528,31 +533,32 @@ impl Actor for Cdrs {
                 state.next_sync.spawn(async move {
                     // The gauges of pending rows also change without a write.
                     if !has_pending_rows {
-                        outbox.await_unsynced(GROUP).await;
+                        outbox.await_unsynced(SYNC_INTERVAL).await;
                     }
-                    tokio::time::sleep(GROUP).await;
-                    let _ = myself.send_message(Tick::Sync);
+                    tokio::time::sleep(SYNC_INTERVAL).await;
+                    let _ = myself.send_message(CdrActorMessage::Sync);
                 });
                 state.next_sync.try_join_next();
             }
-            Tick::Book => {
+            CdrActorMessage::Book => {
                 state.handle.feeds.lock().iter().filter_map(Weak::upgrade).for_each(|feed| feed.publish(&outbox));
                 let (handle, ledger) = (state.handle.clone(), state.ledger.clone());
                 supervise::spawn(async move {
-                    let next =
-                        supervise::catch_panic("charging", handle.book(ledger.as_deref())).await.unwrap_or(GROUP);
+                    let next = supervise::catch_panic("charging", handle.book(ledger.as_deref()))
+                        .await
+                        .unwrap_or(SYNC_INTERVAL);
                     // If the actor has stopped, the charges are posted at shutdown.
-                    myself.send_after(next, || Tick::Book);
+                    myself.send_after(next, || CdrActorMessage::Book);
                 });
             }
-            Tick::Export if state.exports => state.is_timer_set = false,
-            Tick::Export if state.is_held() => {
-                myself.send_after(state.handle.file_every, || Tick::Export);
+            CdrActorMessage::Export if state.exports => state.is_timer_set = false,
+            CdrActorMessage::Export if state.is_held() => {
+                myself.send_after(state.handle.file_every, || CdrActorMessage::Export);
             }
-            Tick::Export => state.export(myself, false),
-            Tick::ExportNow if state.exports || state.is_held() => {}
-            Tick::ExportNow => state.export(myself, true),
-            Tick::Exported(exported) => {
+            CdrActorMessage::Export => state.export(myself, false),
+            CdrActorMessage::ExportNow if state.exports || state.is_held() => {}
+            CdrActorMessage::ExportNow => state.export(myself, true),
+            CdrActorMessage::Exported(exported) => {
                 state.exports = false;
                 state.hold();
                 // Before the counter, so that a scrape never sees a row as both pending and written.
@@ -564,26 +570,31 @@ impl Actor for Cdrs {
                     Err(error) => tracing::error!(%error, "cdr: failed to export CDRs to CSV"),
                 }
                 if !state.is_timer_set {
-                    myself.send_after(state.handle.file_every, || Tick::Export);
+                    myself.send_after(state.handle.file_every, || CdrActorMessage::Export);
                 }
             }
         }
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<Tick>, state: &mut State) -> Result<(), ActorProcessingErr> {
-        let (outbox, deadline) = (Arc::clone(&state.handle.outbox), supervise::now().mono + lag::TIMEOUT);
+    async fn post_stop(
+        &self,
+        _: ActorRef<CdrActorMessage>,
+        state: &mut CdrActorState,
+    ) -> Result<(), ActorProcessingErr> {
+        let (outbox, deadline) =
+            (Arc::clone(&state.handle.outbox), supervise::now().mono + backlog::REPLICATION_TIMEOUT);
         let waits = |now| now < deadline && outbox.state().lag.bound(now) != u64::MAX;
         while waits(supervise::now().mono) {
-            tokio::time::sleep(GLANCE).await;
+            tokio::time::sleep(REPLICA_POLL_INTERVAL).await;
         }
         state.handle.book_in_time(state.ledger.as_deref()).await;
         apart(outbox, |outbox| {
             outbox.sync().inspect_err(|error| {
                 tracing::error!(%error, "cdr: some CDRs are only in memory and are lost at exit unless another node has a replica");
             })?;
-            let written = outbox.export_all(Pace::unthrottled());
-            outbox.settle(&mut Pace::unthrottled());
+            let written = outbox.export_all(ExportThrottle::unthrottled());
+            outbox.settle(&mut ExportThrottle::unthrottled());
             written
         })
         .await??;

@@ -10,11 +10,11 @@
 //! Nothing is written until a new segment can be created, so a closed row never reappears as open, which would charge
 //! its call until the next start.
 //!
-//! A segment is [`HEADER`] followed by entries. An entry is its length and CRC-32, four little-endian bytes each, then,
+//! A segment is [`SEGMENT_HEADER`] followed by entries. An entry is its length and CRC-32, four little-endian bytes each, then,
 //! in postcard: its number, the number below which all entries were synced at that time, and its changes. Duplicate
 //! entries are applied once.
 
-use super::folder::{File, Folder};
+use super::folder::{SegmentDir, SegmentFile};
 use super::op::{Batch, Op, file_key, file_number, row_number};
 use crate::error::{Error, failed};
 use bytes::Bytes;
@@ -25,35 +25,35 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The segment header: magic bytes and format version.
-pub(crate) const HEADER: &[u8; 8] = b"tandemr\x01";
+pub(crate) const SEGMENT_HEADER: &[u8; 8] = b"tandemr\x01";
 /// The size of an entry's length and checksum.
-const HEAD: usize = 8;
+const ENTRY_HEADER_BYTES: usize = 8;
 /// Room for the numbers and lengths in most entries, in bytes.
-const FRAMING: usize = 48;
+const FRAMING_BYTES: usize = 48;
 /// The most bytes of CDR changes buffered in memory while disk writes fail.
-const RECENT: usize = 256 << 20;
+const MAX_BUFFERED_BYTES: usize = 256 << 20;
 /// Above this many buffered bytes, new calls are rejected even without a disk error. The rest of the buffer is reserved
 /// for ending established calls.
 #[cfg(not(test))]
-const WAITING: usize = RECENT / 2;
+const BACKPRESSURE_BYTES: usize = MAX_BUFFERED_BYTES / 2;
 #[cfg(test)]
-const WAITING: usize = 32 << 20;
+const BACKPRESSURE_BYTES: usize = 32 << 20;
 /// A new log segment is started when the active one reaches this length or twice the size of the log's in-memory table,
 /// whichever is larger.
 #[cfg(not(test))]
-const SEGMENT: u64 = 32 << 20;
+const SEGMENT_BYTES: u64 = 32 << 20;
 #[cfg(test)]
-const SEGMENT: u64 = 16 << 10;
+const SEGMENT_BYTES: u64 = 16 << 10;
 /// The bytes of the log's in-memory table that are rewritten into a new segment at a time.
-const PAGE: usize = 64 << 10;
+const REWRITE_PAGE_BYTES: usize = 64 << 10;
 /// The name under which the CSV export stores its cursor in the log.
-pub(crate) const FILES: &str = "files";
+pub(crate) const CSV_READER: &str = "files";
 /// Beyond this log size, a segment is kept only while the CSV export still needs it. Other readers can get older rows
 /// from the CSV files.
 #[cfg(not(test))]
-const LONGEST: u64 = 8 << 30;
+const MAX_LOG_BYTES: u64 = 8 << 30;
 #[cfg(test)]
-const LONGEST: u64 = 1 << 20;
+const MAX_LOG_BYTES: u64 = 1 << 20;
 
 /// The CDR log and its in-memory table.
 #[derive(Default)]
@@ -64,7 +64,7 @@ pub(crate) struct Log {
     /// Segments by number. The last is the active one.
     segments: BTreeMap<u64, Segment>,
     /// The active segment's file; `None` while disk writes fail.
-    file: Option<File>,
+    file: Option<SegmentFile>,
     /// The highest segment number used.
     last_number: u64,
     /// Segments whose creation failed and whose files still exist.
@@ -107,12 +107,12 @@ impl Segment {
 
 impl Log {
     /// Replays the segments of earlier processes. Nothing can be written until a segment is [started](Self::begin).
-    pub(crate) fn open(folder: &Folder, refuses: Arc<AtomicBool>) -> Result<Self, Error> {
+    pub(crate) fn open(folder: &SegmentDir, refuses: Arc<AtomicBool>) -> Result<Self, Error> {
         let mut log = Self { refuses, ..Self::default() };
         let (mut former, mut torn, mut lost) = (None, None, Vec::new());
         for number in folder.segments().map_err(failed)? {
             let bytes = folder.read(number, 0, u64::MAX).map_err(failed)?;
-            let mut entries = Entries::of_segment(&bytes, number)?;
+            let mut entries = EntryIter::of_segment(&bytes, number)?;
             let (mut at, mut is_first) = (entries.at(), true);
             while let Some(entry) = entries.next() {
                 // A segment starts with the entries its predecessor lost, so a gap means that the disk lost synced
@@ -147,7 +147,7 @@ impl Log {
 
     /// Applies a log entry that an earlier process wrote. If the entry is not known to have been synced, it is queued
     /// to be written again, because it may exist only in the page cache.
-    fn replay(&mut self, entry: Entry, bytes: &[u8]) {
+    fn replay(&mut self, entry: LogEntry, bytes: &[u8]) {
         if entry.number < self.next {
             return;
         }
@@ -173,7 +173,7 @@ impl Log {
     }
 
     fn write(&mut self, changes: &[Op]) -> Result<Bytes, Error> {
-        if self.recent_bytes > RECENT {
+        if self.recent_bytes > MAX_BUFFERED_BYTES {
             return Err(failed("too many writes are waiting for the disk"));
         }
         let entry = encode(self.next, self.synced, changes)?;
@@ -189,7 +189,7 @@ impl Log {
         self.next += 1;
         self.recent_bytes += entry.len();
         self.recent.push_back(entry.clone());
-        if self.recent_bytes > WAITING && !self.refuses.swap(true, Ordering::AcqRel) {
+        if self.recent_bytes > BACKPRESSURE_BYTES && !self.refuses.swap(true, Ordering::AcqRel) {
             // Set the gauge here, because the syncing task may be blocked on the disk and would report it late.
             metrics::gauge!("tandem_cdr_storing").set(0.0);
             tracing::error!("cdr: the disk is too slow; rejecting new calls until it catches up");
@@ -198,7 +198,7 @@ impl Log {
     }
 
     fn apply(&mut self, op: Op) {
-        let size = |key: &[u8], value: &[u8]| (HEAD + key.len() + value.len()) as u64;
+        let size = |key: &[u8], value: &[u8]| (ENTRY_HEADER_BYTES + key.len() + value.len()) as u64;
         match op {
             Op::Put(key, value) => match row_number(&key) {
                 Some(row) => self.next_row = self.next_row.max(row + 1),
@@ -209,7 +209,7 @@ impl Log {
                     }
                     let length = key.len();
                     if let Some(former) = self.table.insert(key, value.into()) {
-                        self.table_bytes -= (HEAD + length + former.len()) as u64;
+                        self.table_bytes -= (ENTRY_HEADER_BYTES + length + former.len()) as u64;
                     }
                 }
             },
@@ -251,7 +251,7 @@ impl Log {
     }
 
     /// The active file and the number of the next entry.
-    pub(crate) fn present(&self) -> (Option<File>, u64) {
+    pub(crate) fn present(&self) -> (Option<SegmentFile>, u64) {
         (self.file.clone(), self.next)
     }
 
@@ -268,7 +268,7 @@ impl Log {
             self.synced += 1;
             self.recent_bytes -= entry.len();
         }
-        if !self.is_behind() && self.recent_bytes <= WAITING && self.refuses.swap(false, Ordering::AcqRel) {
+        if !self.is_behind() && self.recent_bytes <= BACKPRESSURE_BYTES && self.refuses.swap(false, Ordering::AcqRel) {
             tracing::info!("cdr: storage has recovered; this process lost no CDRs");
         }
     }
@@ -299,7 +299,7 @@ impl Log {
     }
 
     /// Makes this the active segment. It must already contain all unsynced entries.
-    pub(crate) fn begin(&mut self, number: u64, file: File, segment: Segment) {
+    pub(crate) fn begin(&mut self, number: u64, file: SegmentFile, segment: Segment) {
         if let Some(mut former) = self.segments.last_entry() {
             former.get_mut().rows = self.next_row;
         }
@@ -339,7 +339,8 @@ impl Log {
 
     /// Whether the active segment is long enough that a new one should be started.
     pub(crate) fn is_long(&self) -> bool {
-        !self.is_behind() && self.last_segment().is_some_and(|(_, last)| last.bytes > SEGMENT.max(2 * self.table_bytes))
+        !self.is_behind()
+            && self.last_segment().is_some_and(|(_, last)| last.bytes > SEGMENT_BYTES.max(2 * self.table_bytes))
     }
 
     /// An upper bound on the bytes of the log's in-memory table that are still to be rewritten into the active segment.
@@ -354,7 +355,7 @@ impl Log {
         let Some(from) = self.carrying.clone().filter(|_| !self.is_behind()) else { return Ok(false) };
         let (mut page, mut bytes, mut next) = (Vec::new(), 0, None);
         for (key, value) in self.table.range(from.clone()..) {
-            if bytes >= PAGE {
+            if bytes >= REWRITE_PAGE_BYTES {
                 next = Some(key.clone());
                 break;
             }
@@ -375,15 +376,15 @@ impl Log {
         if let (None, Some((last, _))) = (&self.carrying, self.last_segment()) {
             self.whole_from = last;
         }
-        let (files, passed, mut bytes) = (self.cursor(FILES), self.passed(), self.bytes());
-        if passed < files && bytes > LONGEST / 2 {
+        let (files, passed, mut bytes) = (self.cursor(CSV_READER), self.passed(), self.bytes());
+        if passed < files && bytes > MAX_LOG_BYTES / 2 {
             tracing::error!(
                 bytes,
-                "cdr: a reader of the CDR log (ledger, events or a sink) is far behind; it will miss the oldest CDRs once the log exceeds {LONGEST} bytes"
+                "cdr: a reader of the CDR log (ledger, events or a sink) is far behind; it will miss the oldest CDRs once the log exceeds {MAX_LOG_BYTES} bytes"
             );
         }
         let before = self.segments.range(..self.whole_from).take_while(|(_, segment)| {
-            let goes = segment.rows <= if bytes > LONGEST { files } else { passed };
+            let goes = segment.rows <= if bytes > MAX_LOG_BYTES { files } else { passed };
             bytes -= segment.bytes;
             goes
         });
@@ -397,7 +398,10 @@ impl Log {
     /// All readers have consumed the finished rows below this number.
     fn passed(&self) -> u64 {
         let readers = self.from(b"c").take_while(|(key, _)| key.starts_with(b"c"));
-        readers.map(|(_, value)| number_of(value)).chain(self.first_unmirrored()).fold(self.cursor(FILES), u64::min)
+        readers
+            .map(|(_, value)| number_of(value))
+            .chain(self.first_unmirrored())
+            .fold(self.cursor(CSV_READER), u64::min)
     }
 
     /// The first row of the oldest CSV file that waits for its mirror.
@@ -422,7 +426,7 @@ impl Log {
 
     /// The number of finished rows not yet exported.
     pub(crate) fn pending(&self) -> u64 {
-        let passed = self.cursor(FILES);
+        let passed = self.cursor(CSV_READER);
         self.next_row.saturating_sub(passed).saturating_sub(self.withdrawn.range(passed..).count() as u64)
     }
 
@@ -450,7 +454,7 @@ impl Log {
 #[cfg(test)]
 impl Log {
     /// Redirects writes to `file`.
-    pub(crate) fn write_to(&mut self, file: File) {
+    pub(crate) fn write_to(&mut self, file: SegmentFile) {
         self.file = Some(file);
     }
 }
@@ -466,19 +470,20 @@ pub(crate) fn number_of(value: &[u8]) -> u64 {
 }
 
 fn encode(number: u64, synced: u64, changes: &[Op]) -> Result<Bytes, Error> {
-    let mut entry = Vec::with_capacity(HEAD + FRAMING + changes.iter().map(Op::size).sum::<usize>());
-    entry.extend([0; HEAD]);
+    let mut entry =
+        Vec::with_capacity(ENTRY_HEADER_BYTES + FRAMING_BYTES + changes.iter().map(Op::size).sum::<usize>());
+    entry.extend([0; ENTRY_HEADER_BYTES]);
     let mut entry = postcard::to_io(&(number, synced, changes), entry).map_err(failed)?;
-    let length = u32::try_from(entry.len() - HEAD).map_err(failed)?;
-    let sum = crc32fast::hash(&entry[HEAD..]);
+    let length = u32::try_from(entry.len() - ENTRY_HEADER_BYTES).map_err(failed)?;
+    let sum = crc32fast::hash(&entry[ENTRY_HEADER_BYTES..]);
     entry[..4].copy_from_slice(&length.to_le_bytes());
-    entry[4..HEAD].copy_from_slice(&sum.to_le_bytes());
+    entry[4..ENTRY_HEADER_BYTES].copy_from_slice(&sum.to_le_bytes());
     Ok(entry.into())
 }
 
 /// A decoded log entry.
 #[derive(Deserialize)]
-pub(crate) struct Entry<C = Op> {
+pub(crate) struct LogEntry<C = Op> {
     number: u64,
     /// Entries below this number were synced when this one was written.
     synced: u64,
@@ -486,24 +491,24 @@ pub(crate) struct Entry<C = Op> {
 }
 
 /// Iterates over entries up to the first incomplete one.
-pub(crate) struct Entries<'b> {
+pub(crate) struct EntryIter<'b> {
     bytes: &'b [u8],
     at: usize,
 }
 
-impl<'b> Entries<'b> {
+impl<'b> EntryIter<'b> {
     pub(crate) const fn new(bytes: &'b [u8]) -> Self {
         Self { bytes, at: 0 }
     }
 
     /// Iterates over a whole segment, after checking its header.
     fn of_segment(bytes: &'b [u8], number: u64) -> Result<Self, Error> {
-        let (kind, version) = HEADER.split_at(HEADER.len() - 1);
+        let (kind, version) = SEGMENT_HEADER.split_at(SEGMENT_HEADER.len() - 1);
         match bytes.strip_prefix(kind).and_then(|rest| rest.first()) {
             Some(found) if *found > version[0] => Err(failed(format_args!(
                 "segment {number} of the CDR log was written by a later version of Tandem (format {found}): run that version"
             ))),
-            Some(found) if *found == version[0] => Ok(Self { bytes, at: HEADER.len() }),
+            Some(found) if *found == version[0] => Ok(Self { bytes, at: SEGMENT_HEADER.len() }),
             // The segment was only partly created, or is damaged.
             _ => Ok(Self::new(bytes)),
         }
@@ -515,7 +520,7 @@ impl<'b> Entries<'b> {
     }
 
     /// The next entry, with its changes decoded as `C`.
-    pub(crate) fn decode<C: Deserialize<'b>>(&mut self) -> Option<Entry<C>> {
+    pub(crate) fn decode<C: Deserialize<'b>>(&mut self) -> Option<LogEntry<C>> {
         let (length, rest) = self.bytes.get(self.at..)?.split_first_chunk()?;
         let (sum, rest) = rest.split_first_chunk()?;
         let content = rest.get(..u32::from_le_bytes(*length) as usize)?;
@@ -523,20 +528,20 @@ impl<'b> Entries<'b> {
             return None;
         }
         let entry = postcard::from_bytes(content).ok()?;
-        self.at += HEAD + content.len();
+        self.at += ENTRY_HEADER_BYTES + content.len();
         Some(entry)
     }
 }
 
-impl Iterator for Entries<'_> {
-    type Item = Entry;
+impl Iterator for EntryIter<'_> {
+    type Item = LogEntry;
 
-    fn next(&mut self) -> Option<Entry> {
+    fn next(&mut self) -> Option<LogEntry> {
         self.decode()
     }
 }
 
 /// The changes of one entry.
 pub(crate) fn changes(entry: &[u8]) -> Vec<Op> {
-    Entries::new(entry).next().map_or_else(Vec::new, |entry| entry.changes)
+    EntryIter::new(entry).next().map_or_else(Vec::new, |entry| entry.changes)
 }

@@ -15,34 +15,34 @@ use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
 /// Sorts after every ID.
-pub const END: &str = "~";
-/// The most bytes of files per [`Update`].
+pub const END_ID: &str = "~";
+/// The most bytes of files per [`MirrorUpdate`].
 const UPDATE_BYTES: u64 = 256 << 10;
 /// The space that even the smallest mirror leaves free.
 const RESERVE_BYTES: u64 = 256 << 20;
-/// The file with a mirror's [`Summary`].
-const SUMMARY: &str = "summary";
+/// The file with a mirror's [`MirrorSummary`].
+const SUMMARY_FILE: &str = "summary";
 /// The file with the name of this node's series.
-const OWN: &str = "own";
+const OWN_SERIES_FILE: &str = "own";
 /// The directory of the files that were rebuilt from a replica.
-const REBUILT: &str = "rebuilt";
+const REBUILT_DIR: &str = "rebuilt";
 
 /// A change of a mirror.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Update {
+pub struct MirrorUpdate {
     /// The mirrored series.
     pub series: String,
     /// The pieces are ignored unless this is the mirror's newest file.
     pub after: String,
     /// The next files.
-    pub pieces: Vec<Piece>,
+    pub pieces: Vec<FileChunk>,
     /// Deletes the files whose IDs sort before this.
     pub keep_from: Option<String>,
 }
 
 /// A file, or a part of one.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Piece {
+pub struct FileChunk {
     /// The file's ID.
     pub id: String,
     /// The byte at which the piece begins.
@@ -53,12 +53,12 @@ pub struct Piece {
     pub is_last: bool,
 }
 
-proto::convert!(Update, UpdateMirrorRequest);
-proto::convert!(Piece, FilePiece);
+proto::convert!(MirrorUpdate, UpdateMirrorRequest);
+proto::convert!(FileChunk, FilePiece);
 
 /// What a mirror has. It is stored, because a directory may have too many files to list for each update.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Summary {
+pub struct MirrorSummary {
     /// The ID of the newest file; empty if there is none.
     pub newest: String,
     /// The number of files.
@@ -84,13 +84,13 @@ impl Mirrors {
     /// # Errors
     /// The disk fails.
     pub fn own_series(&self, node: &str) -> io::Result<String> {
-        let stored = unless_absent(fs::read_to_string(self.root.join(OWN)))?;
+        let stored = unless_absent(fs::read_to_string(self.root.join(OWN_SERIES_FILE)))?;
         if let Some(series) = stored.filter(|series| writer(series) == node) {
             return Ok(series);
         }
         let series = format!("{node}~{:x}", supervise::now().wall.0);
         fs::create_dir_all(&self.root)?;
-        state_file::replace(&self.root.join(OWN), &series).map(|()| series)
+        state_file::replace(&self.root.join(OWN_SERIES_FILE), &series).map(|()| series)
     }
 
     /// The directory of a mirror.
@@ -106,7 +106,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// The disk fails.
-    pub fn summaries(&self) -> io::Result<BTreeMap<String, Summary>> {
+    pub fn summaries(&self) -> io::Result<BTreeMap<String, MirrorSummary>> {
         let mut all = BTreeMap::new();
         for series in names(&self.root)? {
             if let Ok(folder) = self.folder(&series) {
@@ -119,7 +119,7 @@ impl Mirrors {
 
     /// Where a rebuilt file waits to be added to its mirror. Creates the directory.
     pub(crate) fn rebuilt_path(&self, series: &str, id: &str) -> io::Result<PathBuf> {
-        let folder = self.folder(series).map(|_| self.root.join(REBUILT).join(series))?;
+        let folder = self.folder(series).map(|_| self.root.join(REBUILT_DIR).join(series))?;
         fs::create_dir_all(&folder)?;
         path(&folder, id)
     }
@@ -129,7 +129,7 @@ impl Mirrors {
     /// # Errors
     /// The disk fails.
     pub fn rebuilt(&self) -> io::Result<Vec<(PathBuf, String)>> {
-        let root = self.root.join(REBUILT);
+        let root = self.root.join(REBUILT_DIR);
         Ok(names(&root)?.into_iter().map(|series| (root.join(&series), series)).collect())
     }
 
@@ -137,7 +137,7 @@ impl Mirrors {
     ///
     /// # Errors
     /// The update is invalid, or the disk fails or has too little space.
-    pub fn apply(&self, update: &Update) -> io::Result<String> {
+    pub fn apply(&self, update: &MirrorUpdate) -> io::Result<String> {
         let (_writing, folder) = (self.writing.lock(), self.folder(&update.series)?);
         let old = summary(&folder)?;
         let mut new = old.clone();
@@ -160,7 +160,7 @@ impl Mirrors {
             }
         }
         if new != old {
-            state_file::save(&folder.join(SUMMARY), &new)?;
+            state_file::save(&folder.join(SUMMARY_FILE), &new)?;
         }
         Ok(new.newest)
     }
@@ -191,7 +191,7 @@ pub fn list(folder: &Path) -> io::Result<Vec<String>> {
 pub struct Listing {
     /// The number of all CDR files.
     pub files: u64,
-    /// The ID of the oldest of them, or [`END`].
+    /// The ID of the oldest of them, or [`END_ID`].
     pub oldest: String,
     /// The wanted IDs, in order.
     pub selected: Vec<String>,
@@ -202,7 +202,7 @@ pub struct Listing {
 /// # Errors
 /// The disk fails.
 pub fn select(folder: &Path, is_wanted: impl Fn(&str) -> bool) -> io::Result<Listing> {
-    let mut listing = Listing { files: 0, oldest: END.to_owned(), selected: Vec::new() };
+    let mut listing = Listing { files: 0, oldest: END_ID.to_owned(), selected: Vec::new() };
     for entry in unless_absent(fs::read_dir(folder))?.into_iter().flatten() {
         let Some(id) = csv_file::id(&entry?.file_name().to_string_lossy()) else { continue };
         listing.files += 1;
@@ -233,14 +233,14 @@ pub fn trim_rebuilt(folder: &Path, newest: &str) -> io::Result<Vec<String>> {
 ///
 /// # Errors
 /// The disk fails, or a file has been collected.
-pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<Piece>> {
+pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<FileChunk>> {
     let (mut pieces, mut room) = (Vec::new(), UPDATE_BYTES);
     for id in ids {
         let file = File::open(path(folder, &id)?)?;
         let left = file.metadata()?.len().saturating_sub(offset);
         let mut content = vec![0; left.min(room) as usize];
         file.read_exact_at(&mut content, offset)?;
-        pieces.push(Piece { id, offset, content: content.into(), is_last: left <= room });
+        pieces.push(FileChunk { id, offset, content: content.into(), is_last: left <= room });
         (offset, room) = (0, room.saturating_sub(left));
         if room == 0 {
             break;
@@ -249,7 +249,7 @@ pub fn read(folder: &Path, ids: Vec<String>, mut offset: u64) -> io::Result<Vec<
     Ok(pieces)
 }
 
-fn write(folder: &Path, piece: &Piece, summary: &mut Summary) -> io::Result<()> {
+fn write(folder: &Path, piece: &FileChunk, summary: &mut MirrorSummary) -> io::Result<()> {
     let path = path(folder, &piece.id)?;
     let unfinished = path.with_extension("part");
     let file = File::options().write(true).create(true).truncate(piece.offset == 0).open(&unfinished)?;
@@ -261,7 +261,7 @@ fn write(folder: &Path, piece: &Piece, summary: &mut Summary) -> io::Result<()> 
     if piece.is_last {
         fs::rename(unfinished, path)?;
         let bytes = summary.bytes + file.metadata()?.len();
-        *summary = Summary { newest: piece.id.clone(), files: summary.files + 1, bytes };
+        *summary = MirrorSummary { newest: piece.id.clone(), files: summary.files + 1, bytes };
     }
     Ok(())
 }
@@ -274,8 +274,8 @@ fn check_room(folder: &Path, taken: u64) -> io::Result<()> {
 }
 
 /// A damaged summary reads as empty, so the files are copied again.
-fn summary(folder: &Path) -> io::Result<Summary> {
-    let stored = unless_absent(fs::read(folder.join(SUMMARY)))?;
+fn summary(folder: &Path) -> io::Result<MirrorSummary> {
+    let stored = unless_absent(fs::read(folder.join(SUMMARY_FILE)))?;
     Ok(stored.and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default())
 }
 
@@ -311,26 +311,26 @@ mod tests {
         let (ids, series) = (list(source).unwrap(), mirrors.own_series("a").unwrap());
         let newer = select(source, |id| id > ids[0].as_str()).unwrap();
         assert_eq!(newer, Listing { files: 2, oldest: ids[0].clone(), selected: ids[1..].into() });
-        let apply = |after: &str, pieces: &[Piece], keep_from: Option<&str>| {
+        let apply = |after: &str, pieces: &[FileChunk], keep_from: Option<&str>| {
             let keep_from = keep_from.map(str::to_owned);
             mirrors
-                .apply(&Update { series: series.clone(), after: after.into(), pieces: pieces.into(), keep_from })
+                .apply(&MirrorUpdate { series: series.clone(), after: after.into(), pieces: pieces.into(), keep_from })
                 .ok()
         };
         let (head, rest) =
             (read(source, ids.clone(), 0).unwrap(), read(source, ids[1..].into(), UPDATE_BYTES - 10).unwrap());
         assert_eq!(apply(&ids[0], &rest, None).unwrap(), "", "it lacks the file before");
         assert_eq!(apply("", &rest, None), None, "it lacks the piece before");
-        assert_eq!(apply("", &[Piece { id: ids[0].replace('/', "/../"), ..head[0].clone() }], None), None);
+        assert_eq!(apply("", &[FileChunk { id: ids[0].replace('/', "/../"), ..head[0].clone() }], None), None);
         assert_eq!(apply("", &head, None).unwrap(), ids[0]);
         assert_eq!(apply(&ids[0], &rest, Some(&ids[1])).unwrap(), ids[1]);
         let folder = mirrors.folder(&series).unwrap();
         assert!(fs::read(path(&folder, &ids[1]).unwrap()).unwrap() == contents[1]);
         assert_eq!(
             mirrors.summaries().unwrap()[&series],
-            Summary { newest: ids[1].clone(), files: 1, bytes: UPDATE_BYTES }
+            MirrorSummary { newest: ids[1].clone(), files: 1, bytes: UPDATE_BYTES }
         );
-        assert_eq!((apply("", &[], Some(END)), folder.exists()), (Some(String::new()), false));
+        assert_eq!((apply("", &[], Some(END_ID)), folder.exists()), (Some(String::new()), false));
         assert!(mirrors.folder("../a~1").is_err() && mirrors.own_series("a").unwrap() == series);
     }
 }

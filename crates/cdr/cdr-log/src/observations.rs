@@ -8,16 +8,16 @@
 
 use crate::Handle;
 use crate::cluster::{Cluster, MergeState, TakeoverClaims};
-use crate::csv_file::Line;
-use crate::finished::{Finished, Origin};
+use crate::csv_file::RowBuffers;
+use crate::finished_row::{FinishedRow, Origin};
 use crate::op::Batch;
 use crate::outbox::Outbox;
-use crate::outbox::home::is_former;
-use crate::outbox::orphans::REMEMBERED;
+use crate::outbox::orphans::TAKEOVER_RETENTION;
+use crate::outbox::owner::is_former;
 use crate::removed_nodes::others;
 use crate::wire::{self, Message};
 use call::CallId;
-use call::record::Row;
+use call::record::CdrRow;
 use cdr::{CallIndex, Cdr, Column};
 use parking_lot::Mutex;
 use placement::NodeId;
@@ -49,19 +49,19 @@ pub(crate) struct Merger {
 type Replies = Vec<(NodeId, TakeoverClaims)>;
 
 /// Calls that no other node merges until this is dropped.
-struct Claim<'o> {
+struct MergeClaim<'o> {
     outbox: &'o Outbox,
     calls: Vec<CallId>,
     replies: Replies,
 }
 
-impl Drop for Claim<'_> {
+impl Drop for MergeClaim<'_> {
     fn drop(&mut self) {
         self.outbox.state().merging.clear();
     }
 }
 
-impl Claim<'_> {
+impl MergeClaim<'_> {
     fn has_history(&self) -> bool {
         self.replies.iter().all(|(_, reply)| reply.merge.as_ref().is_some_and(|state| state.stored.is_some()))
     }
@@ -112,13 +112,13 @@ impl Handle {
         history: Arc<dyn CallIndex>,
         rows: Vec<Cdr>,
     ) -> Result<(), String> {
-        let (_round, mut by_call) = (self.merger.round.lock().await, BTreeMap::<CallId, Vec<Finished>>::new());
+        let (_round, mut by_call) = (self.merger.round.lock().await, BTreeMap::<CallId, Vec<FinishedRow>>::new());
         for row in rows {
             let Some(call) = CallId::parse(row.get(Column::CallId).as_bytes()) else {
                 tracing::warn!(id = row.id(), "cdr: an added CDR has no valid `call_id`; it is not loaded");
                 continue;
             };
-            let mut found = Finished::of_columns(call, &row);
+            let mut found = FinishedRow::of_columns(call, &row);
             found.row.extension.is_exported = true;
             by_call.entry(call).or_default().push(found);
         }
@@ -171,7 +171,7 @@ impl Handle {
     }
 
     /// The rows that the observations of one call add to its `known` ones.
-    fn additions(&self, mut known: Vec<Cdr>, observed: Vec<Finished>) -> Vec<Finished> {
+    fn additions(&self, mut known: Vec<Cdr>, observed: Vec<FinishedRow>) -> Vec<FinishedRow> {
         let mut observed = Vec::from_iter(observed.into_iter().map(|found| (self.columns(&found), found)));
         observed.sort_by_key(|(row, found)| {
             (row.is_correction(), row.is_final().then(|| Reverse(cdr::rank(row))), found.row.attempt)
@@ -179,27 +179,27 @@ impl Handle {
         let mut added = Vec::new();
         for (columns, found) in observed {
             let lasting = |duration_ms| {
-                let row = Row { duration_ms, ended: Wall(found.row.answered?.0 + duration_ms), ..found.row.clone() };
-                Some(self.columns(&Finished { row, ..found.clone() }))
+                let row = CdrRow { duration_ms, ended: Wall(found.row.answered?.0 + duration_ms), ..found.row.clone() };
+                Some(self.columns(&FinishedRow { row, ..found.clone() }))
             };
             let new = cdr::merge(&known, &columns, lasting);
             let result = new.as_ref().map_or("known", |row| if row.is_correction() { "corrected" } else { "added" });
             metrics::counter!("tandem_cdr_observations_total", "result" => result).increment(1);
             let Some(new) = new else { continue };
-            added.push(if new == columns { found } else { Finished::of_columns(found.row.call, &new) });
+            added.push(if new == columns { found } else { FinishedRow::of_columns(found.row.call, &new) });
             known.push(new);
         }
         added
     }
 
-    fn columns(&self, found: &Finished) -> Cdr {
+    fn columns(&self, found: &FinishedRow) -> Cdr {
         let options = &self.outbox.options;
-        Line::default().cdr(&Origin { node: (*options.node).into(), site: (*options.site).into() }, found)
+        RowBuffers::default().cdr(&Origin { node: (*options.node).into(), site: (*options.site).into() }, found)
     }
 
     /// Claims those of `calls` that are over on all nodes, and of which no other node has a truer observation.
-    async fn claim(&self, cluster: &dyn Cluster, calls: &[CallId]) -> Result<Claim<'_>, String> {
-        let mut claim = Claim { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
+    async fn claim(&self, cluster: &dyn Cluster, calls: &[CallId]) -> Result<MergeClaim<'_>, String> {
+        let mut claim = MergeClaim { outbox: &self.outbox, calls: calls.to_vec(), replies: Vec::new() };
         // The second round also finds a call that has moved to a node after that node's first reply.
         for _ in 0..2 {
             claim.replies = self.ask_all(cluster, &claim.calls).await?;
@@ -239,9 +239,9 @@ impl Handle {
     async fn known_rows(
         &self,
         cluster: &dyn Cluster,
-        claim: &Claim<'_>,
+        claim: &MergeClaim<'_>,
         history: &Arc<dyn CallIndex>,
-        observed: &[(CallId, Vec<Finished>)],
+        observed: &[(CallId, Vec<FinishedRow>)],
     ) -> Result<BTreeMap<CallId, Vec<Cdr>>, String> {
         let (deadline, mut known) = (supervise::now().mono + HISTORY_TIMEOUT, BTreeMap::<_, Vec<_>>::new());
         if observed.is_empty() {
@@ -323,9 +323,9 @@ impl Handle {
 }
 
 /// Those of a call's orphaned rows that cannot have been charged, judging only by what the members remember.
-fn certainly_new(mut rows: Vec<Finished>, is_published: bool) -> Vec<Finished> {
+fn certainly_new(mut rows: Vec<FinishedRow>, is_published: bool) -> Vec<FinishedRow> {
     let Some(last) = rows.iter().map(|found| &found.row).max_by_key(|row| row.ended).cloned() else { return rows };
-    if Duration::from_millis(supervise::now().wall.0.saturating_sub(last.ended.0)) >= REMEMBERED {
+    if Duration::from_millis(supervise::now().wall.0.saturating_sub(last.ended.0)) >= TAKEOVER_RETENTION {
         metrics::counter!("tandem_cdr_observations_total", "result" => "too_old").increment(rows.len() as u64);
         let (call, payer) = (last.call, last.deal.as_ref().map_or("", |deal| &deal.payer));
         tracing::warn!(%call, payer, last.duration_ms, "cdr: a call from before a failure is older than the history; it is not charged");

@@ -47,18 +47,18 @@ impl OpRef<'_> {
 }
 
 /// Open and finished rows have keys in `ROWS..ROWS_END`.
-pub(crate) const ROWS: &[u8] = b"o";
-/// The exclusive end of the key range of open and finished rows; see [`ROWS`].
+pub(crate) const ROWS_START: &[u8] = b"o";
+/// The exclusive end of the key range of open and finished rows; see [`ROWS_START`].
 pub(crate) const ROWS_END: &[u8] = b"s";
 /// The removed nodes whose replicas were on this disk when it was last found to be outdated.
 pub(crate) const OUTDATED_KEY: &[u8] = b"v";
 /// The longest row key, plus one byte for the end of a range.
-const ROW_KEY: usize = 10;
+const ROW_KEY_BYTES: usize = 10;
 
 impl Op {
     /// Whether the change affects only what is replicated: rows, and the descriptions of unmirrored files.
     pub(crate) fn is_of_rows(&self) -> bool {
-        let is_row = |key: &[u8]| matches!(key, [b'o' | b'q' | b'r', ..]) && key.len() <= ROW_KEY;
+        let is_row = |key: &[u8]| matches!(key, [b'o' | b'q' | b'r', ..]) && key.len() <= ROW_KEY_BYTES;
         match self {
             Self::Put(key, _) | Self::Delete(key) => is_row(key),
             Self::DeleteRange(from, to) => is_row(from) && (is_row(to) || to == ROWS_END) && from <= to,
@@ -175,7 +175,7 @@ mod tests {
 
     /// Nodes of all releases exchange changes in this encoding.
     #[test]
-    fn a_change_is_written_as_it_always_was() {
+    fn change_encoding_matches_the_released_format() {
         let ops = [Op::Put(vec![7, 200], vec![3]), Op::Delete(vec![8]), Op::DeleteRange(vec![], vec![9, 255])];
         let written = postcard::to_allocvec(&ops).expect("written");
         assert_eq!(written, [0, 2, 7, 200, 1, 3, 1, 1, 8, 2, 0, 2, 9, 255]);

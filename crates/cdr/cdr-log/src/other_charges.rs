@@ -1,7 +1,7 @@
 //! The CDR column `other_charges`: a JSON array of the charges beyond those in the sell and buy columns.
 
-use call::record::Row;
-use rating::{Charge, Role};
+use call::record::CdrRow;
+use rating::{Charge, ChargeRole};
 use serde::{Deserialize, Serialize};
 
 /// The name of the column.
@@ -30,7 +30,7 @@ pub(crate) struct OtherCharge {
 }
 
 /// Formats a CDR row's `other_charges` column; empty if the row has no such charges.
-pub(crate) fn written(row: &Row) -> String {
+pub(crate) fn written(row: &CdrRow) -> String {
     let Some(deal) = row.deal.as_deref().filter(|deal| !deal.other_charges.is_empty()) else { return String::new() };
     let rated = |Charge { role, account, number, deck, tariff }: &Charge| {
         let billed = tariff.charge(row.duration_ms);
@@ -60,6 +60,6 @@ pub(crate) fn paid_by(value: &str, account: &str) -> Vec<OtherCharge> {
         return Vec::new();
     }
     let mut charges: Vec<OtherCharge> = serde_json::from_str(value).unwrap_or_default();
-    charges.retain(|charge| charge.account == account && Role::named(&charge.role).is_some_and(Role::pays));
+    charges.retain(|charge| charge.account == account && ChargeRole::named(&charge.role).is_some_and(ChargeRole::pays));
     charges
 }

@@ -3,12 +3,12 @@
 //! An open row is written before the call's 200 is sent, and is replaced atomically by a finished row. The mapping from
 //! calls to open row numbers exists only in memory.
 
-pub(crate) mod booked;
 mod disk;
 pub(crate) mod files;
-pub(crate) mod former;
-pub(crate) mod home;
+pub(crate) mod ledger_reader;
+pub(crate) mod migration;
 pub(crate) mod orphans;
+pub(crate) mod owner;
 pub(crate) mod reader;
 mod recovery;
 pub(crate) mod replicas;
@@ -18,22 +18,22 @@ mod undecided;
 mod unmirrored;
 
 use super::Options;
-use super::folder::Folder;
-use super::lag::Lag;
-use super::log::{FILES, Log, changes};
+use super::backlog::ReplicationBacklog;
+use super::folder::SegmentDir;
+use super::log::{CSV_READER, Log, changes};
 use super::op::{Batch, open_key, open_number, row_key};
 use crate::error::{Error, failed};
-use crate::finished::{Finished, written};
-use booked::Booked;
+use crate::finished_row::{FinishedRow, written};
 use call::CallId;
-use call::record::{EndedBy, Row};
-use files::Files;
-use home::Homes;
-use orphans::{Orphans, Retaken, note_taken};
+use call::record::{CdrRow, EndedBy};
+use files::ExportProgress;
+use ledger_reader::PostedRows;
+use orphans::{Orphans, TakenOverCalls, note_taken};
+use owner::Ownership;
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::{Now, Wall};
-use recovery::Past;
-use replicas::Kept;
+use recovery::RecoveryProgress;
+use replicas::ReplicaIndex;
 use rustc_hash::{FxHashMap, FxHashSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -43,22 +43,22 @@ use tokio::sync::Notify;
 
 /// The tolerated difference between the wall clock and [`Outbox::steady`], in milliseconds. A crash adds it to the
 /// billed time.
-const DRIFT: u64 = 20;
+const MAX_DRIFT_MS: u64 = 20;
 const HEARTBEAT_KEY: &[u8] = b"h";
-/// The disk space reserved for each established call's final CDR. `REST_OF_ALL` covers all other writes while those
+/// The disk space reserved for each established call's final CDR. `BASE_RESERVE_BYTES` covers all other writes while those
 /// calls end.
-const END: u64 = 1 << 10;
-const REST_OF_ALL: u64 = 1 << 20;
+const CALL_RESERVE_BYTES: u64 = 1 << 10;
+const BASE_RESERVE_BYTES: u64 = 1 << 20;
 
 /// A node's store of CDRs that are not yet exported.
 pub(crate) struct Outbox {
     pub(crate) options: Options,
-    disk: Folder,
-    state: Mutex<State>,
+    disk: SegmentDir,
+    state: Mutex<OutboxState>,
     /// Serialises syncs and segment creation. Never acquire it while holding `state`.
     pub(super) forcing: Mutex<()>,
     /// The progress of the CSV export. This lock is held while files are written.
-    pub(super) files: Mutex<Files>,
+    pub(super) files: Mutex<ExportProgress>,
     /// Announces the ID of each new CSV file.
     pub(super) new_files: tokio::sync::broadcast::Sender<String>,
     /// Whether there is space for every established call's final CDR and for CSV files.
@@ -70,39 +70,39 @@ pub(crate) struct Outbox {
     opened: Now,
     /// When this process last wrote its heartbeat to the log, in seconds.
     pub(super) beaten: AtomicU64,
-    pub(crate) written: Arc<Written>,
+    pub(crate) written: Arc<WriteSignals>,
 }
 
 /// Wakes the tasks that rest while nothing is written to the log.
 #[derive(Default)]
-pub(crate) struct Written {
+pub(crate) struct WriteSignals {
     pub(crate) sync: Notify,
     pub(crate) replication: Notify,
 }
 
 /// The outbox's mutable state.
-pub(crate) struct State {
+pub(crate) struct OutboxState {
     pub(crate) log: Log,
     /// The replication backlog.
-    pub(crate) lag: Lag,
+    pub(crate) lag: ReplicationBacklog,
     /// The open CDR rows of the calls that this process carries.
-    open: Open,
+    open: OpenRowIndex,
     /// The final CDR rows that are not finalised until the call's standbys confirm the end of the call.
-    pub(crate) deferred: FxHashMap<CallId, Box<Row>>,
+    pub(crate) deferred: FxHashMap<CallId, Box<CdrRow>>,
     /// The provisional CDR rows of calls that this process no longer handles, such as calls interrupted by a crash.
     pub(crate) orphans: Orphans,
     /// The calls whose observations this node is merging right now.
     pub(crate) merging: FxHashSet<CallId>,
     /// Calls that this process has taken over and still has.
-    pub(crate) retaken: Retaken,
+    pub(crate) retaken: TakenOverCalls,
     /// Replicas of other nodes' rows.
-    pub(crate) kept: Kept,
+    pub(crate) kept: ReplicaIndex,
     /// The node and cluster that own the outbox.
-    pub(crate) homes: Homes,
+    pub(crate) homes: Ownership,
     /// The progress of recovering the CDRs that this node wrote before it restarted.
-    pub(crate) past: Past,
+    pub(crate) past: RecoveryProgress,
     /// Which finished rows are posted to the ledger.
-    pub(crate) booked: Booked,
+    pub(crate) booked: PostedRows,
     /// Whether this node was permanently removed from the cluster. The node that holds its replica then exports the
     /// replicated CDR rows.
     pub(crate) is_disowned: bool,
@@ -112,24 +112,24 @@ pub(crate) struct State {
     mirrored: Option<(String, String)>,
     /// The teardowns that earlier processes have left.
     left_teardowns: Vec<Vec<u8>>,
-    written: Arc<Written>,
+    written: Arc<WriteSignals>,
 }
 
 /// An index of the provisional CDR rows of active calls. It has one entry per call and per transfer, so its size is
 /// bounded by the number of calls on the node.
 #[derive(Default)]
-struct Open {
+struct OpenRowIndex {
     last: u64,
-    rows: FxHashMap<RowName, OpenRow>,
+    rows: FxHashMap<OpenRowId, OpenRow>,
 }
 
-/// Identifies an open row: the call, and [`FINAL`] for its last row or the attempt number for any other.
-pub(crate) type RowName = (CallId, u32);
+/// Identifies an open row: the call, and [`FINAL_ROW`] for its last row or the attempt number for any other.
+pub(crate) type OpenRowId = (CallId, u32);
 
-/// The value that identifies a call's final row in a `RowName`. It cannot clash with attempt numbers, which start at 1.
-const FINAL: u32 = 0;
+/// The value that identifies a call's final row in a `OpenRowId`. It cannot clash with attempt numbers, which start at 1.
+const FINAL_ROW: u32 = 0;
 /// Maximum open legs of a call besides its last one; a call is not transferred more often than this.
-const MAX_OPEN: u32 = 64;
+const MAX_OPEN_LEGS: u32 = 64;
 
 /// The index entry of an open row.
 #[derive(Clone, Copy)]
@@ -139,9 +139,9 @@ struct OpenRow {
     is_answered: bool,
 }
 
-impl Open {
+impl OpenRowIndex {
     /// Returns the row's index entry, allocating one if needed.
-    fn place(&mut self, name: RowName) -> &mut OpenRow {
+    fn place(&mut self, name: OpenRowId) -> &mut OpenRow {
         let last = &mut self.last;
         self.rows.entry(name).or_insert_with(|| {
             *last += 1;
@@ -155,12 +155,12 @@ impl Outbox {
         std::fs::create_dir_all(options.data_dir.join("cdr")).map_err(failed)?;
         let folder = options.data_dir.join("outbox");
         let disk = match &options.memory {
-            Some(memory) => Folder::Memory(memory.clone()),
-            None => Folder::open(folder.join("log")).map_err(failed)?,
+            Some(memory) => SegmentDir::Memory(memory.clone()),
+            None => SegmentDir::open(folder.join("log")).map_err(failed)?,
         };
         let refuses = Arc::new(AtomicBool::new(false));
         let log = Log::open(&disk, Arc::clone(&refuses))?;
-        let state = State::new(log, Lag::new(options.alone));
+        let state = OutboxState::new(log, ReplicationBacklog::new(options.alone));
         let outbox = Self {
             written: Arc::clone(&state.written),
             state: Mutex::new(state),
@@ -177,7 +177,7 @@ impl Outbox {
         };
         outbox.begin_first()?;
         if outbox.disk.blocks() {
-            former::take_over(&outbox, &folder)?;
+            migration::take_over(&outbox, &folder)?;
         }
         outbox.state().read_table()?;
         outbox.find_teardowns();
@@ -186,11 +186,11 @@ impl Outbox {
     }
 
     /// Locks the state. Hold it briefly, because every call needs it, and never lock twice in one statement.
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, OutboxState> {
         self.state.lock()
     }
 
-    pub(crate) const fn disk(&self) -> &Folder {
+    pub(crate) const fn disk(&self) -> &SegmentDir {
         &self.disk
     }
 
@@ -226,17 +226,17 @@ impl Outbox {
         state.log.pending() + state.deferred.len() as u64
     }
 
-    pub(crate) fn put_open(&self, row: &Row) -> Result<(), Error> {
+    pub(crate) fn put_open(&self, row: &CdrRow) -> Result<(), Error> {
         self.put_open_with(Batch::default(), row)
     }
 
-    fn put_open_with(&self, mut batch: Batch, row: &Row) -> Result<(), Error> {
+    fn put_open_with(&self, mut batch: Batch, row: &CdrRow) -> Result<(), Error> {
         let now = self.steady();
         // The wall clock almost always agrees.
         let bytes = match now.0.abs_diff(row.ended.0) {
-            0..DRIFT => written(row)?,
+            0..MAX_DRIFT_MS => written(row)?,
             _ if row.answered.is_none() => written(row)?,
-            _ => written(&Row { ended: now, ..row.clone() })?,
+            _ => written(&CdrRow { ended: now, ..row.clone() })?,
         };
         let mut state = self.state();
         let place = state.open.place(name_of(row));
@@ -249,7 +249,7 @@ impl Outbox {
 
     /// Stores a call's end time in its provisional CDR row without finalising the row, because another node may have
     /// taken over the call. Whichever node finalises the row uses this end time.
-    pub(crate) fn put_ended(&self, row: &Row) -> Result<(), Error> {
+    pub(crate) fn put_ended(&self, row: &CdrRow) -> Result<(), Error> {
         let mut state = self.state();
         let Some(open) = state.open.rows.get(&name_of(row)).copied() else { return Ok(()) };
         let mut batch = Batch::default();
@@ -258,12 +258,12 @@ impl Outbox {
     }
 
     /// Stores a finished row provisionally, because another node may write the same row; see [`crate::Handle::hold`].
-    pub(crate) fn put_held(&self, row: &Row) -> Result<(), Error> {
+    pub(crate) fn put_held(&self, row: &CdrRow) -> Result<(), Error> {
         self.state().hold(row)
     }
 
     /// Stores a call's final row without finalising it yet; see [`crate::Handle::defer`].
-    pub(crate) fn defer(&self, row: Box<Row>) -> Result<(), Error> {
+    pub(crate) fn defer(&self, row: Box<CdrRow>) -> Result<(), Error> {
         let mut state = self.state();
         let held = state.hold(&row);
         state.deferred.insert(row.call, row);
@@ -276,25 +276,25 @@ impl Outbox {
         state.deferred.remove(&call).map_or(Ok(()), |row| state.close(&row))
     }
 
-    pub(crate) fn put_closed(&self, row: &Row) -> Result<(), Error> {
+    pub(crate) fn put_closed(&self, row: &CdrRow) -> Result<(), Error> {
         self.state().close(row)
     }
 }
 
-impl Open {
+impl OpenRowIndex {
     /// After a failed attempt, builds the CDR row that becomes the call's final one if the process crashes now, because
     /// every call that has rows needs a final one. Returns `None` if the call already has a provisional row from being
     /// answered, or if `row` is itself final.
-    fn after_attempt(&mut self, row: &Row) -> Option<(u64, Row)> {
+    fn after_attempt(&mut self, row: &CdrRow) -> Option<(u64, CdrRow)> {
         if row.is_final || row.answered.is_some() {
             return None;
         }
-        let place = self.place((row.call, FINAL));
+        let place = self.place((row.call, FINAL_ROW));
         if place.is_answered {
             return None;
         }
         place.attempt = place.attempt.max(row.attempt.saturating_add(1));
-        let open = Row {
+        let open = CdrRow {
             attempt: place.attempt,
             is_final: true,
             started: row.ended,
@@ -310,20 +310,20 @@ impl Open {
     }
 }
 
-impl State {
-    fn new(log: Log, lag: Lag) -> Self {
+impl OutboxState {
+    fn new(log: Log, lag: ReplicationBacklog) -> Self {
         Self {
             log,
             lag,
-            open: Open::default(),
+            open: OpenRowIndex::default(),
             deferred: FxHashMap::default(),
             orphans: Orphans::default(),
             merging: FxHashSet::default(),
-            retaken: Retaken::default(),
-            kept: Kept::default(),
-            homes: Homes::default(),
-            past: Past::default(),
-            booked: Booked::default(),
+            retaken: TakenOverCalls::default(),
+            kept: ReplicaIndex::default(),
+            homes: Ownership::default(),
+            past: RecoveryProgress::default(),
+            booked: PostedRows::default(),
             is_disowned: false,
             sink_backlog_limit: 0,
             mirrored: None,
@@ -334,10 +334,10 @@ impl State {
 
     /// Loads the state, other than open rows, left by earlier processes.
     fn read_table(&mut self) -> Result<(), Error> {
-        self.kept = Kept::read(&self.log)?;
-        self.homes = Homes::read(&self.log)?;
-        self.past = Past::new(self.known_until()?);
-        self.booked = Booked::new(self.log.next_row());
+        self.kept = ReplicaIndex::read(&self.log)?;
+        self.homes = Ownership::read(&self.log)?;
+        self.past = RecoveryProgress::new(self.known_until()?);
+        self.booked = PostedRows::new(self.log.next_row());
         // Continue numbering after the open rows of earlier processes.
         self.open.last = self.log.last_before(b"p").and_then(open_number).unwrap_or(0);
         Ok(())
@@ -363,7 +363,7 @@ impl State {
     }
 
     /// Stores a finished CDR row as an open one, so that it is not exported yet.
-    fn hold(&mut self, row: &Row) -> Result<(), Error> {
+    fn hold(&mut self, row: &CdrRow) -> Result<(), Error> {
         let mut batch = Batch::default();
         let place = self.open.place(name_of(row));
         (place.attempt, place.is_answered) = (row.attempt, row.answered.is_some());
@@ -376,7 +376,7 @@ impl State {
     }
 
     /// Writes a finished CDR row, and deletes the provisional row that it replaces.
-    fn close(&mut self, row: &Row) -> Result<(), Error> {
+    fn close(&mut self, row: &CdrRow) -> Result<(), Error> {
         let (mut batch, name) = (Batch::default(), name_of(row));
         // A failed attempt has an open row only if it was held.
         let is_its = |open: &OpenRow| row.is_final || row.answered.is_some() || !open.is_answered;
@@ -402,7 +402,7 @@ impl State {
     }
 
     /// If this process has taken over the call of `row`, adds a record of that to `batch`, which writes the row.
-    fn note_if_taken(&mut self, batch: &mut Batch, row: &Row) {
+    fn note_if_taken(&mut self, batch: &mut Batch, row: &CdrRow) {
         if row.takeovers > 0 {
             let now = supervise::now().wall;
             note_taken(batch, row, now);
@@ -412,11 +412,11 @@ impl State {
 
     /// Whether this process has yet to close the call's final row.
     pub(crate) fn is_open(&self, call: CallId) -> bool {
-        self.open.rows.contains_key(&(call, FINAL))
+        self.open.rows.contains_key(&(call, FINAL_ROW))
     }
 
     /// Writes a finished row of this process's own call, together with `batch`.
-    fn append_own(&mut self, mut batch: Batch, row: &Row) -> Result<(), Error> {
+    fn append_own(&mut self, mut batch: Batch, row: &CdrRow) -> Result<(), Error> {
         let number = self.log.next_row();
         batch.put(row_key(number), written(row)?);
         // A call not answered on this node had no open row.
@@ -427,7 +427,7 @@ impl State {
     }
 
     /// Writes finished rows of calls from other processes, together with `batch`.
-    pub(crate) fn append(&mut self, mut batch: Batch, rows: &[Finished]) -> Result<(), Error> {
+    pub(crate) fn append(&mut self, mut batch: Batch, rows: &[FinishedRow]) -> Result<(), Error> {
         let first = self.log.next_row();
         for (number, found) in (first..).zip(rows) {
             batch.put(row_key(number), found.written()?);
@@ -442,7 +442,7 @@ impl State {
 
     /// The bytes of disk space that must stay reserved for the CDRs of established calls, even if the disk fills up.
     pub(crate) fn wanted_room(&self) -> u64 {
-        REST_OF_ALL + self.open.rows.len() as u64 * END + self.log.to_carry()
+        BASE_RESERVE_BYTES + self.open.rows.len() as u64 * CALL_RESERVE_BYTES + self.log.to_carry()
     }
 
     /// The number of open and finished rows that belong in the replica.
@@ -461,7 +461,7 @@ impl State {
     /// Removes a call's open rows from the index, so this process does not close them. Returns their keys.
     pub(crate) fn forget_open(&mut self, call: CallId) -> Vec<[u8; 9]> {
         self.deferred.remove(&call);
-        let rows = (FINAL..=MAX_OPEN).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
+        let rows = (FINAL_ROW..=MAX_OPEN_LEGS).filter_map(|attempt| self.open.rows.remove(&(call, attempt)));
         rows.map(|row| open_key(row.number)).collect()
     }
 
@@ -501,21 +501,21 @@ impl State {
 
     /// The first finished row not yet exported.
     pub(crate) fn passed_by_files(&self) -> u64 {
-        self.log.cursor(FILES)
+        self.log.cursor(CSV_READER)
     }
 }
 
 /// The CDR reason for a call whose end was not observed because its process died.
-const DIED: &str = "process_died";
+const PROCESS_DIED: &str = "process_died";
 
 /// Finalises the provisional CDR row of a call whose process died at about `last_alive`; returns `false` if the call
 /// had already ended. The row stores its duration so far and when it was written, so the final duration never depends
 /// on comparing two different clocks.
-pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
+pub(crate) fn close_orphan(row: &mut CdrRow, last_alive: Wall) -> bool {
     match row.answered {
-        _ if &*row.reason == DIED => return false,
+        _ if &*row.reason == PROCESS_DIED => return false,
         Some(_) if !row.reason.is_empty() => return false,
-        // A held row already has its end time. One written by [`Open::after_attempt`] has neither an egress leg nor a
+        // A held row already has its end time. One written by [`OpenRowIndex::after_attempt`] has neither an egress leg nor a
         // duration, and that of a ringing call has no status.
         None if !row.egress_call_id.is_empty() && row.sip_code != 0 || row.ended != row.started => return false,
         Some(answered) => {
@@ -529,10 +529,10 @@ pub(crate) fn close_orphan(row: &mut Row, last_alive: Wall) -> bool {
         }
     }
     row.ended_by = EndedBy::Switch;
-    row.reason = DIED.into();
+    row.reason = PROCESS_DIED.into();
     true
 }
 
-pub(crate) fn name_of(row: &Row) -> RowName {
-    (row.call, if row.is_final { FINAL } else { row.attempt })
+pub(crate) fn name_of(row: &CdrRow) -> OpenRowId {
+    (row.call, if row.is_final { FINAL_ROW } else { row.attempt })
 }

@@ -12,10 +12,10 @@ use std::str::FromStr;
 use std::time::{Duration, Instant};
 
 /// The approximate bytes that the column names add to each row of a response.
-const NAMES: usize = 800;
+const COLUMN_NAME_BYTES: usize = 800;
 /// The fewest digits for which a number filter also matches the end of a phone number. Users often omit the country
 /// code or add leading zeros.
-const DIGITS: usize = 6;
+const MIN_SUFFIX_DIGITS: usize = 6;
 
 /// One row, as a map from column name to value.
 pub type Columns = BTreeMap<String, String>;
@@ -85,7 +85,7 @@ impl FromStr for FileCursor {
 
 /// A page of rows and the cursor to continue from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Part {
+pub struct RowPage {
     /// The rows in write order, each with the cursor after it.
     pub rows: Vec<(Columns, FileCursor)>,
     /// The cursor after everything scanned.
@@ -101,19 +101,19 @@ pub struct Part {
 /// # Errors
 /// Fails if the directory cannot be read or a file is damaged.
 pub fn rows(folder: &Path, filter: &Filter) -> io::Result<Vec<Columns>> {
-    Ok(newest(folder, filter, Budget::UNLIMITED)?.rows.into_iter().map(|(row, _)| row).collect())
+    Ok(newest(folder, filter, PageBudget::UNLIMITED)?.rows.into_iter().map(|(row, _)| row).collect())
 }
 
 /// The limits of one page. It gets further than the previous page however small they are.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub struct PageBudget {
     /// The approximate size of the rows.
     pub bytes: usize,
     /// No further file is searched after this long.
     pub time: Duration,
 }
 
-impl Budget {
+impl PageBudget {
     /// Only [`Filter::limit`] applies.
     pub const UNLIMITED: Self = Self { bytes: usize::MAX, time: Duration::MAX };
 }
@@ -122,13 +122,18 @@ impl Budget {
 ///
 /// # Errors
 /// As [`rows`].
-pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, budget: Budget) -> io::Result<Part> {
+pub fn after(folder: &Path, from: &FileCursor, filter: &Filter, budget: PageBudget) -> io::Result<RowPage> {
     read_files(files(folder, &from.file)?, from, filter, budget)
 }
 
-fn read_files(files: Vec<(String, PathBuf)>, from: &FileCursor, filter: &Filter, budget: Budget) -> io::Result<Part> {
-    let (began, mut part) = (Instant::now(), Part { end: from.clone(), ..Part::default() });
-    let mut room = Room { rows: filter.limit, bytes: budget.bytes };
+fn read_files(
+    files: Vec<(String, PathBuf)>,
+    from: &FileCursor,
+    filter: &Filter,
+    budget: PageBudget,
+) -> io::Result<RowPage> {
+    let (began, mut part) = (Instant::now(), RowPage { end: from.clone(), ..RowPage::default() });
+    let mut room = PageCapacity { rows: filter.limit, bytes: budget.bytes };
     for (place, path) in files.into_iter().filter(|(place, _)| *place >= from.file) {
         let begin = if place == from.file { from.byte } else { 0 };
         let is_late = part.end != *from && began.elapsed() >= budget.time;
@@ -149,7 +154,7 @@ fn read_files(files: Vec<(String, PathBuf)>, from: &FileCursor, filter: &Filter,
 ///
 /// # Errors
 /// As [`rows`].
-pub fn newest(folder: &Path, filter: &Filter, budget: Budget) -> io::Result<Part> {
+pub fn newest(folder: &Path, filter: &Filter, budget: PageBudget) -> io::Result<RowPage> {
     let (files, began) = (files(folder, "")?, Instant::now());
     let (mut left, mut from, mut searched_since) = (filter.limit.max(1), FileCursor::default(), None);
     let since = filter.since.as_deref().map(csv_file::stamp);
@@ -175,7 +180,7 @@ pub fn newest(folder: &Path, filter: &Filter, budget: Budget) -> io::Result<Part
         }
     }
     needed.reverse();
-    Ok(Part { searched_since, ..read_files(needed, &from, filter, budget)? })
+    Ok(RowPage { searched_since, ..read_files(needed, &from, filter, budget)? })
 }
 
 /// The time in the name of the oldest file, and the number of its first row.
@@ -218,20 +223,20 @@ fn files(folder: &Path, from: &str) -> io::Result<Vec<(String, PathBuf)>> {
 }
 
 /// How many more rows and bytes a response may contain.
-struct Room {
+struct PageCapacity {
     rows: usize,
     bytes: usize,
 }
 
-impl Part {
+impl RowPage {
     /// Reads a file from a cursor; returns `false` if the response fills up before the end.
-    fn read(&mut self, path: &Path, from: &FileCursor, filter: &Filter, room: &mut Room) -> io::Result<bool> {
+    fn read(&mut self, path: &Path, from: &FileCursor, filter: &Filter, room: &mut PageCapacity) -> io::Result<bool> {
         let (mut reader, wanted) = open(path, from.byte, filter)?;
         let mut row = StringRecord::new();
         while reader.read_record(&mut row)? {
             let behind = FileCursor { file: from.file.clone(), byte: reader.position().byte() };
             if wanted.fits(&row) {
-                let bytes = row.as_slice().len() + NAMES;
+                let bytes = row.as_slice().len() + COLUMN_NAME_BYTES;
                 if room.rows == 0 || bytes > room.bytes && !self.rows.is_empty() {
                     return Ok(false);
                 }
@@ -256,7 +261,7 @@ fn begins(path: &Path, filter: &Filter) -> io::Result<Vec<u64>> {
     Ok(begins)
 }
 
-fn open<'f>(path: &Path, byte: u64, filter: &'f Filter) -> io::Result<(csv::Reader<File>, Wanted<'f>)> {
+fn open<'f>(path: &Path, byte: u64, filter: &'f Filter) -> io::Result<(csv::Reader<File>, ResolvedFilter<'f>)> {
     let mut reader = csv::Reader::from_reader(File::open(path)?);
     let header = reader.headers()?.clone();
     if byte > 0 {
@@ -264,11 +269,11 @@ fn open<'f>(path: &Path, byte: u64, filter: &'f Filter) -> io::Result<(csv::Read
         place.set_byte(byte);
         reader.seek(place)?;
     }
-    Ok((reader, Wanted::new(header, filter)))
+    Ok((reader, ResolvedFilter::new(header, filter)))
 }
 
 /// A filter with its column indices resolved for one file.
-struct Wanted<'f> {
+struct ResolvedFilter<'f> {
     header: StringRecord,
     filter: &'f Filter,
     number: Option<String>,
@@ -283,7 +288,7 @@ struct Wanted<'f> {
     numbers: [Option<usize>; 6],
 }
 
-impl<'f> Wanted<'f> {
+impl<'f> ResolvedFilter<'f> {
     fn new(header: StringRecord, filter: &'f Filter) -> Self {
         let at = |name: &str| header.iter().position(|column| column == name);
         Self {
@@ -341,5 +346,5 @@ fn is_number(value: &str, wanted: &str) -> bool {
     let mut there = value.bytes().rev().filter(u8::is_ascii_digit);
     !wanted.is_empty()
         && wanted.bytes().rev().all(|digit| there.next() == Some(digit))
-        && (wanted.len() >= DIGITS || there.all(|digit| digit == b'0'))
+        && (wanted.len() >= MIN_SUFFIX_DIGITS || there.all(|digit| digit == b'0'))
 }

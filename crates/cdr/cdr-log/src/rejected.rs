@@ -1,7 +1,7 @@
 //! The rows that a sink has rejected: one file per sink, with one JSON object per line, until they are replayed.
 
 use crate::csv_file::{sync_folder, time_text};
-use cdr::{Cdr, Rejected};
+use cdr::{Cdr, RejectedRow};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
@@ -11,15 +11,15 @@ use std::os::unix::fs::{FileExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 
 /// The size limit of a file, in bytes. At the limit, the sink stalls instead of losing rows.
-const REJECTED_BYTES: u64 = 256 << 20;
+const MAX_REJECTED_BYTES: u64 = 256 << 20;
 
 /// The result of sending the first rows of a list.
 #[derive(Debug, Default)]
-pub struct Sent {
+pub struct SendOutcome {
     /// How many rows were sent.
     pub rows: usize,
     /// Those among them that the sink refused.
-    pub rejected: Vec<Rejected>,
+    pub rejected: Vec<RejectedRow>,
 }
 
 /// A sink's file of rejected rows, which need not exist. All methods block.
@@ -35,12 +35,12 @@ impl RejectedFile {
     }
 
     /// Appends the rejected ones of `rows`, and syncs the file.
-    pub(crate) fn append(&self, rows: &[Cdr], rejected: &[Rejected]) -> io::Result<()> {
+    pub(crate) fn append(&self, rows: &[Cdr], rejected: &[RejectedRow]) -> io::Result<()> {
         fs::create_dir_all(&self.folder)?;
         let _lock = self.lock()?;
         let mut file = OpenOptions::new().create(true).read(true).append(true).open(&self.path)?;
         let (length, mut last) = (file.metadata()?.len(), *b"\n");
-        if length >= REJECTED_BYTES {
+        if length >= MAX_REJECTED_BYTES {
             return Err(io::Error::other(format!("{} is full; run `tandem sinks replay`", self.path.display())));
         }
         // A crash or a full disk may have cut off the last line.
@@ -71,9 +71,9 @@ impl RejectedFile {
         &self,
         skip: u64,
         most: usize,
-        send: impl FnOnce(&[Cdr]) -> Result<Sent, cdr::Error>,
-    ) -> io::Result<(Sent, bool)> {
-        let Some(file) = self.open()? else { return Ok((Sent::default(), false)) };
+        send: impl FnOnce(&[Cdr]) -> Result<SendOutcome, cdr::Error>,
+    ) -> io::Result<(SendOutcome, bool)> {
+        let Some(file) = self.open()? else { return Ok((SendOutcome::default(), false)) };
         // The feed may be writing beyond this length.
         let length = self.lock().and_then(|_lock| file.metadata())?.len();
         let (mut start, mut end, mut rows, mut ends) = (0, 0, Vec::new(), Vec::new());
@@ -87,7 +87,7 @@ impl RejectedFile {
                 ends.push(end);
             } else if rows.is_empty() {
                 let reason = format!("line {number} of {} is damaged; correct or delete it", self.path.display());
-                return Ok((Sent { rows: 1, rejected: vec![Rejected { index: 0, reason }] }, end < length));
+                return Ok((SendOutcome { rows: 1, rejected: vec![RejectedRow { index: 0, reason }] }, end < length));
             } else {
                 break;
             }
@@ -136,9 +136,9 @@ impl RejectedFile {
     }
 }
 
-fn encode(rows: &[Cdr], rejected: &[Rejected]) -> io::Result<Vec<u8>> {
+fn encode(rows: &[Cdr], rejected: &[RejectedRow]) -> io::Result<Vec<u8>> {
     let (time, mut lines) = (time_text(supervise::now().wall), Vec::new());
-    for Rejected { index, reason } in rejected {
+    for RejectedRow { index, reason } in rejected {
         let row = rows.get(*index).map(Cdr::to_map);
         writeln!(lines, "{}", serde_json::json!({ "time": time, "reason": reason, "cdr": row }))?;
     }
@@ -147,18 +147,18 @@ fn encode(rows: &[Cdr], rejected: &[Rejected]) -> io::Result<Vec<u8>> {
 
 fn decode(line: &[u8]) -> Option<Cdr> {
     #[derive(serde::Deserialize)]
-    struct Line {
+    struct RejectedLine {
         cdr: BTreeMap<String, String>,
     }
-    serde_json::from_slice::<Line>(line).ok().map(|line| Cdr::from_map(&line.cdr))
+    serde_json::from_slice::<RejectedLine>(line).ok().map(|line| Cdr::from_map(&line.cdr))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    fn refused(index: usize) -> Vec<Rejected> {
-        vec![Rejected { index, reason: "no".to_owned() }]
+    fn refused(index: usize) -> Vec<RejectedRow> {
+        vec![RejectedRow { index, reason: "no".to_owned() }]
     }
 
     #[test]
@@ -170,12 +170,12 @@ mod tests {
             let id = |line: &str| decode(line.as_bytes()).map_or_else(|| "?".to_owned(), |row| row.id().to_owned());
             fs::read_to_string(&file.path).unwrap().lines().map(id).collect()
         };
-        let accept = |rows: &[Cdr]| Ok(Sent { rows: rows.len(), rejected: Vec::new() });
+        let accept = |rows: &[Cdr]| Ok(SendOutcome { rows: rows.len(), rejected: Vec::new() });
         ["a", "b", "c", "d"].into_iter().for_each(append);
         assert!(file.replay(0, 9, |_| Err(cdr::Error::Unavailable("down".to_owned()))).is_err());
         let beside_the_feed = file.replay(0, 3, |_| {
             append("e");
-            Ok(Sent { rows: 2, rejected: refused(1) })
+            Ok(SendOutcome { rows: 2, rejected: refused(1) })
         });
         assert_eq!((beside_the_feed.unwrap().1, &*ids()), (true, "bcde"));
         let overtaken = file.replay(0, 9, |rows| {

@@ -9,18 +9,18 @@
 //! finished rows are therefore not charged.
 
 use super::op::{Batch, copied_key, row_number};
-use super::outbox::home::is_former;
 use super::outbox::orphans::{Orphan, OrphanReason, note_published, note_taken};
-use super::outbox::replicas::Copy;
+use super::outbox::owner::is_former;
+use super::outbox::replicas::ReplicaInfo;
 use super::outbox::sinks::EXPORTED_KEY;
-use super::outbox::{Outbox, RowName, State, close_orphan, name_of};
-use super::wire::{Mark, Message};
+use super::outbox::{OpenRowId, Outbox, OutboxState, close_orphan, name_of};
+use super::wire::{Message, ReplicaVersion};
 use super::{Handle, apart, count};
-use crate::booking::{Charged, Ledger};
 use crate::cluster::Cluster;
 use crate::error::{Error, failed};
-use crate::finished::Finished;
+use crate::finished_row::FinishedRow;
 use crate::log::number_of;
+use crate::posting::{ChargedRows, Ledger};
 use crate::wire;
 use placement::{Member, NodeId};
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -29,34 +29,34 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The bytes of a removed node's CDR rows that are processed at a time.
-const PAGE: usize = 128 << 10;
+const PAGE_BYTES: usize = 128 << 10;
 /// The timeout for asking another node about a removed node's calls or CDR replica.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 /// The retry interval.
-const AGAIN: Duration = Duration::from_secs(1);
+const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The first inter-node protocol version that distinguishes nodes of different previous clusters.
-const FORMERS: u32 = 5;
+const FORMER_CLUSTERS_PROTOCOL: u32 = 5;
 
 /// One CDR row of a removed node.
 pub(crate) struct RemovedNodeRow {
     key: Vec<u8>,
     /// For a finished row, its number in the removed node's outbox.
     number: Option<u64>,
-    pub(crate) found: Finished,
+    pub(crate) found: FinishedRow,
     is_open: bool,
     is_outdated: bool,
 }
 
 impl RemovedNodeRow {
     /// Marks a finished row if it is charged already. `writer` is the removed node's name.
-    fn note_booked(&mut self, charged: &Charged, writer: &str) {
+    fn note_booked(&mut self, charged: &ChargedRows, writer: &str) {
         self.found.is_booked |= self.number.is_some_and(|number| charged.has(writer, number, &self.found));
     }
 }
 
 /// The keys of a removed node's open rows.
-pub(crate) type OpenRows = FxHashMap<RowName, Vec<u8>>;
+pub(crate) type OpenRows = FxHashMap<OpenRowId, Vec<u8>>;
 
 /// Finds removed nodes and takes over their CDRs in the background.
 pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
@@ -72,12 +72,12 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
         for (node, copy) in left {
             let name = copy.origin.node.clone();
             let take_over =
-                async { inherit(&records.outbox, &*cluster, (node, Charged::of(&*cluster, node)), copy).await };
+                async { inherit(&records.outbox, &*cluster, (node, ChargedRows::of(&*cluster, node)), copy).await };
             if let Some(Err(error)) = supervise::catch_panic("cdr_takeover", take_over).await {
                 tracing::error!(%error, node = &*name, "cdr: failed to take over the CDRs of a removed node; retrying");
             }
         }
-        tokio::time::sleep(AGAIN).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
         records.is_inheriting.store(false, Ordering::Release);
     });
 }
@@ -86,8 +86,8 @@ pub(crate) fn follow(records: &Handle, cluster: &Arc<dyn Ledger>) {
 async fn inherit(
     outbox: &Arc<Outbox>,
     cluster: &dyn Ledger,
-    (node, charged): (NodeId, Charged),
-    copy: Copy,
+    (node, charged): (NodeId, ChargedRows),
+    copy: ReplicaInfo,
 ) -> Result<(), Error> {
     // A node of a previous cluster may still join with its own rows. Once it has, the replica can be dropped.
     let (waits, is_looked_into) = {
@@ -130,7 +130,7 @@ async fn inherit(
         tracing::warn!(node = &*copy.origin.node, rows, "cdr: took over the CDRs of a removed node");
     }
 
-    if matches!(charged, Charged::ByRestore(_)) {
+    if matches!(charged, ChargedRows::ByRestore(_)) {
         // The node may still join with the same rows.
         cluster.note_inherited((*copy.origin.node).into()).await.map_err(failed)?;
     }
@@ -145,17 +145,17 @@ async fn on_disk<T: Send + 'static>(
 }
 
 /// Whether no other node has a newer replica of a removed node's rows; `None` if any node does not respond.
-async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: Mark) -> Option<bool> {
+async fn has_the_last_copy(cluster: &dyn Cluster, node: NodeId, mark: ReplicaVersion) -> Option<bool> {
     let (mut is_last, is_former) = (true, is_former(node));
     // An older release would mistake the ID for another node's, so it cannot answer until upgraded.
-    let knows = |member: &Member| !is_former || member.protocol >= FORMERS;
+    let knows = |member: &Member| !is_former || member.protocol >= FORMER_CLUSTERS_PROTOCOL;
     if !cluster.replicated().members().values().all(|member| member.witness || knows(member)) {
         return None;
     }
     for member in others(cluster) {
         let query = if is_former { Message::FormerReplicaPosition { node } } else { Message::ReplicaPosition { node } };
-        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), TIMEOUT).await?;
-        let other = wire::decode::<Option<Mark>>(&answer)?;
+        let answer = cluster.ask(member, query.encode(cluster.encoding(member)), QUERY_TIMEOUT).await?;
+        let other = wire::decode::<Option<ReplicaVersion>>(&answer)?;
         is_last &= other.is_none_or(|other| (other.worth(), member) < (mark.worth(), cluster.me()));
     }
     Some(is_last)
@@ -192,7 +192,7 @@ impl Outbox {
     }
 }
 
-impl State {
+impl OutboxState {
     /// Reads a page of a removed node's rows with key prefix `kind`, starting at `from`. Also returns the key of the
     /// next page.
     pub(crate) fn page_of(
@@ -206,12 +206,12 @@ impl State {
         let is_outdated = self.is_outdated(node);
         let rows = self.rows_of(node, from).take_while(|(there, _)| there.starts_with(kind));
         for (there, value) in rows.filter(|(there, _)| *there != EXPORTED_KEY) {
-            if bytes >= PAGE {
+            if bytes >= PAGE_BYTES {
                 next = Some(there.to_vec());
                 break;
             }
             let key = copied_key(node, there);
-            match Finished::read(value) {
+            match FinishedRow::read(value) {
                 Ok(mut found) => {
                     let number = row_number(there);
                     found.row.extension.is_exported |= number.is_some_and(|number| number < exported);
@@ -231,7 +231,7 @@ impl State {
     /// Atomically moves a removed node's CDR rows from its replica into this node's own log. Returns their number.
     pub(crate) fn take_over(
         &mut self,
-        copy: &Copy,
+        copy: &ReplicaInfo,
         mut page: Vec<RemovedNodeRow>,
         open: &OpenRows,
     ) -> Result<u64, Error> {
@@ -253,7 +253,7 @@ impl State {
                 note_taken(&mut batch, &found.row, supervise::now().wall);
             }
             let key = self.open_keys(1)[0];
-            batch.put(key, Finished::bytes(&found.row, found.origin.as_ref())?);
+            batch.put(key, FinishedRow::bytes(&found.row, found.origin.as_ref())?);
             orphans.push((found.row.call, Orphan::new(key, OrphanReason::Left)));
         }
         self.append(batch, &finished)?;

@@ -1,22 +1,22 @@
 //! The outbox on a real disk: what survives what.
 
-mod booked;
-mod copies;
 mod crashes;
+mod csv_files;
 mod exports;
 mod feeds;
-mod former;
 mod logs;
+mod migration;
 mod month;
 mod orphans;
+mod posting;
 mod prices;
 mod readers;
-mod written;
+mod replicas;
 
 use super::*;
-use crate::finished::{Finished, Origin};
+use crate::finished_row::{FinishedRow, Origin};
 use call::CallId;
-use call::record::{EndedBy, Row};
+use call::record::{CdrRow, EndedBy};
 use primitives::clock::Wall;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -28,8 +28,8 @@ fn options(dir: &Path) -> Options {
     Options { data_dir: dir.to_owned(), node, site, alone: true, file_every: Duration::from_millis(100), memory: None }
 }
 
-fn row(call: u64, attempt: u32) -> Row {
-    Row {
+fn row(call: u64, attempt: u32) -> CdrRow {
+    CdrRow {
         call: CallId { shard: 7, epoch: 1, call },
         attempt,
         is_final: true,
@@ -78,8 +78,8 @@ fn has_retaken(outbox: &Outbox, call: CallId) -> bool {
     outbox.state().retaken.has(call)
 }
 
-fn failed_attempt(call: u64, attempt: u32) -> Row {
-    Row { is_final: false, answered: None, duration_ms: 0, sip_code: 503, q850: 41, ..row(call, attempt) }
+fn failed_attempt(call: u64, attempt: u32) -> CdrRow {
+    CdrRow { is_final: false, answered: None, duration_ms: 0, sip_code: 503, q850: 41, ..row(call, attempt) }
 }
 
 fn all(dir: &Path) -> Vec<read::Columns> {
@@ -96,8 +96,8 @@ fn columns_are_the_documented_ones_and_text_is_quoted() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let nasty = "+44,20 \"7\"\r\nid,final";
-    outbox.put_closed(&Row { caller_in: nasty.into(), reason: "=1+1".into(), ..row(1, 1) }).expect("kept");
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.put_closed(&CdrRow { caller_in: nasty.into(), reason: "=1+1".into(), ..row(1, 1) }).expect("kept");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let text = std::fs::read_to_string(dir.path().join("cdr").join(files(dir.path()).remove(0))).expect("a file");
     let documented = "id,call_id,attempt,final,node,site,epoch,started,ringing,answered,ended,duration_ms,billed_seconds,\
         ingress_trunk,egress_trunk,ingress_account,egress_account,caller_in,called_in,caller_out,called_out,lrn,prefix,\
@@ -140,9 +140,9 @@ fn listings_are_filtered_bounded_and_in_order() {
         let answered = Some(Wall(T0)).filter(|_| call != 4);
         let caller_in = format!("+4420712300{call:02}").into();
         outbox
-            .put_closed(&Row { egress_trunk: trunk.into(), ended, answered, caller_in, ..row(call, 1) })
+            .put_closed(&CdrRow { egress_trunk: trunk.into(), ended, answered, caller_in, ..row(call, 1) })
             .expect("kept");
-        outbox.export(Pace::unthrottled()).expect("exports");
+        outbox.export(ExportThrottle::unthrottled()).expect("exports");
     }
     let list = |filter: read::Filter| {
         let rows = read::rows(&dir.path().join("cdr"), &filter).expect("readable");
@@ -172,16 +172,16 @@ fn a_reader_with_a_cursor_reads_each_row_once_in_write_order() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let folder = dir.path().join("cdr");
-    let budget = read::Budget { bytes: 5_000, ..read::Budget::UNLIMITED };
+    let budget = read::PageBudget { bytes: 5_000, ..read::PageBudget::UNLIMITED };
     let filter = read::Filter { limit: 7, ..read::Filter::default() };
     let (mut place, mut read, mut written) = (read::FileCursor::default(), Vec::new(), 0);
     for round in 0..6 {
         for _ in 0..round * 5 {
             // The later it is written, the earlier it has ended.
-            outbox.put_closed(&Row { ended: Wall(T0 - written * 1_000), ..row(written, 1) }).expect("kept");
+            outbox.put_closed(&CdrRow { ended: Wall(T0 - written * 1_000), ..row(written, 1) }).expect("kept");
             written += 1;
         }
-        outbox.export(Pace::unthrottled()).expect("exports");
+        outbox.export(ExportThrottle::unthrottled()).expect("exports");
         loop {
             let part = read::after(&folder, &place, &filter, budget).expect("readable");
             assert!(part.rows.len() <= 7 && part.rows.last().is_none_or(|(_, place)| *place == part.end));
@@ -208,7 +208,7 @@ fn files_sort_in_write_order_regardless_of_the_clock() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 0..2 {
         outbox.put_closed(&row(call, 1)).expect("kept");
-        outbox.export(Pace::unthrottled()).expect("exports");
+        outbox.export(ExportThrottle::unthrottled()).expect("exports");
     }
     let mut names = files(dir.path());
     names.sort_unstable();
@@ -224,14 +224,14 @@ fn a_search_that_runs_out_of_time_makes_progress_and_reports_how_far_it_got() {
             .expect("written");
     }
     let filter = read::Filter { number: Some("020 7946 0001".into()), limit: 9, ..read::Filter::default() };
-    let (hurried, mut end) = (read::Budget { bytes: 1, time: Duration::ZERO }, read::FileCursor::default());
+    let (hurried, mut end) = (read::PageBudget { bytes: 1, time: Duration::ZERO }, read::FileCursor::default());
     let pages = [(); 4].map(|()| {
         let part = read::after(dir.path(), &end, &filter, hurried).expect("readable");
         end = part.end;
         (part.rows.len(), part.more)
     });
     assert_eq!(pages, [(0, true), (1, true), (0, true), (0, false)]);
-    for (budget, rows, since) in [(read::Budget::UNLIMITED, 1, None), (hurried, 0, Some("2026-01-01T00:00:02Z"))] {
+    for (budget, rows, since) in [(read::PageBudget::UNLIMITED, 1, None), (hurried, 0, Some("2026-01-01T00:00:02Z"))] {
         let part = read::newest(dir.path(), &filter, budget).expect("readable");
         assert_eq!((part.rows.len(), &part.end, part.searched_since.as_deref()), (rows, &end, since));
     }

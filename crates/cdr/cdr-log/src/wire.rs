@@ -5,12 +5,12 @@ mod protobuf;
 use super::op::Op;
 use super::{Handle, apart};
 use crate::cluster::Cluster;
-use crate::finished::Origin;
+use crate::finished_row::Origin;
 use bytes::Bytes;
 use call::CallId;
 use placement::NodeId;
 use proto::Encoding;
-use proto::legacy::parcel;
+use proto::legacy::binary;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -18,12 +18,12 @@ use std::sync::Arc;
 /// An inter-node message about CDRs.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// A replication batch for the replica holder. The response is the replica's position, an optional [`Mark`].
-    Part(Part),
+    /// A replication batch for the replica holder. The response is the replica's position, an optional [`ReplicaVersion`].
+    Part(ReplicationBatch),
     /// Asks the receiver to delete its replica of the sender's CDRs, because another node now holds one. The response
     /// is the position of any replica that remains.
-    LetGo(Mark),
-    /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional [`Mark`].
+    LetGo(ReplicaVersion),
+    /// Asks for the position of the receiver's replica of a removed node's CDRs. The response is an optional [`ReplicaVersion`].
     ReplicaPosition {
         /// The removed node.
         node: NodeId,
@@ -35,7 +35,7 @@ pub(crate) enum Message {
         calls: Vec<CallId>,
     },
     /// Requests the receiver's replica of the sender's own CDRs, if it is newer than the sender's disk. The response is
-    /// an optional [`Page`]. Since protocol 4.
+    /// an optional [`ReplicaRowPage`]. Since protocol 4.
     Mine {
         /// The sender's last incarnation (membership period) that wrote to its disk.
         incarnation: u64,
@@ -54,7 +54,7 @@ pub(crate) enum Message {
 
 /// Identifies a replica of a node's CDRs, and the last batch that it contains.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Mark {
+pub(crate) struct ReplicaVersion {
     /// The source node's incarnation (membership period) when the replica was started.
     pub(crate) incarnation: u64,
     /// The replica's sequence number among those that the source node started in the same incarnation.
@@ -65,7 +65,7 @@ pub(crate) struct Mark {
     pub(crate) is_whole: bool,
 }
 
-impl Mark {
+impl ReplicaVersion {
     /// A sort key that orders the replicas of one node by when they were started; later is higher.
     pub(crate) const fn age(self) -> (u64, u64) {
         (self.incarnation, self.term)
@@ -93,8 +93,8 @@ impl Mark {
 
 /// A replication batch.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct Part {
-    pub(crate) mark: Mark,
+pub(crate) struct ReplicationBatch {
+    pub(crate) mark: ReplicaVersion,
     /// The wall time at which the batch was sent, in milliseconds.
     pub(crate) alive: u64,
     /// The sender's total row count.
@@ -105,7 +105,7 @@ pub(crate) struct Part {
 
 /// A page of rows from a replica.
 #[derive(PartialEq, Debug, Serialize, Deserialize)]
-pub(crate) struct Page {
+pub(crate) struct ReplicaRowPage {
     /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
     pub(crate) rows: Vec<Op>,
@@ -114,14 +114,14 @@ pub(crate) struct Page {
 }
 
 /// A message or a response, in both encodings.
-pub(crate) trait Wire: Serialize + DeserializeOwned {
+pub(crate) trait WireFormat: Serialize + DeserializeOwned {
     fn into_protobuf(self) -> Bytes;
     fn from_protobuf(body: &[u8]) -> Option<Self>;
 }
 
-fn encode(value: impl Wire, encoding: Encoding) -> Bytes {
+fn encode(value: impl WireFormat, encoding: Encoding) -> Bytes {
     match encoding {
-        Encoding::Legacy => parcel::encode(&value),
+        Encoding::Legacy => binary::encode(&value),
         Encoding::Protobuf => value.into_protobuf(),
     }
 }
@@ -136,9 +136,9 @@ pub(super) fn readable(message: &Bytes, encoding: Encoding) -> Bytes {
 }
 
 /// Decodes a message; `None` if it is damaged or has another version.
-pub(super) fn decode<T: Wire>(bytes: &[u8]) -> Option<T> {
+pub(super) fn decode<T: WireFormat>(bytes: &[u8]) -> Option<T> {
     match Encoding::of(bytes) {
-        Encoding::Legacy => parcel::decode(bytes),
+        Encoding::Legacy => binary::decode(bytes),
         Encoding::Protobuf => T::from_protobuf(bytes),
     }
 }
@@ -193,8 +193,8 @@ impl Handle {
         &self,
         cluster: &dyn Cluster,
         from: NodeId,
-        part: Part,
-        reply: impl FnOnce(Option<Mark>) + Send + 'static,
+        part: ReplicationBatch,
+        reply: impl FnOnce(Option<ReplicaVersion>) + Send + 'static,
     ) {
         let replicated = cluster.replicated();
         // Ignore removed nodes, whose rows may have a new owner.
@@ -221,9 +221,9 @@ mod tests {
 
     /// Nodes of other releases exchange these messages, so their encoding must not change.
     #[test]
-    fn messages_are_written_as_they_always_were() {
-        let mark = Mark { incarnation: 1, term: 2, number: 3, is_whole: true };
-        let part = Part { mark, alive: 4, rows: 5, changes: vec![Op::Delete(vec![b'o'])] };
+    fn message_encoding_matches_the_released_format() {
+        let mark = ReplicaVersion { incarnation: 1, term: 2, number: 3, is_whole: true };
+        let part = ReplicationBatch { mark, alive: 4, rows: 5, changes: vec![Op::Delete(vec![b'o'])] };
         assert_eq!(*Message::Part(part).encode(Encoding::Legacy), [1, 0, 1, 2, 3, 1, 4, 5, 1, 1, 1, b'o']);
         assert_eq!(*Message::LetGo(mark).encode(Encoding::Legacy), [1, 1, 1, 2, 3, 1]);
         assert_eq!(*Message::ReplicaPosition { node: 7 }.encode(Encoding::Legacy), [1, 2, 7]);

@@ -1,14 +1,14 @@
 //! The outbox of a process that was killed: another process, SIGKILL, and what the next one finds.
 
 use call::CallId;
-use call::record::{EndedBy, Record, Row};
+use call::record::{CdrOperation, CdrRow, EndedBy};
 use cdr_log::{Handle, Options, read};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const FOLDER: &str = "KILLED_TEST_FOLDER";
+const DIR_ENV_VAR: &str = "KILLED_TEST_FOLDER";
 
 fn open(dir: &Path) -> Handle {
     let (node, site) = ("fra-1".to_owned(), "fra".to_owned());
@@ -17,9 +17,9 @@ fn open(dir: &Path) -> Handle {
         .expect("opens")
 }
 
-fn row(call: u64, answered: bool) -> Box<Row> {
+fn row(call: u64, answered: bool) -> Box<CdrRow> {
     let now = supervise::now().wall;
-    Box::new(Row {
+    Box::new(CdrRow {
         call: CallId { shard: 1, epoch: 1, call },
         attempt: 1,
         is_final: true,
@@ -72,17 +72,17 @@ impl Actor for Root {
 /// The process that gets killed; started by the test below only. Ten calls are over, five are up.
 #[test]
 fn victim() {
-    let Some(dir) = std::env::var_os(FOLDER).map(PathBuf::from) else { return };
+    let Some(dir) = std::env::var_os(DIR_ENV_VAR).map(PathBuf::from) else { return };
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     runtime.block_on(async {
         let handle = open(&dir);
         let _root = Actor::spawn(None, Root, handle.clone()).await.expect("starts");
         for call in 0..10 {
-            handle.put(&Record::Open(row(call, true))).expect("kept");
-            handle.put(&Record::Close(row(call, true))).expect("kept");
+            handle.put(&CdrOperation::Open(row(call, true))).expect("kept");
+            handle.put(&CdrOperation::Close(row(call, true))).expect("kept");
         }
         for call in 10..15 {
-            handle.put(&Record::Open(row(call, true))).expect("kept");
+            handle.put(&CdrOperation::Open(row(call, true))).expect("kept");
         }
         std::fs::write(dir.join("ready"), supervise::now().wall.0.to_string()).expect("written");
         std::future::pending::<()>().await;
@@ -105,7 +105,7 @@ fn calls_that_were_up_are_closed_as_ended_by_the_switch() {
     let began = Instant::now();
     let child = Command::new(std::env::current_exe().expect("this test"))
         .args(["--exact", "victim"])
-        .env(FOLDER, dir.path())
+        .env(DIR_ENV_VAR, dir.path())
         .stdout(Stdio::null())
         .spawn()
         .expect("starts");

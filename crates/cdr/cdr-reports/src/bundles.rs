@@ -1,6 +1,8 @@
 //! Attributes the ledger's bundle credits to the groups of a report, as negative revenue.
 
-use cdr::{Amount, Charge, Dimension, Error, Fact, Filter, Group, Grouper, Key, Measures, Outcome, Store, TotalsQuery};
+use cdr::{
+    Amount, Charge, Dimension, Error, Fact, Filter, Group, GroupKey, Grouper, Measures, Outcome, Store, TotalsQuery,
+};
 use primitives::clock::Wall;
 use std::ops::Range;
 
@@ -35,7 +37,7 @@ pub(crate) fn refunds<'c>(
             && end <= query.until
             && grouper.period_start(start) == grouper.period_start(Wall(end.0 - 1));
         let calls = match is_one_group {
-            true => vec![(start, Key { payer: credit.account.clone(), ..Key::default() }, Amount(1))],
+            true => vec![(start, GroupKey { payer: credit.account.clone(), ..GroupKey::default() }, Amount(1))],
             false => credit.calls(store)?,
         };
         // Dividing what is left makes the shares add up exactly.
@@ -45,7 +47,7 @@ pub(crate) fn refunds<'c>(
             let share = share.and_then(|share| share.try_into().ok()).map_or(left, Amount);
             (left, weights) = (left - share, weights - i128::from(weight));
             let measures = Measures { revenue: Amount(0) - share, ..Measures::default() };
-            grouper.add(ended, &Key { currency: credit.currency.clone(), ..key }, measures)?;
+            grouper.add(ended, &GroupKey { currency: credit.currency.clone(), ..key }, measures)?;
         }
     }
     Ok(grouper.finish().groups)
@@ -59,7 +61,7 @@ impl BundleCredit {
     }
 
     /// The end, group and amount of each charge that the credit is for.
-    fn calls(&self, store: &dyn Store) -> Result<Vec<(Wall, Key, Amount)>, Error> {
+    fn calls(&self, store: &dyn Store) -> Result<Vec<(Wall, GroupKey, Amount)>, Error> {
         let (since, until, payer) = (Some(self.day.start), Some(self.day.end), Some(self.account.clone()));
         let filter = Filter { since, until, payer, outcome: Some(Outcome::Answered), ..Filter::default() };
         let mut calls = Vec::new();

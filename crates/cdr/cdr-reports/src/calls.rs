@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 /// The most calls that one report reads.
 const MAX_CALLS: usize = 1_000_000;
 /// How long after a call's final row others may end, such as the cancelled legs of a ring group.
-const STRAGGLERS_MS: u64 = 60_000;
+const LATE_ROW_WINDOW_MS: u64 = 60_000;
 
 /// Folds the matching rows of each call with `add`, and passes the result to `finish`.
 pub(crate) fn fold<T: Default>(
@@ -18,7 +18,7 @@ pub(crate) fn fold<T: Default>(
     let (mut calls, mut ended, mut finished) = (BTreeMap::<String, T>::new(), VecDeque::<(u64, String)>::new(), 0);
     scan(store, filter, |row| {
         let (id, now) = (row.get(Column::CallId), row.ended().0);
-        let due = ended.partition_point(|(at, _)| at + STRAGGLERS_MS < now);
+        let due = ended.partition_point(|(at, _)| at + LATE_ROW_WINDOW_MS < now);
         ended.drain(..due).filter_map(|(_, id)| calls.remove(&id)).for_each(&mut finish);
         finished += due;
         if !row.is_charge_only() {

@@ -7,16 +7,16 @@ use primitives::clock::Wall;
 use std::collections::BTreeMap;
 
 /// The share of the busy hour's calls that may find no free channel.
-const BLOCKING: f64 = 0.01;
+const BLOCKING_PROBABILITY: f64 = 0.01;
 const HOUR_MS: u64 = 3_600_000;
 /// The busy hour begins at a quarter of an hour, as do the periods of every time zone.
 const QUARTER_MS: u64 = HOUR_MS / 4;
 /// The longest call with its setup. CDRs are stored by their end, so this much is read beyond the range.
-const LONGEST_MS: u64 = 4 * HOUR_MS + QUARTER_MS;
+const MAX_CALL_MS: u64 = 4 * HOUR_MS + QUARTER_MS;
 
 /// The use of channels in one period.
 #[derive(Clone, PartialEq, Debug, Default)]
-pub struct Row {
+pub struct ChannelRow {
     /// The name of the period, in local time.
     pub period: Option<String>,
     /// The calls that began, including the refused ones.
@@ -31,12 +31,12 @@ pub struct Row {
     pub erlangs: f64,
 }
 
-impl Row {
+impl ChannelRow {
     /// The fewest channels that refuse at most 1 % of the busy hour's calls, by Erlang B.
     #[must_use]
     pub fn channels_needed(&self) -> u64 {
         let (mut channels, mut blocking) = (0, 1.0);
-        while self.erlangs > 0.0 && blocking > BLOCKING {
+        while self.erlangs > 0.0 && blocking > BLOCKING_PROBABILITY {
             channels += 1;
             blocking = self.erlangs * blocking / (channels as f64 + self.erlangs * blocking);
         }
@@ -56,7 +56,7 @@ impl Call {
     fn add(&mut self, account: &str, row: &Cdr) {
         let is = |column| row.get(column) == account;
         let end = row.ended().0;
-        let start = row.time(Column::Started).map_or(end, |it| it.0.clamp(end.saturating_sub(LONGEST_MS), end));
+        let start = row.time(Column::Started).map_or(end, |it| it.0.clamp(end.saturating_sub(MAX_CALL_MS), end));
         let is_refused = match row.get(Column::Reason) {
             "no channel free" => is(Column::IngressAccount),
             "no channel free on the carrier's trunk" => is(Column::EgressAccount),
@@ -73,7 +73,7 @@ impl Call {
 }
 
 #[derive(Clone, Copy, Default)]
-struct Quarter {
+struct QuarterHour {
     calls: u64,
     refused: u64,
     peak: u64,
@@ -89,10 +89,10 @@ pub fn report(
     (account, trunk): (&str, Option<String>),
     range: &Range,
     period: Option<Period>,
-) -> Result<(Vec<Row>, Row), Error> {
-    let (since, until) = (Some(range.since), Some(Wall(range.until.0 + LONGEST_MS)));
+) -> Result<(Vec<ChannelRow>, ChannelRow), Error> {
+    let (since, until) = (Some(range.since), Some(Wall(range.until.0 + MAX_CALL_MS)));
     let filter = Filter { since, until, account: Some(account.to_owned()), trunk, ..Filter::default() };
-    let (mut quarters, mut edges) = (BTreeMap::<u64, Quarter>::new(), Vec::new());
+    let (mut quarters, mut edges) = (BTreeMap::<u64, QuarterHour>::new(), Vec::new());
     let (within, mut carried, mut carried_ms) = (range.since.0..range.until.0, 0_u64, 0_u64);
     let finish = |call: Call| {
         if let Some(start) = call.held.map(|(start, _)| start).or(call.refused_at).filter(|it| within.contains(it)) {
@@ -108,8 +108,8 @@ pub fn report(
     fold(store, filter, |call: &mut Call, row| call.add(account, row), finish)?;
     add_occupancy(edges, &mut quarters);
     let (quarters, holding_ms) = (Vec::from_iter(quarters), carried_ms.checked_div(carried).unwrap_or(0));
-    let start = |(index, _): &(u64, Quarter)| range.start_of(period, Wall(index * QUARTER_MS));
-    let rows = quarters.chunk_by(|one, next| start(one) == start(next)).map(|some| Row {
+    let start = |(index, _): &(u64, QuarterHour)| range.start_of(period, Wall(index * QUARTER_MS));
+    let rows = quarters.chunk_by(|one, next| start(one) == start(next)).map(|some| ChannelRow {
         period: period.zip(start(&some[0])).and_then(|(period, start)| range.label(period, start)),
         ..summarise(some, holding_ms, range)
     });
@@ -117,7 +117,7 @@ pub fn report(
 }
 
 /// Adds the peaks and the channel time, from the times at which the number of calls changes by one.
-fn add_occupancy(mut edges: Vec<(u64, i64)>, quarters: &mut BTreeMap<u64, Quarter>) {
+fn add_occupancy(mut edges: Vec<(u64, i64)>, quarters: &mut BTreeMap<u64, QuarterHour>) {
     edges.sort_unstable();
     let (mut level, mut at) = (0_i64, 0);
     for (time, step) in edges {
@@ -132,13 +132,13 @@ fn add_occupancy(mut edges: Vec<(u64, i64)>, quarters: &mut BTreeMap<u64, Quarte
     }
 }
 
-fn summarise(quarters: &[(u64, Quarter)], holding_ms: u64, range: &Range) -> Row {
+fn summarise(quarters: &[(u64, QuarterHour)], holding_ms: u64, range: &Range) -> ChannelRow {
     let hours = quarters.iter().enumerate().map(|(at, (first, _))| {
         let hour = quarters[at..].iter().take_while(|(index, _)| *index < first + 4);
         (hour.map(|(_, it)| it.held_ms + it.refused * holding_ms).sum::<u64>(), *first)
     });
     let busiest = hours.max();
-    Row {
+    ChannelRow {
         period: None,
         calls: quarters.iter().map(|(_, it)| it.calls).sum(),
         refused: quarters.iter().map(|(_, it)| it.refused).sum(),

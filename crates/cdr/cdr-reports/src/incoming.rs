@@ -20,7 +20,7 @@ pub struct Grouping {
 
 /// The calls of one group. A value that is not grouped by is `None`.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Row {
+pub struct IncomingRow {
     /// The name of the period, in local time.
     pub period: Option<String>,
     /// The DID.
@@ -29,7 +29,7 @@ pub struct Row {
     pub user: Option<String>,
     /// The answered calls.
     pub answered: u64,
-    /// The [missed](cdr::Incoming::is_missed) calls.
+    /// The [missed](cdr::IncomingCall::is_missed) calls.
     pub missed: u64,
     /// The talk time with the party that answered first.
     pub talk_ms: u64,
@@ -63,7 +63,7 @@ impl Call {
     }
 }
 
-impl Row {
+impl IncomingRow {
     fn count(&mut self, talk_ms: Option<u64>) {
         self.answered += u64::from(talk_ms.is_some());
         self.missed += u64::from(talk_ms.is_none());
@@ -75,10 +75,15 @@ impl Row {
 ///
 /// # Errors
 /// The store failed, or there are too many calls or rows.
-pub fn report(store: &dyn Store, account: &str, range: &Range, by: Grouping) -> Result<(Vec<Row>, Row), Error> {
+pub fn report(
+    store: &dyn Store,
+    account: &str,
+    range: &Range,
+    by: Grouping,
+) -> Result<(Vec<IncomingRow>, IncomingRow), Error> {
     let (since, until) = (Some(range.since), Some(range.until));
     let filter = Filter { since, until, account: Some(account.to_owned()), ..Filter::default() };
-    let (mut groups, mut total) = (BTreeMap::<_, Row>::new(), Row::default());
+    let (mut groups, mut total) = (BTreeMap::<_, IncomingRow>::new(), IncomingRow::default());
     let finish = |Call { concluded, talk_ms, mut users }: Call| {
         let Some((did, ended)) = concluded.filter(|_| groups.len() <= MAX_ROWS) else { return };
         total.count(talk_ms);
@@ -95,6 +100,7 @@ pub fn report(store: &dyn Store, account: &str, range: &Range, by: Grouping) -> 
         return Err(Error::Invalid(format!("more than {MAX_ROWS} rows; shorten the range or group by less")));
     }
     let label = |start: Option<Wall>| range.label(by.period?, start?);
-    let rows = groups.into_iter().map(|((start, did, user), row)| Row { period: label(start), did, user, ..row });
+    let rows =
+        groups.into_iter().map(|((start, did, user), row)| IncomingRow { period: label(start), did, user, ..row });
     Ok((rows.collect(), total))
 }

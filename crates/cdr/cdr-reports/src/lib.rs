@@ -13,5 +13,5 @@ mod tests;
 
 pub use bundles::BundleCredit;
 pub use figures::{Figures, Side};
-pub use range::{Range, Times};
+pub use range::{Range, RangeInput};
 pub use report::{Kind, MAX_ROWS, Report, Request, Row};

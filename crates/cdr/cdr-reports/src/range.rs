@@ -8,7 +8,7 @@ use primitives::clock::Wall;
 
 /// The start and end of a range as the user wrote them. Each is an RFC 3339 time, or a local time, date or month.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Times {
+pub struct RangeInput {
     /// The start; by default that of the range's last day.
     pub since: Option<String>,
     /// The exclusive end; by default the end of today.
@@ -25,7 +25,7 @@ pub struct Range {
     zone: TimeZone,
 }
 
-impl Times {
+impl RangeInput {
     /// Reads the times in the IANA time zone `zone`.
     ///
     /// # Errors

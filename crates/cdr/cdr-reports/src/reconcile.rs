@@ -6,14 +6,14 @@
 mod attribution;
 mod cause;
 mod matching;
-mod ours;
+mod our_calls;
 mod outcome;
 #[cfg(test)]
 mod tests;
 
 pub use attribution::{Attribution, CallGroup, Symptom, Tally};
 pub use cause::{Cause, tariff_cause};
-pub use ours::{OurCall, Party};
+pub use our_calls::{OurCall, Party};
 pub use outcome::{Difference, Finding, MAX_DIFFERENCES, Reconciliation, Subtotal};
 
 use cause::Precision;

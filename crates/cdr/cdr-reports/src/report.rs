@@ -2,8 +2,8 @@
 
 use crate::bundles::{BundleCredit, refunds};
 use crate::figures::{Figures, Side};
-use crate::range::{Range, Times};
-use cdr::{Dimension, Error, Filter, Group, Key, Measures, Outcome, Period, Store, TotalsQuery};
+use crate::range::{Range, RangeInput};
+use cdr::{Dimension, Error, Filter, Group, GroupKey, Measures, Outcome, Period, Store, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ pub struct Request {
     /// What it is about.
     pub kind: Kind,
     /// Its range.
-    pub times: Times,
+    pub times: RangeInput,
     /// Counts only facts with these values.
     pub only: Vec<(Dimension, String)>,
     /// The dimensions to group by, in addition to those that the kind implies.
@@ -52,7 +52,7 @@ pub struct Request {
     /// The credits to deduct from the revenue.
     pub bundle_credits: Vec<BundleCredit>,
     /// The groups that have a row in every period up to now, even without calls.
-    pub always_listed: Vec<Key>,
+    pub always_listed: Vec<GroupKey>,
 }
 
 /// One group of a report.
@@ -61,7 +61,7 @@ pub struct Row {
     /// The name of its period, in local time.
     pub period: Option<String>,
     /// The values of the grouped dimensions.
-    pub key: Key,
+    pub key: GroupKey,
     /// Its figures.
     pub figures: Figures,
     /// The search that lists its CDRs.
@@ -199,7 +199,7 @@ impl Request {
         }
         let ungrouped = Self { only: self.only.clone(), ..Self::default() };
         let (mut groupers, mut scanned) = (BTreeMap::new(), 0);
-        cdr::scan(store, Filter { outcome: None, ..ungrouped.search(range, None, &Key::default()) }, |row| {
+        cdr::scan(store, Filter { outcome: None, ..ungrouped.search(range, None, &GroupKey::default()) }, |row| {
             scanned += 1;
             if scanned > MAX_SCANNED {
                 return Err(Error::Invalid(format!("more than {MAX_SCANNED} CDRs; shorten the range or add a filter")));
@@ -216,7 +216,7 @@ impl Request {
             .collect())
     }
 
-    fn is_listed(&self, key: &Key, figures: &Figures) -> bool {
+    fn is_listed(&self, key: &GroupKey, figures: &Figures) -> bool {
         let sums = &figures.sums;
         match self.kind {
             Kind::Traffic => figures.attempts() > 0 || sums.duration_ms > 0,
@@ -229,7 +229,7 @@ impl Request {
         }
     }
 
-    fn search(&self, range: &Range, start: Option<Wall>, key: &Key) -> Filter {
+    fn search(&self, range: &Range, start: Option<Wall>, key: &GroupKey) -> Filter {
         let end = self.period.zip(start).and_then(|(period, start)| range.end_of(period, start));
         let mut filter = Filter {
             since: Some(start.map_or(range.since, |start| start.max(range.since))),
@@ -259,4 +259,4 @@ impl Request {
     }
 }
 
-type Groups = BTreeMap<(Option<Wall>, Key, Option<u16>), Measures>;
+type Groups = BTreeMap<(Option<Wall>, GroupKey, Option<u16>), Measures>;

@@ -5,12 +5,12 @@
 //! then. For the same reason `cdr_totals` has one row per fact instead of sums.
 
 use crate::batch::{Destination, unavailable};
+use crate::http_client::{HttpClient, Response};
 use crate::schema::{self, DIMENSIONS, MEASURES, list};
-use crate::store::{Database, OnRow};
-use crate::url::Options;
-use crate::web::{Response, Web};
-use cdr::{Cdr, Column, Error, Fact, Kind};
-use net::certificates::trust::Authorities;
+use crate::store::{Database, RowCallback};
+use crate::url::UrlOptions;
+use cdr::{Cdr, Column, ColumnKind, Error, Fact};
+use net::certificates::trust::CaCertificates;
 use primitives::secret::hex;
 use serde_json::Value;
 use std::collections::HashSet;
@@ -18,10 +18,10 @@ use std::io::{BufRead as _, BufReader};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(70);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
 /// The settings that a URL cannot change. With other values, results would be unreadable or truncated, or an insert
 /// would succeed without storing every row.
-const FIXED: [(&str, &str); 7] = [
+const FIXED_SETTINGS: [(&str, &str); 7] = [
     ("default_format", "JSONCompactEachRow"),
     ("date_time_output_format", "iso"),
     ("date_time_input_format", "best_effort"),
@@ -31,38 +31,39 @@ const FIXED: [(&str, &str); 7] = [
     ("input_format_allow_errors_ratio", "0"),
 ];
 /// The settings that it can. `max_query_size` fits a batch's IDs, and the server need not collect rows into batches.
-const DEFAULTS: [(&str, &str); 3] =
+const DEFAULT_SETTINGS: [(&str, &str); 3] =
     [("max_execution_time", "60"), ("max_query_size", "4000000"), ("async_insert", "0")];
-const TIME: &str = "DateTime64(3, 'UTC')";
+const TIME_TYPE: &str = "DateTime64(3, 'UTC')";
 /// The error codes that a row can cause: it cannot be parsed (6, 26, 27, 38, 41, 72, 117), is out of range (69, 407), or
 /// violates a constraint (469).
 const ROW_ERRORS: [u32; 10] = [6, 26, 27, 38, 41, 69, 72, 117, 407, 469];
 
 /// Appends a row to the body of an insert.
-type Encode = fn(&Cdr, &mut Vec<u8>) -> serde_json::Result<()>;
+type RowEncoder = fn(&Cdr, &mut Vec<u8>) -> serde_json::Result<()>;
 
 /// A ClickHouse database.
 pub(crate) struct ClickHouse {
-    web: Web,
+    web: HttpClient,
     target: String,
     is_migrated: AtomicBool,
 }
 
 impl ClickHouse {
-    pub(crate) fn new(url: &str, ca: Option<&Authorities>) -> Result<Self, String> {
-        let web = Web::new(url, ca, TIMEOUT)?;
+    pub(crate) fn new(url: &str, ca: Option<&CaCertificates>) -> Result<Self, String> {
+        let web = HttpClient::new(url, ca, REQUEST_TIMEOUT)?;
         let (path, query) = web.target.split_once('?').unwrap_or((&web.target, ""));
-        let (database, mut settings) = (path.trim_matches('/'), Options::parse(query)?);
+        let (database, mut settings) = (path.trim_matches('/'), UrlOptions::parse(query)?);
         if !database.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'_' | b'-')) {
             return Err("`url` must be http://USER:PASSWORD@HOST:8123/DATABASE, or the same with https".to_owned());
         }
-        for (name, value) in FIXED.into_iter().chain((!database.is_empty()).then_some(("database", database))) {
+        for (name, value) in FIXED_SETTINGS.into_iter().chain((!database.is_empty()).then_some(("database", database)))
+        {
             if settings.take(name).is_some_and(|other| other != value) {
                 return Err(format!("Tandem needs {name}={value}; remove that setting from `url`"));
             }
             settings.set_default(name, value);
         }
-        for (name, value) in DEFAULTS.into_iter().chain([("database", "default")]) {
+        for (name, value) in DEFAULT_SETTINGS.into_iter().chain([("database", "default")]) {
             settings.set_default(name, value);
         }
         let target = format!("/?{}", settings.encode());
@@ -70,7 +71,7 @@ impl ClickHouse {
     }
 
     /// Runs a statement, and passes each result row to `on_row`.
-    fn run(&self, statement: &[u8], on_row: OnRow<'_>) -> Result<(), Error> {
+    fn run(&self, statement: &[u8], on_row: RowCallback<'_>) -> Result<(), Error> {
         let response = self.web.post(&self.target, &[], statement)?;
         if response.status != 200 {
             return Err(refusal(response));
@@ -112,11 +113,11 @@ impl ClickHouse {
         rows.extend([("search_keys", "Array(Int32)"), ("decimal_text", "Array(String)")]);
         let index = ", INDEX search search_keys TYPE bloom_filter GRANULARITY 1";
         self.ensure("cdr", &rows, index, "PARTITION BY toYYYYMM(ended) ORDER BY (ended, id)")?;
-        let mut totals = vec![("quarter", TIME), ("id", "String"), ("fact", "UInt16")];
+        let mut totals = vec![("quarter", TIME_TYPE), ("id", "String"), ("fact", "UInt16")];
         totals.extend(DIMENSIONS.map(|(_, name)| (name, "LowCardinality(String)")));
         totals.extend(MEASURES.iter().map(|name| (*name, "Int64")));
         self.ensure("cdr_totals", &totals, "", "PARTITION BY toYYYYMM(quarter) ORDER BY (quarter, id, fact)")?;
-        self.ensure("cdr_progress", &[("node", "String"), ("complete_until", TIME)], "", "ORDER BY node")
+        self.ensure("cdr_progress", &[("node", "String"), ("complete_until", TIME_TYPE)], "", "ORDER BY node")
     }
 
     /// Creates a table, or adds the columns that it lacks.
@@ -153,7 +154,13 @@ impl ClickHouse {
     }
 
     /// Inserts the rows whose IDs are not `stored` into a table and its columns.
-    fn insert_new(&self, into: &str, rows: &[Cdr], mut stored: HashSet<String>, encode: Encode) -> Result<(), Error> {
+    fn insert_new(
+        &self,
+        into: &str,
+        rows: &[Cdr],
+        mut stored: HashSet<String>,
+        encode: RowEncoder,
+    ) -> Result<(), Error> {
         let new: Vec<&Cdr> = rows.iter().filter(|row| stored.insert(row.id().to_owned())).collect();
         if new.is_empty() {
             return Ok(());
@@ -183,14 +190,14 @@ impl Destination for ClickHouse {
 }
 
 impl Database for ClickHouse {
-    fn query(&self, sql: &str, on_row: OnRow<'_>) -> Result<(), Error> {
+    fn query(&self, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error> {
         self.migrated(|| self.run(sql.as_bytes(), on_row))
     }
 
     fn cdr_values(&self) -> String {
         let mut decimals = 0;
         list(Column::ALL.map(|column| {
-            if column.kind() == Kind::Decimal {
+            if column.kind() == ColumnKind::Decimal {
                 decimals += 1;
                 format!("decimal_text[{decimals}]")
             } else {
@@ -242,12 +249,12 @@ impl Database for ClickHouse {
 
 const fn type_of(column: Column) -> &'static str {
     match column.kind() {
-        Kind::Text | Kind::Json => "String",
-        Kind::Integer => "Nullable(Int64)",
-        Kind::Decimal => "Nullable(Decimal(38, 18))",
-        Kind::Time if matches!(column, Column::Ended) => TIME,
-        Kind::Time => "Nullable(DateTime64(3, 'UTC'))",
-        Kind::Boolean => "Nullable(Bool)",
+        ColumnKind::Text | ColumnKind::Json => "String",
+        ColumnKind::Integer => "Nullable(Int64)",
+        ColumnKind::Decimal => "Nullable(Decimal(38, 18))",
+        ColumnKind::Time if matches!(column, Column::Ended) => TIME_TYPE,
+        ColumnKind::Time => "Nullable(DateTime64(3, 'UTC'))",
+        ColumnKind::Boolean => "Nullable(Bool)",
     }
 }
 
@@ -256,13 +263,15 @@ fn encode_row(row: &Cdr, body: &mut Vec<u8>) -> serde_json::Result<()> {
     body.push(b'[');
     for column in Column::ALL {
         match (row.get(column), column.kind()) {
-            ("", Kind::Integer | Kind::Decimal | Kind::Time | Kind::Boolean) => body.extend(b"null"),
-            (value @ ("true" | "false"), Kind::Boolean) => body.extend(value.as_bytes()),
+            ("", ColumnKind::Integer | ColumnKind::Decimal | ColumnKind::Time | ColumnKind::Boolean) => {
+                body.extend(b"null")
+            }
+            (value @ ("true" | "false"), ColumnKind::Boolean) => body.extend(value.as_bytes()),
             (value, _) => serde_json::to_writer(&mut *body, value)?,
         }
         body.push(b',');
     }
-    let decimals = Column::ALL.into_iter().filter(|column| column.kind() == Kind::Decimal);
+    let decimals = Column::ALL.into_iter().filter(|column| column.kind() == ColumnKind::Decimal);
     serde_json::to_writer(&mut *body, &schema::search_keys(row))?;
     body.push(b',');
     serde_json::to_writer(&mut *body, &decimals.map(|column| row.get(column)).collect::<Vec<_>>())?;

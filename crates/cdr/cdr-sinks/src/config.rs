@@ -1,14 +1,14 @@
 //! `[[records.sink]]` of node.toml. No message or `Debug` output contains a URL, because it can hold a password.
 
-use crate::batch::{Destination, Isolating, bisect, unavailable};
+use crate::batch::{Destination, IsolatingSink, bisect, unavailable};
 use crate::clickhouse::ClickHouse;
 use crate::http::Endpoint;
 use crate::postgres::Postgres;
-use crate::store::{Members, SqlStore};
+use crate::store::{MemberNamesFn, SqlStore};
 use crate::tls::read_authorities;
 use cdr::{Cdr, Sink};
-use cdr_log::Sent;
-use net::certificates::trust::Authorities;
+use cdr_log::SendOutcome;
+use net::certificates::trust::CaCertificates;
 use serde::Deserialize;
 use std::fmt;
 use std::path::PathBuf;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 
 /// The most sinks of a node. Each has a thread and reads the whole CDR log.
 const MAX_SINKS: usize = 16;
-const MAX_NAME: usize = 32;
+const MAX_NAME_BYTES: usize = 32;
 /// Rows per batch. An HTTP batch is about 1 MB, and is halved if the endpoint refuses its size.
 const BATCH_ROWS: usize = 5_000;
 const HTTP_BATCH_ROWS: usize = 500;
@@ -27,7 +27,7 @@ const REPLAY_TIME: Duration = Duration::from_secs(10);
 /// The protocol of a sink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub enum Kind {
+pub enum SinkType {
     /// A PostgreSQL database.
     Postgres,
     /// A ClickHouse database, through its HTTP interface.
@@ -38,7 +38,7 @@ pub enum Kind {
     Http,
 }
 
-impl Kind {
+impl SinkType {
     const fn name(self) -> &'static str {
         match self {
             Self::Postgres => "postgres",
@@ -49,7 +49,7 @@ impl Kind {
     }
 }
 
-impl TryFrom<String> for Kind {
+impl TryFrom<String> for SinkType {
     type Error = String;
 
     fn try_from(name: String) -> Result<Self, String> {
@@ -64,7 +64,7 @@ impl TryFrom<String> for Kind {
 pub struct SinkConfig {
     /// Protocol of the destination.
     /// Type: `postgres`, `clickhouse`, `kafka` or `http`. Default: required.
-    pub kind: Kind,
+    pub kind: SinkType,
     /// Address and credentials of the destination.
     /// Type: URL. Default: required.
     pub url: String,
@@ -97,7 +97,7 @@ impl SinkConfig {
     /// # Errors
     /// The invalid setting, and how to correct it.
     pub fn open(&self) -> Result<Box<dyn Sink>, String> {
-        Ok(Box::new(Isolating::new(self.destination()?)))
+        Ok(Box::new(IsolatingSink::new(self.destination()?)))
     }
 
     /// Sends the first of `rows`, as many as fit in about ten seconds, on a connection of its own. `is_backfill` says that
@@ -105,7 +105,7 @@ impl SinkConfig {
     ///
     /// # Errors
     /// The sink is down or its settings are invalid. Some rows may have been stored.
-    pub fn replay(&self, rows: &[Cdr], is_backfill: bool) -> Result<Sent, cdr::Error> {
+    pub fn replay(&self, rows: &[Cdr], is_backfill: bool) -> Result<SendOutcome, cdr::Error> {
         let (mut destination, began) = (self.destination().map_err(unavailable)?, Instant::now());
         if is_backfill {
             destination.prepare_backfill(rows)?;
@@ -114,22 +114,22 @@ impl SinkConfig {
     }
 
     pub(crate) fn batch_rows(&self) -> usize {
-        if self.kind == Kind::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS }
+        if self.kind == SinkType::Http { HTTP_BATCH_ROWS } else { BATCH_ROWS }
     }
 
     fn destination(&self) -> Result<Box<dyn Destination>, String> {
         let ca = self.authorities()?;
-        if self.secret.is_some() && self.kind != Kind::Http {
+        if self.secret.is_some() && self.kind != SinkType::Http {
             return Err("`secret` is only for kind = \"http\"; put a password into `url`".to_owned());
         }
         Ok(match self.kind {
-            Kind::Postgres => Box::new(Postgres::new(&self.url, self.ca.as_deref(), false)?),
-            Kind::ClickHouse => Box::new(ClickHouse::new(&self.url, ca.as_ref())?),
-            Kind::Http => Box::new(Endpoint::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
+            SinkType::Postgres => Box::new(Postgres::new(&self.url, self.ca.as_deref(), false)?),
+            SinkType::ClickHouse => Box::new(ClickHouse::new(&self.url, ca.as_ref())?),
+            SinkType::Http => Box::new(Endpoint::new(&self.url, ca.as_ref(), self.secret.as_deref())?),
             #[cfg(feature = "kafka")]
-            Kind::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, self.ca.as_deref())?),
+            SinkType::Kafka => Box::new(crate::kafka::Kafka::new(&self.url, self.ca.as_deref())?),
             #[cfg(not(feature = "kafka"))]
-            Kind::Kafka => {
+            SinkType::Kafka => {
                 return Err(
                     "this build has no Kafka client; install a package, or build with `--features kafka`".into()
                 );
@@ -141,16 +141,18 @@ impl SinkConfig {
     ///
     /// # Errors
     /// As [`Self::open`], or the sink is not a database.
-    pub fn open_store(&self, members: Members) -> Result<SqlStore, String> {
+    pub fn open_store(&self, members: MemberNamesFn) -> Result<SqlStore, String> {
         let ca = self.authorities()?;
         match self.kind {
-            Kind::Postgres => Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, self.ca.as_deref(), true)?), members)),
-            Kind::ClickHouse => Ok(SqlStore::new(Arc::new(ClickHouse::new(&self.url, ca.as_ref())?), members)),
-            Kind::Kafka | Kind::Http => Err("only a postgres or clickhouse sink can be searched".to_owned()),
+            SinkType::Postgres => {
+                Ok(SqlStore::new(Arc::new(Postgres::new(&self.url, self.ca.as_deref(), true)?), members))
+            }
+            SinkType::ClickHouse => Ok(SqlStore::new(Arc::new(ClickHouse::new(&self.url, ca.as_ref())?), members)),
+            SinkType::Kafka | SinkType::Http => Err("only a postgres or clickhouse sink can be searched".to_owned()),
         }
     }
 
-    fn authorities(&self) -> Result<Option<Authorities>, String> {
+    fn authorities(&self) -> Result<Option<CaCertificates>, String> {
         self.ca.as_deref().map(|path| read_authorities("ca", path)).transpose()
     }
 }
@@ -166,8 +168,8 @@ pub fn check(sinks: &[SinkConfig], searched: Option<&str>) -> Result<(), (&'stat
     for (index, sink) in sinks.iter().enumerate() {
         let name = sink.name();
         let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_');
-        let checked = if !(1..=MAX_NAME).contains(&name.len()) || !name.bytes().all(is_allowed) {
-            Err(format!("`name` must be 1 to {MAX_NAME} letters, digits, `-` or `_`"))
+        let checked = if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
+            Err(format!("`name` must be 1 to {MAX_NAME_BYTES} letters, digits, `-` or `_`"))
         } else if name == cdr_log::STORE_SINK || sinks[..index].iter().any(|other| other.name() == name) {
             Err(format!("the name `{name}` is taken; give the sink another `name`"))
         } else {
@@ -175,7 +177,7 @@ pub fn check(sinks: &[SinkConfig], searched: Option<&str>) -> Result<(), (&'stat
         };
         checked.map_err(|what| ("records.sink", format!("sink {} ({}): {what}", index + 1, sink.kind.name())))?;
     }
-    let is_database = |sink: &&SinkConfig| matches!(sink.kind, Kind::Postgres | Kind::ClickHouse);
+    let is_database = |sink: &&SinkConfig| matches!(sink.kind, SinkType::Postgres | SinkType::ClickHouse);
     match searched.filter(|name| !sinks.iter().filter(is_database).any(|sink| sink.name() == *name)) {
         Some(name) => {
             Err(("records.search_sink", format!("no postgres or clickhouse [[records.sink]] is named `{name}`")))
@@ -188,13 +190,13 @@ pub fn check(sinks: &[SinkConfig], searched: Option<&str>) -> Result<(), (&'stat
 mod tests {
     use super::*;
 
-    fn sink(kind: Kind, url: &str) -> SinkConfig {
+    fn sink(kind: SinkType, url: &str) -> SinkConfig {
         SinkConfig { kind, url: url.to_owned(), name: None, secret: None, ca: None }
     }
 
     #[test]
     fn invalid_settings_are_explained_without_showing_the_password() {
-        let good = sink(Kind::Postgres, "postgres://tandem:hunter2@db.example/cdr?sslmode=verify-full");
+        let good = sink(SinkType::Postgres, "postgres://tandem:hunter2@db.example/cdr?sslmode=verify-full");
         assert_eq!(check(std::slice::from_ref(&good), Some("postgres")), Ok(()));
         assert!(!format!("{good:?}").contains("hunter2"));
         for (sinks, searched, expected) in [
@@ -202,15 +204,23 @@ mod tests {
             (vec![good.clone()], Some("other"), "is named `other`"),
             (vec![SinkConfig { name: Some("../x".to_owned()), ..good.clone() }], None, "letters, digits"),
             (vec![SinkConfig { ca: Some("/nonexistent".into()), ..good }], None, "`ca` /nonexistent"),
-            (vec![sink(Kind::Postgres, "postgres://tandem:hunter2@db.example:x/cdr")], None, "postgres://USER"),
-            (vec![sink(Kind::ClickHouse, "tcp://tandem:hunter2@db.example:9000")], None, "http:// or https://"),
-            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslmode=verify-ca")], None, "public CA"),
-            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslcert=/a")], None, "`sslkey`"),
-            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslrootcert=/")], None, "regular file"),
-            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?sslpassword=hunter2")], None, "`sslpassword`"),
-            (vec![sink(Kind::Postgres, "postgres://u:hunter2@db.example/?gssencmode=require")], None, "can only be"),
-            (vec![sink(Kind::ClickHouse, "http://u:hunter2@db.example/?wait_for_async_insert=0")], None, "remove"),
-            (vec![sink(Kind::Http, "https://tandem:hunter2@billing.example/")], None, "whsec_"),
+            (vec![sink(SinkType::Postgres, "postgres://tandem:hunter2@db.example:x/cdr")], None, "postgres://USER"),
+            (vec![sink(SinkType::ClickHouse, "tcp://tandem:hunter2@db.example:9000")], None, "http:// or https://"),
+            (vec![sink(SinkType::Postgres, "postgres://u:hunter2@db.example/?sslmode=verify-ca")], None, "public CA"),
+            (vec![sink(SinkType::Postgres, "postgres://u:hunter2@db.example/?sslcert=/a")], None, "`sslkey`"),
+            (vec![sink(SinkType::Postgres, "postgres://u:hunter2@db.example/?sslrootcert=/")], None, "regular file"),
+            (
+                vec![sink(SinkType::Postgres, "postgres://u:hunter2@db.example/?sslpassword=hunter2")],
+                None,
+                "`sslpassword`",
+            ),
+            (
+                vec![sink(SinkType::Postgres, "postgres://u:hunter2@db.example/?gssencmode=require")],
+                None,
+                "can only be",
+            ),
+            (vec![sink(SinkType::ClickHouse, "http://u:hunter2@db.example/?wait_for_async_insert=0")], None, "remove"),
+            (vec![sink(SinkType::Http, "https://tandem:hunter2@billing.example/")], None, "whsec_"),
         ] {
             let (_, what) = check(&sinks, searched).expect_err(expected);
             assert!(what.contains(expected) && !what.contains("hunter2"), "{what}");

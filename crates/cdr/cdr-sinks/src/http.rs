@@ -1,28 +1,28 @@
 //! Posts CDRs in JSON batches, signed like webhooks (Standard Webhooks 1.0).
 
 use crate::batch::{Destination, unavailable, write_json};
-use crate::web::Web;
+use crate::http_client::HttpClient;
 use cdr::{Cdr, Error};
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use ring::digest;
 use schema::WebhookSecret;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An HTTP sink.
 pub(crate) struct Endpoint {
-    web: Web,
+    web: HttpClient,
     secret: WebhookSecret,
 }
 
 impl Endpoint {
-    pub(crate) fn new(url: &str, ca: Option<&Authorities>, secret: Option<&str>) -> Result<Self, String> {
+    pub(crate) fn new(url: &str, ca: Option<&CaCertificates>, secret: Option<&str>) -> Result<Self, String> {
         let secret = secret.and_then(WebhookSecret::parse).ok_or(
             "`secret` must be `whsec_` followed by 24 to 64 bytes in Base64; generate one with \
              `echo whsec_$(openssl rand -base64 32)`",
         )?;
-        Ok(Self { web: Web::new(url, ca, TIMEOUT)?, secret })
+        Ok(Self { web: HttpClient::new(url, ca, REQUEST_TIMEOUT)?, secret })
     }
 }
 

@@ -18,13 +18,13 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_rustls::TlsConnector;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for one of the URL's brokers, before the next is tried.
 const BOOTSTRAP_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages per request. At about 2 KB each, they stay below the brokers' default limit of 1 MB.
-const MESSAGES: usize = 400;
+const MESSAGES_PER_REQUEST: usize = 400;
 const MESSAGE_BYTES: usize = 2_048;
-const FORM: &str = "`url` must be kafka://HOST:PORT,HOST:PORT/TOPIC, or the same with kafka+tls, optionally with \
+const URL_FORMAT_HINT: &str = "`url` must be kafka://HOST:PORT,HOST:PORT/TOPIC, or the same with kafka+tls, optionally with \
     USER:PASSWORD@; percent-encode a password's symbols";
 
 /// A Kafka topic.
@@ -46,14 +46,16 @@ struct Leaders {
 impl Kafka {
     pub(crate) fn new(text: &str, ca: Option<&Path>) -> Result<Self, String> {
         let (base, mut options) = url::split(text)?;
-        let (scheme, rest) =
-            base.split_once("://").filter(|(scheme, _)| matches!(*scheme, "kafka" | "kafka+tls")).ok_or(FORM)?;
+        let (scheme, rest) = base
+            .split_once("://")
+            .filter(|(scheme, _)| matches!(*scheme, "kafka" | "kafka+tls"))
+            .ok_or(URL_FORMAT_HINT)?;
         let (login, rest) = rest.rsplit_once('@').map_or((None, rest), |(login, rest)| (Some(login), rest));
-        let (brokers, topic) = rest.split_once('/').ok_or(FORM)?;
+        let (brokers, topic) = rest.split_once('/').ok_or(URL_FORMAT_HINT)?;
         let has_port = |broker: &str| broker.rsplit_once(':').is_some_and(|(_, port)| port.parse::<u16>().is_ok());
         let is_legal = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'.' | b'_' | b'-');
         if !brokers.split(',').all(has_port) || topic.is_empty() || !topic.bytes().all(is_legal) {
-            return Err(FORM.to_owned());
+            return Err(URL_FORMAT_HINT.to_owned());
         }
         let tls = (scheme == "kafka+tls").then(|| Tls::new(&mut options, ca, "verify-full")).transpose()?;
         let sasl = login.map(|login| sasl(login, options.take("sasl_mechanism"), tls.is_some())).transpose()?;
@@ -70,7 +72,7 @@ impl Kafka {
     async fn connect(&self) -> Result<Leaders, Error> {
         let tls = self.tls.as_ref().map(Tls::load).transpose().map_err(unavailable)?;
         let tls = tls.map(|config| TlsConnector::from(Arc::new(config)));
-        let mut addresses = Err(unavailable(FORM));
+        let mut addresses = Err(unavailable(URL_FORMAT_HINT));
         for address in &self.brokers {
             let query =
                 async { Broker::connect(address, tls.as_ref(), self.sasl.as_ref()).await?.leaders(&self.topic).await };
@@ -91,7 +93,7 @@ impl Kafka {
 
 /// The SASL settings for `USER:PASSWORD`. PLAIN sends the password as it is, so it is the default only with TLS.
 fn sasl(login: &str, mechanism: Option<String>, has_tls: bool) -> Result<SaslConfig, String> {
-    let (user, password) = login.split_once(':').ok_or(FORM)?;
+    let (user, password) = login.split_once(':').ok_or(URL_FORMAT_HINT)?;
     let credentials = Credentials::new(url::decode(user)?, url::decode(password)?);
     match mechanism.map(|name| name.to_ascii_uppercase()).as_deref().or(has_tls.then_some("PLAIN")) {
         Some("PLAIN") => Ok(SaslConfig::Plain(credentials)),
@@ -107,17 +109,17 @@ impl Destination for Kafka {
             Some(connection) => connection,
             None => {
                 let runtime = Runtime::new()?;
-                (runtime.run(TIMEOUT + BOOTSTRAP_TIMEOUT * self.brokers.len() as u32, self.connect())?, runtime)
+                (runtime.run(REQUEST_TIMEOUT + BOOTSTRAP_TIMEOUT * self.brokers.len() as u32, self.connect())?, runtime)
             }
         };
-        let result = rows.chunks(MESSAGES).try_for_each(|rows| {
+        let result = rows.chunks(MESSAGES_PER_REQUEST).try_for_each(|rows| {
             // Waiting for a quota is no failure, which would repeat the rows that were stored.
             let pauses = leaders
                 .by_address
                 .values()
                 .map(|broker| broker.throttled_until.saturating_duration_since(Instant::now()));
             let pause = pauses.max().unwrap_or_default();
-            runtime.run(pause + TIMEOUT, produce(&mut leaders, &self.topic, rows))
+            runtime.run(pause + REQUEST_TIMEOUT, produce(&mut leaders, &self.topic, rows))
         });
         if !matches!(result, Err(Error::Unavailable(_))) {
             self.connection = Some((leaders, runtime));

@@ -5,17 +5,17 @@ mod batch;
 mod clickhouse;
 mod config;
 mod http;
+mod http_client;
 #[cfg(feature = "kafka")]
 mod kafka;
 mod postgres;
-mod running;
 mod runtime;
 mod schema;
+mod sinks;
 mod store;
 mod tls;
 mod url;
-mod web;
 
-pub use config::{Kind, SinkConfig, check};
-pub use running::{Eraser, Sinks, StoreOptions, feed};
-pub use store::{Members, SqlStore};
+pub use config::{SinkConfig, SinkType, check};
+pub use sinks::{Eraser, Sinks, StoreOptions, feed};
+pub use store::{MemberNamesFn, SqlStore};

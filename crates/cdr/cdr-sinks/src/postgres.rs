@@ -7,9 +7,9 @@ mod settings;
 mod tables;
 
 use crate::batch::{Destination, unavailable};
-use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER, list};
-use crate::store::{Database, OnRow};
-use cdr::{Cdr, Column, Error, Fact, Key, Kind, Measures};
+use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER_MS, list};
+use crate::store::{Database, RowCallback};
+use cdr::{Cdr, Column, ColumnKind, Error, Fact, GroupKey, Measures};
 use connection::Pool;
 use error::failed;
 use futures_util::TryStreamExt as _;
@@ -24,7 +24,7 @@ type Parameter<'a> = &'a (dyn ToSql + Sync);
 
 /// Additions to `cdr_totals` by quarter of an hour. They are in key order, so that the transactions of several nodes
 /// cannot deadlock.
-type Totals = BTreeMap<(u64, Key), Measures>;
+type Totals = BTreeMap<(u64, GroupKey), Measures>;
 
 /// A PostgreSQL database.
 pub(crate) struct Postgres(Pool);
@@ -60,7 +60,7 @@ impl Postgres {
 
     /// Recomputes the totals of a quarter of an hour from the rows that the table has.
     async fn repair_totals(&self, client: &mut Client, quarter: u64) -> Result<(), Error> {
-        let (start, end) = (self.time(quarter), self.time(quarter + QUARTER));
+        let (start, end) = (self.time(quarter), self.time(quarter + QUARTER_MS));
         let (transaction, mut totals) = (client.transaction().await.map_err(failed)?, Totals::new());
         // With the lock, another node's batch is either visible here, or adds its totals afterwards.
         let sql = format!(
@@ -109,7 +109,7 @@ fn count(totals: &mut Totals, row: &Cdr) {
     }
 }
 
-async fn query(client: &Client, sql: &str, on_row: OnRow<'_>) -> Result<(), Error> {
+async fn query(client: &Client, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error> {
     let mut messages = std::pin::pin!(client.simple_query_raw(sql).await.map_err(failed)?);
     while let Some(message) = messages.try_next().await.map_err(failed)? {
         if let SimpleQueryMessage::Row(row) = message {
@@ -132,8 +132,8 @@ async fn insert_rows(
     let parameters: Vec<Parameter<'_>> =
         columns.iter().map(|values| values as Parameter<'_>).chain([&keys as Parameter<'_>]).collect();
     let typed = written.iter().map(|&column| match column.kind() {
-        Kind::Text => format!("\"{}\"", column.name()),
-        Kind::Integer | Kind::Decimal | Kind::Time | Kind::Boolean | Kind::Json => {
+        ColumnKind::Text => format!("\"{}\"", column.name()),
+        ColumnKind::Integer | ColumnKind::Decimal | ColumnKind::Time | ColumnKind::Boolean | ColumnKind::Json => {
             format!("nullif(\"{}\", '')::{}", column.name(), tables::type_of(column))
         }
     });
@@ -168,15 +168,19 @@ async fn add_totals(transaction: &Transaction<'_>, totals: &Totals) -> Result<()
 }
 
 impl Database for Postgres {
-    fn query(&self, sql: &str, on_row: OnRow<'_>) -> Result<(), Error> {
+    fn query(&self, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error> {
         self.0.with(async |client| query(client, sql, on_row).await)
     }
 
     fn cdr_values(&self) -> String {
         list(Column::ALL.map(|column| match (column.name(), column.kind()) {
-            (name, Kind::Time) => format!(r#"to_char("{name}" AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')"#),
-            (name, Kind::Boolean) => format!("\"{name}\"::text"),
-            (name, Kind::Text | Kind::Integer | Kind::Decimal | Kind::Json) => format!("\"{name}\""),
+            (name, ColumnKind::Time) => {
+                format!(r#"to_char("{name}" AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.MS"Z"')"#)
+            }
+            (name, ColumnKind::Boolean) => format!("\"{name}\"::text"),
+            (name, ColumnKind::Text | ColumnKind::Integer | ColumnKind::Decimal | ColumnKind::Json) => {
+                format!("\"{name}\"")
+            }
         }))
     }
 

@@ -2,14 +2,14 @@
 //!
 //! Both are stored in customers' databases, so their definitions must not change.
 
-use cdr::{Amount, Cdr, Column, Dimension, Filter, Key, Measures};
+use cdr::{Amount, Cdr, Column, Dimension, Filter, GroupKey, Measures};
 use primitives::clock::Wall;
 
 /// The span of one row of `cdr_totals` in milliseconds. Every time zone's hours begin on a quarter of an hour.
-pub(crate) const QUARTER: u64 = 15 * 60 * 1_000;
+pub(crate) const QUARTER_MS: u64 = 15 * 60 * 1_000;
 /// How many final digits of a number make its search key: the fewest by which a search matches a longer number.
 const KEY_DIGITS: usize = 6;
-const _: () = assert!(KEY_DIGITS <= cdr::SUFFIX_DIGITS);
+const _: () = assert!(KEY_DIGITS <= cdr::MIN_SUFFIX_DIGITS);
 
 /// The key columns of `cdr_totals`.
 pub(crate) const DIMENSIONS: [(Dimension, &str); 6] = [
@@ -49,14 +49,14 @@ measures! {
 }
 
 /// Parses the values of [`DIMENSIONS`].
-pub(crate) fn parse_key(values: &[String]) -> Option<Key> {
+pub(crate) fn parse_key(values: &[String]) -> Option<GroupKey> {
     let [payer, ingress_trunk, vendor, egress_trunk, destination, currency] = values.first_chunk::<6>()?.clone();
-    Some(Key { payer, ingress_trunk, vendor, egress_trunk, destination, currency })
+    Some(GroupKey { payer, ingress_trunk, vendor, egress_trunk, destination, currency })
 }
 
 /// The start of the quarter of an hour that contains `time`, in Unix milliseconds.
 pub(crate) const fn quarter(time: Wall) -> u64 {
-    time.0 - time.0 % QUARTER
+    time.0 - time.0 % QUARTER_MS
 }
 
 /// The column `search_keys`: hashes of the values by which the row can be found. One index then serves every filter.
@@ -67,8 +67,9 @@ pub(crate) fn search_keys(row: &Cdr) -> Vec<i32> {
     let users = [C::IngressUser, C::EgressUser];
     let charges = row.other_charges();
     let charged = charges.iter().flat_map(|charge| [charge.account.as_str(), charge.destination.as_str()]);
-    let texts = cdr::CALL_IDS.into_iter().chain(names).chain(users).map(|column| row.get(column)).chain(charged);
-    let mut keys: Vec<i32> = texts.map(hash).chain(cdr::NUMBERS.map(|column| number_key(row.get(column)))).collect();
+    let texts = cdr::CALL_ID_COLUMNS.into_iter().chain(names).chain(users).map(|column| row.get(column)).chain(charged);
+    let mut keys: Vec<i32> =
+        texts.map(hash).chain(cdr::NUMBER_COLUMNS.map(|column| number_key(row.get(column)))).collect();
     keys.extend(row.charged_numbers().iter().map(|number| number_key(number)));
     keys.sort_unstable();
     keys.dedup();

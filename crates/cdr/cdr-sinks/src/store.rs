@@ -4,32 +4,32 @@
 //! Totals come from the table `cdr_totals`, and from the rows themselves where the range cuts a quarter of an hour.
 
 use crate::batch::unavailable;
-use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER, list};
-use cdr::{Cdr, Column, Kind};
+use crate::schema::{self, DIMENSIONS, MEASURES, QUARTER_MS, list};
+use cdr::{Cdr, Column, ColumnKind};
 use cdr::{Error, Fact, Filter, Grouper, Order, Outcome, Page, Position, Search, Store, Totals, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The most rows that one page of a search examines beyond its limit.
-const SCANNED: usize = 50_000;
+const MAX_SCANNED_ROWS: usize = 50_000;
 /// The fewest and the most rows that are fetched at once.
-const FETCHED: (usize, usize) = (100, 10_000);
+const FETCH_ROW_LIMITS: (usize, usize) = (100, 10_000);
 /// The most rows that one statement erases a number from. ClickHouse limits the size of a statement.
-const ERASED: usize = 200;
+const ERASE_BATCH_ROWS: usize = 200;
 /// The start of the year 2200. ClickHouse cannot represent times much later.
-const LATEST: u64 = 7_258_118_400_000;
+const MAX_TIME_MS: u64 = 7_258_118_400_000;
 
 /// Returns the names of the nodes that write CDRs.
-pub type Members = Box<dyn Fn() -> Vec<String> + Send + Sync>;
+pub type MemberNamesFn = Box<dyn Fn() -> Vec<String> + Send + Sync>;
 
 /// Receives the values of one result row.
-pub(crate) type OnRow<'a> = &'a mut dyn FnMut(Vec<String>) -> Result<(), Error>;
+pub(crate) type RowCallback<'a> = &'a mut dyn FnMut(Vec<String>) -> Result<(), Error>;
 
 /// A database and its SQL dialect. In both, `cdr` is the table and also qualifies its columns.
 pub(crate) trait Database: Send + Sync {
     /// Runs a statement, and passes each result row to `on_row`. NULL becomes an empty string.
-    fn query(&self, sql: &str, on_row: OnRow<'_>) -> Result<(), Error>;
+    fn query(&self, sql: &str, on_row: RowCallback<'_>) -> Result<(), Error>;
     /// The expressions that select a CDR as its CSV file has it.
     fn cdr_values(&self) -> String;
     /// What follows a table's name so that each row is read once.
@@ -57,11 +57,11 @@ pub(crate) trait Database: Send + Sync {
 /// The CDR history in a PostgreSQL or ClickHouse sink.
 pub struct SqlStore {
     database: Arc<dyn Database>,
-    members: Members,
+    members: MemberNamesFn,
 }
 
 impl SqlStore {
-    pub(crate) fn new(database: Arc<dyn Database>, members: Members) -> Self {
+    pub(crate) fn new(database: Arc<dyn Database>, members: MemberNamesFn) -> Self {
         Self { database, members }
     }
 
@@ -87,7 +87,7 @@ impl SqlStore {
     }
 
     fn time(&self, time: Wall) -> String {
-        self.database.time(time.0.min(LATEST))
+        self.database.time(time.0.min(MAX_TIME_MS))
     }
 
     /// Conditions that every row meets if it matches `filter`.
@@ -150,7 +150,7 @@ impl SqlStore {
         };
         let mut assignments = vec![assign("search_keys", &|row| db.keys(&schema::search_keys(row)))];
         for column in Column::ALL.into_iter().filter(|it| rows.iter().any(|(old, new)| old.get(*it) != new.get(*it))) {
-            let literal = |text: &str| if column.kind() == Kind::Json { db.json(text) } else { db.text(text) };
+            let literal = |text: &str| if column.kind() == ColumnKind::Json { db.json(text) } else { db.text(text) };
             assignments.push(assign(column.name(), &|row| literal(row.get(column))));
         }
         let ids = list(rows.iter().map(|(row, _)| db.text(row.id())));
@@ -218,7 +218,7 @@ impl SqlStore {
 impl Store for SqlStore {
     fn search(&self, search: &Search) -> Result<Page, Error> {
         let (mut rows, mut after, mut skipped) = (Vec::new(), search.after.clone(), 0);
-        let mut limit = search.limit.saturating_add(1).clamp(FETCHED.0, FETCHED.1);
+        let mut limit = search.limit.saturating_add(1).clamp(FETCH_ROW_LIMITS.0, FETCH_ROW_LIMITS.1);
         loop {
             let fetched = self.fetch(search, after.as_ref(), limit)?;
             let is_last = fetched.len() < limit;
@@ -232,17 +232,17 @@ impl Store for SqlStore {
                     return Ok(Page { next: rows.last().map(Position::of), rows });
                 }
             }
-            if is_last || skipped >= SCANNED {
+            if is_last || skipped >= MAX_SCANNED_ROWS {
                 return Ok(Page { rows, next: after.filter(|_| !is_last) });
             }
-            limit = (limit * 4).min(FETCHED.1);
+            limit = (limit * 4).min(FETCH_ROW_LIMITS.1);
         }
     }
 
     fn totals(&self, query: &TotalsQuery) -> Result<Totals, Error> {
         let mut grouper = Grouper::new(query)?;
-        let (since, until) = (query.since.0.min(LATEST), query.until.0.min(LATEST));
-        let first = since.next_multiple_of(QUARTER).min(until);
+        let (since, until) = (query.since.0.min(MAX_TIME_MS), query.until.0.min(MAX_TIME_MS));
+        let first = since.next_multiple_of(QUARTER_MS).min(until);
         let last = schema::quarter(Wall(until)).max(first);
         self.add_rows(since, first, &mut grouper)?;
         if first < last {
@@ -267,7 +267,7 @@ impl Store for SqlStore {
     fn erase(&self, number: &str) -> Result<(), Error> {
         let digits = cdr::digits_to_erase(number)?;
         let filter = Filter { number: Some(digits.clone()), ..Filter::default() };
-        let mut search = Search { filter, limit: ERASED, ..Search::default() };
+        let mut search = Search { filter, limit: ERASE_BATCH_ROWS, ..Search::default() };
         loop {
             let Page { rows, next } = self.search(&search)?;
             let erased =

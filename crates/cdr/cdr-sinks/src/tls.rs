@@ -1,8 +1,8 @@
 //! TLS for PostgreSQL and Kafka, with libpq's options and its rules for private certificates.
 
-use crate::url::Options;
-use net::certificates::trust::{self, Authorities};
-use net::certificates::{self, Named};
+use crate::url::UrlOptions;
+use net::certificates::trust::{self, CaCertificates};
+use net::certificates::{self, ConfiguredFile};
 use rustls::ClientConfig;
 use rustls::sign::SingleCertAndKey;
 use std::path::{Path, PathBuf};
@@ -22,7 +22,7 @@ pub(crate) struct Tls {
 impl Tls {
     /// Takes `sslrootcert`, `sslcert` and `sslkey` from the options, and checks their files. `mode` is libpq's
     /// `sslmode`.
-    pub(crate) fn new(options: &mut Options, ca: Option<&Path>, mode: &str) -> Result<Self, String> {
+    pub(crate) fn new(options: &mut UrlOptions, ca: Option<&Path>, mode: &str) -> Result<Self, String> {
         let identity = match (options.take("sslcert"), options.take("sslkey")) {
             (Some(certificate), Some(key)) => Some((PathBuf::from(certificate), PathBuf::from(key))),
             (None, None) => None,
@@ -63,17 +63,17 @@ impl Tls {
 }
 
 /// Reads the CAs in the file that the setting `key` names.
-pub(crate) fn read_authorities(key: &'static str, path: &Path) -> Result<Authorities, String> {
+pub(crate) fn read_authorities(key: &'static str, path: &Path) -> Result<CaCertificates, String> {
     let pem = file(key, path)?.read().map_err(|unfit| unfit.what);
-    pem.and_then(|pem| Authorities::from_pem(&pem)).map_err(|what| explain(key, path, &what))
+    pem.and_then(|pem| CaCertificates::from_pem(&pem)).map_err(|what| explain(key, path, &what))
 }
 
 /// The tables can name any path, and reading a device or a pipe might never end.
-fn file<'p>(key: &'static str, path: &'p Path) -> Result<Named<'p>, String> {
+fn file<'p>(key: &'static str, path: &'p Path) -> Result<ConfiguredFile<'p>, String> {
     if path.exists() && !path.is_file() {
         return Err(explain(key, path, "is not a regular file"));
     }
-    Ok(Named { section: "records.sink", key, path })
+    Ok(ConfiguredFile { section: "records.sink", key, path })
 }
 
 fn explain(key: &str, path: &Path, what: &str) -> String {

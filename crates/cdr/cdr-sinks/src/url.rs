@@ -2,13 +2,13 @@
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_');
+const ESCAPED_CHARS: &AsciiSet = &NON_ALPHANUMERIC.remove(b'_');
 
 /// Decoded options, in their order. As in libpq, `+` is no space.
 #[derive(Default)]
-pub(crate) struct Options(Vec<(String, String)>);
+pub(crate) struct UrlOptions(Vec<(String, String)>);
 
-impl Options {
+impl UrlOptions {
     /// Parses the text after `?`.
     pub(crate) fn parse(query: &str) -> Result<Self, String> {
         let parse = |option: &str| -> Result<(String, String), String> {
@@ -32,21 +32,21 @@ impl Options {
 
     /// The remaining options as a query.
     pub(crate) fn encode(&self) -> String {
-        let encode = |text: &str| utf8_percent_encode(text, ESCAPED).to_string();
+        let encode = |text: &str| utf8_percent_encode(text, ESCAPED_CHARS).to_string();
         self.0.iter().map(|(name, value)| format!("{}={}", encode(name), encode(value))).collect::<Vec<_>>().join("&")
     }
 }
 
 /// Splits a URL at the `?` that follows its credentials.
-pub(crate) fn split(url: &str) -> Result<(&str, Options), String> {
+pub(crate) fn split(url: &str) -> Result<(&str, UrlOptions), String> {
     // A password may contain `/` or `?`, but an `@` after `//HOST/PATH?NAME=` is part of an option.
     let is_in_query = |before: &str| {
         before.split_once('?').is_some_and(|(base, query)| base.matches('/').count() > 2 && query.contains('='))
     };
     let host = url.find('@').filter(|at| !is_in_query(&url[..*at])).unwrap_or(0);
     match url[host..].find('?') {
-        Some(mark) => Ok((&url[..host + mark], Options::parse(&url[host + mark + 1..])?)),
-        None => Ok((url, Options::default())),
+        Some(mark) => Ok((&url[..host + mark], UrlOptions::parse(&url[host + mark + 1..])?)),
+        None => Ok((url, UrlOptions::default())),
     }
 }
 

@@ -4,22 +4,22 @@
 //! therefore equally small in every build, and can be opened by every build.
 
 use crate::error::{Result, damaged, failed};
-use cdr::{COUNT, Cdr, Column};
+use cdr::{COLUMN_COUNT, Cdr, Column};
 use flate2::Compression;
 use flate2::read::DeflateDecoder;
 use flate2::write::DeflateEncoder;
 use std::io::{Read as _, Write as _};
 
 /// Ends each value. UTF-8 never contains this byte.
-const END: u8 = 0xFF;
+const VALUE_TERMINATOR: u8 = 0xFF;
 /// The prefix length of a value that begins with the whole of its base value.
-const WHOLE: u8 = 0xFE;
+const FULL_PREFIX: u8 = 0xFE;
 /// Columns are compressed in runs of about this many bytes, so that digits and text get different Huffman codes.
 const RUN_BYTES: usize = 2_000;
 
 /// Columns that usually begin like an earlier column of the same row, and are stored without the common prefix. This
 /// list is part of the stored format.
-const BASES: [(Column, Column); 10] = [
+const BASE_COLUMNS: [(Column, Column); 10] = [
     (Column::CallId, Column::Id),
     (Column::Ringing, Column::Started),
     (Column::Answered, Column::Started),
@@ -34,13 +34,13 @@ const BASES: [(Column, Column); 10] = [
 
 /// A value that a row needs in one of some columns to be of use to a query.
 #[derive(Clone, Copy)]
-pub(crate) struct Needed<'v> {
+pub(crate) struct RequiredValue<'v> {
     pub(crate) columns: &'static [Column],
     pub(crate) value: &'v str,
 }
 
-fn bases() -> [Option<Column>; COUNT] {
-    Column::ALL.map(|column| BASES.iter().find(|(derived, _)| *derived == column).map(|(_, base)| *base))
+fn bases() -> [Option<Column>; COLUMN_COUNT] {
+    Column::ALL.map(|column| BASE_COLUMNS.iter().find(|(derived, _)| *derived == column).map(|(_, base)| *base))
 }
 
 /// Many values are empty, and the test costs less than a call of `memcpy`.
@@ -59,13 +59,14 @@ fn pieces(rows: &[&Cdr]) -> Vec<Vec<u8>> {
             let mut value = row.get(column).as_bytes();
             if let Some(base) = base.map(|base| row.get(base).as_bytes()) {
                 let common = base.iter().zip(value).take_while(|(one, other)| one == other).count();
-                let length = u8::try_from(common).unwrap_or(u8::MAX).min(WHOLE - 1);
-                let (mark, skipped) = if common == base.len() { (WHOLE, common) } else { (length, length.into()) };
+                let length = u8::try_from(common).unwrap_or(u8::MAX).min(FULL_PREFIX - 1);
+                let (mark, skipped) =
+                    if common == base.len() { (FULL_PREFIX, common) } else { (length, length.into()) };
                 bytes.push(mark);
                 value = &value[skipped..];
             }
             append(&mut bytes, value);
-            bytes.push(END);
+            bytes.push(VALUE_TERMINATOR);
         }
         bytes
     };
@@ -76,13 +77,13 @@ fn pieces(rows: &[&Cdr]) -> Vec<Vec<u8>> {
 /// Reverses [`pieces`], and numbers the rows. Another release may have written fewer or more columns.
 ///
 /// It skips rows that certainly lack a needed value, which costs far less than building and then rejecting them.
-fn rows(bytes: &[u8], needed: &[Needed<'_>]) -> Option<Vec<(usize, Cdr)>> {
+fn rows(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Option<Vec<(usize, Cdr)>> {
     let (count, body) = bytes.split_first_chunk()?;
     let (count, bases) = (u32::from_le_bytes(*count) as usize, bases());
-    let mut cells: Vec<&[u8]> = Vec::with_capacity(count.saturating_mul(COUNT).min(body.len()) + 1);
-    cells.extend(body.split(|byte| *byte == END));
+    let mut cells: Vec<&[u8]> = Vec::with_capacity(count.saturating_mul(COLUMN_COUNT).min(body.len()) + 1);
+    cells.extend(body.split(|byte| *byte == VALUE_TERMINATOR));
     cells.pop();
-    let columns = cells.len().checked_div(count).unwrap_or(0).min(COUNT);
+    let columns = cells.len().checked_div(count).unwrap_or(0).min(COLUMN_COUNT);
     if count > cells.len() || cells.len().checked_rem(count).is_some_and(|rest| rest > 0) {
         return None;
     }
@@ -90,14 +91,14 @@ fn rows(bytes: &[u8], needed: &[Needed<'_>]) -> Option<Vec<(usize, Cdr)>> {
         let cell = |column: Column| cells.get(column as usize * count + row).copied().unwrap_or_default();
         let may_hold = |column: Column, value: &str| match (bases[column as usize], cell(column)) {
             (None, stored) => stored == value.as_bytes(),
-            (Some(base), [WHOLE]) if bases[base as usize].is_none() => cell(base) == value.as_bytes(),
+            (Some(base), [FULL_PREFIX]) if bases[base as usize].is_none() => cell(base) == value.as_bytes(),
             (Some(_), stored) => stored != [0] || value.is_empty(),
         };
         // Other charges name further accounts and destinations.
         !cell(Column::OtherCharges).is_empty()
             || needed.iter().all(|it| it.columns.iter().any(|column| may_hold(*column, it.value)))
     };
-    let (mut text, mut ends) = (Vec::new(), [0; COUNT + 1]);
+    let (mut text, mut ends) = (Vec::new(), [0; COLUMN_COUNT + 1]);
     let decode = |row: usize| {
         text.clear();
         for (column, base) in bases.iter().enumerate().take(columns) {
@@ -105,7 +106,9 @@ fn rows(bytes: &[u8], needed: &[Needed<'_>]) -> Option<Vec<(usize, Cdr)>> {
             if let Some(base) = *base {
                 let (start, end) = (ends[base as usize], ends[base as usize + 1]);
                 let (mark, rest) = cell.split_first()?;
-                text.extend_from_within(start..if *mark == WHOLE { end } else { end.min(start + usize::from(*mark)) });
+                text.extend_from_within(
+                    start..if *mark == FULL_PREFIX { end } else { end.min(start + usize::from(*mark)) },
+                );
                 cell = rest;
             }
             append(&mut text, cell);
@@ -139,7 +142,7 @@ pub(crate) fn encode(block: &[(u16, Cdr)]) -> Result<Vec<u8>> {
 }
 
 /// The rows of a block with their offsets, except some of those that lack a needed value.
-pub(crate) fn decode(bytes: &[u8], needed: &[Needed<'_>]) -> Result<Vec<(u16, Cdr)>> {
+pub(crate) fn decode(bytes: &[u8], needed: &[RequiredValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
     let bytes = inflate(bytes)?;
     let (offsets, rest): (Vec<u16>, _) = postcard::take_from_bytes(&bytes).map_err(failed)?;
     let with_offset = |(at, row): (usize, Cdr)| Some((*offsets.get(at)?, row));
@@ -148,8 +151,8 @@ pub(crate) fn decode(bytes: &[u8], needed: &[Needed<'_>]) -> Result<Vec<(u16, Cd
 
 pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
     // Its tables are larger than a block, and each new one would be mapped and faulted in.
-    static SPARE: parking_lot::Mutex<Option<DeflateEncoder<Vec<u8>>>> = parking_lot::Mutex::new(None);
-    let spare = SPARE.lock().take();
+    static SPARE_ENCODER: parking_lot::Mutex<Option<DeflateEncoder<Vec<u8>>>> = parking_lot::Mutex::new(None);
+    let spare = SPARE_ENCODER.lock().take();
     let (mut encoder, mut run) = (spare.unwrap_or_else(|| DeflateEncoder::new(Vec::new(), Compression::new(4))), 0);
     for piece in pieces {
         if run >= RUN_BYTES {
@@ -160,7 +163,7 @@ pub(crate) fn deflate(pieces: &[Vec<u8>]) -> Result<Vec<u8>> {
         run += piece.len();
     }
     let deflated = encoder.reset(Vec::new()).map_err(failed)?;
-    *SPARE.lock() = Some(encoder);
+    *SPARE_ENCODER.lock() = Some(encoder);
     Ok(deflated)
 }
 

@@ -65,10 +65,10 @@ pub trait Cluster: Send + Sync {
 }
 
 /// How many nodes store each row.
-pub(crate) const COPIES: usize = 2;
+pub(crate) const REPLICATION_FACTOR: usize = 2;
 
 /// Sorts members by their priority for storing rows: the oldest, then the oldest of each further site, then the rest.
-/// The first [`COPIES`] are the *holders*, which keep the whole history. Failures do not change the order.
+/// The first [`REPLICATION_FACTOR`] are the *holders*, which keep the whole history. Failures do not change the order.
 pub(crate) fn by_priority(members: Vec<Member>) -> Vec<Member> {
     let (mut first, mut rest) = (Vec::<Member>::new(), Vec::new());
     for member in members {

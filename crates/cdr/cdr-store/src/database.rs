@@ -3,14 +3,14 @@
 mod append;
 mod retention;
 
-use crate::day::{Day, State, day_of, key};
-use crate::engine::{Change, Engine, Memory};
+use crate::day::{Day, DayState, day_of, key};
+use crate::engine::{Change, Engine, MemoryStorage};
 use crate::error::{Result, failed};
 use crate::privacy::{Erasure, Erasures};
 use crate::rollup;
 use crate::search::Finder;
 use crate::term::Term;
-use crate::wire::Calls;
+use crate::wire::CallIds;
 use cdr::{Cdr, Grouper, Order, Page, Search, Totals, TotalsQuery};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::{DAY_MS, Wall};
@@ -22,11 +22,11 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The version of the layout.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// The most blocks read for one page of a search: about half a million rows.
-const SEARCHED_BLOCKS: usize = 4_000;
+const MAX_SEARCH_BLOCKS: usize = 4_000;
 /// The longest time for one query of totals.
-pub(crate) const TOTALS_TIME: Duration = Duration::from_secs(50);
+pub(crate) const TOTALS_TIMEOUT: Duration = Duration::from_secs(50);
 
 /// An open database.
 pub(crate) struct Database {
@@ -34,7 +34,7 @@ pub(crate) struct Database {
     /// Serialises changes of the days.
     writing: Mutex<()>,
     /// The stored state of each day.
-    days: RwLock<BTreeMap<u64, State>>,
+    days: RwLock<BTreeMap<u64, DayState>>,
     /// All erasures, and those among them that the stored rows do not reflect yet.
     erasures: RwLock<(Arc<Erasures>, Arc<Erasures>)>,
 }
@@ -47,7 +47,7 @@ impl Database {
     }
 
     /// Opens a simulated node's database. `folder` gets only the record of the loaded CSV files.
-    pub(crate) fn in_memory(memory: &Memory, folder: &Path) -> Result<Self> {
+    pub(crate) fn in_memory(memory: &MemoryStorage, folder: &Path) -> Result<Self> {
         std::fs::create_dir_all(folder).map_err(failed)?;
         Self::load(Engine::Memory(memory.clone()), memory.days())
     }
@@ -55,9 +55,9 @@ impl Database {
     fn load(db: Engine, days: Vec<u64>) -> Result<Self> {
         let database = Self { db, writing: Mutex::default(), days: RwLock::default(), erasures: RwLock::default() };
         match database.setting::<u32>("format")? {
-            Some(format) if format > FORMAT => return Err(failed("a later release of Tandem wrote it")),
+            Some(format) if format > FORMAT_VERSION => return Err(failed("a later release of Tandem wrote it")),
             Some(_) => {}
-            None => database.set("format", &FORMAT)?,
+            None => database.set("format", &FORMAT_VERSION)?,
         }
         for day in days {
             let state = database.day(day)?.map(|view| view.state);
@@ -77,7 +77,7 @@ impl Database {
         self.db.set(name, serde_json::to_vec(value).map_err(failed)?)
     }
 
-    pub(crate) fn days(&self) -> BTreeMap<u64, State> {
+    pub(crate) fn days(&self) -> BTreeMap<u64, DayState> {
         self.days.read().clone()
     }
 
@@ -91,7 +91,7 @@ impl Database {
     }
 
     pub(crate) fn search(&self, search: &Search) -> Result<Page> {
-        self.search_within(search, SEARCHED_BLOCKS)
+        self.search_within(search, MAX_SEARCH_BLOCKS)
     }
 
     /// Searches until the page is full or about `blocks` blocks are read.
@@ -115,7 +115,7 @@ impl Database {
     }
 
     /// All rows of some calls. Unlike a search for each, it reads a tail or block once.
-    pub(crate) fn rows_of_calls(&self, calls: &Calls) -> Result<Vec<Cdr>> {
+    pub(crate) fn rows_of_calls(&self, calls: &CallIds) -> Result<Vec<Cdr>> {
         let (ids, mut rows) = (BTreeSet::from_iter(calls.ids.iter().map(String::as_str)), Vec::new());
         let mut take = |row: Cdr| {
             rows.extend(ids.contains(row.get(cdr::Column::CallId)).then_some(row));
@@ -135,7 +135,7 @@ impl Database {
     }
 
     pub(crate) fn totals(&self, query: &TotalsQuery) -> Result<Totals> {
-        let (mut grouper, deadline) = (Grouper::new(query)?, Instant::now() + TOTALS_TIME);
+        let (mut grouper, deadline) = (Grouper::new(query)?, Instant::now() + TOTALS_TIMEOUT);
         for day in self.days_between(query.since, Wall(query.until.0.saturating_sub(1))) {
             if let Some(day) = self.day(day)? {
                 rollup::sum(&day, query, &mut grouper, deadline)?;

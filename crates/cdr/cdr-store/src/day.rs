@@ -4,7 +4,7 @@
 //! and cut into compressed *blocks*, so that a customer's rows are in few blocks. Rows are numbered in the order of
 //! their arrival, which lets another node copy them incrementally. `docs/internals/formats.md` lists the keys.
 
-use crate::block::{self, Needed};
+use crate::block::{self, RequiredValue};
 use crate::engine::{Engine, Snapshot};
 use crate::error::{Result, damaged, failed};
 use crate::term::{self, Term};
@@ -28,7 +28,7 @@ pub(crate) fn day_of(time: Wall) -> u64 {
 /// A day's counters, which are written in the same batch as the rows.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub(crate) struct State {
+pub(crate) struct DayState {
     /// A random number that identifies this copy of the day, and with it the numbering of its rows.
     pub(crate) copy: u64,
     pub(crate) rows: u64,
@@ -79,7 +79,7 @@ pub(crate) fn posting(term: Term, block: u32) -> [u8; 5] {
 /// A consistent view of one day.
 pub(crate) struct Day<'d> {
     snapshot: Snapshot<'d>,
-    pub(crate) state: State,
+    pub(crate) state: DayState,
     pub(crate) span: Range<Wall>,
 }
 
@@ -88,7 +88,7 @@ impl<'d> Day<'d> {
     pub(crate) fn open(db: &'d Engine, day: u64) -> Result<Option<Self>> {
         let Some(snapshot) = db.snapshot(day) else { return Ok(None) };
         let span = Wall(day * DAY_MS)..Wall((day + 1) * DAY_MS);
-        let view = Self { snapshot, state: State::default(), span };
+        let view = Self { snapshot, state: DayState::default(), span };
         Ok(view.json(STATE_KEY)?.map(|state| Self { state, ..view }))
     }
 
@@ -109,7 +109,7 @@ impl<'d> Day<'d> {
     }
 
     /// At least those rows of a block that have the needed values.
-    pub(crate) fn block_with(&self, number: u32, needed: &[Needed<'_>]) -> Result<Vec<(u16, Cdr)>> {
+    pub(crate) fn block_with(&self, number: u32, needed: &[RequiredValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
         // Decoding costs far more than reading, and the operating system caches the file anyway.
         block::decode(&self.snapshot.get_uncached(&key(b'b', number))?.ok_or_else(damaged)?, needed)
     }

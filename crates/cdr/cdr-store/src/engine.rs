@@ -14,7 +14,7 @@ use std::sync::Arc;
 use store_memory::Store;
 
 /// The column family of the settings.
-const SETTINGS: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
+const SETTINGS_FAMILY: &str = rocksdb::DEFAULT_COLUMN_FAMILY_NAME;
 
 type Db = DBWithThreadMode<MultiThreaded>;
 type Family<'d> = Arc<BoundColumnFamily<'d>>;
@@ -22,15 +22,15 @@ type Entries = BTreeMap<Vec<u8>, Vec<u8>>;
 
 /// A simulated node's history, which outlives the node. Clones share their content.
 #[derive(Clone, Debug, Default)]
-pub struct Memory(Arc<Mutex<Content>>);
+pub struct MemoryStorage(Arc<Mutex<MemoryContent>>);
 
 #[derive(Clone, Debug, Default)]
-struct Content {
+struct MemoryContent {
     settings: BTreeMap<String, Vec<u8>>,
     days: BTreeMap<u64, Arc<Entries>>,
 }
 
-impl Memory {
+impl MemoryStorage {
     /// An independent copy.
     #[must_use]
     pub fn image(&self) -> Self {
@@ -67,7 +67,7 @@ pub(crate) enum Change {
 
 pub(crate) enum Engine {
     Disk(Db, Options),
-    Memory(Memory),
+    Memory(MemoryStorage),
 }
 
 impl Engine {
@@ -75,9 +75,10 @@ impl Engine {
     pub(crate) fn open(folder: &Path) -> Result<(Self, Vec<u64>)> {
         let options = options();
         let open = || {
-            let names = Db::list_cf(&options, folder).unwrap_or_else(|_| vec![SETTINGS.to_owned()]);
-            let families =
-                names.iter().map(|name| (name, if name == SETTINGS { settings_options() } else { options.clone() }));
+            let names = Db::list_cf(&options, folder).unwrap_or_else(|_| vec![SETTINGS_FAMILY.to_owned()]);
+            let families = names
+                .iter()
+                .map(|name| (name, if name == SETTINGS_FAMILY { settings_options() } else { options.clone() }));
             Db::open_cf_with_opts(&options, folder, families).map(|db| (db, names))
         };
         let (db, names) = match open() {

@@ -1,7 +1,7 @@
 //! Loads the CSV files that a node wrote before it had a history, and archives that an operator adds later.
 
 use crate::error::{Result, failed};
-use cdr::{Cdr, Column, Kind};
+use cdr::{Cdr, Column, ColumnKind};
 use std::borrow::Cow;
 use std::fs;
 use std::io::ErrorKind;
@@ -9,20 +9,20 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// The file in the history's directory that names the last loaded CSV file.
-const PROGRESS: &str = "csv-loaded";
-/// The contents of [`PROGRESS`] once all files are loaded.
-const ALL: &str = "all";
+const PROGRESS_FILE: &str = "csv-loaded";
+/// The contents of [`PROGRESS_FILE`] once all files are loaded.
+const ALL_LOADED: &str = "all";
 const BATCH_ROWS: usize = crate::day::SEGMENT_ROWS;
 /// The decimal places of a charge in a CDR file.
 const AMOUNT_DECIMALS: usize = 6;
 /// The file with the latest status change time among the added files that are loaded, in nanoseconds since 1970.
-const ADDED: &str = "csv-added";
+const ADDED_PROGRESS_FILE: &str = "csv-added";
 /// The search for added files pauses one round for so many files in the directory.
 const FILES_PER_ROUND: usize = 1_000;
 
 /// The state of the search for added files.
 #[derive(Default)]
-pub(crate) struct Additions {
+pub(crate) struct AddedFileScan {
     /// The files of the previous search, with their status change times.
     seen: Vec<(i64, String)>,
     rounds_to_wait: usize,
@@ -48,21 +48,21 @@ pub struct CsvFiles {
 /// Makes the history in `folder` load the CSV files again the next time that it runs.
 pub(crate) fn forget_loaded_files(folder: &Path) {
     // The file usually does not exist.
-    let _ = fs::remove_file(folder.join(PROGRESS));
+    let _ = fs::remove_file(folder.join(PROGRESS_FILE));
 }
 
 /// Whether the history in `folder` has been on since it first loaded the CSV files.
 pub(crate) fn has_loaded_files(folder: &Path) -> bool {
-    folder.join(PROGRESS).exists()
+    folder.join(PROGRESS_FILE).exists()
 }
 
 impl CsvFiles {
     /// Passes the rows of all files to `write`, unless they have been loaded. After a failure or restart, it continues
     /// with the first file that was not stored completely.
     pub(crate) fn load(&self, history: &Path, mut write: impl FnMut(&[Cdr]) -> Result<()>) -> Result<()> {
-        let progress = history.join(PROGRESS);
+        let progress = history.join(PROGRESS_FILE);
         let last = fs::read_to_string(&progress).unwrap_or_default();
-        if last == ALL {
+        if last == ALL_LOADED {
             return Ok(());
         }
         let mut names = self.names(&["csv"])?;
@@ -89,24 +89,25 @@ impl CsvFiles {
         if !names.is_empty() {
             tracing::info!(files = names.len(), "history: loaded the existing CDR files");
         }
-        state_file::replace(&progress, ALL).map_err(failed)
+        state_file::replace(&progress, ALL_LOADED).map_err(failed)
     }
 
     /// Loads the files that have appeared since [`Self::load`], except the node's own. Returns whether all are loaded.
     pub(crate) fn load_added(
         &self,
         history: &Path,
-        state: &mut Additions,
+        state: &mut AddedFileScan,
         mut write: impl FnMut(&[Cdr]) -> Result<()>,
     ) -> Result<bool> {
         if state.rounds_to_wait > 0 {
             state.rounds_to_wait -= 1;
             return Ok(true);
         }
-        let Ok(loaded) = fs::metadata(history.join(PROGRESS)) else { return Ok(false) };
+        let Ok(loaded) = fs::metadata(history.join(PROGRESS_FILE)) else { return Ok(false) };
         let stamp =
             jiff::Timestamp::from_second(loaded.mtime()).map_err(failed)?.strftime("%Y%m%dT%H%M%SZ").to_string();
-        let saved = fs::read_to_string(history.join(ADDED)).ok().and_then(|text| text.parse::<i64>().ok());
+        let saved =
+            fs::read_to_string(history.join(ADDED_PROGRESS_FILE)).ok().and_then(|text| text.parse::<i64>().ok());
         let (since, names) =
             (saved.unwrap_or(0).max(changed_ns(&loaded)), self.names(&["csv", cdr::UNDECIDED_EXTENSION])?);
         let is_own = |name: &str| {
@@ -132,10 +133,10 @@ impl CsvFiles {
                 })?;
             }
             write(&rows)?;
-            state_file::replace(&history.join(ADDED), latest.to_string()).map_err(failed)?;
+            state_file::replace(&history.join(ADDED_PROGRESS_FILE), latest.to_string()).map_err(failed)?;
             tracing::info!(files = added.len(), skipped, "history: loaded the CDR files that were added");
         }
-        *state = Additions { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };
+        *state = AddedFileScan { seen: Vec::new(), rounds_to_wait: names.len() / FILES_PER_ROUND };
         Ok(true)
     }
 
@@ -169,7 +170,7 @@ impl CsvFiles {
                 Err(_) => Cdr::default(),
                 Ok(record) => Cdr::from_values(places.map(|(column, place)| {
                     let value = place.and_then(|place| record.get(place)).unwrap_or_default();
-                    if column.kind() == Kind::Text { (self.escape)(value) } else { Cow::Borrowed(value) }
+                    if column.kind() == ColumnKind::Text { (self.escape)(value) } else { Cow::Borrowed(value) }
                 })),
             };
             let fault = match faulty_column(&row) {
@@ -216,11 +217,11 @@ fn reformatted_column(row: &Cdr) -> Option<Column> {
             (Column::CallerIn | Column::CalledIn | Column::CallerOut | Column::CalledOut | Column::CalledE164, _) => {
                 !(text.contains("E+") && text.replace(',', ".").parse::<f64>().is_ok())
             }
-            (_, Kind::Decimal) => is_decimal,
-            (_, Kind::Integer) => row.integer(column).is_some(),
-            (_, Kind::Time) => row.time(column).is_some(),
-            (_, Kind::Boolean) => matches!(text, "true" | "false"),
-            (_, Kind::Text | Kind::Json) => true,
+            (_, ColumnKind::Decimal) => is_decimal,
+            (_, ColumnKind::Integer) => row.integer(column).is_some(),
+            (_, ColumnKind::Time) => row.time(column).is_some(),
+            (_, ColumnKind::Boolean) => matches!(text, "true" | "false"),
+            (_, ColumnKind::Text | ColumnKind::Json) => true,
         };
         !text.is_empty() && !is_intact
     })

@@ -6,15 +6,15 @@ mod call_index;
 mod maintenance;
 mod tallies;
 
-use crate::cluster::{COPIES, Cluster, Member, by_priority};
-use crate::database::{Database, TOTALS_TIME};
+use crate::cluster::{Cluster, Member, REPLICATION_FACTOR, by_priority};
+use crate::database::{Database, TOTALS_TIMEOUT};
 use crate::day::day_of;
-use crate::engine::Memory;
+use crate::engine::MemoryStorage;
 use crate::error::{Result, failed};
-use crate::files::{Additions, forget_loaded_files, is_storable};
+use crate::files::{AddedFileScan, forget_loaded_files, is_storable};
 use crate::privacy::{Erasure, Erasures, Redaction};
-use crate::wire::{DayCopy, Reply, Request, Rows, Status};
-use cdr::{Cdr, Error, Page, Rejected, Search, Sink, Store, Totals, TotalsQuery};
+use crate::wire::{DayCopy, EncodedRows, Reply, Request, Status};
+use cdr::{Cdr, Error, Page, RejectedRow, Search, Sink, Store, Totals, TotalsQuery};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use proto::legacy;
@@ -27,9 +27,9 @@ use std::time::{Duration, Instant};
 pub use audit::Extent;
 
 /// The timeout of a request other than a query.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How often a query is retried while this node is starting.
-const POLL: Duration = Duration::from_millis(100);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The most bytes of rows per request, unless one row is larger.
 const APPEND_BYTES: usize = 400 << 10;
 
@@ -39,7 +39,7 @@ pub struct Options {
     /// The directory of the database.
     pub folder: PathBuf,
     /// Replaces the database on disk in a simulation.
-    pub memory: Option<Memory>,
+    pub memory: Option<MemoryStorage>,
     /// Whether the node takes part in the history.
     pub is_on: bool,
 }
@@ -73,7 +73,7 @@ struct Progress {
     /// Whether this node has got another node's erasures since it started.
     has_compared_erasures: bool,
     census: audit::Census,
-    additions: Additions,
+    additions: AddedFileScan,
     /// Each past day's number of rows at the last check for retention.
     rows_seen: BTreeMap<u64, u64>,
     /// Whether this node is a holder that has caught up, and so answers queries.
@@ -148,7 +148,7 @@ impl History {
             !progress.has_compared_erasures && progress.starting_until.is_some_and(|until| Instant::now() < until)
         };
         while is_behind() && self.0.stores().iter().any(|member| member.id != self.0.cluster.me()) {
-            _ = supervise::wait_for(POLL, std::future::pending::<()>());
+            _ = supervise::wait_for(STARTUP_POLL_INTERVAL, std::future::pending::<()>());
         }
         self.redaction()
     }
@@ -176,13 +176,13 @@ impl History {
 }
 
 impl Sink for History {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>> {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<RejectedRow>> {
         let (mut rejected, mut storable) = (Vec::new(), Vec::new());
         for (index, row) in rows.iter().enumerate() {
             if is_storable(row) {
                 storable.push(row);
             } else {
-                rejected.push(Rejected { index, reason: "the row has no `id` or no valid `ended`".to_owned() });
+                rejected.push(RejectedRow { index, reason: "the row has no `id` or no valid `ended`".to_owned() });
             }
         }
         let (node, requests) = (&self.0, std::cell::LazyCell::new(|| append_requests(&storable)));
@@ -190,7 +190,7 @@ impl Sink for History {
             if member == node.cluster.me() && node.options.is_on {
                 return node.append(&*node.database()?, storable.iter().copied()).map(|()| Reply::Done);
             }
-            let mut replies = requests.iter().map(|request| node.ask(member, request, TIMEOUT));
+            let mut replies = requests.iter().map(|request| node.ask(member, request, REQUEST_TIMEOUT));
             replies.find(|reply| !matches!(reply, Ok(Reply::Done))).unwrap_or(Ok(Reply::Done))
         };
         if !storable.is_empty() {
@@ -211,19 +211,19 @@ fn append_requests(rows: &[&Cdr]) -> Vec<Request> {
         }
         is_full
     };
-    rows.split_inclusive(is_last).map(|rows| Request::Append(Rows::new(rows.iter().copied()))).collect()
+    rows.split_inclusive(is_last).map(|rows| Request::Append(EncodedRows::new(rows.iter().copied()))).collect()
 }
 
 impl Store for History {
     fn search(&self, search: &Search) -> Result<Page> {
-        let Reply::Page(rows, next) = self.0.query(&Request::Search(Box::new(search.clone())), TIMEOUT)? else {
+        let Reply::Page(rows, next) = self.0.query(&Request::Search(Box::new(search.clone())), REQUEST_TIMEOUT)? else {
             return Err(unexpected());
         };
         Ok(Page { rows: rows.decode()?, next })
     }
 
     fn totals(&self, query: &TotalsQuery) -> Result<Totals> {
-        let reply = self.0.query(&Request::Totals(query.clone()), TOTALS_TIME + TIMEOUT / 2)?;
+        let reply = self.0.query(&Request::Totals(query.clone()), TOTALS_TIMEOUT + REQUEST_TIMEOUT / 2)?;
         if let Reply::Totals(totals) = reply { Ok(totals) } else { Err(unexpected()) }
     }
 
@@ -232,7 +232,7 @@ impl Store for History {
         if self.0.cluster.members().iter().any(|member| !member.has_history) {
             return Ok(Wall::default());
         }
-        let reply = self.0.query(&Request::CompleteUntil, TIMEOUT)?;
+        let reply = self.0.query(&Request::CompleteUntil, REQUEST_TIMEOUT)?;
         if let Reply::CompleteUntil(time) = reply { Ok(time) } else { Err(unexpected()) }
     }
 
@@ -246,8 +246,8 @@ impl Store for History {
         let request = Request::Erase(Erasure::new(number, self.0.cluster.now())?);
         self.0.write(&request, true)?;
         // Every node serves CSV files, traces and events. One that misses this learns it in its next round of copying.
-        for member in self.0.stores().into_iter().filter(|member| !member.is_down).skip(COPIES) {
-            let _ = self.0.ask(member.id, &request, TIMEOUT);
+        for member in self.0.stores().into_iter().filter(|member| !member.is_down).skip(REPLICATION_FACTOR) {
+            let _ = self.0.ask(member.id, &request, REQUEST_TIMEOUT);
         }
         Ok(())
     }
@@ -292,7 +292,7 @@ impl Node {
     /// Sends a change to two nodes: the holders, or other nodes in place of holders that fail. One node suffices if all
     /// others are down, so that the last node's rows can still be searched.
     fn write(&self, request: &Request, needs_holders: bool) -> Result<()> {
-        self.write_by(|member| self.ask(member, request, TIMEOUT), needs_holders)
+        self.write_by(|member| self.ask(member, request, REQUEST_TIMEOUT), needs_holders)
     }
 
     fn write_by(&self, deliver: impl Fn(u64) -> Result<Reply>, needs_holders: bool) -> Result<()> {
@@ -304,7 +304,7 @@ impl Node {
                 Err(error) if needs_holders => return Err(error),
                 Err(error) => failure = Some(error),
             }
-            if copies == COPIES {
+            if copies == REPLICATION_FACTOR {
                 return Ok(());
             }
         }
@@ -317,7 +317,7 @@ impl Node {
             let is_starting = self.progress.lock().starting_until.is_some_and(|until| Instant::now() < until);
             match self.ask_holders(request, timeout) {
                 Err(Error::Unavailable(_)) if is_starting => {
-                    _ = supervise::wait_for(POLL, std::future::pending::<()>())
+                    _ = supervise::wait_for(STARTUP_POLL_INTERVAL, std::future::pending::<()>())
                 }
                 result => return result,
             }
@@ -327,7 +327,7 @@ impl Node {
     /// Sends a query to the first holder that answers it, which is this node if possible.
     fn ask_holders(&self, request: &Request, timeout: Duration) -> Result<Reply> {
         let (mut holders, me) = (self.stores(), self.cluster.me());
-        holders.truncate(COPIES);
+        holders.truncate(REPLICATION_FACTOR);
         holders.sort_by_key(|holder| holder.id != me);
         let mut reason = "its nodes are down".to_owned();
         for holder in holders.iter().filter(|holder| !holder.is_down) {
@@ -378,7 +378,7 @@ impl Node {
             Request::Append(rows) => self.append(&database, &rows.decode()?).map(|()| Reply::Done)?,
             Request::Read(DayCopy { day, copy, rows }) => {
                 let (rows, next) = database.rows_from(*day, *copy, *rows)?;
-                Reply::Rows(Rows::new(&rows), next)
+                Reply::Rows(EncodedRows::new(&rows), next)
             }
             Request::HasCopied(days) => {
                 let has = |it: &DayCopy| database.copied(it.day, it.copy).is_ok_and(|rows| rows >= it.rows);
@@ -388,14 +388,14 @@ impl Node {
                 let copied = days.iter().map(|it| Ok(database.copied(it.day, it.copy)?.min(it.rows)));
                 Reply::Copied(copied.sum::<Result<u64>>()?)
             }
-            Request::Calls(calls) => Reply::Page(Rows::new(&database.rows_of_calls(calls)?), None),
+            Request::Calls(calls) => Reply::Page(EncodedRows::new(&database.rows_of_calls(calls)?), None),
             Request::Erasures => Reply::Erasures(database.erasures().iter().collect()),
             Request::Erase(erasure) => {
                 database.erase(*erasure, self.cluster.now(), self.first_day()).map(|()| Reply::Done)?
             }
             Request::Search(search) => {
                 let Page { rows, next } = ready().and_then(|_| database.search(search))?;
-                Reply::Page(Rows::new(&rows), next)
+                Reply::Page(EncodedRows::new(&rows), next)
             }
             Request::Totals(query) => Reply::Totals(ready().and_then(|_| database.totals(query))?),
             Request::CompleteUntil => Reply::CompleteUntil(ready()?),

@@ -159,7 +159,8 @@ impl Redaction {
     /// Whether text about a call that `started` then contains an erased number.
     #[must_use]
     pub fn is_mentioned(&self, text: &str, started: Wall) -> bool {
-        let mut numbers = text.split(|sign: char| !sign.is_ascii_digit()).filter(|it| it.len() >= cdr::SUFFIX_DIGITS);
+        let mut numbers =
+            text.split(|sign: char| !sign.is_ascii_digit()).filter(|it| it.len() >= cdr::MIN_SUFFIX_DIGITS);
         self.has_erasures() && numbers.any(|number| self.erasures.covers(number, || started))
     }
 }

@@ -6,9 +6,9 @@
 use crate::day::{Day, SEGMENT_BLOCKS, key};
 use crate::engine::{Batch, Change};
 use crate::error::Result;
-use crate::term::Name;
+use crate::term::ExactValue;
 use crate::{cube, summary};
-use cdr::{Cdr, Dimension, Error, Fact, Grouper, Key, Measures, TotalsQuery};
+use cdr::{Cdr, Dimension, Error, Fact, GroupKey, Grouper, Measures, TotalsQuery};
 use primitives::clock::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -16,11 +16,11 @@ use std::time::Instant;
 
 const QUARTER_MS: u64 = 900_000;
 /// The quarters of a day, and the slot of the whole day's rollup.
-const QUARTERS: u64 = 96;
+const QUARTERS_PER_DAY: u64 = 96;
 
 /// The combinations of dimensions that have rollups. A rollup of all dimensions would be about as large as the rows.
 /// This list is part of the stored format.
-const CUBES: [&[Dimension]; 3] = [
+const ROLLUP_CUBES: [&[Dimension]; 3] = [
     &[Dimension::Vendor, Dimension::EgressTrunk, Dimension::Currency],
     &[Dimension::Payer, Dimension::IngressTrunk, Dimension::Currency],
     &[Dimension::Destination, Dimension::Currency],
@@ -30,7 +30,7 @@ fn rollup_key(cube: usize, slot: u64) -> Vec<u8> {
     key(b'r', (cube as u64) << 8 | slot)
 }
 
-fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(Key, Measures)>> {
+fn read(day: &Day<'_>, cube: usize, slot: u64) -> Result<Vec<(GroupKey, Measures)>> {
     day.get(&rollup_key(cube, slot))?.map_or(Ok(Vec::new()), |bytes| cube::decode(&bytes))
 }
 
@@ -43,16 +43,16 @@ pub(crate) fn add(day: &Day<'_>, rows: &[(u16, Cdr)], batch: &mut Batch) -> Resu
             Fact::of(row).into_iter().map(move |fact| (quarter, fact))
         })
         .collect();
-    for (cube, dimensions) in CUBES.into_iter().enumerate() {
-        let mut slots: BTreeMap<u64, BTreeMap<Key, Measures>> = BTreeMap::new();
+    for (cube, dimensions) in ROLLUP_CUBES.into_iter().enumerate() {
+        let mut slots: BTreeMap<u64, BTreeMap<GroupKey, Measures>> = BTreeMap::new();
         for (quarter, fact) in &facts {
             *slots.entry(*quarter).or_default().entry(fact.key.project(dimensions)).or_default() += fact.measures;
         }
-        let mut whole: BTreeMap<Key, Measures> = BTreeMap::new();
+        let mut whole: BTreeMap<GroupKey, Measures> = BTreeMap::new();
         for (key, measures) in slots.values().flatten() {
             *whole.entry(key.clone()).or_default() += *measures;
         }
-        for (slot, mut sums) in slots.into_iter().chain([(QUARTERS, whole)]) {
+        for (slot, mut sums) in slots.into_iter().chain([(QUARTERS_PER_DAY, whole)]) {
             for (key, measures) in read(day, cube, slot)? {
                 *sums.entry(key).or_default() += measures;
             }
@@ -72,17 +72,17 @@ fn is_whole(span: &Range<Wall>, query: &TotalsQuery, grouper: &Grouper<'_>) -> b
 /// Adds one day to the totals of a query.
 pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>, deadline: Instant) -> Result<()> {
     day.tail(|row| add_row(grouper, &row))?;
-    let (cube, is_whole_day) = (cube::find(&CUBES, query), is_whole(&day.span, query, grouper));
+    let (cube, is_whole_day) = (cube::find(&ROLLUP_CUBES, query), is_whole(&day.span, query, grouper));
     let mut try_rollup = |slot: u64, span: Range<Wall>| -> Result<bool> {
         let Some(cube) = cube.filter(|_| is_whole(&span, query, grouper)) else { return Ok(false) };
         read(day, cube, slot)?.iter().try_for_each(|(key, measures)| grouper.add(span.start, key, *measures))?;
         Ok(true)
     };
-    if try_rollup(QUARTERS, day.span.clone())? {
+    if try_rollup(QUARTERS_PER_DAY, day.span.clone())? {
         return Ok(());
     }
     let mut uncovered = BTreeSet::new();
-    for quarter in 0..QUARTERS {
+    for quarter in 0..QUARTERS_PER_DAY {
         let start = day.span.start.0 + quarter * QUARTER_MS;
         let span = Wall(start)..Wall(start + QUARTER_MS);
         if span.start < query.until && query.since < span.end && !try_rollup(quarter, span)? {
@@ -105,9 +105,9 @@ fn sum_rows(
     grouper: &mut Grouper<'_>,
     deadline: Instant,
 ) -> Result<()> {
-    let names = query.only.iter().filter_map(|(dimension, value)| Name::of_fact(*dimension, value));
-    let terms: Vec<_> = names.clone().filter_map(Name::term).collect();
-    let needed: Vec<_> = names.map(Name::needed).collect();
+    let names = query.only.iter().filter_map(|(dimension, value)| ExactValue::of_fact(*dimension, value));
+    let terms: Vec<_> = names.clone().filter_map(ExactValue::term).collect();
+    let needed: Vec<_> = names.map(ExactValue::needed).collect();
     for (segment, blocks) in day.candidates(&terms)? {
         if quarters.range(segment.earliest.0 / QUARTER_MS..=segment.latest.0 / QUARTER_MS).next().is_none() {
             continue;

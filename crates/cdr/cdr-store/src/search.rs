@@ -3,7 +3,7 @@
 use crate::day::{Day, Segment};
 use crate::error::Result;
 use crate::privacy::Erasures;
-use crate::term::{Name, Term};
+use crate::term::{ExactValue, Term};
 use cdr::{Cdr, Order, Page, Position, Search};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -52,7 +52,7 @@ impl<'s> Finder<'s> {
         if self.search.order == Order::Newest {
             segments.reverse();
         }
-        let needed: Vec<_> = Name::of_filter(&self.search.filter).map(Name::needed).collect();
+        let needed: Vec<_> = ExactValue::of_filter(&self.search.filter).map(ExactValue::needed).collect();
         for (segment, blocks) in segments {
             let start = self.start(&segment);
             if self.is_full() && self.found.keys().all(|position| self.precedes(position, &start)) {

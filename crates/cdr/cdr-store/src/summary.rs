@@ -7,18 +7,18 @@ use crate::day::{Day, key};
 use crate::engine::{Batch, Change};
 use crate::error::Result;
 use crate::{cube, term};
-use cdr::{Dimension, Group, Grouper, Key, Measures, TotalsQuery};
+use cdr::{Dimension, Group, GroupKey, Grouper, Measures, TotalsQuery};
 
 /// The combinations of dimensions that have summaries, each with its account first. Part of the stored format.
-const CUBES: [&[Dimension]; 2] = [
+const SUMMARY_CUBES: [&[Dimension]; 2] = [
     &[Dimension::Vendor, Dimension::EgressTrunk, Dimension::Destination, Dimension::Currency],
     &[Dimension::Payer, Dimension::IngressTrunk, Dimension::Destination, Dimension::Currency],
 ];
 /// A summary is stored in this many parts, so that a query for one account reads only one.
-const PARTS: u8 = 32;
+const SUMMARY_PARTS: u8 = 32;
 
 fn part_of(account: &str) -> u8 {
-    term::hash(0, account)[0] % PARTS
+    term::hash(0, account)[0] % SUMMARY_PARTS
 }
 
 fn part_key(cube: usize, part: u8) -> Vec<u8> {
@@ -28,7 +28,7 @@ fn part_key(cube: usize, part: u8) -> Vec<u8> {
 /// Computes the summaries of a day's segments. One with more than [`Grouper::MAX_GROUPS`] groups is left out.
 pub(crate) fn write(day: &Day<'_>, batch: &mut Batch) -> Result<()> {
     let (since, until) = (day.span.start, day.span.end);
-    let queries = CUBES.map(|cube| TotalsQuery { since, until, by: cube.to_vec(), ..TotalsQuery::default() });
+    let queries = SUMMARY_CUBES.map(|cube| TotalsQuery { since, until, by: cube.to_vec(), ..TotalsQuery::default() });
     let mut groupers = queries.each_ref().map(|query| Grouper::new(query).ok());
     for block in day.candidates(&[])?.into_iter().flat_map(|(_, blocks)| blocks) {
         for fact in day.block(block)?.iter().flat_map(|(_, row)| cdr::Fact::of(row)) {
@@ -39,12 +39,12 @@ pub(crate) fn write(day: &Day<'_>, batch: &mut Batch) -> Result<()> {
     }
     for (cube, grouper) in groupers.into_iter().enumerate() {
         let Some(grouper) = grouper else {
-            batch.extend((0..PARTS).map(|part| Change::Delete(part_key(cube, part))));
+            batch.extend((0..SUMMARY_PARTS).map(|part| Change::Delete(part_key(cube, part))));
             continue;
         };
-        let mut parts = vec![Vec::<(Key, Measures)>::new(); PARTS.into()];
+        let mut parts = vec![Vec::<(GroupKey, Measures)>::new(); SUMMARY_PARTS.into()];
         for Group { key, measures, .. } in grouper.finish().groups {
-            parts[usize::from(part_of(key.get(CUBES[cube][0])))].push((key, measures));
+            parts[usize::from(part_of(key.get(SUMMARY_CUBES[cube][0])))].push((key, measures));
         }
         for (part, sums) in (0..).zip(parts) {
             batch.push(Change::Put(part_key(cube, part), cube::encode(sums)?));
@@ -56,9 +56,10 @@ pub(crate) fn write(day: &Day<'_>, batch: &mut Batch) -> Result<()> {
 /// Adds a day's summary to a query that needs the whole day. Returns how many segments it covers: none if no summary
 /// has the query's dimensions.
 pub(crate) fn sum(day: &Day<'_>, query: &TotalsQuery, grouper: &mut Grouper<'_>) -> Result<u32> {
-    let Some(cube) = cube::find(&CUBES, query).filter(|_| day.state.summarised > 0) else { return Ok(0) };
-    let wanted = query.only.iter().find(|(dimension, _)| *dimension == CUBES[cube][0]).map(|(_, name)| part_of(name));
-    for part in wanted.map_or(0..PARTS, |part| part..part + 1) {
+    let Some(cube) = cube::find(&SUMMARY_CUBES, query).filter(|_| day.state.summarised > 0) else { return Ok(0) };
+    let wanted =
+        query.only.iter().find(|(dimension, _)| *dimension == SUMMARY_CUBES[cube][0]).map(|(_, name)| part_of(name));
+    for part in wanted.map_or(0..SUMMARY_PARTS, |part| part..part + 1) {
         // A summary has all of its parts or none.
         let Some(bytes) = day.get(&part_key(cube, part))? else { return Ok(0) };
         cube::decode(&bytes)?.iter().try_for_each(|(key, measures)| grouper.add(day.span.start, key, *measures))?;

@@ -1,8 +1,8 @@
 //! Index terms: hashes of the values by which rows are found. The index only narrows a search to some blocks, and the
 //! filter then checks each of their rows, so a collision costs time but never changes a result.
 
-use crate::block::Needed;
-use cdr::{Cdr, Column, Dimension, Filter, NUMBERS, SUFFIX_DIGITS, digits};
+use crate::block::RequiredValue;
+use cdr::{Cdr, Column, Dimension, Filter, MIN_SUFFIX_DIGITS, NUMBER_COLUMNS, digits};
 use serde::{Deserialize, Serialize};
 use siphasher::sip128::SipHasher13;
 
@@ -27,7 +27,7 @@ impl Field {
     const fn columns(self) -> &'static [Column] {
         match self {
             Self::Number | Self::Prefix => &[],
-            Self::CallId => &cdr::CALL_IDS,
+            Self::CallId => &cdr::CALL_ID_COLUMNS,
             Self::Account => &[Column::IngressAccount, Column::EgressAccount, Column::Payer, Column::DidAccount],
             Self::Trunk => &[Column::IngressTrunk, Column::EgressTrunk],
             Self::User => &[Column::IngressUser, Column::EgressUser],
@@ -72,7 +72,7 @@ impl Term {
     /// The term of a number's last digits, which all the ways of writing the number share.
     pub(crate) fn number(number: &str) -> Option<Self> {
         let digits = digits(number);
-        let suffix = &digits[digits.len().saturating_sub(SUFFIX_DIGITS)..];
+        let suffix = &digits[digits.len().saturating_sub(MIN_SUFFIX_DIGITS)..];
         Self::new(Field::Number, if suffix.is_empty() { number } else { suffix })
     }
 
@@ -89,7 +89,7 @@ impl Term {
         for field in [Field::CallId, Field::Account, Field::Trunk, Field::User, Field::Destination, Field::SipCode] {
             terms.extend(field.columns().iter().filter_map(|column| Self::new(field, row.get(*column))));
         }
-        terms.extend(NUMBERS.iter().filter_map(|column| Self::number(row.get(*column))));
+        terms.extend(NUMBER_COLUMNS.iter().filter_map(|column| Self::number(row.get(*column))));
         terms.extend(row.charged_numbers().iter().filter_map(|number| Self::number(number)));
         terms.extend(Self::prefix(row.called_number()));
         for charge in row.other_charges() {
@@ -105,15 +105,15 @@ impl Term {
             filter.prefix.as_deref().and_then(Self::prefix),
             filter.sip_code.and_then(|code| Self::new(Field::SipCode, &code.to_string())),
         ];
-        Name::of_filter(filter).filter_map(Name::term).chain(others.into_iter().flatten()).collect()
+        ExactValue::of_filter(filter).filter_map(ExactValue::term).chain(others.into_iter().flatten()).collect()
     }
 }
 
 /// A value that a query asks for exactly. It selects blocks by the index, and then rows within them.
 #[derive(Clone, Copy)]
-pub(crate) struct Name<'v>(Field, &'v str);
+pub(crate) struct ExactValue<'v>(Field, &'v str);
 
-impl<'v> Name<'v> {
+impl<'v> ExactValue<'v> {
     /// Names that every row matching the filter has.
     pub(crate) fn of_filter(filter: &'v Filter) -> impl Iterator<Item = Self> {
         let values = [
@@ -145,7 +145,7 @@ impl<'v> Name<'v> {
         Term::new(self.0, self.1)
     }
 
-    pub(crate) const fn needed(self) -> Needed<'v> {
-        Needed { columns: self.0.columns(), value: self.1 }
+    pub(crate) const fn needed(self) -> RequiredValue<'v> {
+        RequiredValue { columns: self.0.columns(), value: self.1 }
     }
 }

@@ -8,7 +8,7 @@ use cdr::{Amount, Cdr, Column, Order, Page, Search};
 use primitives::clock::Wall;
 
 /// 2026-03-01T00:00:00Z.
-const START: u64 = 1_772_323_200_000;
+const START_MS: u64 = 1_772_323_200_000;
 
 fn time(millis: u64) -> String {
     format!("{:.3}", jiff::Timestamp::from_millisecond(millis.cast_signed()).unwrap())
@@ -79,15 +79,15 @@ fn row(index: u64, ended: u64) -> Cdr {
         }]);
         set(&[Column::OtherCharges], &charge.to_string());
     }
-    let mut cells = [""; cdr::COUNT];
+    let mut cells = [""; cdr::COLUMN_COUNT];
     values.iter().for_each(|(column, value)| cells[*column as usize] = value);
     Cdr::from_values(cells)
 }
 
-/// Rows spread over some hours from [`START`]. They arrive out of order, and several end in the same millisecond.
+/// Rows spread over some hours from [`START_MS`]. They arrive out of order, and several end in the same millisecond.
 fn rows(count: u64, hours: u64) -> Vec<Cdr> {
     let ended = |index: u64| {
-        START + (index * hours * 3_600_000 / count + primitives::splitmix::mix(index) % 600_000) / 5_000 * 5_000
+        START_MS + (index * hours * 3_600_000 / count + primitives::splitmix::mix(index) % 600_000) / 5_000 * 5_000
     };
     (0..count).map(|index| row(index, ended(index))).collect()
 }
@@ -111,5 +111,5 @@ fn everything() -> Search {
 }
 
 fn after_hours(hours: u64) -> Wall {
-    Wall(START + hours * 3_600_000)
+    Wall(START_MS + hours * 3_600_000)
 }

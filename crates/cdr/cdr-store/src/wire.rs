@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 /// Encoded rows.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Rows(#[serde(with = "proto::legacy::query::as_base64")] Bytes);
+pub(crate) struct EncodedRows(#[serde(with = "proto::legacy::query::as_base64")] Bytes);
 
-impl Rows {
+impl EncodedRows {
     pub(crate) fn new<'r>(rows: impl IntoIterator<Item = &'r Cdr>) -> Self {
         Self(block::pack(&Vec::from_iter(rows)).into())
     }
@@ -67,7 +67,7 @@ pub(crate) struct Status {
 
 /// The IDs of calls whose rows ended from `first` to `last`.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Calls {
+pub(crate) struct CallIds {
     pub(crate) ids: Vec<String>,
     pub(crate) first: Wall,
     pub(crate) last: Wall,
@@ -78,7 +78,7 @@ pub(crate) struct Calls {
 pub(crate) enum Request {
     Status,
     /// Store rows.
-    Append(Rows),
+    Append(EncodedRows),
     /// The next rows of a day, after the number in `rows`.
     Read(DayCopy),
     /// Whether the node has copied all these rows.
@@ -90,7 +90,7 @@ pub(crate) enum Request {
     Search(Box<Search>),
     Totals(TotalsQuery),
     CompleteUntil,
-    Calls(Calls),
+    Calls(CallIds),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -99,11 +99,11 @@ pub(crate) enum Reply {
     Status(Status),
     Done,
     /// Rows of a day, and the number after them.
-    Rows(Rows, u64),
+    Rows(EncodedRows, u64),
     HasCopied(bool),
     Copied(u64),
     Erasures(Vec<Erasure>),
-    Page(Rows, Option<Position>),
+    Page(EncodedRows, Option<Position>),
     Totals(Totals),
     CompleteUntil(Wall),
     /// The history is switched off on the node.
@@ -112,7 +112,7 @@ pub(crate) enum Reply {
     Unavailable(String),
 }
 
-proto::convert!(Calls, HistoryCalls);
+proto::convert!(CallIds, HistoryCalls);
 proto::convert!(DayCopy, DayCopy);
 proto::convert!(Tally, DayTally);
 proto::convert!(Status, HistoryStatus);
@@ -121,7 +121,7 @@ impl Convert<AccessHistoryRequest> for Request {
     fn into_wire(self) -> AccessHistoryRequest {
         let operation = match self {
             Self::Status => Operation::Status(Empty {}),
-            Self::Append(Rows(rows)) => Operation::Append(rows),
+            Self::Append(EncodedRows(rows)) => Operation::Append(rows),
             Self::Read(day) => Operation::Read(day.into_wire()),
             Self::HasCopied(days) => Operation::HasCopied(DayCopies { days: days.into_wire() }),
             Self::CountCopied(days) => Operation::CountCopied(DayCopies { days: days.into_wire() }),
@@ -138,7 +138,7 @@ impl Convert<AccessHistoryRequest> for Request {
     fn from_wire(wire: AccessHistoryRequest) -> Option<Self> {
         Some(match wire.operation? {
             Operation::Status(_) => Self::Status,
-            Operation::Append(rows) => Self::Append(Rows(rows)),
+            Operation::Append(rows) => Self::Append(EncodedRows(rows)),
             Operation::Read(day) => Self::Read(Convert::from_wire(day)?),
             Operation::HasCopied(DayCopies { days }) => Self::HasCopied(Convert::from_wire(days)?),
             Operation::CountCopied(DayCopies { days }) => Self::CountCopied(Convert::from_wire(days)?),
@@ -157,11 +157,11 @@ impl Convert<AccessHistoryReply> for Reply {
         let outcome = match self {
             Self::Status(status) => Outcome::Status(status.into_wire()),
             Self::Done => Outcome::Done(Empty {}),
-            Self::Rows(Rows(rows), next) => Outcome::Rows(DayRows { rows, next }),
+            Self::Rows(EncodedRows(rows), next) => Outcome::Rows(DayRows { rows, next }),
             Self::Copied(rows) => Outcome::Copied(rows),
             Self::HasCopied(has) => Outcome::HasCopied(has),
             Self::Erasures(erasures) => Outcome::Erasures(Erasures { erasures: erasures.into_wire() }),
-            Self::Page(Rows(rows), next) => Outcome::Page(CdrPage { rows, next: next.into_wire() }),
+            Self::Page(EncodedRows(rows), next) => Outcome::Page(CdrPage { rows, next: next.into_wire() }),
             Self::Totals(totals) => Outcome::Totals(totals.into_wire()),
             Self::CompleteUntil(Wall(ms)) => Outcome::CompleteUntil(ms),
             Self::Off => Outcome::Off(Empty {}),
@@ -175,11 +175,11 @@ impl Convert<AccessHistoryReply> for Reply {
         Some(match wire.outcome? {
             Outcome::Status(status) => Self::Status(Convert::from_wire(status)?),
             Outcome::Done(_) => Self::Done,
-            Outcome::Rows(DayRows { rows, next }) => Self::Rows(Rows(rows), next),
+            Outcome::Rows(DayRows { rows, next }) => Self::Rows(EncodedRows(rows), next),
             Outcome::Copied(rows) => Self::Copied(rows),
             Outcome::HasCopied(has) => Self::HasCopied(has),
             Outcome::Erasures(Erasures { erasures }) => Self::Erasures(Convert::from_wire(erasures)?),
-            Outcome::Page(CdrPage { rows, next }) => Self::Page(Rows(rows), Convert::from_wire(next)?),
+            Outcome::Page(CdrPage { rows, next }) => Self::Page(EncodedRows(rows), Convert::from_wire(next)?),
             Outcome::Totals(totals) => Self::Totals(Convert::from_wire(totals)?),
             Outcome::CompleteUntil(ms) => Self::CompleteUntil(Wall(ms)),
             Outcome::Off(_) => Self::Off,

@@ -6,7 +6,7 @@ use std::fmt;
 use std::ops::{Add, AddAssign, Sub};
 
 const DECIMALS: usize = 6;
-const UNIT: u64 = 1_000_000;
+const MICROS_PER_UNIT: u64 = 1_000_000;
 
 /// An amount in millionths of a currency unit, which is the precision of a CDR. Arithmetic saturates.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
@@ -16,15 +16,16 @@ impl Amount {
     /// Rounds a decimal number to six places, halves away from zero.
     #[must_use]
     pub fn of(value: Decimal) -> Self {
-        let millionths =
-            value.saturating_mul(UNIT.into()).round_dp_with_strategy(0, RoundingStrategy::MidpointAwayFromZero);
+        let millionths = value
+            .saturating_mul(MICROS_PER_UNIT.into())
+            .round_dp_with_strategy(0, RoundingStrategy::MidpointAwayFromZero);
         Self(millionths.try_into().unwrap_or(if value.is_sign_negative() { i64::MIN } else { i64::MAX }))
     }
 
     /// The amount in currency units.
     #[must_use]
     pub fn to_decimal(self) -> Decimal {
-        Decimal::new(self.0, rating::PLACES)
+        Decimal::new(self.0, rating::AMOUNT_DECIMALS)
     }
 
     /// Parses a decimal number with at most six decimal places.
@@ -45,7 +46,7 @@ impl Amount {
 impl fmt::Display for Amount {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (sign, size) = (if self.0 < 0 { "-" } else { "" }, self.0.unsigned_abs());
-        write!(f, "{sign}{}.{:06}", size / UNIT, size % UNIT)
+        write!(f, "{sign}{}.{:06}", size / MICROS_PER_UNIT, size % MICROS_PER_UNIT)
     }
 }
 

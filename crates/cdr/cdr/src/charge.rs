@@ -3,7 +3,7 @@
 use crate::amount::Amount;
 use crate::column::Column;
 use crate::row::Cdr;
-use rating::Role;
+use rating::ChargeRole;
 use rust_decimal::Decimal;
 use schema::{Currency, Jurisdiction};
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Charge {
     /// Why the account pays or is paid.
-    pub role: Role,
+    pub role: ChargeRole,
     /// The account; empty for a vendor's trunk without one.
     pub account: String,
     /// The number that the account called, forwarded to, was called on or delivered.
@@ -137,7 +137,7 @@ impl Charge {
 /// An element of `other_charges`.
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Element {
+struct OtherCharge {
     role: String,
     account: String,
     number: String,
@@ -153,11 +153,11 @@ struct Element {
     terms: Option<Terms>,
 }
 
-impl Element {
+impl OtherCharge {
     fn charge(self) -> Option<Charge> {
         let Self { account, number, deck, prefix, destination, billed_seconds, currency, terms, .. } = self;
         Some(Charge {
-            role: Role::named(&self.role)?,
+            role: ChargeRole::named(&self.role)?,
             account,
             number,
             deck,
@@ -185,18 +185,18 @@ impl Cdr {
     #[must_use]
     pub fn sell_charge(&self) -> Option<Charge> {
         match self.get(Column::PayerRole) {
-            "forwarder" => self.main_charge(Role::Forwarder, self.customer(), Column::CalledE164),
-            _ => self.main_charge(Role::Caller, self.customer(), Column::CalledIn),
+            "forwarder" => self.main_charge(ChargeRole::Forwarder, self.customer(), Column::CalledE164),
+            _ => self.main_charge(ChargeRole::Caller, self.customer(), Column::CalledIn),
         }
     }
 
     /// The charge in the buy columns.
     #[must_use]
     pub fn buy_charge(&self) -> Option<Charge> {
-        self.main_charge(Role::Vendor, self.get(Column::EgressAccount), Column::CalledOut)
+        self.main_charge(ChargeRole::Vendor, self.get(Column::EgressAccount), Column::CalledOut)
     }
 
-    fn main_charge(&self, role: Role, account: &str, number: Column) -> Option<Charge> {
+    fn main_charge(&self, role: ChargeRole, account: &str, number: Column) -> Option<Charge> {
         use Column as C;
         let side = |sell, buy| self.get(if role.pays() { sell } else { buy });
         let (amount, deck) = (Amount::parse(side(C::SellAmount, C::BuyAmount))?, side(C::SellDeck, C::BuyDeck));
@@ -228,7 +228,11 @@ impl Cdr {
         if text.is_empty() {
             return Vec::new();
         }
-        serde_json::from_str::<Vec<Element>>(text).unwrap_or_default().into_iter().filter_map(Element::charge).collect()
+        serde_json::from_str::<Vec<OtherCharge>>(text)
+            .unwrap_or_default()
+            .into_iter()
+            .filter_map(OtherCharge::charge)
+            .collect()
     }
 
     /// All charges of the row.
@@ -247,7 +251,7 @@ impl Cdr {
             && !matches!(self.get(Column::Reason), "answered too late" | "answer not used")
     }
 
-    /// The subscribers' numbers that the charges name besides those in [`NUMBERS`](crate::NUMBERS).
+    /// The subscribers' numbers that the charges name besides those in [`NUMBERS`](crate::NUMBER_COLUMNS).
     #[must_use]
     pub fn charged_numbers(&self) -> Vec<String> {
         let sold = self.get(Column::SellTerms).contains("rated_caller").then(|| self.sell_charge()).flatten();

@@ -2,7 +2,7 @@
 
 /// The type of a column's values. Any value may also be empty, which means unknown.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum ColumnKind {
     /// Free text, escaped as in the CSV files.
     Text,
     /// A non-negative integer.
@@ -26,26 +26,26 @@ macro_rules! columns {
         }
 
         /// The number of columns.
-        pub const COUNT: usize = [$($name),*].len();
+        pub const COLUMN_COUNT: usize = [$($name),*].len();
         /// The names of all columns, in the order of the CSV files.
-        pub const COLUMNS: [&str; COUNT] = [$($name),*];
+        pub const COLUMNS: [&str; COLUMN_COUNT] = [$($name),*];
 
         impl Column {
             /// All columns, in the order of the CSV files.
-            pub const ALL: [Self; COUNT] = [$(Self::$variant),*];
+            pub const ALL: [Self; COLUMN_COUNT] = [$(Self::$variant),*];
 
             /// The column's description in Markdown, with links relative to `docs/reference/records.md`.
             #[must_use]
             pub fn meaning(self) -> &'static str {
-                const COMMENTS: [&str; COUNT] = [$(concat!($($doc),+)),*];
+                const COMMENTS: [&str; COLUMN_COUNT] = [$(concat!($($doc),+)),*];
                 COMMENTS[self as usize].trim_matches([' ', '.'])
             }
 
             /// The type of the column's values.
             #[must_use]
-            pub const fn kind(self) -> Kind {
+            pub const fn kind(self) -> ColumnKind {
                 match self {
-                    $(Self::$variant => Kind::$kind,)*
+                    $(Self::$variant => ColumnKind::$kind,)*
                 }
             }
         }

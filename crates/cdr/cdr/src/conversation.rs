@@ -1,6 +1,6 @@
 //! Calls that an attended transfer or a Join has linked. The recording of each can have the parties of all.
 
-use crate::{Cdr, Column, ERASED, Error, Filter, Store, scan};
+use crate::{Cdr, Column, ERASED_PLACEHOLDER, Error, Filter, Store, scan};
 use primitives::clock::Wall;
 use std::collections::BTreeSet;
 
@@ -41,19 +41,24 @@ impl Conversation {
 /// The store cannot be searched.
 pub fn erased_recordings(store: &dyn Store, since: Wall) -> Result<BTreeSet<String>, Error> {
     let (mut calls, mut followed) = (BTreeSet::new(), BTreeSet::new());
-    scan::<Error>(store, Filter { number: Some(ERASED.to_owned()), since: Some(since), ..Filter::default() }, |row| {
-        let call = row.get(Column::CallId);
-        // Only the final row has all links.
-        let may_be_linked = links(row).next().is_some() || (!row.is_final() && !row.get(Column::Answered).is_empty());
-        if row.has_erased_party() && !followed.contains(call) {
-            if may_be_linked {
-                followed.extend(Conversation::of(store, call)?.calls);
-            } else if !row.get(Column::Recording).is_empty() {
-                calls.insert(call.to_owned());
+    scan::<Error>(
+        store,
+        Filter { number: Some(ERASED_PLACEHOLDER.to_owned()), since: Some(since), ..Filter::default() },
+        |row| {
+            let call = row.get(Column::CallId);
+            // Only the final row has all links.
+            let may_be_linked =
+                links(row).next().is_some() || (!row.is_final() && !row.get(Column::Answered).is_empty());
+            if row.has_erased_party() && !followed.contains(call) {
+                if may_be_linked {
+                    followed.extend(Conversation::of(store, call)?.calls);
+                } else if !row.get(Column::Recording).is_empty() {
+                    calls.insert(call.to_owned());
+                }
             }
-        }
-        Ok(())
-    })?;
+            Ok(())
+        },
+    )?;
     calls.append(&mut followed);
     Ok(calls)
 }
@@ -74,7 +79,7 @@ mod tests {
         let row = |call: &str, links: &str, more: &[(Column, &str)]| {
             Cdr::default().with(&[(Column::Id, call), (Column::CallId, call), (Column::LinkedCalls, links)]).with(more)
         };
-        let erased = (Column::CallerIn, ERASED);
+        let erased = (Column::CallerIn, ERASED_PLACEHOLDER);
         let rows = [
             row("a", "b", &[erased]),
             row("b", "a c live", &[]),

@@ -4,7 +4,7 @@ use crate::amount::Amount;
 use crate::charge::Charge;
 use crate::column::Column;
 use crate::row::Cdr;
-use rating::Role;
+use rating::ChargeRole;
 use serde::{Deserialize, Serialize};
 use std::cmp::Ordering;
 use std::ops::AddAssign;
@@ -19,7 +19,7 @@ const NETWORK_REFUSALS: [u64; 4] = [401, 402, 403, 407];
 
 /// The values by which facts are filtered and grouped. An unknown or ungrouped value is empty.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
-pub struct Key {
+pub struct GroupKey {
     /// The paying account.
     pub payer: String,
     /// The ingress trunk.
@@ -35,7 +35,7 @@ pub struct Key {
 }
 
 /// By field. Most are empty, and a vectorised `memcmp` is very slow on the dangling pointer of an empty string.
-impl Ord for Key {
+impl Ord for GroupKey {
     fn cmp(&self, other: &Self) -> Ordering {
         let [ours, theirs] = [self, other].map(|key| {
             [&key.payer, &key.ingress_trunk, &key.vendor, &key.egress_trunk, &key.destination, &key.currency]
@@ -46,7 +46,7 @@ impl Ord for Key {
     }
 }
 
-impl PartialOrd for Key {
+impl PartialOrd for GroupKey {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
@@ -121,7 +121,7 @@ impl Measures {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Fact {
     /// The group that it belongs to.
-    pub key: Key,
+    pub key: GroupKey,
     /// What it adds.
     pub measures: Measures,
 }
@@ -133,7 +133,7 @@ impl Fact {
     pub fn of(row: &Cdr) -> Vec<Self> {
         let text = |column| row.get(column).to_owned();
         let (sell, profit) = (row.sell_charge(), row.amount(Column::Profit));
-        let key = Key {
+        let key = GroupKey {
             payer: row.customer().to_owned(),
             ingress_trunk: text(Column::IngressTrunk),
             vendor: text(Column::EgressAccount),
@@ -154,16 +154,19 @@ impl Fact {
             if currency == key.currency {
                 facts[0].measures += measures;
             } else {
-                facts.push(Self { key: Key { currency: currency.to_owned(), ..key.clone() }, measures });
+                facts.push(Self { key: GroupKey { currency: currency.to_owned(), ..key.clone() }, measures });
             }
         }
         let others = row.other_charges();
         // The cost of inbound minutes is set against the revenue from the account that was called.
         let called =
-            others.iter().find(|charge| charge.role == Role::Called).map_or(&key.payer, |charge| &charge.account);
+            others.iter().find(|charge| charge.role == ChargeRole::Called).map_or(&key.payer, |charge| &charge.account);
         for charge in &others {
-            let mut key =
-                Key { destination: charge.destination.clone(), currency: charge.posted().1.to_owned(), ..key.clone() };
+            let mut key = GroupKey {
+                destination: charge.destination.clone(),
+                currency: charge.posted().1.to_owned(),
+                ..key.clone()
+            };
             if charge.pays() {
                 key.payer.clone_from(&charge.account);
             } else {

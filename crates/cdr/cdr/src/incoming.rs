@@ -3,11 +3,11 @@
 use crate::{Cdr, Column};
 
 /// The reasons of rows that only carry a charge, and connected nobody.
-const CHARGE_ONLY: [&str; 3] = ["answered too late", "answer not used", "waiting for transfer"];
+const CHARGE_ONLY_REASONS: [&str; 3] = ["answered too late", "answer not used", "waiting for transfer"];
 
 /// A call to one of an account's DIDs from outside the account.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Incoming<'r> {
+pub struct IncomingCall<'r> {
     /// The DID, as +E.164.
     pub did: &'r str,
     /// No phone, trunk, forwarding target, stream or room answered. A menu, queue, mailbox or announcement may have.
@@ -32,11 +32,11 @@ impl Cdr {
     /// The incoming call of `account` that this row stands for. Of a call's rows, that is the one in which a party
     /// answered, or else the final one.
     #[must_use]
-    pub fn incoming(&self, account: &str) -> Option<Incoming<'_>> {
+    pub fn incoming(&self, account: &str) -> Option<IncomingCall<'_>> {
         let did = self.incoming_did(account).filter(|_| !self.is_charge_only())?;
         let is_taken = self.is_answered()
             && self.service().is_none_or(|kind| matches!(kind, "stream" | "room") && self.is_final());
-        (is_taken || self.is_final()).then_some(Incoming { did, is_missed: !is_taken })
+        (is_taken || self.is_final()).then_some(IncomingCall { did, is_missed: !is_taken })
     }
 
     /// The kind of destination, such as `menu`, if Tandem itself was the called party.
@@ -51,6 +51,6 @@ impl Cdr {
     /// Whether the row only carries a charge, and is no leg of its call.
     #[must_use]
     pub fn is_charge_only(&self) -> bool {
-        CHARGE_ONLY.contains(&self.get(Column::Reason))
+        CHARGE_ONLY_REASONS.contains(&self.get(Column::Reason))
     }
 }

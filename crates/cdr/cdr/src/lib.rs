@@ -20,14 +20,16 @@ mod wire;
 pub use amount::Amount;
 pub use audio::{AudioLeg, AudioLegs};
 pub use charge::{Charge, Conversion, Terms};
-pub use column::{COLUMNS, COUNT, Column, Kind};
+pub use column::{COLUMN_COUNT, COLUMNS, Column, ColumnKind};
 pub use conversation::{Conversation, erased_recordings};
 pub use error::Error;
-pub use facts::{Fact, Key, Measures};
-pub use incoming::Incoming;
+pub use facts::{Fact, GroupKey, Measures};
+pub use incoming::IncomingCall;
 pub use merge::{UNDECIDED_EXTENSION, merge, rank};
-pub use privacy::{ERASED, digits_to_erase};
+pub use privacy::{ERASED_PLACEHOLDER, digits_to_erase};
 pub use row::Cdr;
-pub use search::{CALL_IDS, Filter, NUMBERS, Order, Outcome, Page, Position, SUFFIX_DIGITS, Search, digits};
-pub use store::{CallIndex, MemoryStore, Rejected, Sink, Store, scan};
+pub use search::{
+    CALL_ID_COLUMNS, Filter, MIN_SUFFIX_DIGITS, NUMBER_COLUMNS, Order, Outcome, Page, Position, Search, digits,
+};
+pub use store::{CallIndex, MemoryStore, RejectedRow, Sink, Store, scan};
 pub use totals::{Dimension, Group, Grouper, Period, Totals, TotalsQuery};

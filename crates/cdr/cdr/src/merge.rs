@@ -12,7 +12,7 @@ pub const UNDECIDED_EXTENSION: &str = "undecided";
 /// Two nodes see the same hangup at slightly different times. A difference up to this is not corrected.
 const TOLERANCE_MS: u64 = 1_000;
 /// The columns that make a row an attempt or a call. They are empty in a correction.
-const TRAFFIC: [Column; 14] = [
+const TRAFFIC_COLUMNS: [Column; 14] = [
     Column::Ringing,
     Column::Answered,
     Column::PddMs,
@@ -29,13 +29,13 @@ const TRAFFIC: [Column; 14] = [
     Column::Recording,
 ];
 /// The amount, billed seconds and terms of the sell charge.
-const SELL: [Column; 3] = [Column::SellAmount, Column::BilledSeconds, Column::SellTerms];
+const SELL_COLUMNS: [Column; 3] = [Column::SellAmount, Column::BilledSeconds, Column::SellTerms];
 /// The same for the buy charge.
-const BUY: [Column; 3] = [Column::BuyAmount, Column::BuyBilledSeconds, Column::BuyTerms];
+const BUY_COLUMNS: [Column; 3] = [Column::BuyAmount, Column::BuyBilledSeconds, Column::BuyTerms];
 
 /// How a row's node knew the end of its leg.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Evidence {
+enum EndEvidence {
     /// It saw a party hang up.
     Hangup,
     /// It ended the call itself. That proves nothing if the parties had moved to another node.
@@ -45,12 +45,12 @@ enum Evidence {
     None,
 }
 
-fn evidence(row: &Cdr) -> Evidence {
+fn evidence(row: &Cdr) -> EndEvidence {
     match row.get(Column::Reason) {
-        "ended_while_down" | "no media" | "process_died" => Evidence::LowerBound,
-        "ended elsewhere" => Evidence::None,
-        _ if row.get(Column::EndedBy) == "switch" => Evidence::Decision,
-        _ => Evidence::Hangup,
+        "ended_while_down" | "no media" | "process_died" => EndEvidence::LowerBound,
+        "ended elsewhere" => EndEvidence::None,
+        _ if row.get(Column::EndedBy) == "switch" => EndEvidence::Decision,
+        _ => EndEvidence::Hangup,
     }
 }
 
@@ -65,11 +65,11 @@ fn duration_ms(row: &Cdr) -> u64 {
 /// How true an observation is; never 0. Merging the highest first makes it the final row, and spares corrections.
 #[must_use]
 pub fn rank(row: &Cdr) -> u64 {
-    let proved_ms = if evidence(row) == Evidence::None { 0 } else { duration_ms(row) };
+    let proved_ms = if evidence(row) == EndEvidence::None { 0 } else { duration_ms(row) };
     let fields_and_bits = [
         (row.is_answered().into(), 1),
         (number(row, Column::Attempt), 8),
-        ((evidence(row) == Evidence::Hangup).into(), 1),
+        ((evidence(row) == EndEvidence::Hangup).into(), 1),
         (proved_ms, 40),
         (number(row, Column::Takeovers), 8),
     ];
@@ -108,12 +108,12 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
         return Some(further_leg(known, observed));
     };
     let part_ms = match evidence(observed) {
-        Evidence::Hangup | Evidence::LowerBound => duration_ms(observed),
+        EndEvidence::Hangup | EndEvidence::LowerBound => duration_ms(observed),
         // That node may have decided long after the other had taken the leg.
-        Evidence::Decision => {
+        EndEvidence::Decision => {
             duration_ms(observed).min(base.time(Column::Answered)?.0.saturating_sub(observed.time(Column::Answered)?.0))
         }
-        Evidence::None => 0,
+        EndEvidence::None => 0,
     };
     if of_leg().any(|row| shares(row, Column::Takeovers)) || part_ms <= TOLERANCE_MS {
         return None;
@@ -126,11 +126,11 @@ pub fn merge(known: &[Cdr], observed: &Cdr, lasting: impl Fn(u64) -> Option<Cdr>
 fn is_truer(observed: &Cdr, billed: &Cdr) -> bool {
     let is_shorter = duration_ms(observed) + TOLERANCE_MS < duration_ms(billed);
     let is_longer = duration_ms(observed) > duration_ms(billed) + TOLERANCE_MS;
-    let is_estimate = matches!(evidence(billed), Evidence::LowerBound | Evidence::None);
+    let is_estimate = matches!(evidence(billed), EndEvidence::LowerBound | EndEvidence::None);
     match evidence(observed) {
-        Evidence::Hangup => is_shorter || is_longer && is_estimate,
-        Evidence::LowerBound => is_longer && is_estimate,
-        Evidence::Decision | Evidence::None => false,
+        EndEvidence::Hangup => is_shorter || is_longer && is_estimate,
+        EndEvidence::LowerBound => is_longer && is_estimate,
+        EndEvidence::Decision | EndEvidence::None => false,
     }
 }
 
@@ -159,7 +159,7 @@ fn further_leg(known: &[Cdr], observed: &Cdr) -> Cdr {
     let mut changes = Vec::new();
     if known.iter().any(Cdr::is_final) {
         changes.push((Column::Final, "false"));
-        if !observed.is_answered() && evidence(observed) == Evidence::LowerBound {
+        if !observed.is_answered() && evidence(observed) == EndEvidence::LowerBound {
             changes.extend([
                 (Column::SipCode, "487"),
                 (Column::Q850, "16"),
@@ -191,10 +191,12 @@ fn correction(known: &[Cdr], base: &Cdr, truth: &Cdr) -> Cdr {
         (Column::CorrectedDurationMs, true_ms.to_string()),
         (Column::DurationMs, true_ms.saturating_sub(billed_ms).to_string()),
     ];
-    changes.extend(TRAFFIC.map(|column| (column, String::new())));
+    changes.extend(TRAFFIC_COLUMNS.map(|column| (column, String::new())));
     let observed = [Column::Node, Column::Site, Column::Ended, Column::EndedBy, Column::Reason, Column::Takeovers];
     changes.extend(observed.map(|column| (column, truth.get(column).to_owned())));
-    for (columns, charge) in [(SELL, difference(&Cdr::sell_charge)), (BUY, difference(&Cdr::buy_charge))] {
+    for (columns, charge) in
+        [(SELL_COLUMNS, difference(&Cdr::sell_charge)), (BUY_COLUMNS, difference(&Cdr::buy_charge))]
+    {
         let values =
             charge.map(|it| [it.amount.to_string(), it.billed_seconds.to_string(), json!(it.terms).to_string()]);
         changes.extend(columns.into_iter().zip(values.unwrap_or_default()));

@@ -7,22 +7,22 @@ use crate::search::digits;
 use serde_json::Value;
 
 /// How many characters at the end of a number are masked.
-const MASKED: usize = 4;
+const MASKED_CHARS: usize = 4;
 /// What replaces an erased number.
-pub const ERASED: &str = "erased";
+pub const ERASED_PLACEHOLDER: &str = "erased";
 /// The fewest digits of a number to erase. Shorter ones would match other subscribers.
-const ERASED_DIGITS: usize = 7;
+const MIN_ERASED_DIGITS: usize = 7;
 
-const CALLER: [Column; 3] = [Column::CallerIn, Column::CallerOut, Column::CallerShown];
-const CALLED: [Column; 5] = [Column::CalledIn, Column::CalledOut, Column::CalledE164, Column::Did, Column::Lrn];
+const CALLER_COLUMNS: [Column; 3] = [Column::CallerIn, Column::CallerOut, Column::CallerShown];
+const CALLED_COLUMNS: [Column; 5] = [Column::CalledIn, Column::CalledOut, Column::CalledE164, Column::Did, Column::Lrn];
 
 /// The [`digits`] of a number to erase.
 ///
 /// # Errors
 /// [`Error::Invalid`] if there are too few to identify one subscriber.
 pub fn digits_to_erase(number: &str) -> Result<String, Error> {
-    let too_short = || Error::Invalid(format!("a number to erase needs at least {ERASED_DIGITS} digits"));
-    Some(digits(number)).filter(|digits| digits.len() >= ERASED_DIGITS).ok_or_else(too_short)
+    let too_short = || Error::Invalid(format!("a number to erase needs at least {MIN_ERASED_DIGITS} digits"));
+    Some(digits(number)).filter(|digits| digits.len() >= MIN_ERASED_DIGITS).ok_or_else(too_short)
 }
 
 impl Cdr {
@@ -30,7 +30,7 @@ impl Cdr {
     #[must_use]
     pub fn has_erased_party(&self) -> bool {
         // A caller can call itself `erased`, but it cannot leave out the Call-ID.
-        self.get(Column::IngressCallId).is_empty() && self.erased(|number| number == ERASED).is_some()
+        self.get(Column::IngressCallId).is_empty() && self.erased(|number| number == ERASED_PLACEHOLDER).is_some()
     }
 
     /// A copy with `x` for the last characters of each number, and without users, names, addresses, SIP Call-IDs,
@@ -38,7 +38,7 @@ impl Cdr {
     #[must_use]
     pub fn masked(&self) -> Self {
         let hide = |number: &str| {
-            let length = if number == ERASED { 0 } else { number.chars().count().min(MASKED) };
+            let length = if number == ERASED_PLACEHOLDER { 0 } else { number.chars().count().min(MASKED_CHARS) };
             number.chars().take(number.chars().count() - length).chain(std::iter::repeat_n('x', length)).collect()
         };
         replace(self, true, true, |_| true, hide)
@@ -49,9 +49,9 @@ impl Cdr {
     pub fn erased(&self, is_erased: impl Fn(&str) -> bool) -> Option<Self> {
         let has = |columns: &[Column]| columns.iter().any(|column| is_erased(self.get(*column)));
         // Many subscribers share an LRN, so it identifies none of them.
-        let (caller, called) = (has(&CALLER), has(&CALLED[..4]));
+        let (caller, called) = (has(&CALLER_COLUMNS), has(&CALLED_COLUMNS[..4]));
         let is_found = caller || called || self.charged_numbers().iter().any(|number| is_erased(number));
-        is_found.then(|| replace(self, caller, called, &is_erased, |_| ERASED.to_owned()))
+        is_found.then(|| replace(self, caller, called, &is_erased, |_| ERASED_PLACEHOLDER.to_owned()))
     }
 }
 
@@ -69,7 +69,7 @@ fn replace(
     changes.extend([Column::IngressAddress, Column::EgressAddress].map(|column| (column, String::new())));
     // A recorded header may hold the number or name of either party, and a signature holds both numbers.
     changes.extend([Column::Headers, Column::Identity].map(|column| (column, String::new())));
-    let sides = [(caller, &CALLER[..], Column::IngressUser), (called, &CALLED[..], Column::EgressUser)];
+    let sides = [(caller, &CALLER_COLUMNS[..], Column::IngressUser), (called, &CALLED_COLUMNS[..], Column::EgressUser)];
     for (_, numbers, user) in sides.into_iter().filter(|(is_hidden, ..)| *is_hidden) {
         let known = numbers.iter().filter(|column| !row.get(**column).is_empty());
         changes.extend(known.map(|column| (*column, hide(row.get(*column)))));
@@ -119,7 +119,7 @@ mod tests {
 
     #[test]
     fn caller_named_erased_is_not_an_erased_party() {
-        let row = Cdr::default().with(&[(Column::CallerIn, ERASED), (Column::IngressCallId, "a@pbx")]);
+        let row = Cdr::default().with(&[(Column::CallerIn, ERASED_PLACEHOLDER), (Column::IngressCallId, "a@pbx")]);
         assert!(!row.has_erased_party());
     }
 

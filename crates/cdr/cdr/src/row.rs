@@ -1,7 +1,7 @@
 //! One CDR row.
 
 use crate::amount::Amount;
-use crate::column::{COUNT, Column};
+use crate::column::{COLUMN_COUNT, Column};
 use jiff::Timestamp;
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -9,7 +9,7 @@ use std::fmt;
 use std::sync::LazyLock;
 
 /// The columns in the order of a map's keys, which spares sorting or searching for each row.
-static BY_NAME: LazyLock<[Column; COUNT]> = LazyLock::new(|| {
+static COLUMNS_BY_NAME: LazyLock<[Column; COLUMN_COUNT]> = LazyLock::new(|| {
     let mut columns = Column::ALL;
     columns.sort_unstable_by_key(|column| column.name());
     columns
@@ -19,7 +19,7 @@ static BY_NAME: LazyLock<[Column; COUNT]> = LazyLock::new(|| {
 #[derive(Clone, PartialEq, Eq)]
 pub struct Cdr {
     text: String,
-    ends: [u32; COUNT],
+    ends: [u32; COLUMN_COUNT],
 }
 
 impl Cdr {
@@ -41,7 +41,7 @@ impl Cdr {
     #[must_use]
     pub fn from_joined(text: &[u8], offsets: impl IntoIterator<Item = usize>) -> Option<Self> {
         let text = std::str::from_utf8(text).ok()?;
-        let (mut ends, mut start) = ([u32::try_from(text.len()).ok()?; COUNT], 0);
+        let (mut ends, mut start) = ([u32::try_from(text.len()).ok()?; COLUMN_COUNT], 0);
         for (end, offset) in ends.iter_mut().zip(offsets) {
             text.get(start..offset)?;
             (*end, start) = (u32::try_from(offset).ok()?, offset);
@@ -52,7 +52,7 @@ impl Cdr {
     /// Builds a row from values by column name.
     #[must_use]
     pub fn from_map(values: &BTreeMap<String, String>) -> Self {
-        let (mut row, mut columns) = ([""; COUNT], BY_NAME.iter().peekable());
+        let (mut row, mut columns) = ([""; COLUMN_COUNT], COLUMNS_BY_NAME.iter().peekable());
         for (name, value) in values.iter().filter(|(_, value)| !value.is_empty()) {
             while columns.next_if(|column| column.name() < name.as_str()).is_some() {}
             if let Some(&column) = columns.next_if(|column| column.name() == name) {
@@ -65,7 +65,7 @@ impl Cdr {
     /// The values by column name.
     #[must_use]
     pub fn to_map(&self) -> BTreeMap<String, String> {
-        BY_NAME.iter().map(|&column| (column.name().to_owned(), self.get(column).to_owned())).collect()
+        COLUMNS_BY_NAME.iter().map(|&column| (column.name().to_owned(), self.get(column).to_owned())).collect()
     }
 
     /// A copy with some values replaced.
@@ -157,7 +157,7 @@ impl Cdr {
 
 impl Default for Cdr {
     fn default() -> Self {
-        Self { text: String::new(), ends: [0; COUNT] }
+        Self { text: String::new(), ends: [0; COLUMN_COUNT] }
     }
 }
 
@@ -185,7 +185,7 @@ mod tests {
     fn a_map_may_lack_columns_and_have_unknown_ones() {
         let row = Cdr::from_values(Column::ALL.map(Column::name));
         let mut map = row.to_map();
-        assert!(map.len() == COUNT && map.iter().all(|(name, value)| name == value));
+        assert!(map.len() == COLUMN_COUNT && map.iter().all(|(name, value)| name == value));
         map.extend(["a", "ended_later", "zz"].map(|name| (name.to_owned(), "x".to_owned())));
         map.remove("payer");
         assert_eq!(Cdr::from_map(&map), row.with(&[(Column::Payer, "")]));

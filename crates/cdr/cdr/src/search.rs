@@ -6,9 +6,9 @@ use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 
 /// The fewest digits for which a number also matches the end of a longer one. Users often omit the country code.
-pub const SUFFIX_DIGITS: usize = 6;
+pub const MIN_SUFFIX_DIGITS: usize = 6;
 /// The columns in which [`Filter::number`] is searched.
-pub const NUMBERS: [Column; 7] = [
+pub const NUMBER_COLUMNS: [Column; 7] = [
     Column::CallerIn,
     Column::CalledIn,
     Column::CallerOut,
@@ -18,7 +18,7 @@ pub const NUMBERS: [Column; 7] = [
     Column::CallerShown,
 ];
 /// The columns in which [`Filter::call_id`] is searched.
-pub const CALL_IDS: [Column; 4] = [Column::CallId, Column::IngressCallId, Column::EgressCallId, Column::Origid];
+pub const CALL_ID_COLUMNS: [Column; 4] = [Column::CallId, Column::IngressCallId, Column::EgressCallId, Column::Origid];
 
 /// Conditions on CDR rows, all of which must hold. An unset one matches every row.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -135,7 +135,7 @@ impl Filter {
             is(name, &[Column::Destination]) || row.other_charges().iter().any(|it| it.destination == name)
         };
         let has_number = |wanted: &str| {
-            NUMBERS.iter().any(|column| is_number(row.get(*column), wanted))
+            NUMBER_COLUMNS.iter().any(|column| is_number(row.get(*column), wanted))
                 || row.charged_numbers().iter().any(|number| is_number(number, wanted))
         };
         self.since.is_none_or(|since| row.ended() >= since)
@@ -152,7 +152,7 @@ impl Filter {
             && self.user.as_deref().is_none_or(|it| is(it, &[Column::IngressUser, Column::EgressUser]))
             && self.destination.as_deref().is_none_or(is_destination)
             && self.sip_code.is_none_or(|code| row.integer(Column::SipCode) == Some(code.into()))
-            && self.call_id.as_deref().is_none_or(|it| is(it, &CALL_IDS))
+            && self.call_id.as_deref().is_none_or(|it| is(it, &CALL_ID_COLUMNS))
             && self.attestation.as_deref().is_none_or(|it| is(it, &[Column::Attestation]))
             && self.outcome.is_none_or(|outcome| outcome.matches(row))
             && self.number.as_deref().is_none_or(has_number)
@@ -178,5 +178,5 @@ pub fn digits(number: &str) -> String {
 
 fn is_number(value: &str, wanted: &str) -> bool {
     let (have, want) = (digits(value), digits(wanted));
-    value == wanted || !want.is_empty() && (have == want || want.len() >= SUFFIX_DIGITS && have.ends_with(&want))
+    value == wanted || !want.is_empty() && (have == want || want.len() >= MIN_SUFFIX_DIGITS && have.ends_with(&want))
 }

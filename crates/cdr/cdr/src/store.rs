@@ -10,11 +10,11 @@ use primitives::clock::Wall;
 use std::collections::BTreeMap;
 
 /// The rows per request of a [`scan`]. The embedded store decodes a segment twice if a page ends within it.
-const SCAN_PAGE: usize = 10_000;
+const SCAN_PAGE_ROWS: usize = 10_000;
 
 /// A row that a sink will never accept.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Rejected {
+pub struct RejectedRow {
     /// The row's index in its batch.
     pub index: usize,
     /// The destination's reason.
@@ -28,7 +28,7 @@ pub trait Sink: Send {
     ///
     /// # Errors
     /// The batch may be stored in part, and must be written again.
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error>;
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<RejectedRow>, Error>;
 }
 
 /// The CDR history of a whole cluster, with each row once.
@@ -88,7 +88,7 @@ pub fn scan<E: From<Error>>(
     filter: Filter,
     mut visit: impl FnMut(&Cdr) -> Result<(), E>,
 ) -> Result<(), E> {
-    let mut search = Search { filter, order: Order::Oldest, after: None, limit: SCAN_PAGE };
+    let mut search = Search { filter, order: Order::Oldest, after: None, limit: SCAN_PAGE_ROWS };
     loop {
         let page = store.search(&search)?;
         page.rows.iter().try_for_each(&mut visit)?;
@@ -102,7 +102,7 @@ pub fn scan<E: From<Error>>(
 pub struct MemoryStore(BTreeMap<String, Cdr>);
 
 impl Sink for MemoryStore {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, Error> {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<RejectedRow>, Error> {
         for row in rows {
             self.0.entry(row.id().to_owned()).or_insert_with(|| row.clone());
         }

@@ -1,28 +1,28 @@
 //! Sums of [facts](crate::Fact) by group and period.
 
 use crate::error::Error;
-use crate::facts::{Key, Measures};
+use crate::facts::{GroupKey, Measures};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan};
 use primitives::clock::Wall;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// A field of [`Key`].
+/// A field of [`GroupKey`].
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Dimension {
-    /// [`Key::payer`].
+    /// [`GroupKey::payer`].
     Payer,
-    /// [`Key::ingress_trunk`].
+    /// [`GroupKey::ingress_trunk`].
     IngressTrunk,
-    /// [`Key::vendor`].
+    /// [`GroupKey::vendor`].
     Vendor,
-    /// [`Key::egress_trunk`].
+    /// [`GroupKey::egress_trunk`].
     EgressTrunk,
-    /// [`Key::destination`].
+    /// [`GroupKey::destination`].
     Destination,
-    /// [`Key::currency`]. Amounts are meaningful only if it is grouped or filtered by.
+    /// [`GroupKey::currency`]. Amounts are meaningful only if it is grouped or filtered by.
     Currency,
 }
 
@@ -75,7 +75,7 @@ pub struct Group {
     /// The start of the period, if the query has one.
     pub start: Option<Wall>,
     /// The values of the grouped dimensions.
-    pub key: Key,
+    pub key: GroupKey,
     /// The sums.
     pub measures: Measures,
 }
@@ -87,7 +87,7 @@ pub struct Totals {
     pub groups: Vec<Group>,
 }
 
-impl Key {
+impl GroupKey {
     /// The value of a dimension.
     #[must_use]
     pub fn get(&self, dimension: Dimension) -> &str {
@@ -120,7 +120,7 @@ impl Key {
 pub struct Grouper<'q> {
     query: &'q TotalsQuery,
     zone: TimeZone,
-    groups: BTreeMap<(Option<Wall>, Key), Measures>,
+    groups: BTreeMap<(Option<Wall>, GroupKey), Measures>,
 }
 
 impl<'q> Grouper<'q> {
@@ -142,7 +142,7 @@ impl<'q> Grouper<'q> {
     ///
     /// # Errors
     /// [`Error::Invalid`] if there would be more than [`Self::MAX_GROUPS`] groups.
-    pub fn add(&mut self, time: Wall, key: &Key, measures: Measures) -> Result<(), Error> {
+    pub fn add(&mut self, time: Wall, key: &GroupKey, measures: Measures) -> Result<(), Error> {
         let TotalsQuery { since, until, only, by, .. } = self.query;
         if (*since..*until).contains(&time) && only.iter().all(|(dimension, value)| key.get(*dimension) == value) {
             let start = self.period_start(time);

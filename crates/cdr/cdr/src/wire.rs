@@ -5,7 +5,7 @@
 
 proto::convert!(crate::Filter, CdrFilter);
 proto::convert!(crate::Group, TotalsGroup);
-proto::convert!(crate::Key, TotalsKey);
+proto::convert!(crate::GroupKey, TotalsKey);
 proto::convert!(crate::Measures, Measures);
 proto::convert!(crate::Position, CdrPosition);
 proto::convert!(crate::Search, CdrSearch);

@@ -6,7 +6,7 @@ use std::path::Path;
 use x509_parser::pem::Pem;
 
 /// A CA that can sign.
-pub struct Authority {
+pub struct SigningCa {
     /// All trusted CA certificates as PEM. There are two while the CA is being replaced.
     pub trusted: String,
     /// The certificate of the CA that signs, as DER.
@@ -14,7 +14,7 @@ pub struct Authority {
     key: KeyPair,
 }
 
-impl Authority {
+impl SigningCa {
     /// Creates a new CA.
     ///
     /// # Errors

@@ -7,7 +7,7 @@ mod authority;
 mod node_certificate;
 mod token;
 
-pub use authority::{Authority, generate_key};
+pub use authority::{SigningCa, generate_key};
 pub use node_certificate::NodeCertificate;
 pub use token::JoinToken;
 

@@ -1,6 +1,6 @@
 //! Issues and renews a node's own certificate.
 
-use crate::{Authority, Error, read_key};
+use crate::{Error, SigningCa, read_key};
 use mesh::certs::Subject;
 use primitives::clock::Wall;
 use std::fs;
@@ -10,13 +10,13 @@ use time::{Duration, OffsetDateTime};
 use x509_parser::pem::parse_x509_pem;
 
 /// A certificate is valid this long after and before it is issued, so that one from a wrong clock is still accepted.
-const VALID: Duration = Duration::days(365);
+const VALIDITY_PERIOD: Duration = Duration::days(365);
 
 /// The certificate that a node should have.
 #[derive(Clone, Debug)]
 pub struct NodeCertificate {
     /// Only `cert` is ever written.
-    pub files: mesh::Files,
+    pub files: mesh::TlsFiles,
     /// The CA's private key.
     pub ca_key: PathBuf,
     /// The names and addresses to certify.
@@ -30,10 +30,10 @@ impl NodeCertificate {
     /// # Errors
     /// A file is unusable. The certificate is then unchanged.
     pub fn renew(&self, now: Wall) -> Result<bool, Error> {
-        let (authority, key) = (Authority::load(&self.files.ca, &self.ca_key)?, read_key(&self.files.key)?);
+        let (authority, key) = (SigningCa::load(&self.files.ca, &self.ca_key)?, read_key(&self.files.key)?);
         let now = OffsetDateTime::UNIX_EPOCH + Duration::milliseconds(now.0.cast_signed());
-        let mut parameters = mesh::certs::parameters(&self.subject, now, VALID.whole_days())?;
-        parameters.not_before = now - VALID;
+        let mut parameters = mesh::certs::parameters(&self.subject, now, VALIDITY_PERIOD.whole_days())?;
+        parameters.not_before = now - VALIDITY_PERIOD;
         let (fresh, path) = (authority.sign(&parameters, &key)?, &self.files.cert);
         if is_equivalent(&fs::read(path).unwrap_or_default(), fresh.der()) == Some(true) {
             return Ok(false);
@@ -49,7 +49,7 @@ fn is_equivalent(stored_pem: &[u8], fresh_der: &[u8]) -> Option<bool> {
     let (stored, (_, fresh)) = (stored.parse_x509().ok()?, x509_parser::parse_x509_certificate(fresh_der).ok()?);
     let age = fresh.validity().not_after.timestamp() - stored.validity().not_after.timestamp();
     let is_alike = stored.public_key().raw == fresh.public_key().raw && stored.extensions() == fresh.extensions();
-    Some(is_alike && age.abs() < VALID.whole_seconds() / 2)
+    Some(is_alike && age.abs() < VALIDITY_PERIOD.whole_seconds() / 2)
 }
 
 fn replace(path: &Path, text: &str) -> io::Result<()> {
@@ -67,12 +67,12 @@ mod tests {
 
     fn issued(folder: &Path) -> NodeCertificate {
         let [ca, ca_key, key, cert] = ["ca.pem", "ca.key", "node.key", "data/node.pem"].map(|name| folder.join(name));
-        let authority = Authority::generate().unwrap();
+        let authority = SigningCa::generate().unwrap();
         fs::write(&ca, &authority.trusted).unwrap();
         fs::write(&ca_key, authority.key_pem()).unwrap();
         fs::write(&key, crate::generate_key().unwrap()).unwrap();
         let subject = Subject { name: "fra-1".to_owned(), hosts: vec!["192.0.2.11".to_owned()] };
-        let certificate = NodeCertificate { files: mesh::Files { ca, cert, key }, ca_key, subject };
+        let certificate = NodeCertificate { files: mesh::TlsFiles { ca, cert, key }, ca_key, subject };
         assert!(certificate.renew(day(0)).unwrap());
         certificate
     }
@@ -94,7 +94,7 @@ mod tests {
         assert!(renew().unwrap());
         fs::write(&files.key, crate::generate_key().unwrap()).unwrap();
         assert!(renew().unwrap());
-        let next = Authority::generate().unwrap();
+        let next = SigningCa::generate().unwrap();
         fs::write(&certificate.ca_key, next.key_pem()).unwrap();
         assert!(matches!(renew(), Err(Error::ForeignKey(_))));
         fs::write(&files.ca, fs::read_to_string(&files.ca).unwrap() + &next.trusted).unwrap();

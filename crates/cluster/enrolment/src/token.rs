@@ -2,7 +2,7 @@
 
 use crate::Error;
 use base64::prelude::{BASE64_STANDARD, BASE64_URL_SAFE_NO_PAD, Engine as _};
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use std::time::Duration;
 use ureq::config::Config;
 use ureq::http::Uri;
@@ -10,8 +10,8 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::NextTimeout;
 
 /// Identifies the format, also to secret scanners.
-const PREFIX: &str = "tandem_join1_";
-const TIMEOUT: Duration = Duration::from_secs(20);
+const TOKEN_PREFIX: &str = "tandem_join1_";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What a new host needs to find, verify and enter a cluster.
 #[derive(Clone, PartialEq, Eq)]
@@ -31,7 +31,7 @@ impl JoinToken {
     #[must_use]
     pub fn encode(&self) -> String {
         let fields = [self.node.as_bytes(), self.address.as_bytes(), self.secret.as_bytes(), &self.ca];
-        format!("{PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(fields.join(&b' ')))
+        format!("{TOKEN_PREFIX}{}", BASE64_URL_SAFE_NO_PAD.encode(fields.join(&b' ')))
     }
 
     /// Reads a token, ignoring the line breaks that a terminal or mail program has added.
@@ -43,7 +43,7 @@ impl JoinToken {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.strip_prefix(PREFIX)?).ok()?;
+        let bytes = BASE64_URL_SAFE_NO_PAD.decode(text.strip_prefix(TOKEN_PREFIX)?).ok()?;
         let mut fields = bytes.splitn(4, |byte| *byte == b' ');
         let mut word = || String::from_utf8(fields.next()?.to_vec()).ok();
         let (node, address, secret) = (word()?, word()?, word()?);
@@ -60,10 +60,10 @@ impl JoinToken {
     pub fn client(&self) -> Result<(ureq::Agent, String), Error> {
         let pem =
             format!("-----BEGIN CERTIFICATE-----\n{}\n-----END CERTIFICATE-----\n", BASE64_STANDARD.encode(&self.ca));
-        let ca = Authorities::from_pem(pem.as_bytes()).map_err(|_| Error::Token)?;
+        let ca = CaCertificates::from_pem(pem.as_bytes()).map_err(|_| Error::Token)?;
         let base = format!("https://{}", mesh::certs::dns_name(&self.node));
         let address = FixedAddress(format!("https://{}", self.address).parse().map_err(|_| Error::Token)?);
-        let config = net::http::config(TIMEOUT);
+        let config = net::http::config(REQUEST_TIMEOUT);
         Ok((net::http::client_with_resolver(config, Some(&ca), address), base))
     }
 }
@@ -84,7 +84,7 @@ mod tests {
 
     #[test]
     fn wrapped_token_is_read_and_any_truncated_one_is_refused() {
-        let ca = crate::Authority::generate().unwrap().certificate;
+        let ca = crate::SigningCa::generate().unwrap().certificate;
         let token = JoinToken { node: "fra-1".into(), address: "[2001:db8::1]:8060".into(), secret: "s".into(), ca };
         let text = token.encode();
         assert!(JoinToken::decode(&format!(" {}\r\n{}\n", &text[..80], &text[80..])).unwrap() == token);

@@ -18,7 +18,7 @@ const CA_DAYS: i64 = 3650;
 /// A node certificate's validity in days.
 const NODE_DAYS: i64 = 1825;
 /// Certificates are backdated by this many days, so that a node with a slow clock accepts them.
-const BACK_DAYS: i64 = 1;
+const BACKDATE_DAYS: i64 = 1;
 
 /// A node to make a certificate for.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -142,7 +142,7 @@ pub fn parameters(node: &Subject, now: OffsetDateTime, days: i64) -> Result<Cert
 }
 
 fn set_validity(parameters: &mut CertificateParams, now: OffsetDateTime, days: i64) {
-    parameters.not_before = now - Duration::days(BACK_DAYS);
+    parameters.not_before = now - Duration::days(BACKDATE_DAYS);
     parameters.not_after = now + Duration::days(days);
 }
 

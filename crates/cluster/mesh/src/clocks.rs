@@ -12,9 +12,9 @@ use std::time::Duration;
 
 /// If other nodes' clocks jump ahead by this many milliseconds, this machine must have been paused. The safety margin
 /// of a node's lease is shorter than this.
-const JUMP: i64 = 500;
+const CLOCK_JUMP_MS: i64 = 500;
 /// Jumps of several nodes' clocks within this time count as simultaneous.
-const TOGETHER: Duration = Duration::from_millis(1000);
+const JUMP_WINDOW: Duration = Duration::from_millis(1000);
 
 /// The wall-clock time, for comparison with other nodes.
 pub(crate) fn wall_ms() -> u64 {
@@ -23,7 +23,7 @@ pub(crate) fn wall_ms() -> u64 {
 
 /// The clock readings in another node's heartbeat response.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ClockReading {
     /// The other node's wall clock, in milliseconds since 1970.
     pub(crate) wall_ms: u64,
     /// The other node's monotonic clock, in microseconds since an arbitrary origin; 0 from releases that do not send
@@ -35,16 +35,16 @@ pub(crate) struct Reading {
 
 /// Each node's offset from our clock in milliseconds, for one kind of clock. Positive means ahead.
 #[derive(Debug, Default)]
-struct Ahead(BTreeMap<NodeId, i64>);
+struct ClockOffsets(BTreeMap<NodeId, i64>);
 
-impl Ahead {
+impl ClockOffsets {
     /// Updates a node's offset, and returns whether it jumped forward by more than the round-trip time explains.
     fn take(&mut self, node: NodeId, there_ms: u64, here_ms: u64, rtt: Duration) -> bool {
         let trip = i64::try_from(rtt.as_millis()).unwrap_or(i64::MAX);
         let ahead = there_ms.cast_signed().saturating_sub(here_ms.cast_signed()).saturating_add(trip / 2);
         let before = *self.0.entry(node).or_insert(ahead);
         let leap = ahead.saturating_sub(before);
-        let is_leap = leap.saturating_abs() > JUMP.saturating_add(trip);
+        let is_leap = leap.saturating_abs() > CLOCK_JUMP_MS.saturating_add(trip);
         self.0.insert(node, if is_leap { ahead } else { before + leap / 8 });
         is_leap && leap > 0
     }
@@ -53,8 +53,8 @@ impl Ahead {
 /// The clock offsets of all other nodes.
 #[derive(Debug, Default)]
 pub(crate) struct Clocks {
-    wall: Ahead,
-    steady: Ahead,
+    wall: ClockOffsets,
+    steady: ClockOffsets,
     /// Each node's last reported wall clock, and when it arrived.
     reported: BTreeMap<NodeId, (u64, Instant)>,
     /// The nodes whose clock recently jumped forward.
@@ -75,8 +75,8 @@ impl Clocks {
 
     /// Processes a node's clock reading, where `wall_ms` is our own time. Returns whether this machine appears to have
     /// stalled.
-    pub(crate) fn compare(&mut self, now: Instant, wall_ms: u64, node: NodeId, there: Reading) -> bool {
-        let Reading { rtt, .. } = there;
+    pub(crate) fn compare(&mut self, now: Instant, wall_ms: u64, node: NodeId, there: ClockReading) -> bool {
+        let ClockReading { rtt, .. } = there;
         self.reported.insert(node, (there.wall_ms, now));
         let was_set = self.wall.take(node, there.wall_ms, wall_ms, rtt);
         let has_jumped = match there.steady_us {
@@ -87,7 +87,7 @@ impl Clocks {
         if !has_jumped {
             return false;
         }
-        self.jumped.retain(|_, at| now.since(*at) < TOGETHER);
+        self.jumped.retain(|_, at| now.since(*at) < JUMP_WINDOW);
         self.jumped.insert(node, now);
         // If most clocks jump at once, this machine was the one that stalled.
         let stood = self.jumped.len() * 2 > self.wall.0.len();
@@ -99,7 +99,7 @@ impl Clocks {
 
     /// Whether a node's clock has just jumped, so that the readings of the others are needed at once.
     pub(crate) fn is_in_doubt(&self, now: Instant) -> bool {
-        self.jumped.values().any(|at| now.since(*at) < TOGETHER)
+        self.jumped.values().any(|at| now.since(*at) < JUMP_WINDOW)
     }
 
     /// Drops nodes that are no longer members.
@@ -117,11 +117,11 @@ mod tests {
     use super::*;
     use crate::testing::at;
 
-    const TRIP: Duration = Duration::from_millis(40);
+    const ROUND_TRIP: Duration = Duration::from_millis(40);
 
     /// A reading from an older release, which reports only its wall clock.
-    fn older(wall_ms: u64) -> Reading {
-        Reading { wall_ms, steady_us: 0, rtt: TRIP }
+    fn older(wall_ms: u64) -> ClockReading {
+        ClockReading { wall_ms, steady_us: 0, rtt: ROUND_TRIP }
     }
 
     #[test]
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn if_most_run_ahead_at_once_this_machine_stood_still() {
+    fn simultaneous_jump_of_most_peer_clocks_means_a_local_pause() {
         let mut clocks = Clocks::default();
         let mut compare = |ms: u64, node, there| clocks.compare(at(ms), 10_000 + ms, node, older(there));
         for node in 2..=4 {
@@ -154,7 +154,7 @@ mod tests {
         // Both nodes have run for ten minutes, and the other started five minutes earlier.
         let mut compare = |ms: u64, wall_ms, missing_ms: u64| {
             let steady_us = (900_000 + ms + missing_ms) * 1000;
-            clocks.compare(at(ms), 600_000 + ms, 2, Reading { wall_ms, steady_us, rtt: TRIP })
+            clocks.compare(at(ms), 600_000 + ms, 2, ClockReading { wall_ms, steady_us, rtt: ROUND_TRIP })
         };
         assert!(!compare(0, 600_000, 0));
         assert!(!compare(200, 600_200 + 7000, 0), "somebody has set its clock right");
@@ -162,7 +162,12 @@ mod tests {
         assert!(compare(600, 600_600 + 3000, 3000), "three seconds are missing here");
         assert!(!compare(800, 600_800 + 3000, 3000));
         // The other node's process has restarted.
-        assert!(!clocks.compare(at(1000), 601_000, 2, Reading { wall_ms: 604_000, steady_us: 5000, rtt: TRIP }));
+        assert!(!clocks.compare(
+            at(1000),
+            601_000,
+            2,
+            ClockReading { wall_ms: 604_000, steady_us: 5000, rtt: ROUND_TRIP }
+        ));
     }
 
     #[test]
@@ -180,7 +185,7 @@ mod tests {
     fn a_slow_answer_is_no_jump() {
         let mut clocks = Clocks::default();
         clocks.compare(at(0), 1000, 2, older(1000));
-        let slow = Reading { rtt: Duration::from_millis(1200), ..older(1900) };
+        let slow = ClockReading { rtt: Duration::from_millis(1200), ..older(1900) };
         assert!(!clocks.compare(at(900), 1900, 2, slow));
     }
 }

@@ -7,14 +7,14 @@ use crate::Error;
 use crate::net::{Net, Stream};
 use crate::options::Options;
 use crate::proto::mesh_client::MeshClient;
-use crate::proto::{Identity, Neighbour, OLDEST_PROTOCOL, PROTOCOL, RaftRequest};
+use crate::proto::{Identity, Neighbour, OLDEST_PROTOCOL, PROTOCOL_VERSION, RaftRequest};
 use crate::tls::{Certificates as Own, Tls, explain, server_name};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use placement::{Cluster, NodeId};
-use raft_store::{Answering, RaftCall, Transport, Unreachable};
+use raft_store::{RaftCall, ReplyFuture, Transport, UnreachableError};
 use std::collections::BTreeMap;
 use std::io;
 use std::pin::Pin;
@@ -26,23 +26,23 @@ use tokio::sync::watch;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 /// The largest gRPC message, in bytes.
-pub(crate) const MESSAGE: usize = 4 << 20;
+pub(crate) const MAX_MESSAGE_BYTES: usize = 4 << 20;
 /// The connect timeout, including the handshake.
-const CONNECT: Duration = Duration::from_secs(2);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// An idle connection is pinged at this interval, and closed if it does not respond.
-pub(crate) const KEEP_ALIVE: Duration = Duration::from_secs(2);
+pub(crate) const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 pub(crate) const KEEP_ALIVE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The flow control windows of a stream and of a whole connection. A busy stream leaves room for the others.
-pub(crate) const STREAM_WINDOW: u32 = 1 << 20;
-pub(crate) const CONNECTION_WINDOW: u32 = 8 << 20;
+pub(crate) const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+pub(crate) const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
 /// The HTTP/2 frame size between nodes. Each frame costs a system call, and most batches of replicated call state fit
 /// in one frame of this size. A heartbeat waits for at most one frame of another stream, which takes five milliseconds
 /// at 100 Mbit/s.
-pub(crate) const FRAME: u32 = 64 << 10;
+pub(crate) const FRAME_BYTES: u32 = 64 << 10;
 /// The most requests queued per connection.
-const WAITING: usize = 256;
+const MAX_QUEUED_REQUESTS: usize = 256;
 /// The most connections: to the members, and to a few nodes contacted for joining.
-const CONNECTIONS: usize = 1024;
+const MAX_CONNECTIONS: usize = 1024;
 
 /// This node's identity in the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -59,7 +59,7 @@ pub(crate) type Client = MeshClient<Channel>;
 /// Selects one of the two connections to a node. Separate streams would not suffice, because they share TCP's send
 /// buffer and wait for each other's retransmissions.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Traffic {
+pub(crate) enum TrafficClass {
     /// Everything that calls or failure detection wait for.
     Urgent,
     /// Stored data: Raft snapshots, imports, recordings, the CDR history and events.
@@ -77,7 +77,7 @@ pub(crate) struct Connections {
     /// The members that are reachable at a different address from the one in the tables, each with the address in the
     /// tables and the actual one.
     moved: Mutex<BTreeMap<NodeId, (String, String)>>,
-    connections: Mutex<BTreeMap<(NodeId, String, Traffic), Connection>>,
+    connections: Mutex<BTreeMap<(NodeId, String, TrafficClass), Connection>>,
     /// The protocol versions of the links that are up.
     protocols: Mutex<BTreeMap<NodeId, u32>>,
     runtime: Option<tokio::runtime::Handle>,
@@ -99,12 +99,12 @@ pub(crate) struct Connection {
     pub(crate) channel: Channel,
     /// The name of the node that must be at the other end; `None` accepts any.
     expected: Option<String>,
-    certificates: Certificates,
+    certificates: CertificateErrorSlot,
 }
 
 /// The certificate error from a connection's last handshake, if any.
 #[derive(Clone, Default)]
-pub(crate) struct Certificates(Arc<Mutex<Option<String>>>);
+pub(crate) struct CertificateErrorSlot(Arc<Mutex<Option<String>>>);
 
 impl Connections {
     pub(crate) fn new(options: &Options) -> Result<Self, Error> {
@@ -158,7 +158,7 @@ impl Connections {
     /// The identity that this node sends to others.
     pub(crate) fn identity(&self) -> Identity {
         let LocalIdentity { cluster, node, incarnation } = self.me();
-        let (protocol, oldest_protocol, name) = (PROTOCOL, OLDEST_PROTOCOL, self.name.clone());
+        let (protocol, oldest_protocol, name) = (PROTOCOL_VERSION, OLDEST_PROTOCOL, self.name.clone());
         Identity { protocol, oldest_protocol, cluster, node, name, incarnation }
     }
 
@@ -237,11 +237,11 @@ impl Connections {
 
     /// Makes the next bulk transfer to a node use a new connection. Transfers in progress continue on the old one.
     pub(crate) fn reset_bulk(&self, node: NodeId) {
-        self.connections.lock().retain(|(to, _, traffic), _| (*to, *traffic) != (node, Traffic::Bulk));
+        self.connections.lock().retain(|(to, _, traffic), _| (*to, *traffic) != (node, TrafficClass::Bulk));
     }
 
     /// The connection to a node, at its known address or else at the given one.
-    pub(crate) fn to(&self, node: NodeId, address: &str, traffic: Traffic) -> Result<Connection, Error> {
+    pub(crate) fn to(&self, node: NodeId, address: &str, traffic: TrafficClass) -> Result<Connection, Error> {
         let known = self.known.load();
         let known = known.get(&node);
         let moved = self.moved.lock().get(&node).map(|(_, there)| there.clone());
@@ -252,7 +252,7 @@ impl Connections {
         if let Some(connection) = connections.get(&key).filter(|connection| connection.expected == expected) {
             return Ok(connection.clone());
         }
-        if connections.len() >= CONNECTIONS {
+        if connections.len() >= MAX_CONNECTIONS {
             connections.clear();
         }
         let connection = self.dial(address, expected).map_err(|_| Error::Unreachable(node))?;
@@ -272,7 +272,7 @@ impl Connections {
                 Some((tls.clone(), wanted))
             }
         };
-        let certificates = Certificates::default();
+        let certificates = CertificateErrorSlot::default();
         let (net, seen, to) = (Arc::clone(&self.net), certificates.clone(), Arc::from(address));
         let connector = tower::service_fn(move |_: Uri| {
             let (net, secured, seen) = (Arc::clone(&net), secured.clone(), seen.clone());
@@ -281,22 +281,23 @@ impl Connections {
                 let stream = net.connect(&to).await?;
                 let Some((tls, wanted)) = secured else { return Ok::<_, io::Error>(TokioIo::new(stream)) };
                 let stream = tls.now().connector.connect(wanted, stream).await.map_err(|error| seen.note(error))?;
-                Ok(TokioIo::new(Box::new(Watched { stream, seen }) as Box<dyn Stream>))
+                Ok(TokioIo::new(Box::new(WatchedStream { stream, seen }) as Box<dyn Stream>))
             }
         });
         // The connection's tasks run where the channel is created, whichever task needs it first.
         let _entered = self.runtime.as_ref().map(tokio::runtime::Handle::enter);
         let channel = Endpoint::from(uri)
-            .connect_timeout(CONNECT)
-            .http2_keep_alive_interval(KEEP_ALIVE)
+            .connect_timeout(CONNECT_TIMEOUT)
+            .http2_keep_alive_interval(KEEP_ALIVE_INTERVAL)
             .keep_alive_timeout(KEEP_ALIVE_TIMEOUT)
             .keep_alive_while_idle(true)
-            .initial_stream_window_size(STREAM_WINDOW)
-            .initial_connection_window_size(CONNECTION_WINDOW)
-            .buffer_size(WAITING)
+            .initial_stream_window_size(STREAM_WINDOW_BYTES)
+            .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+            .buffer_size(MAX_QUEUED_REQUESTS)
             .connect_with_connector_lazy(connector);
-        let client =
-            MeshClient::new(channel.clone()).max_decoding_message_size(MESSAGE).max_encoding_message_size(MESSAGE);
+        let client = MeshClient::new(channel.clone())
+            .max_decoding_message_size(MAX_MESSAGE_BYTES)
+            .max_encoding_message_size(MAX_MESSAGE_BYTES);
         Ok(Connection { client, channel, expected, certificates })
     }
 }
@@ -313,7 +314,7 @@ impl Connection {
     }
 }
 
-impl Certificates {
+impl CertificateErrorSlot {
     /// Records the details of a certificate error, because gRPC's error type drops them.
     fn note(&self, error: io::Error) -> io::Error {
         let inner = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
@@ -327,12 +328,12 @@ impl Certificates {
 /// A stream that records certificate errors. In TLS 1.3 the peer rejects our certificate after our side of the
 /// handshake is complete, so its alert arrives with the first read. A successful read clears the error of an earlier
 /// attempt.
-struct Watched<S> {
+struct WatchedStream<S> {
     stream: S,
-    seen: Certificates,
+    seen: CertificateErrorSlot,
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
+impl<S: AsyncRead + Unpin> AsyncRead for WatchedStream<S> {
     fn poll_read(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let before = buf.filled().len();
         let polled = Pin::new(&mut self.stream).poll_read(cx, buf);
@@ -347,7 +348,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for Watched<S> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for WatchedStream<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, buf)
     }
@@ -362,25 +363,25 @@ impl<S: AsyncWrite + Unpin> AsyncWrite for Watched<S> {
 }
 
 /// The Raft transport over these connections.
-pub(crate) struct Carrier(pub(crate) Arc<Connections>);
+pub(crate) struct RaftTransport(pub(crate) Arc<Connections>);
 
-impl Transport for Carrier {
+impl Transport for RaftTransport {
     fn protocol(&self, to: NodeId) -> u32 {
         self.0.protocols.lock().get(&to).copied().unwrap_or(0)
     }
 
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
+    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> ReplyFuture {
         // A message of more than one frame is a chunk of an import, or the backlog of a node that is catching up.
-        let is_bulk = call == RaftCall::Snapshot || body.len() > FRAME as usize;
-        let connection = self.0.to(to, address, if is_bulk { Traffic::Bulk } else { Traffic::Urgent });
+        let is_bulk = call == RaftCall::Snapshot || body.len() > FRAME_BYTES as usize;
+        let connection = self.0.to(to, address, if is_bulk { TrafficClass::Bulk } else { TrafficClass::Urgent });
         let request = RaftRequest { from: Some(self.0.identity()), call: u32::from(call.code()), body, to };
         Box::pin(async move {
-            let mut connection = connection.map_err(|error| Unreachable(error.to_string()))?;
+            let mut connection = connection.map_err(|error| UnreachableError(error.to_string()))?;
             let asked = tokio::time::timeout(timeout, connection.client.raft(request)).await;
             match asked {
                 Ok(Ok(reply)) => Ok(reply.into_inner().body),
-                Ok(Err(status)) => Err(Unreachable(format!("node {to}: {}", connection.explain(&status)))),
-                Err(_) => Err(Unreachable(format!("node {to} did not answer within {timeout:?}"))),
+                Ok(Err(status)) => Err(UnreachableError(format!("node {to}: {}", connection.explain(&status)))),
+                Err(_) => Err(UnreachableError(format!("node {to} did not answer within {timeout:?}"))),
             }
         })
     }

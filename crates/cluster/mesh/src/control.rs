@@ -7,22 +7,22 @@ mod leadership;
 mod peers;
 
 use crate::Error;
-use crate::agreement::{Agreement, Verdict};
-use crate::clocks::{Clocks, Reading, wall_ms};
-use crate::core::{Core, Phase, count_refused};
-use crate::entry::{self, Entered, Start};
+use crate::bootstrap::{self, JoinedIdentity, StartOutcome};
+use crate::clocks::{ClockReading, Clocks, wall_ms};
+use crate::core::{Core, JoinPhase, count_refused};
+use crate::divergence::{DivergenceDetector, DivergenceVerdict};
 use crate::event::Event;
 use crate::handover::{self, Handover};
-use crate::leader::{Duties, Input as LeaderInput, Lead, RaftMember};
-use crate::lease::{Answer, Holder, Input as LeaseInput};
-use crate::liveness::{Input as LivenessInput, Liveness, State};
+use crate::leader::{Duties, Input as LeaderInput, LeaderTerm, RaftMember};
+use crate::lease::{Input as LeaseInput, LeaseHolder, LeaseResponse};
+use crate::liveness::{Input as LivenessInput, Liveness, PeerState};
 use crate::proto::{
-    Astray, Content, ControlReply, Grant, Hearing, PROTOCOL, ProbeAnswer, Release, Renew, control_reply,
+    Astray, Content, ControlReply, Grant, Hearing, PROTOCOL_VERSION, ProbeAnswer, Release, Renew, control_reply,
     control_request,
 };
 use crate::queue::Queue;
 use crate::routes::Router;
-use crate::times::{LEASE, RENEW};
+use crate::timing::{MAX_LEASE, RENEW_INTERVAL};
 use former_leader::FormerLeader;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -33,19 +33,19 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 /// The timeout for asking Raft whether this node is the leader. No answer counts as no.
-const LEADS: Duration = Duration::from_millis(20);
+const LEADER_CHECK_TIMEOUT: Duration = Duration::from_millis(20);
 /// How many log entries a node may lag behind the leader and still become a voter.
-const NEAR_THE_END: u64 = 1000;
+const MAX_VOTER_LAG: u64 = 1000;
 /// How often to log again why this node cannot start.
-const REMIND: Duration = Duration::from_secs(30);
+const REMINDER_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest sleep, so that metrics stay current.
-const IDLE: Duration = Duration::from_secs(1);
+const MAX_SLEEP: Duration = Duration::from_secs(1);
 /// How often the peers and the metrics are published while nothing changes.
-const PUBLISH: Duration = Duration::from_millis(100);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of a background task.
-enum Done {
-    Start(Start),
+enum TaskResult {
+    Start(StartOutcome),
     Duty {
         ticket: u64,
         made: bool,
@@ -61,14 +61,14 @@ enum Done {
     },
 }
 
-struct Control {
+struct ControlLoop {
     core: Arc<Core>,
     me: NodeId,
     liveness: Liveness,
-    holder: Holder,
+    holder: LeaseHolder,
     duties: Duties,
     leads: Option<u64>,
-    /// Raft did not answer the last question within [`LEADS`].
+    /// Raft did not answer the last question within [`LEADER_CHECK_TIMEOUT`].
     is_raft_late: bool,
     /// The incarnation for which the leader's renewal of its own lease waits for Raft's next answer.
     deferred_renewal: Option<u64>,
@@ -82,14 +82,14 @@ struct Control {
     settling: Option<u64>,
     /// The reply queue of each node's newest control stream, for replies that are sent later.
     replies: BTreeMap<NodeId, Queue<ControlReply>>,
-    agreement: Agreement,
+    agreement: DivergenceDetector,
     /// A leader has reported that this node's tables have diverged.
     diverged: bool,
     clocks: Clocks,
     router: Router,
     /// The last reason why this node could not start, and when it was logged.
     logged: Option<(String, Instant)>,
-    work: JoinSet<Done>,
+    work: JoinSet<TaskResult>,
     /// The control loop's state has changed and must be published to its readers.
     changed: bool,
     publish_at: Instant,
@@ -98,34 +98,34 @@ struct Control {
 
 /// Joins the cluster, then runs until stopped.
 pub(crate) async fn run(core: Arc<Core>) -> String {
-    let entered = match entry::enter(&core).await {
+    let entered = match bootstrap::enter(&core).await {
         Ok(entered) => entered,
         Err(error) => {
             tracing::error!(%error, "cluster: this node cannot become an active member and will shut down");
-            core.phase.send_replace(Phase::Out(error));
+            core.phase.send_replace(JoinPhase::Out(error));
             // Restarting the control loop would not help. The code that started the node shuts it down.
             return std::future::pending().await;
         }
     };
-    Control::new(core, entered).run().await
+    ControlLoop::new(core, entered).run().await
 }
 
 /// The duration in a renewal or a grant. Nodes before protocol 20 send none.
 fn lease_of(lease_ms: u32) -> Duration {
-    if lease_ms == 0 { LEASE } else { Duration::from_millis(lease_ms.into()) }
+    if lease_ms == 0 { MAX_LEASE } else { Duration::from_millis(lease_ms.into()) }
 }
 
-impl Control {
-    fn new(core: Arc<Core>, entered: Entered) -> Self {
+impl ControlLoop {
+    fn new(core: Arc<Core>, entered: JoinedIdentity) -> Self {
         let (me, now) = (entered.node, core.now());
         *core.status.handover().write() = Some(Handover::new(me, core.options.waits));
         if entered.incarnation.is_some() {
-            core.phase.send_replace(Phase::In);
+            core.phase.send_replace(JoinPhase::In);
         }
         Self {
             me,
             liveness: Liveness::new(me, now),
-            holder: Holder::new(me, entered.incarnation, now),
+            holder: LeaseHolder::new(me, entered.incarnation, now),
             duties: Duties::new(me, core.options.waits),
             leads: None,
             is_raft_late: false,
@@ -136,7 +136,7 @@ impl Control {
             settled_term: 0,
             settling: None,
             replies: BTreeMap::new(),
-            agreement: Agreement::default(),
+            agreement: DivergenceDetector::default(),
             diverged: false,
             clocks: Clocks::default(),
             router: Router::default(),
@@ -185,7 +185,7 @@ impl Control {
     fn due(&self) -> Instant {
         let handover = self.core.status.handover().read().as_ref().and_then(Handover::poll_timeout);
         let timeouts = [self.liveness.poll_timeout(), self.holder.poll_timeout(), self.duties.poll_timeout(), handover];
-        let idle = self.core.now() + IDLE;
+        let idle = self.core.now() + MAX_SLEEP;
         timeouts.into_iter().flatten().fold(idle, Instant::min)
     }
 
@@ -218,7 +218,7 @@ impl Control {
         self.holder.handle_input(now, LeaseInput::Cluster(&cluster));
         self.duties.handle_input(now, LeaderInput::Cluster(Arc::clone(&cluster)));
         self.with_handover(|handover, now| handover.handle_input(now, handover::Input::Cluster(&cluster)));
-        let states: Vec<(NodeId, State)> =
+        let states: Vec<(NodeId, PeerState)> =
             self.liveness.figures(now).map(|(node, figures)| (node, figures.state)).collect();
         for (about, state) in states {
             self.duties.handle_input(now, LeaderInput::Opinion { observer: self.me, about, state });
@@ -228,7 +228,7 @@ impl Control {
 
     fn on_leadership(&mut self, leadership: &watch::Receiver<raft_store::Leadership>) {
         let (now, leadership) = (self.core.now(), leadership.borrow().clone());
-        self.raft_members_at = now + PUBLISH;
+        self.raft_members_at = now + PUBLISH_INTERVAL;
         let leader = leadership.leader.as_ref().map(|(node, _)| *node);
         self.leader = leader;
         self.former_leader.see(now, leader.filter(|leader| *leader != self.me), leadership.term);
@@ -246,7 +246,7 @@ impl Control {
                 // Connections use the address in the tables, regardless of what Raft has stored.
                 address: cluster.member(node).map(|member| member.mesh.to_string()).unwrap_or_default(),
                 voter: voters.contains(&node),
-                current: node == self.me || behind.is_some_and(|index| index + NEAR_THE_END >= leadership.log),
+                current: node == self.me || behind.is_some_and(|index| index + MAX_VOTER_LAG >= leadership.log),
             }
         };
         let raft_members =
@@ -260,18 +260,22 @@ impl Control {
             let leadership = leadership.borrow();
             (leadership.me, leadership.term)
         };
-        let answer = if me { tokio::time::timeout(LEADS, self.core.tables.leads()).await.ok() } else { Some(false) };
+        let answer = if me {
+            tokio::time::timeout(LEADER_CHECK_TIMEOUT, self.core.tables.leads()).await.ok()
+        } else {
+            Some(false)
+        };
         self.is_raft_late = answer.is_none();
         let leads = answer == Some(true);
         if leads && self.settled_term != term && self.settling != Some(term) {
             self.settling = Some(term);
             let tables = self.core.tables.clone();
-            self.work.spawn(async move { Done::Barrier { term, reached: tables.read_index().await.is_ok() } });
+            self.work.spawn(async move { TaskResult::Barrier { term, reached: tables.read_index().await.is_ok() } });
         }
         self.lead((leads && self.settled_term == term).then_some(term));
         // The leader's lease counts from Raft's last heartbeat, so it may not last until the next regular renewal.
         let remaining = self.holder.remaining(self.core.now());
-        let expiring = (leads && !remaining.is_zero() && remaining < RENEW).then(|| self.holder.incarnation());
+        let expiring = (leads && !remaining.is_zero() && remaining < RENEW_INTERVAL).then(|| self.holder.incarnation());
         if let Some(incarnation) = self.deferred_renewal.take().or(expiring).filter(|_| self.core.tables.is_whole()) {
             self.renew_here(incarnation);
         }
@@ -284,40 +288,41 @@ impl Control {
     fn lead(&mut self, leads: Option<u64>) {
         if self.leads != leads {
             self.leads = leads;
-            self.agreement = Agreement::default();
+            self.agreement = DivergenceDetector::default();
             let now = self.core.now();
             // A transfer of leadership does not wait for the former leader's lease, as an election does.
             let tables = &self.core.tables;
             let former = self.former_leader.node(now, tables.former_leader()).filter(|_| !tables.was_just_led());
-            let lead = leads.map(|term| Lead { term, former });
+            let lead = leads.map(|term| LeaderTerm { term, former });
             self.duties.handle_input(now, LeaderInput::Leads(lead));
         }
     }
 
-    fn on_done(&mut self, done: Done) {
+    fn on_done(&mut self, done: TaskResult) {
         let now = self.core.now();
         match done {
-            Done::Start(Start::Begun(incarnation)) => {
+            TaskResult::Start(StartOutcome::Begun(incarnation)) => {
                 self.holder.handle_input(now, LeaseInput::Started(incarnation));
                 // The tables may have shown the new incarnation before the response arrived.
                 self.on_cluster();
             }
-            Done::Start(Start::Failed(why)) => {
-                if self.logged.as_ref().is_none_or(|(logged, at)| *logged != why || now.since(*at) > REMIND) {
+            TaskResult::Start(StartOutcome::Failed(why)) => {
+                if self.logged.as_ref().is_none_or(|(logged, at)| *logged != why || now.since(*at) > REMINDER_INTERVAL)
+                {
                     tracing::warn!(reason = %why, "cluster: failed to become an active member; retrying");
                     self.logged = Some((why, now));
                 }
                 self.holder.handle_input(now, LeaseInput::StartFailed);
             }
-            Done::Start(Start::Refused(error)) => {
+            TaskResult::Start(StartOutcome::Refused(error)) => {
                 self.holder.handle_input(now, LeaseInput::Refused);
-                self.core.phase.send_replace(Phase::Out(error));
+                self.core.phase.send_replace(JoinPhase::Out(error));
             }
-            Done::Duty { ticket, made } => self.duties.handle_input(now, LeaderInput::Done { ticket, made }),
-            Done::SipProbed { about, answered } => {
+            TaskResult::Duty { ticket, made } => self.duties.handle_input(now, LeaderInput::Done { ticket, made }),
+            TaskResult::SipProbed { about, answered } => {
                 self.liveness.handle_input(now, LivenessInput::SipProbed { about, answered });
             }
-            Done::Barrier { term, reached } => {
+            TaskResult::Barrier { term, reached } => {
                 self.settling = None;
                 if reached {
                     self.settled_term = term;
@@ -371,9 +376,9 @@ impl Control {
         let now = self.core.now();
         for opinion in &renew.opinions {
             let state = match opinion.hearing() {
-                Hearing::Up => State::Up,
-                Hearing::Suspect => State::Suspect,
-                Hearing::Dead => State::Dead,
+                Hearing::Up => PeerState::Up,
+                Hearing::Suspect => PeerState::Suspect,
+                Hearing::Dead => PeerState::Dead,
                 Hearing::Unspecified => continue,
             };
             self.duties.handle_input(now, LeaderInput::Opinion { observer: node, about: opinion.node, state });
@@ -382,12 +387,14 @@ impl Control {
             return;
         }
         match self.duties.renew(now, node, incarnation, lease_of(renew.lease_ms)) {
-            Answer::Granted { version } => {
+            LeaseResponse::Granted { version } => {
                 let grant = Grant { sent_us: renew.sent_us, incarnation, version, lease_ms: renew.lease_ms };
                 // A node whose queue is full is about to lose its stream, and with it its lease.
                 let _ = replies.push(ControlReply { frame: Some(control_reply::Frame::Grant(grant)) }, 0);
             }
-            Answer::Refused(denial) => tracing::debug!(node, ?denial, "cluster: refused to renew a node's lease"),
+            LeaseResponse::Refused(denial) => {
+                tracing::debug!(node, ?denial, "cluster: refused to renew a node's lease")
+            }
         }
     }
 
@@ -395,15 +402,15 @@ impl Control {
     /// whose tables have diverged would misroute calls.
     fn agrees(&mut self, node: NodeId, incarnation: u64, renew: &Renew, replies: &Queue<ControlReply>) -> bool {
         let (now, tables) = (self.core.now(), self.core.tables.clone());
-        let content = renew.content.filter(|content| content.protocol == PROTOCOL);
+        let content = renew.content.filter(|content| content.protocol == PROTOCOL_VERSION);
         let is_same = content.and_then(|Content { entry, revision, cluster, digest, .. }| {
-            tables.is_same(&raft_store::Content { entry, revision, cluster, digest })
+            tables.is_same(&raft_store::TablesDigest { entry, revision, cluster, digest })
         });
-        self.agreement.retain(|node| self.liveness.state(node) == Some(State::Up));
+        self.agreement.retain(|node| self.liveness.state(node) == Some(PeerState::Up));
         match self.agreement.judge(now, node, is_same) {
-            Verdict::Alike => true,
-            Verdict::Open => false,
-            Verdict::Diverged => {
+            DivergenceVerdict::Alike => true,
+            DivergenceVerdict::Open => false,
+            DivergenceVerdict::Diverged => {
                 tracing::error!(
                     node,
                     name = self.core.name(node),
@@ -415,11 +422,11 @@ impl Control {
                 let _ = replies.push(ControlReply { frame: Some(diverged) }, 0);
                 false
             }
-            Verdict::LeaderDiverged => {
+            DivergenceVerdict::LeaderDiverged => {
                 tracing::error!(
                     "cluster: this node is the Raft leader, but its tables differ from those of most nodes; transferring leadership"
                 );
-                self.agreement = Agreement::default();
+                self.agreement = DivergenceDetector::default();
                 supervise::spawn(async move { tables.hand_over().await });
                 false
             }
@@ -442,7 +449,7 @@ impl Control {
         match frame {
             control_reply::Frame::Echo(echo) => {
                 let rtt = now.since(Instant::from_micros(echo.sent_us));
-                let reading = Reading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt };
+                let reading = ClockReading { wall_ms: echo.wall_ms, steady_us: echo.steady_us, rtt };
                 self.core.transit.lock().on_echo(now, node, incarnation, reading);
                 self.compare_clocks(node, reading);
                 self.liveness.handle_input(now, LivenessInput::Heard { from: node, incarnation, rtt: Some(rtt) });
@@ -463,7 +470,7 @@ impl Control {
                 if !heard {
                     // The observer's last renewal may still vouch for the node.
                     self.duties
-                        .handle_input(now, LeaderInput::Opinion { observer: node, about, state: State::Suspect });
+                        .handle_input(now, LeaderInput::Opinion { observer: node, about, state: PeerState::Suspect });
                 }
                 self.liveness.handle_input(now, LivenessInput::Answered { via: node, about, round, heard });
             }
@@ -475,7 +482,7 @@ impl Control {
     }
 
     /// Processes another node's clock reading. Older releases send none.
-    fn compare_clocks(&mut self, node: NodeId, there: Reading) {
+    fn compare_clocks(&mut self, node: NodeId, there: ClockReading) {
         if there.wall_ms == 0 {
             return;
         }
@@ -494,9 +501,9 @@ impl Control {
     fn on_expelled(&self) {
         let why = "this node was removed from the cluster; empty its data_dir to join again".to_owned();
         self.core.phase.send_if_modified(|phase| {
-            let first = !matches!(phase, Phase::Out(_));
+            let first = !matches!(phase, JoinPhase::Out(_));
             if first {
-                *phase = Phase::Out(Error::NotTaken { by: "the cluster".to_owned(), why });
+                *phase = JoinPhase::Out(Error::NotTaken { by: "the cluster".to_owned(), why });
             }
             first
         });

@@ -2,13 +2,13 @@
 
 use crate::connections::Connections;
 use crate::event::Event;
-use crate::inbound::Inbound;
+use crate::inbound::InboundStreams;
 use crate::link::Link;
 use crate::proto::Identity;
 use crate::proto::join_reply::Answer;
 use crate::routes::Route;
 use crate::status::Status;
-use crate::transit::Transit;
+use crate::transit::TransitEstimator;
 use crate::{Error, Options, Receiver};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tokio::sync::{Mutex, mpsc, watch};
 
 /// The capacity of the control loop's event queue. About ten events arrive per node per second.
-const EVENTS: usize = 4096;
+const EVENT_QUEUE_CAPACITY: usize = 4096;
 
 /// The state shared by the mesh's server, links and control loop.
 pub(crate) struct Core {
@@ -34,13 +34,13 @@ pub(crate) struct Core {
     /// The route to each peer: direct, or through a third node. The control loop writes it. It is stored outside that
     /// loop so that each route's generation number keeps increasing when the loop restarts.
     pub(crate) routes: ArcSwap<BTreeMap<NodeId, Route>>,
-    pub(crate) inbound: Inbound,
+    pub(crate) inbound: InboundStreams,
     /// Recent join responses by request ID, so that a retry after a lost response is not rejected as a duplicate name.
     /// The lock is held for the whole join, which serialises joins.
     pub(crate) joined: Mutex<VecDeque<(Bytes, Answer)>>,
     pub(crate) status: Status,
-    pub(crate) transit: parking_lot::Mutex<Transit>,
-    pub(crate) phase: watch::Sender<Phase>,
+    pub(crate) transit: parking_lot::Mutex<TransitEstimator>,
+    pub(crate) phase: watch::Sender<JoinPhase>,
     /// The identity of a node of another cluster that considers this node one of its members, if there is one.
     pub(crate) claim: watch::Sender<Option<Identity>>,
     events: mpsc::Sender<Event>,
@@ -50,7 +50,7 @@ pub(crate) struct Core {
 
 /// This node's progress in joining the cluster.
 #[derive(Clone, Debug)]
-pub(crate) enum Phase {
+pub(crate) enum JoinPhase {
     /// The node is founding, joining or starting, or rejoining after being fenced.
     Entering,
     /// The node is an active member.
@@ -66,7 +66,7 @@ impl Core {
         tables: raft_store::Handle,
         receiver: Arc<dyn Receiver>,
     ) -> Self {
-        let (events, events_in) = mpsc::channel(EVENTS);
+        let (events, events_in) = mpsc::channel(EVENT_QUEUE_CAPACITY);
         Self {
             receiver_runtime: options.runtime.as_ref().map(|_| tokio::runtime::Handle::current()),
             options,
@@ -75,11 +75,11 @@ impl Core {
             receiver,
             links: ArcSwap::default(),
             routes: ArcSwap::default(),
-            inbound: Inbound::default(),
+            inbound: InboundStreams::default(),
             joined: Mutex::default(),
             status: Status::default(),
             transit: parking_lot::Mutex::default(),
-            phase: watch::channel(Phase::Entering).0,
+            phase: watch::channel(JoinPhase::Entering).0,
             claim: watch::channel(None).0,
             events,
             events_in: Mutex::new(events_in),

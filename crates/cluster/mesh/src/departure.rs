@@ -9,9 +9,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The most voter changes that a departure may need. Each adds or removes one or two voters.
-const STEPS: usize = 4;
+const MAX_VOTER_CHANGES: usize = 4;
 /// How long a stopping node waits for another to take over its vote.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const VOTE_HANDOVER_TIMEOUT: Duration = Duration::from_secs(3);
 
 impl Handle {
     /// Changes the voters so that they have a quorum without `leaving`. Can be called on any node. Returns `false` if
@@ -33,7 +33,7 @@ impl Handle {
     pub async fn retire(&self) {
         let me = self.me();
         if self.core().tables.voters().iter().eq([&me]) && self.peers().iter().any(crate::Peer::is_up) {
-            match tokio::time::timeout(TIMEOUT, self.give_vote_on(me)).await {
+            match tokio::time::timeout(VOTE_HANDOVER_TIMEOUT, self.give_vote_on(me)).await {
                 Ok(Ok(true)) => tracing::info!("cluster: another node has replaced this one as the Raft voter"),
                 Ok(Ok(false)) => {
                     tracing::warn!(
@@ -55,7 +55,7 @@ impl Handle {
 /// Changes the Raft voters so that they have a quorum without `leaving`; see [`Handle::give_vote_on`].
 pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, raft_store::Error> {
     let (tables, me) = (&core.tables, core.connections.node());
-    for _ in 0..STEPS {
+    for _ in 0..MAX_VOTER_CHANGES {
         let current = tables.voters();
         if !current.contains(&leaving) {
             return Ok(true);
@@ -71,7 +71,7 @@ pub(crate) async fn give_vote_on(core: &Core, leaving: NodeId) -> Result<bool, r
 
 /// Why this node refuses a rescue, which would make it a single-node cluster after the quorum is lost.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum NoRescue {
+pub enum RescueError {
     /// This node holds its lease, so the cluster has a quorum.
     #[error(
         "a rescue is not needed: this node has its lease, so the cluster has a quorum; use `tandem cluster remove` for lost nodes"
@@ -93,22 +93,22 @@ impl Handle {
     /// `lost` must name all other members.
     ///
     /// # Errors
-    /// See [`NoRescue`]. Nothing has changed, except possibly after [`NoRescue::Tables`].
-    pub async fn rescue(&self, lost: &[String]) -> Result<(), NoRescue> {
+    /// See [`RescueError`]. Nothing has changed, except possibly after [`RescueError::Tables`].
+    pub async fn rescue(&self, lost: &[String]) -> Result<(), RescueError> {
         let core = self.core();
         if self.holds_lease(core.now()) {
-            return Err(NoRescue::Needless);
+            return Err(RescueError::Needless);
         }
         if let Some(peer) = self.peers().into_iter().find(crate::Peer::is_up) {
-            return Err(NoRescue::Heard(peer.name));
+            return Err(RescueError::Heard(peer.name));
         }
         let cluster = core.tables.cluster();
         let others: BTreeSet<&str> =
             cluster.members().values().filter(|member| member.id != self.me()).map(|member| &*member.name).collect();
         if others != lost.iter().map(String::as_str).collect() {
-            return Err(NoRescue::Unnamed(others.into_iter().collect::<Vec<_>>().join(" ")));
+            return Err(RescueError::Unnamed(others.into_iter().collect::<Vec<_>>().join(" ")));
         }
-        let rescued = core.tables.rescue().await.map_err(|error| NoRescue::Tables(error.to_string()))?;
+        let rescued = core.tables.rescue().await.map_err(|error| RescueError::Tables(error.to_string()))?;
         tracing::warn!(cluster = rescued.cluster, ?lost, "cluster: this node now forms a new cluster on its own");
         let me = core.connections.me();
         core.connections.become_node(crate::connections::LocalIdentity { cluster: rescued.cluster, ..me });
@@ -136,14 +136,14 @@ mod tests {
     fn without(cluster: &Cluster, current: &[NodeId], live: &[NodeId], leaving: NodeId) -> Vec<NodeId> {
         let set = |nodes: &[NodeId]| nodes.iter().copied().collect::<BTreeSet<NodeId>>();
         let (mut current, live) = (set(current), set(live));
-        for _ in 0..STEPS {
+        for _ in 0..MAX_VOTER_CHANGES {
             if !current.contains(&leaving) {
                 return current.into_iter().collect();
             }
             let Some(next) = next_voters(cluster, &current, &live, leaving) else { return Vec::new() };
             current = next;
         }
-        panic!("it takes more than {STEPS} steps")
+        panic!("it takes more than {MAX_VOTER_CHANGES} steps")
     }
 
     #[test]
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_being_emptied_gets_no_vote() {
+    fn draining_node_gets_no_vote() {
         let mut two = founded(&["a", "b"]);
         make(&mut two, &ClusterChange::Drain { node: 2, draining: true });
         assert_eq!(without(&two, &[1], &[1, 2], 1), [0; 0]);

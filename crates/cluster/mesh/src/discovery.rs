@@ -5,25 +5,25 @@
 //! instead, and they report the members that they know to have moved. Addresses learnt this way apply until the tables'
 //! entry changes.
 
-use crate::core::{Core, Phase};
+use crate::core::{Core, JoinPhase};
 use crate::proto::{HelloRequest, Identity};
-use crate::{Error, entry};
+use crate::{Error, bootstrap};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The discovery interval.
-const EVERY: Duration = Duration::from_secs(2);
+const DISCOVERY_INTERVAL: Duration = Duration::from_secs(2);
 /// The timeout per queried node.
-const GREETING: Duration = Duration::from_millis(1500);
+const HELLO_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Periodically looks for the other members while this node has no lease, until stopped.
 pub(crate) async fn run(core: Arc<Core>) -> String {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(DISCOVERY_INTERVAL).await;
         if let Some(error) = second(&core) {
             tracing::error!(%error, "cluster: this node must not continue as a separate cluster and will shut down");
-            core.phase.send_replace(Phase::Out(error));
+            core.phase.send_replace(JoinPhase::Out(error));
             return std::future::pending().await;
         }
         let is_leased = core.status.lease_until() > core.now();
@@ -39,7 +39,7 @@ fn second(core: &Core) -> Option<Error> {
     let is_new = core.tables.revision() == 0 && core.tables.cluster().members().len() == 1;
     let claim = core.claim.borrow();
     let by_another = claim.as_ref().filter(|by| is_new && by.cluster != core.connections.me().cluster);
-    by_another.map(entry::claimed)
+    by_another.map(bootstrap::claimed)
 }
 
 /// Queries the nodes at all addresses known from sources other than the tables, to find members that have moved.
@@ -50,7 +50,9 @@ async fn look(core: &Core) {
         let Ok(mut connection) = core.connections.dial(address, None) else { continue };
         let (from, mesh) = (Some(core.connections.identity()), core.options.mesh.clone());
         let request = HelloRequest { from, mesh, member: String::new() };
-        let Ok(Ok(reply)) = tokio::time::timeout(GREETING, connection.client.hello(request)).await else { continue };
+        let Ok(Ok(reply)) = tokio::time::timeout(HELLO_TIMEOUT, connection.client.hello(request)).await else {
+            continue;
+        };
         let reply = reply.into_inner();
         let Identity { cluster, node, name, .. } = reply.from.unwrap_or_default();
         if cluster != core.connections.me().cluster {

@@ -44,11 +44,11 @@ pub enum Error {
     Bare(String),
     /// A file in `[cluster.tls]` is unreadable or invalid.
     #[error(transparent)]
-    Tls(#[from] net::certificates::Unfit),
+    Tls(#[from] net::certificates::PemFileError),
     /// The node's certificate has expired or is not yet valid by this machine's clock. Another file or a later attempt
     /// may work.
     #[error(transparent)]
-    NotInDate(net::certificates::Unfit),
+    NotInDate(net::certificates::PemFileError),
     /// A certificate could not be generated or written.
     #[error("{path}: {what}")]
     Certificate {

@@ -1,12 +1,12 @@
 //! Handles an incoming inter-node message (parcel): delivers it to this node, or forwards it for a peer whose direct
 //! link is down.
 
-use crate::admit::{Purpose, admit};
+use crate::authorisation::{RequestKind, admit};
 use crate::core::{Core, count_refused};
 use crate::link::Envelope;
-use crate::message::LARGEST;
+use crate::message::MAX_BODY_BYTES;
 use crate::proto::{Forwarding, Identity};
-use crate::{Kind, NodeMessage, Reply};
+use crate::{MessageKind, NodeMessage, Reply};
 use bytes::Bytes;
 use placement::NodeId;
 use std::time::Duration;
@@ -23,11 +23,11 @@ pub(crate) fn receive(
     (kind, body): (u32, Bytes),
     reply: Option<Reply>,
 ) {
-    if body.len() > LARGEST {
+    if body.len() > MAX_BODY_BYTES {
         return count_refused("too_large");
     }
     match next_hop(core, peer, envelope) {
-        Ok(Hop::Deliver { from }) => match Kind::from_code(kind) {
+        Ok(Hop::Deliver { from }) => match MessageKind::from_code(kind) {
             Some(kind) => core.receiver.receive(from, NodeMessage { kind, body }, reply),
             None => count_refused("unknown_kind"),
         },
@@ -69,7 +69,7 @@ fn is_admitted(core: &Core, forwarder: &Identity, ends: Forwarding) -> bool {
     let Some(member) = cluster.member(ends.from) else { return false };
     let sender =
         Identity { node: ends.from, name: member.name.to_string(), incarnation: ends.incarnation, ..forwarder.clone() };
-    admit(&core.connections.borrow_me(), &cluster, &sender, None, Purpose::Messages).is_ok()
+    admit(&core.connections.borrow_me(), &cluster, &sender, None, RequestKind::Messages).is_ok()
 }
 
 /// Queues the message on the direct link before returning, which preserves the sender's order.

@@ -1,10 +1,10 @@
 //! The mesh's public handle.
 
-use crate::core::{Core, Phase};
+use crate::core::{Core, JoinPhase};
 use crate::link::{Envelope, Link};
-use crate::message::LARGEST;
+use crate::message::MAX_BODY_BYTES;
 use crate::proto::Forwarding;
-use crate::queue::{self, MESSAGES};
+use crate::queue::{self, MESSAGE_LIMIT};
 use crate::routes::Route;
 use crate::status::Peer;
 use crate::{Error, NodeMessage, Reply, RpcResult, rpc};
@@ -37,20 +37,20 @@ impl Handle {
     /// Returns [`Error::NotTaken`] if it never will be, or [`Error::Stopped`].
     pub async fn entered(&self) -> Result<(), Error> {
         let mut phase = self.core.phase.subscribe();
-        let phase = phase.wait_for(|phase| !matches!(phase, Phase::Entering)).await.map_err(|_| Error::Stopped)?;
+        let phase = phase.wait_for(|phase| !matches!(phase, JoinPhase::Entering)).await.map_err(|_| Error::Stopped)?;
         match &*phase {
-            Phase::Out(error) => Err(error.clone()),
-            Phase::In | Phase::Entering => Ok(()),
+            JoinPhase::Out(error) => Err(error.clone()),
+            JoinPhase::In | JoinPhase::Entering => Ok(()),
         }
     }
 
     /// Waits until the cluster permanently rejects this node, which must then shut down.
     pub async fn expelled(&self) -> Error {
         let mut phase = self.core.phase.subscribe();
-        let phase = phase.wait_for(|phase| matches!(phase, Phase::Out(_))).await;
+        let phase = phase.wait_for(|phase| matches!(phase, JoinPhase::Out(_))).await;
         match phase.as_deref() {
-            Ok(Phase::Out(error)) => error.clone(),
-            Ok(Phase::In | Phase::Entering) | Err(_) => Error::Stopped,
+            Ok(JoinPhase::Out(error)) => error.clone(),
+            Ok(JoinPhase::In | JoinPhase::Entering) | Err(_) => Error::Stopped,
         }
     }
 
@@ -58,8 +58,8 @@ impl Handle {
     #[must_use]
     pub fn refusal(&self) -> Option<Error> {
         match &*self.core.phase.borrow() {
-            Phase::Out(error) => Some(error.clone()),
-            Phase::In | Phase::Entering => None,
+            JoinPhase::Out(error) => Some(error.clone()),
+            JoinPhase::In | JoinPhase::Entering => None,
         }
     }
 
@@ -171,9 +171,10 @@ impl Handle {
     /// of an older release.
     #[must_use]
     pub fn has_rpcs(&self, to: NodeId) -> bool {
-        let is_upgraded = || self.cluster().member(to).is_some_and(|member| member.protocol >= rpc::SINCE);
-        let is_usable =
-            |(link, _): (Arc<Link>, Envelope)| link.protocol() >= rpc::SINCE && (link.node == to || is_upgraded());
+        let is_upgraded = || self.cluster().member(to).is_some_and(|member| member.protocol >= rpc::RPC_PROTOCOL);
+        let is_usable = |(link, _): (Arc<Link>, Envelope)| {
+            link.protocol() >= rpc::RPC_PROTOCOL && (link.node == to || is_upgraded())
+        };
         to == self.me() || self.route(to, Duration::ZERO).is_ok_and(is_usable)
     }
 
@@ -217,7 +218,7 @@ impl Handle {
 
     async fn ask_here(&self, message: NodeMessage, timeout: Duration) -> Result<Bytes, Error> {
         let me = self.me();
-        let (replies, mut answers) = queue::queue(MESSAGES);
+        let (replies, mut answers) = queue::queue(MESSAGE_LIMIT);
         self.core.receiver.receive(me, message, Some(Reply::new(0, replies)));
         let answered = tokio::time::timeout(timeout, answers.next()).await;
         let answer = answered.map_err(|_| Error::TimedOut(me))?.and_then(|reply| reply.frame);
@@ -236,5 +237,5 @@ impl std::fmt::Debug for Handle {
 
 fn check(message: &NodeMessage) -> Result<(), Error> {
     let found = message.body.len();
-    if found > LARGEST { Err(Error::TooLarge { found, limit: LARGEST }) } else { Ok(()) }
+    if found > MAX_BODY_BYTES { Err(Error::TooLarge { found, limit: MAX_BODY_BYTES }) } else { Ok(()) }
 }

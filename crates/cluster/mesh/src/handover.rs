@@ -8,8 +8,8 @@
 #[cfg(test)]
 mod tests;
 
-use crate::times::Waits;
-use placement::{Cluster, Liveness, NodeId, SHARDS, Shard};
+use crate::timing::SafetyDelays;
+use placement::{Cluster, Liveness, NodeId, SHARD_COUNT, Shard};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -57,7 +57,7 @@ struct Ownership {
 /// A notice, not yet sent, that tells a shard's new owner that this node has stopped serving the shard. If this node
 /// was itself still waiting for an even earlier owner to stop, the notice is sent only after that wait.
 #[derive(Clone, Copy, Debug)]
-struct Owed {
+struct PendingRelease {
     due: Instant,
     to: NodeId,
     epoch: u32,
@@ -71,7 +71,7 @@ pub struct Handover {
     shards: Vec<Ownership>,
     seen: bool,
     version: u64,
-    owed: BTreeMap<u16, Owed>,
+    owed: BTreeMap<u16, PendingRelease>,
     /// The notices that a previous owner has stopped serving a shard, if they arrived before this node learnt of the
     /// ownership change. There is at most one per shard.
     early: BTreeMap<u16, (u32, NodeId)>,
@@ -83,11 +83,11 @@ pub struct Handover {
 impl Handover {
     /// Creates the state for a newly started process.
     #[must_use]
-    pub fn new(me: NodeId, waits: Waits) -> Self {
+    pub fn new(me: NodeId, waits: SafetyDelays) -> Self {
         Self {
             me,
             wait: waits.handover,
-            shards: vec![Ownership::default(); usize::from(SHARDS)],
+            shards: vec![Ownership::default(); usize::from(SHARD_COUNT)],
             seen: false,
             version: 0,
             owed: BTreeMap::new(),
@@ -100,13 +100,13 @@ impl Handover {
     /// Whether this node may serve a shard. `leased` is whether it holds its lease. Shard numbers wrap around.
     #[must_use]
     pub fn acts_for(&self, shard: u16, now: Instant, leased: bool) -> bool {
-        let ownership = &self.shards[usize::from(shard % SHARDS)];
+        let ownership = &self.shards[usize::from(shard % SHARD_COUNT)];
         leased && ownership.owner == Some(self.me) && now >= ownership.clear_at
     }
 
     /// The shards that this node may serve if it holds its lease.
     pub fn acting(&self, now: Instant) -> impl Iterator<Item = u16> + '_ {
-        (0..SHARDS).filter(move |shard| self.acts_for(*shard, now, true))
+        (0..SHARD_COUNT).filter(move |shard| self.acts_for(*shard, now, true))
     }
 
     /// Processes an input.
@@ -116,7 +116,7 @@ impl Handover {
             Input::Released { from, shards } => {
                 shards
                     .iter()
-                    .take(usize::from(SHARDS))
+                    .take(usize::from(SHARD_COUNT))
                     .for_each(|(shard, epoch)| self.on_release(now, from, *shard, *epoch));
                 self.wait(now);
             }
@@ -155,7 +155,7 @@ impl Handover {
         if self.seen && cluster.version <= self.version {
             return;
         }
-        for (shard, state) in (0..SHARDS).zip(cluster.shards()) {
+        for (shard, state) in (0..SHARD_COUNT).zip(cluster.shards()) {
             if !self.seen || state.epoch != self.shards[usize::from(shard)].epoch {
                 self.on_epoch(now, cluster, shard, state);
             }
@@ -198,14 +198,14 @@ impl Handover {
         let epoch = before.epoch + 1;
         match state.owner_at(epoch) {
             Some(to) if to != self.me => {
-                self.owed.insert(shard, Owed { due: before.clear_at.max(now), to, epoch });
+                self.owed.insert(shard, PendingRelease { due: before.clear_at.max(now), to, epoch });
             }
             Some(_) | None => {}
         }
     }
 
     fn on_release(&mut self, now: Instant, from: NodeId, shard: u16, epoch: u32) {
-        if shard >= SHARDS {
+        if shard >= SHARD_COUNT {
             return;
         }
         let ownership = &mut self.shards[usize::from(shard)];

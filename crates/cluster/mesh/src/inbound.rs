@@ -8,41 +8,46 @@ use tokio::sync::oneshot;
 
 /// The kind of stream.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) enum Lane {
+pub(crate) enum StreamKind {
     Control,
     Messages,
 }
 
 /// The registry of inbound streams, by node.
 #[derive(Debug, Default)]
-pub(crate) struct Inbound(Mutex<BTreeMap<NodeId, Node>>);
+pub(crate) struct InboundStreams(Mutex<BTreeMap<NodeId, NodeStreams>>);
 
 #[derive(Debug, Default)]
-struct Node {
+struct NodeStreams {
     /// The node's newest incarnation (membership period) that has opened a stream. It is kept after the streams end.
     incarnation: u64,
     /// The highest route generation seen in the node's messages. The sender increases it whenever it changes the route
     /// to this node.
     generation: u64,
-    lanes: BTreeMap<Lane, oneshot::Sender<()>>,
+    lanes: BTreeMap<StreamKind, oneshot::Sender<()>>,
 }
 
 /// The error for a stream from an outdated incarnation (membership period) of a node. Holds the newer incarnation in
 /// which that node has already opened a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Older(pub(crate) u64);
+pub(crate) struct StaleIncarnationError(pub(crate) u64);
 
-impl Inbound {
+impl InboundStreams {
     /// Registers a stream. The returned receiver completes when another stream replaces it.
-    pub(crate) fn open(&self, node: NodeId, incarnation: u64, lane: Lane) -> Result<oneshot::Receiver<()>, Older> {
+    pub(crate) fn open(
+        &self,
+        node: NodeId,
+        incarnation: u64,
+        lane: StreamKind,
+    ) -> Result<oneshot::Receiver<()>, StaleIncarnationError> {
         let mut nodes = self.0.lock();
         let known = nodes.entry(node).or_default();
         if incarnation < known.incarnation {
-            return Err(Older(known.incarnation));
+            return Err(StaleIncarnationError(known.incarnation));
         }
         if incarnation > known.incarnation {
             // End all streams of the older incarnation.
-            *known = Node { incarnation, ..Node::default() };
+            *known = NodeStreams { incarnation, ..NodeStreams::default() };
         }
         let (holds, replaced) = oneshot::channel();
         known.lanes.insert(lane, holds);
@@ -61,7 +66,7 @@ impl Inbound {
         let mut nodes = self.0.lock();
         let known = nodes.entry(node).or_default();
         if incarnation > known.incarnation {
-            *known = Node { incarnation, ..Node::default() };
+            *known = NodeStreams { incarnation, ..NodeStreams::default() };
         }
         let is_in_order = incarnation == known.incarnation && generation >= known.generation;
         if is_in_order {
@@ -82,12 +87,12 @@ mod tests {
 
     #[test]
     fn a_newer_incarnation_ends_all_streams_of_the_older_and_is_never_replaced_by_it() {
-        let inbound = Inbound::default();
-        let mut control = inbound.open(2, 5, Lane::Control).expect("opens");
-        let mut messages = inbound.open(2, 5, Lane::Messages).expect("opens");
-        assert_eq!(inbound.open(2, 4, Lane::Control).expect_err("older"), Older(5));
+        let inbound = InboundStreams::default();
+        let mut control = inbound.open(2, 5, StreamKind::Control).expect("opens");
+        let mut messages = inbound.open(2, 5, StreamKind::Messages).expect("opens");
+        assert_eq!(inbound.open(2, 4, StreamKind::Control).expect_err("older"), StaleIncarnationError(5));
         assert!(control.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Empty), "still open");
-        let mut newer = inbound.open(2, 6, Lane::Control).expect("opens");
+        let mut newer = inbound.open(2, 6, StreamKind::Control).expect("opens");
         for old in [&mut control, &mut messages] {
             assert!(old.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Closed), "ended");
         }
@@ -97,10 +102,10 @@ mod tests {
 
     #[test]
     fn the_same_incarnation_replaces_only_the_same_stream() {
-        let inbound = Inbound::default();
-        let mut control = inbound.open(2, 5, Lane::Control).expect("opens");
-        let mut messages = inbound.open(2, 5, Lane::Messages).expect("opens");
-        let _again = inbound.open(2, 5, Lane::Control).expect("opens");
+        let inbound = InboundStreams::default();
+        let mut control = inbound.open(2, 5, StreamKind::Control).expect("opens");
+        let mut messages = inbound.open(2, 5, StreamKind::Messages).expect("opens");
+        let _again = inbound.open(2, 5, StreamKind::Control).expect("opens");
         assert!(control.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Closed));
         assert!(messages.try_recv().is_err_and(|e| e == oneshot::error::TryRecvError::Empty));
     }

@@ -1,15 +1,15 @@
 //! The leader's side of a join: validates the new node, commits it as a member, and returns the member list.
 
-use crate::admit::{check_certificate, check_protocol};
+use crate::authorisation::{check_certificate, check_protocol};
 use crate::core::{Core, count_refused};
 use crate::departure::give_vote_on;
 use crate::proto::join_reply::Answer;
 use crate::proto::{Identity, JoinRequest, Joined, Leader, Neighbour, Reason, Refused};
-use placement::{ClusterChange, Liveness, Member, Outcome, Stale};
+use placement::{ClusterChange, Liveness, Member, Outcome, RejectReason};
 use tonic::Status;
 
 /// How many join responses are kept for retries.
-const KEPT: usize = 64;
+const MAX_CACHED_RESPONSES: usize = 64;
 
 /// Handles a join request.
 pub(crate) async fn answer(core: &Core, request: JoinRequest, certificate: Option<&str>) -> Answer {
@@ -59,7 +59,7 @@ async fn take(core: &Core, request: JoinRequest, from: &Identity) -> Answer {
     let id = request.request.clone();
     let answer = commit(core, member(request, from)).await;
     if matches!(answer, Answer::Joined(_)) {
-        if answered.len() == KEPT {
+        if answered.len() == MAX_CACHED_RESPONSES {
             answered.pop_front();
         }
         answered.push_back((id, answer.clone()));
@@ -140,19 +140,19 @@ async fn commit(core: &Core, member: Member) -> Answer {
     Answer::Joined(Joined { cluster: cluster.id.clone(), node, incarnation, members: members.collect() })
 }
 
-fn reason(stale: &Stale) -> Reason {
+fn reason(stale: &RejectReason) -> Reason {
     match stale {
-        Stale::NameTaken(_) => Reason::NameTaken,
-        Stale::Unknown(_) => Reason::Removed,
-        Stale::Founded
-        | Stale::Incarnation(_)
-        | Stale::Owns(..)
-        | Stale::Fenced(_)
-        | Stale::Unfounded
-        | Stale::Full(_)
-        | Stale::Malformed(_)
-        | Stale::Steps(_)
-        | Stale::Moved => Reason::Invalid,
+        RejectReason::NameTaken(_) => Reason::NameTaken,
+        RejectReason::Unknown(_) => Reason::Removed,
+        RejectReason::Founded
+        | RejectReason::Incarnation(_)
+        | RejectReason::Owns(..)
+        | RejectReason::Fenced(_)
+        | RejectReason::Unfounded
+        | RejectReason::Full(_)
+        | RejectReason::Malformed(_)
+        | RejectReason::Steps(_)
+        | RejectReason::Moved => Reason::Invalid,
     }
 }
 

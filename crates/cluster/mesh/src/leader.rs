@@ -8,31 +8,31 @@ mod slots;
 #[cfg(test)]
 mod tests;
 
-use crate::lease::{Answer, Grantor};
-use crate::liveness::State;
-use crate::times::{FIRST_CONTACT, FRESH, LATE, Waits};
+use crate::lease::{Grantor, LeaseResponse};
+use crate::liveness::PeerState;
+use crate::timing::{FIRST_CONTACT_TIMEOUT, OBSERVER_REPORT_TTL, STALL_THRESHOLD, SafetyDelays};
 use placement::{Cluster, Liveness, Move, NodeId, balance, voters};
 use primitives::clock::Instant;
-use slots::{Slot, Slots};
+use slots::{DutySlot, DutySlots};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How often the leader checks whether it must fence a node, move shards or change the Raft voters.
-const TICK: Duration = Duration::from_millis(50);
+const TICK_INTERVAL: Duration = Duration::from_millis(50);
 /// The pause between two rounds of moving shards away from live owners. Shards of dead nodes move without a pause.
-const PLACE_PAUSE: Duration = Duration::from_millis(200);
+const PLACEMENT_PAUSE: Duration = Duration::from_millis(200);
 /// The pause between Raft membership changes, and after gaining leadership.
 const VOTERS_PAUSE: Duration = Duration::from_millis(2000);
 /// The longest that the leader postpones non-urgent shard moves while a node that carries calls is suspected of having
 /// failed.
-const TROUBLE: Duration = Duration::from_secs(10);
+const MAX_PLACEMENT_DELAY: Duration = Duration::from_secs(10);
 /// If the leader has not renewed a node's lease for this long, it declares the node failed (fences it), even if other
 /// nodes can reach it. A node may not serve its shards without a lease.
-const UNLEASED: Duration = Duration::from_millis(4000);
+const UNLEASED_FENCE_TIMEOUT: Duration = Duration::from_millis(4000);
 /// If a node has not renewed its lease for this long, it is assumed to be unable to reach this Raft leader. Leadership
 /// then moves to a voter that the node can reach, if there is one.
-const OUT_OF_REACH: Duration = Duration::from_millis(2000);
+const UNREACHABLE_TIMEOUT: Duration = Duration::from_millis(2000);
 /// The minimum interval between leadership transfers by this node.
 const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 
@@ -41,7 +41,7 @@ const TRANSFER_PAUSE: Duration = Duration::from_secs(30);
 pub enum Input {
     /// The term in which this node is the leader: it was elected, a quorum confirms it, and it has applied all entries
     /// committed before that term. `None` if it is not the leader or cannot be sure.
-    Leads(Option<Lead>),
+    Leads(Option<LeaderTerm>),
     /// The cluster as this node sees it now.
     Cluster(Arc<Cluster>),
     /// One node's report on whether another node is alive. This node reports each change at once; other nodes report
@@ -52,7 +52,7 @@ pub enum Input {
         /// The observed node.
         about: NodeId,
         /// The observed state.
-        state: State,
+        state: PeerState,
     },
     /// The members of the Raft group as the leader sees them.
     Raft(BTreeMap<NodeId, RaftMember>),
@@ -74,7 +74,7 @@ pub enum Input {
 
 /// A term of leadership.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Lead {
+pub struct LeaderTerm {
     /// Raft's term.
     pub term: u64,
     /// The previous leader, if its lease need not be waited for; see [`Grantor::lead`].
@@ -138,14 +138,14 @@ pub struct Duties {
     grantor: Grantor,
     /// Liveness reports by (observer, subject): the state, since when it has been reported, and when it was last
     /// reported.
-    opinions: BTreeMap<(NodeId, NodeId), Opinion>,
+    opinions: BTreeMap<(NodeId, NodeId), LivenessReport>,
     fenced_since: BTreeMap<NodeId, Instant>,
     /// Each member's incarnation (membership period), and when this node first saw that incarnation.
     incarnations: BTreeMap<NodeId, (u64, Instant)>,
     raft: BTreeMap<NodeId, RaftMember>,
     /// The nodes whose tables have diverged, each with the incarnation (membership period) in which that was found.
     diverged: BTreeMap<NodeId, u64>,
-    slots: Slots,
+    slots: DutySlots,
     /// The planned shard moves, and the version of the cluster state that they were planned for.
     plan: Option<(u64, Vec<Move>)>,
     tick_at: Instant,
@@ -157,8 +157,8 @@ pub struct Duties {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Opinion {
-    state: State,
+struct LivenessReport {
+    state: PeerState,
     since: Instant,
     reported: Instant,
 }
@@ -166,7 +166,7 @@ struct Opinion {
 impl Duties {
     /// Creates the state for a node that is not yet the leader.
     #[must_use]
-    pub fn new(me: NodeId, waits: Waits) -> Self {
+    pub fn new(me: NodeId, waits: SafetyDelays) -> Self {
         Self {
             me,
             leads: None,
@@ -177,7 +177,7 @@ impl Duties {
             incarnations: BTreeMap::new(),
             raft: BTreeMap::new(),
             diverged: BTreeMap::new(),
-            slots: Slots::default(),
+            slots: DutySlots::default(),
             plan: None,
             fresh: false,
             tick_at: Instant::ORIGIN,
@@ -187,7 +187,7 @@ impl Duties {
     }
 
     /// Handles a lease renewal. Call it only while Raft confirms that this node is the leader.
-    pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64, lease: Duration) -> Answer {
+    pub fn renew(&mut self, now: Instant, node: NodeId, incarnation: u64, lease: Duration) -> LeaseResponse {
         self.notice_stall(now);
         self.grantor.renew(now, &self.cluster, node, incarnation, lease)
     }
@@ -231,13 +231,13 @@ impl Duties {
     /// Detects that this process was stalled. Another Raft leader may have been elected and granted leases meanwhile,
     /// so this node waits for such leases to expire before it declares any node failed, as a new leader does.
     fn notice_stall(&mut self, now: Instant) {
-        if let Some(term) = self.leads.filter(|_| now > self.tick_at + LATE) {
+        if let Some(term) = self.leads.filter(|_| now > self.tick_at + STALL_THRESHOLD) {
             self.grantor.lead(now, term, None);
             self.tick_at = now;
         }
     }
 
-    fn on_leads(&mut self, now: Instant, leads: Option<Lead>) {
+    fn on_leads(&mut self, now: Instant, leads: Option<LeaderTerm>) {
         let term = leads.map(|lead| lead.term);
         if term == self.leads {
             return;
@@ -246,9 +246,9 @@ impl Duties {
         self.slots.drop_all();
         self.effects.clear();
         self.grantor.resign();
-        if let Some(Lead { term, former }) = leads {
+        if let Some(LeaderTerm { term, former }) = leads {
             self.grantor.lead(now, term, former);
-            self.slots.rest(Slot::Raft, now + VOTERS_PAUSE);
+            self.slots.rest(DutySlot::Raft, now + VOTERS_PAUSE);
         }
     }
 
@@ -277,12 +277,13 @@ impl Duties {
         self.cluster = cluster;
     }
 
-    fn on_opinion(&mut self, now: Instant, observer: NodeId, about: NodeId, state: State) {
+    fn on_opinion(&mut self, now: Instant, observer: NodeId, about: NodeId, state: PeerState) {
         let known = |node: NodeId| self.cluster.member(node).is_some();
         if !known(about) || (!known(observer) && observer != self.me) {
             return;
         }
-        let opinion = self.opinions.entry((observer, about)).or_insert(Opinion { state, since: now, reported: now });
+        let opinion =
+            self.opinions.entry((observer, about)).or_insert(LivenessReport { state, since: now, reported: now });
         if opinion.state != state {
             (opinion.since, self.fresh) = (now, true);
         }
@@ -294,7 +295,7 @@ impl Duties {
         if self.leads.is_none() || self.cluster.id.is_empty() || !due {
             return;
         }
-        self.tick_at = now + TICK;
+        self.tick_at = now + TICK_INTERVAL;
         self.slots.expire(now);
         self.transfer_lead(now);
         self.fence(now);
@@ -302,12 +303,12 @@ impl Duties {
         self.keep_raft(now);
     }
 
-    fn act(&mut self, now: Instant, slot: Slot, duty: Duty) {
+    fn act(&mut self, now: Instant, slot: DutySlot, duty: Duty) {
         let ticket = self.slots.begin(now, slot, self.cluster.version);
         self.effects.push_back(Effect { ticket, duty });
     }
 
-    fn own_opinion(&self, about: NodeId) -> Option<&Opinion> {
+    fn own_opinion(&self, about: NodeId) -> Option<&LivenessReport> {
         self.opinions.get(&(self.me, about))
     }
 
@@ -315,16 +316,19 @@ impl Duties {
     /// do not count for a node that has just rejoined. Such a node is dead only if it has failed since, or has sent no
     /// first heartbeat within the timeout.
     fn is_dead(&self, now: Instant, node: NodeId) -> bool {
-        let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == State::Up);
-        let vetoes = |((observer, about), opinion): (&(NodeId, NodeId), &Opinion)| {
-            *about == node && opinion.state == State::Up && now.since(opinion.reported) < FRESH * 2 && heard(*observer)
+        let heard = |observer: NodeId| self.own_opinion(observer).is_some_and(|opinion| opinion.state == PeerState::Up);
+        let vetoes = |((observer, about), opinion): (&(NodeId, NodeId), &LivenessReport)| {
+            *about == node
+                && opinion.state == PeerState::Up
+                && now.since(opinion.reported) < OBSERVER_REPORT_TTL * 2
+                && heard(*observer)
         };
-        let of_this_incarnation = |opinion: &Opinion| {
+        let of_this_incarnation = |opinion: &LivenessReport| {
             self.incarnations
                 .get(&node)
-                .is_some_and(|(_, since)| opinion.since > *since || now >= *since + FIRST_CONTACT)
+                .is_some_and(|(_, since)| opinion.since > *since || now >= *since + FIRST_CONTACT_TIMEOUT)
         };
-        let dead = |opinion: &Opinion| opinion.state == State::Dead && of_this_incarnation(opinion);
+        let dead = |opinion: &LivenessReport| opinion.state == PeerState::Dead && of_this_incarnation(opinion);
         // There is an opinion for each pair of nodes, so they are searched last.
         self.own_opinion(node).is_some_and(dead) && !self.opinions.iter().any(vetoes)
     }
@@ -339,16 +343,18 @@ impl Duties {
     /// at the far end cannot renew their leases with this leader, although other nodes still reach them. A voter in a
     /// third site may be reachable from both ends.
     fn transfer_lead(&mut self, now: Instant) {
-        if now < self.transfer_at || !self.slots.is_free(now, Slot::Raft, 0) {
+        if now < self.transfer_at || !self.slots.is_free(now, DutySlot::Raft, 0) {
             return;
         }
         let others = self.cluster.members().values().filter(|member| member.id != self.me);
         let others = others.filter(|member| member.liveness != Liveness::Fenced).map(|member| member.id);
-        let is_up = |node: NodeId| self.own_opinion(node).is_some_and(|opinion| opinion.state == State::Up);
+        let is_up = |node: NodeId| self.own_opinion(node).is_some_and(|opinion| opinion.state == PeerState::Up);
         let (lost, reached): (Vec<NodeId>, Vec<NodeId>) =
-            others.partition(|node| !is_up(*node) && self.is_unleased(now, *node, OUT_OF_REACH));
+            others.partition(|node| !is_up(*node) && self.is_unleased(now, *node, UNREACHABLE_TIMEOUT));
         let heard = |by: NodeId, node: NodeId| {
-            let reports = |opinion: &Opinion| opinion.state == State::Up && now.since(opinion.reported) < FRESH * 2;
+            let reports = |opinion: &LivenessReport| {
+                opinion.state == PeerState::Up && now.since(opinion.reported) < OBSERVER_REPORT_TTL * 2
+            };
             by == node || self.opinions.get(&(by, node)).is_some_and(reports)
         };
         let reaches_more = |successor: &NodeId| {
@@ -359,7 +365,7 @@ impl Duties {
         let successor = reached.iter().copied().find(|node| may_lead(node) && reaches_more(node));
         if let Some(successor) = successor {
             self.transfer_at = now + TRANSFER_PAUSE;
-            self.act(now, Slot::Raft, Duty::TransferLead(successor));
+            self.act(now, DutySlot::Raft, Duty::TransferLead(successor));
         }
     }
 
@@ -369,11 +375,11 @@ impl Duties {
     fn fence(&mut self, now: Instant) {
         let cluster = Arc::clone(&self.cluster);
         for member in cluster.members().values() {
-            let slot = Slot::Fence(member.id);
+            let slot = DutySlot::Fence(member.id);
             let known = member.id != self.me && member.liveness != Liveness::Fenced;
             let begun = self.grantor.is_being_fenced(member.id, member.incarnation);
             let is_diverged = self.diverged.get(&member.id) == Some(&member.incarnation);
-            let is_idle = is_diverged || self.is_unleased(now, member.id, UNLEASED);
+            let is_idle = is_diverged || self.is_unleased(now, member.id, UNLEASED_FENCE_TIMEOUT);
             let due = known && (begun || is_idle || self.is_dead(now, member.id));
             if let Some(free_at) = self.grantor.free_at(member.id).filter(|free_at| due && *free_at > now) {
                 self.tick_at = self.tick_at.min(free_at);
@@ -388,7 +394,7 @@ impl Duties {
     /// Proposes the next set of shard moves. It skips the shards of a node that another leader declared failed, for as
     /// long as that node may still hold a lease and be serving them.
     fn place(&mut self, now: Instant) {
-        if self.slots.fencing() || !self.slots.is_free(now, Slot::Place, self.cluster.version) {
+        if self.slots.fencing() || !self.slots.is_free(now, DutySlot::Place, self.cluster.version) {
             return;
         }
         let cluster = Arc::clone(&self.cluster);
@@ -409,9 +415,9 @@ impl Duties {
         }
         let bare = |step: &Move| cluster.shard(step.shard).backup.is_none_or(fenced);
         let urgent = moves.iter().any(|step| needed(step) || bare(step));
-        self.act(now, Slot::Place, Duty::Place(moves));
+        self.act(now, DutySlot::Place, Duty::Place(moves));
         if !urgent {
-            self.slots.rest(Slot::Place, now + PLACE_PAUSE);
+            self.slots.rest(DutySlot::Place, now + PLACEMENT_PAUSE);
         }
     }
 
@@ -420,17 +426,18 @@ impl Duties {
     fn in_trouble(&self, now: Instant) -> bool {
         let carriers = self.cluster.members().values().filter(|member| member.carries() && member.id != self.me);
         carriers.map(|member| self.own_opinion(member.id)).any(|opinion| {
-            opinion.is_none_or(|opinion| opinion.state != State::Up && now.since(opinion.since) < TROUBLE)
+            opinion
+                .is_none_or(|opinion| opinion.state != PeerState::Up && now.since(opinion.since) < MAX_PLACEMENT_DELAY)
         })
     }
 
     fn keep_raft(&mut self, now: Instant) {
-        if !self.raft.contains_key(&self.me) || !self.slots.is_free(now, Slot::Raft, 0) {
+        if !self.raft.contains_key(&self.me) || !self.slots.is_free(now, DutySlot::Raft, 0) {
             return;
         }
         let Some(duty) = self.enlisting().or_else(|| self.electing(now)) else { return };
-        self.act(now, Slot::Raft, duty);
-        self.slots.rest(Slot::Raft, now + VOTERS_PAUSE);
+        self.act(now, DutySlot::Raft, duty);
+        self.slots.rest(DutySlot::Raft, now + VOTERS_PAUSE);
     }
 
     fn enlisting(&self) -> Option<Duty> {
@@ -451,7 +458,7 @@ impl Duties {
         let current: BTreeSet<NodeId> =
             self.raft.iter().filter(|(_, raft_member)| raft_member.voter).map(|(node, _)| *node).collect();
         let heard = |node: &NodeId| {
-            *node == self.me || self.own_opinion(*node).is_some_and(|opinion| opinion.state == State::Up)
+            *node == self.me || self.own_opinion(*node).is_some_and(|opinion| opinion.state == PeerState::Up)
         };
         let live: BTreeSet<NodeId> = self
             .raft

@@ -2,16 +2,16 @@
 //! different nodes.
 //!
 //! Decisions are made by pure state machines with the project's usual sans-I/O methods: [`liveness::Liveness`] (failure
-//! detection), [`lease::Holder`] and [`lease::Grantor`] (which nodes may act at all), [`handover::Handover`] (which
+//! detection), [`lease::LeaseHolder`] and [`lease::Grantor`] (which nodes may act at all), [`handover::Handover`] (which
 //! node acts for a shard) and [`leader::Duties`] (the leader's duties). They read no clock and open no socket. The
 //! control loop supplies the time, executes their effects and feeds the results back.
 //!
 //! Around them are gRPC between nodes over mutual TLS, one link per node, and the procedure for joining a cluster. The
 //! mesh never inspects Raft or application messages, and stores nothing on disk.
 
-mod admit;
-mod agreement;
+mod authorisation;
 mod backoff;
+mod bootstrap;
 pub mod certs;
 mod clocks;
 mod connections;
@@ -20,7 +20,7 @@ mod core;
 mod delays;
 mod departure;
 mod discovery;
-mod entry;
+mod divergence;
 mod error;
 mod event;
 mod forward;
@@ -47,24 +47,24 @@ mod simulation;
 mod status;
 #[cfg(test)]
 mod testing;
-pub mod times;
+pub mod timing;
 mod tls;
 mod transit;
 
-pub use departure::NoRescue;
+pub use departure::RescueError;
 pub use error::Error;
 pub use handle::Handle;
-pub use message::{Kind, LARGEST, NodeMessage, Receiver, Reply, RpcReply, RpcResult};
+pub use message::{MAX_BODY_BYTES, MessageKind, NodeMessage, Receiver, Reply, RpcReply, RpcResult};
 pub use options::{Clock, NullProbe, Options, SipProbe, runtime_clock};
 pub use status::Peer;
-pub use tls::{Certificates, Files};
+pub use tls::{Certificates, TlsFiles};
 
-use crate::connections::{Carrier, Connections};
+use crate::connections::{Connections, RaftTransport};
 use crate::core::Core;
 use ractor::{Actor, ActorCell, ActorRef};
 use raft_store::Transport;
 use std::sync::Arc;
-use supervise::{Child, Inspect, Plan, Strategy, Supervisor, tasked};
+use supervise::{Child, StatusRequest, Strategy, Supervisor, SupervisorSpec, tasked};
 
 /// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
 pub struct Mesh {
@@ -85,7 +85,7 @@ impl Mesh {
     /// The transport for Raft messages.
     #[must_use]
     pub fn transport(&self) -> Arc<dyn Transport> {
-        Arc::new(Carrier(Arc::clone(&self.connections)))
+        Arc::new(RaftTransport(Arc::clone(&self.connections)))
     }
 
     /// Combines the mesh with its tables. Run the result with [`Service::spawn`], and again after a failure.
@@ -140,13 +140,13 @@ impl Service {
     ///
     /// # Errors
     /// As [`Service::spawn`].
-    pub async fn spawn_alone(&self) -> Result<ActorRef<Inspect>, ractor::SpawnErr> {
+    pub async fn spawn_alone(&self) -> Result<ActorRef<StatusRequest>, ractor::SpawnErr> {
         Actor::spawn(None, Supervisor, self.plan()).await.map(|(actor, _)| actor)
     }
 
     /// The supervision plan. The control loop restarts on its own, and starts after the links because it sends through
     /// them.
-    fn plan(&self) -> Plan {
+    fn plan(&self) -> SupervisorSpec {
         let core = Arc::clone(&self.core);
         let server = Child::new("mesh_server", move |up| {
             let core = Arc::clone(&core);
@@ -160,7 +160,7 @@ impl Service {
         let links = Child::new("mesh_links", move |up| {
             let core = Arc::clone(&core);
             async move {
-                let (actor, _) = Actor::spawn_linked(None, links::Links, core, up).await?;
+                let (actor, _) = Actor::spawn_linked(None, links::LinkSupervisor, core, up).await?;
                 Ok::<_, ractor::SpawnErr>(actor.get_cell())
             }
         });
@@ -168,6 +168,10 @@ impl Service {
         let control = Child::new("mesh_control", move |up| tasked(Box::pin(control::run(Arc::clone(&core))), up));
         let core = Arc::clone(&self.core);
         let discovery = Child::new("mesh_finder", move |up| tasked(Box::pin(discovery::run(Arc::clone(&core))), up));
-        Plan { name: "mesh", strategy: Strategy::OneForOne, children: vec![server, links, control, discovery] }
+        SupervisorSpec {
+            name: "mesh",
+            strategy: Strategy::OneForOne,
+            children: vec![server, links, control, discovery],
+        }
     }
 }

@@ -1,9 +1,9 @@
 //! The sending side of the link to one node, with its pending requests. [`crate::links`] keeps it connected.
 
 use crate::Error;
-use crate::connections::Traffic;
+use crate::connections::TrafficClass;
 use crate::proto::{Answer, Ask, ControlRequest, Forwarding, ParcelRequest, Tell, control_request, parcel_request};
-use crate::queue::{Dropped, Queue};
+use crate::queue::{EnqueueError, Queue};
 use arc_swap::ArcSwapOption;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -15,9 +15,9 @@ use std::time::Duration;
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, oneshot};
 
 /// The most pending requests per node.
-const ASKS: usize = 4096;
+const MAX_PENDING_REQUESTS: usize = 4096;
 /// The most pending RPCs per connection, which leaves HTTP/2 streams for Raft.
-const RPCS: usize = 192;
+const MAX_PENDING_RPCS: usize = 192;
 
 /// A stable handle to the link, whose streams are replaced on reconnection.
 #[derive(Debug)]
@@ -56,15 +56,16 @@ impl Session {
 
 impl Link {
     pub(crate) fn new(node: NodeId) -> Self {
-        let (urgent_rpcs, bulk_rpcs) = (Arc::new(Semaphore::new(RPCS)), Arc::new(Semaphore::new(RPCS)));
+        let (urgent_rpcs, bulk_rpcs) =
+            (Arc::new(Semaphore::new(MAX_PENDING_RPCS)), Arc::new(Semaphore::new(MAX_PENDING_RPCS)));
         Self { node, session: ArcSwapOption::empty(), next_ask: AtomicU64::new(1), urgent_rpcs, bulk_rpcs }
     }
 
     /// Counts an RPC as pending until the permit is dropped.
-    pub(crate) fn reserve_rpc(&self, traffic: Traffic) -> Result<OwnedSemaphorePermit, Error> {
+    pub(crate) fn reserve_rpc(&self, traffic: TrafficClass) -> Result<OwnedSemaphorePermit, Error> {
         let (permits, queue) = match traffic {
-            Traffic::Urgent => (&self.urgent_rpcs, "mesh_asks"),
-            Traffic::Bulk => (&self.bulk_rpcs, "mesh_bulk"),
+            TrafficClass::Urgent => (&self.urgent_rpcs, "mesh_asks"),
+            TrafficClass::Bulk => (&self.bulk_rpcs, "mesh_bulk"),
         };
         Arc::clone(permits).try_acquire_owned().map_err(|_| {
             metrics::counter!("tandem_queue_full_total", "queue" => queue).increment(1);
@@ -90,7 +91,7 @@ impl Link {
     /// Sends a control frame, such as a heartbeat. A node that leaves these unread is disconnected.
     pub(crate) fn control(&self, frame: control_request::Frame) {
         let Some(session) = self.session.load_full() else { return };
-        if session.control.push(ControlRequest { frame: Some(frame) }, 0) == Err(Dropped::Full) {
+        if session.control.push(ControlRequest { frame: Some(frame) }, 0) == Err(EnqueueError::Full) {
             session.stuck.notify_one();
         }
     }
@@ -102,20 +103,20 @@ impl Link {
     }
 
     /// Sends a request that expects a response.
-    pub(crate) fn ask(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<Question, Error> {
+    pub(crate) fn ask(&self, envelope: Envelope, kind: u32, body: Bytes) -> Result<PendingRequest, Error> {
         let session = self.session.load_full().ok_or(Error::Unreachable(self.node))?;
         let id = self.next_ask.fetch_add(1, Ordering::Relaxed);
         let (answer, answered) = oneshot::channel();
         {
             let mut asks = session.asks.lock();
-            if asks.len() >= ASKS {
+            if asks.len() >= MAX_PENDING_REQUESTS {
                 metrics::counter!("tandem_queue_full_total", "queue" => "mesh_asks").increment(1);
                 return Err(Error::Full(self.node));
             }
             asks.insert(id, answer);
         }
         let to = envelope.forwarding.map_or(self.node, |ends| ends.to);
-        let question = Question { session, id, to, answered };
+        let question = PendingRequest { session, id, to, answered };
         self.push(&question.session, envelope, parcel_request::Frame::Ask(Ask { id, kind, body }))?;
         Ok(question)
     }
@@ -129,8 +130,8 @@ impl Link {
         let Envelope { generation: route_generation, forwarding } = envelope;
         let pushed = session.messages.push(ParcelRequest { frame: Some(frame), route_generation, forwarding }, size);
         pushed.map_err(|dropped| match dropped {
-            Dropped::Full => Error::Full(self.node),
-            Dropped::Closed => Error::Unreachable(self.node),
+            EnqueueError::Full => Error::Full(self.node),
+            EnqueueError::Closed => Error::Unreachable(self.node),
         })
     }
 }
@@ -143,14 +144,14 @@ pub(crate) struct Envelope {
 }
 
 /// A request that awaits its response. Dropping it removes the request from the link's pending requests.
-pub(crate) struct Question {
+pub(crate) struct PendingRequest {
     session: Arc<Session>,
     id: u64,
     to: NodeId,
     answered: oneshot::Receiver<Answer>,
 }
 
-impl Question {
+impl PendingRequest {
     /// Waits for the response.
     pub(crate) async fn answer(mut self, timeout: Duration) -> Result<Bytes, Error> {
         match tokio::time::timeout(timeout, &mut self.answered).await {
@@ -162,7 +163,7 @@ impl Question {
     }
 }
 
-impl Drop for Question {
+impl Drop for PendingRequest {
     fn drop(&mut self) {
         self.session.asks.lock().remove(&self.id);
     }

@@ -8,11 +8,11 @@ use placement::NodeId;
 use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, SupervisionEvent};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use supervise::{INTENSITY, WINDOW, tasked};
+use supervise::{MAX_RESTARTS, RESTART_WINDOW, tasked};
 use tokio::time::Instant;
 
 /// The supervisor actor of all links.
-pub(crate) struct Links;
+pub(crate) struct LinkSupervisor;
 
 /// A message to the supervisor.
 pub(crate) enum Message {
@@ -21,7 +21,7 @@ pub(crate) enum Message {
 }
 
 /// The supervisor's state.
-pub(crate) struct Running {
+pub(crate) struct SupervisorState {
     core: Arc<Core>,
     links: BTreeMap<NodeId, (Arc<Link>, ActorCell)>,
     restarts: VecDeque<Instant>,
@@ -48,21 +48,25 @@ pub(crate) async fn watch(core: Arc<Core>, links: ActorRef<Message>) -> String {
     }
 }
 
-impl Actor for Links {
+impl Actor for LinkSupervisor {
     type Msg = Message;
-    type State = Running;
+    type State = SupervisorState;
     type Arguments = Arc<Core>;
 
-    async fn pre_start(&self, myself: ActorRef<Message>, core: Arc<Core>) -> Result<Running, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        myself: ActorRef<Message>,
+        core: Arc<Core>,
+    ) -> Result<SupervisorState, ActorProcessingErr> {
         tasked(Box::pin(watch(Arc::clone(&core), myself.clone())), myself.get_cell()).await?;
-        Ok(Running { core, links: BTreeMap::new(), restarts: VecDeque::new() })
+        Ok(SupervisorState { core, links: BTreeMap::new(), restarts: VecDeque::new() })
     }
 
     async fn handle(
         &self,
         myself: ActorRef<Message>,
         Message::Members(done): Message,
-        state: &mut Running,
+        state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         state.follow(&myself).await?;
         // The watcher may be stopping.
@@ -74,7 +78,7 @@ impl Actor for Links {
         &self,
         myself: ActorRef<Message>,
         event: SupervisionEvent,
-        state: &mut Running,
+        state: &mut SupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         let (who, why) = match event {
             SupervisionEvent::ActorFailed(who, why) => (who.get_id(), why.to_string()),
@@ -84,7 +88,7 @@ impl Actor for Links {
         state.ended(&myself, who, why).await
     }
 
-    async fn post_stop(&self, _: ActorRef<Message>, state: &mut Running) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Message>, state: &mut SupervisorState) -> Result<(), ActorProcessingErr> {
         state.core.links.store(Arc::default());
         for (_, (_, cell)) in std::mem::take(&mut state.links) {
             stop(&cell).await;
@@ -93,7 +97,7 @@ impl Actor for Links {
     }
 }
 
-impl Running {
+impl SupervisorState {
     async fn follow(&mut self, myself: &ActorRef<Message>) -> Result<(), ActorProcessingErr> {
         let me = self.core.connections.node();
         let cluster = self.core.tables.cluster();
@@ -131,7 +135,7 @@ impl Running {
     async fn ended(&mut self, myself: &ActorRef<Message>, who: ActorId, why: String) -> Result<(), ActorProcessingErr> {
         let Some(node) = self.links.iter().find(|(_, (_, cell))| cell.get_id() == who).map(|(node, _)| *node) else {
             // Links that we stopped are no longer in the map. The only other child is the membership watcher.
-            let stopping = self.links.is_empty() || why == STOPPED;
+            let stopping = self.links.is_empty() || why == STOP_REASON;
             return if stopping { Ok(()) } else { Err(why.into()) };
         };
         let name = self.core.name(node);
@@ -140,8 +144,8 @@ impl Running {
         self.links.remove(&node);
         let now = Instant::now();
         self.restarts.push_back(now);
-        self.restarts.retain(|at| now.duration_since(*at) <= WINDOW);
-        if self.restarts.len() > INTENSITY {
+        self.restarts.retain(|at| now.duration_since(*at) <= RESTART_WINDOW);
+        if self.restarts.len() > MAX_RESTARTS {
             return Err("the actors for the links to other nodes keep failing".into());
         }
         self.follow(myself).await
@@ -149,11 +153,11 @@ impl Running {
 }
 
 /// The reason with which links are stopped.
-const STOPPED: &str = "no longer a member";
+const STOP_REASON: &str = "no longer a member";
 
 async fn stop(cell: &ActorCell) {
     // If the actor does not stop in time, only its task remains, which ends with the runtime.
-    if cell.stop_and_wait(Some(STOPPED.to_owned()), Some(std::time::Duration::from_secs(2))).await.is_err() {
+    if cell.stop_and_wait(Some(STOP_REASON.to_owned()), Some(std::time::Duration::from_secs(2))).await.is_err() {
         cell.kill();
     }
 }

@@ -1,8 +1,11 @@
 //! Accepts connections from other nodes, within limits and over TLS if configured, and passes them to gRPC.
 
 use crate::Error;
-use crate::admit::Caller;
-use crate::connections::{CONNECTION_WINDOW, FRAME, KEEP_ALIVE, KEEP_ALIVE_TIMEOUT, MESSAGE, STREAM_WINDOW};
+use crate::authorisation::ClientIdentity;
+use crate::connections::{
+    CONNECTION_WINDOW_BYTES, FRAME_BYTES, KEEP_ALIVE_INTERVAL, KEEP_ALIVE_TIMEOUT, MAX_MESSAGE_BYTES,
+    STREAM_WINDOW_BYTES,
+};
 use crate::core::{Core, count_refused};
 use crate::net::{Listener, Stream};
 use crate::proto::mesh_server::MeshServer;
@@ -22,16 +25,16 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected;
 
 /// How many connections may be open, handshakes included. A member has two, and more while it replaces broken ones.
-const CONNECTIONS: usize = 768;
-const _: () = assert!(CONNECTIONS >= 3 * placement::MAX_MEMBERS);
+const MAX_CONNECTIONS: usize = 768;
+const _: () = assert!(MAX_CONNECTIONS >= 3 * placement::MAX_MEMBERS);
 /// The most streams per connection: control, messages, Raft and other RPCs.
-const STREAMS: u32 = 256;
+const MAX_STREAMS: u32 = 256;
 /// The timeout for the TLS handshake, and then for the HTTP/2 preface.
-const HANDSHAKE: Duration = Duration::from_secs(3);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// The length of the HTTP/2 connection preface (RFC 9113 §3.4). Keep-alive pings take over once it is received.
-const PREFACE: usize = 24;
+const PREFACE_BYTES: usize = 24;
 /// The pause after a failed accept, which may mean that file descriptors have run out.
-const REST: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Binds the listening socket.
 pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
@@ -47,15 +50,15 @@ pub(crate) async fn listen(core: &Core) -> Result<Box<dyn Listener>, Error> {
 pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> String {
     let (connections, incoming) = mpsc::channel(16);
     let mesh = MeshServer::new(Service(Arc::clone(&core)))
-        .max_decoding_message_size(MESSAGE)
-        .max_encoding_message_size(MESSAGE);
+        .max_decoding_message_size(MAX_MESSAGE_BYTES)
+        .max_encoding_message_size(MAX_MESSAGE_BYTES);
     let (alive, over) = tokio::sync::watch::channel(());
     let served = Server::builder()
-        .initial_stream_window_size(STREAM_WINDOW)
-        .initial_connection_window_size(CONNECTION_WINDOW)
-        .max_concurrent_streams(STREAMS)
-        .max_frame_size(FRAME)
-        .http2_keepalive_interval(Some(KEEP_ALIVE))
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .max_concurrent_streams(MAX_STREAMS)
+        .max_frame_size(FRAME_BYTES)
+        .http2_keepalive_interval(Some(KEEP_ALIVE_INTERVAL))
         .http2_keepalive_timeout(Some(KEEP_ALIVE_TIMEOUT))
         .serve_with_incoming(
             Router { core: Arc::clone(&core), mesh },
@@ -69,15 +72,15 @@ pub(crate) async fn serve(core: Arc<Core>, listener: Box<dyn Listener>) -> Strin
     ended
 }
 
-type Accepted = Result<Connection, io::Error>;
+type AcceptResult = Result<Connection, io::Error>;
 
 async fn accept(
     core: &Arc<Core>,
     mut listener: Box<dyn Listener>,
-    connections: &mpsc::Sender<Accepted>,
+    connections: &mpsc::Sender<AcceptResult>,
     over: &tokio::sync::watch::Receiver<()>,
 ) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS));
+    let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
     let mut handshakes = JoinSet::new();
     loop {
         let accepted = tokio::select! {
@@ -88,7 +91,7 @@ async fn accept(
             Ok(accepted) => accepted,
             Err(error) => {
                 tracing::warn!(%error, "cluster: failed to accept a connection from another node");
-                tokio::time::sleep(REST).await;
+                tokio::time::sleep(ACCEPT_RETRY_DELAY).await;
                 continue;
             }
         };
@@ -98,12 +101,15 @@ async fn accept(
         };
         let (core, connections, over) = (Arc::clone(core), connections.clone(), over.clone());
         handshakes.spawn(async move {
-            match tokio::time::timeout(HANDSHAKE, handshake(&core, stream)).await {
+            match tokio::time::timeout(HANDSHAKE_TIMEOUT, handshake(&core, stream)).await {
                 Ok(Ok((stream, certificate))) => {
-                    let caller = Caller { certificate };
+                    let caller = ClientIdentity { certificate };
                     let gone = Box::pin(gone(over));
                     // The send below fails only if the server is shutting down.
-                    let mute = Some(Mute { until: Box::pin(tokio::time::sleep(HANDSHAKE)), owed: PREFACE });
+                    let mute = Some(PrefaceDeadline {
+                        until: Box::pin(tokio::time::sleep(HANDSHAKE_TIMEOUT)),
+                        owed: PREFACE_BYTES,
+                    });
                     let _ = connections.send(Ok(Connection { stream, caller, gone, mute, _place: place })).await;
                 }
                 Ok(Err(why)) => refused(from, &why),
@@ -137,20 +143,20 @@ async fn handshake(core: &Core, stream: Box<dyn Stream>) -> Result<(Box<dyn Stre
 /// does not arrive in time.
 struct Connection {
     stream: Box<dyn Stream>,
-    caller: Caller,
+    caller: ClientIdentity,
     gone: Pin<Box<dyn Future<Output = ()> + Send>>,
     /// The deadline for the HTTP/2 preface; `None` once the preface has arrived.
-    mute: Option<Mute>,
+    mute: Option<PrefaceDeadline>,
     _place: OwnedSemaphorePermit,
 }
 
 /// The deadline for a connection's HTTP/2 preface, and the number of bytes still missing.
-struct Mute {
+struct PrefaceDeadline {
     until: Pin<Box<tokio::time::Sleep>>,
     owed: usize,
 }
 
-impl Mute {
+impl PrefaceDeadline {
     /// Counts `bytes_read` received bytes and returns whether the wait for the HTTP/2 preface has timed out.
     fn is_over(&mut self, cx: &mut Context<'_>, bytes_read: usize) -> bool {
         self.owed = self.owed.saturating_sub(bytes_read);
@@ -159,9 +165,9 @@ impl Mute {
 }
 
 impl Connected for Connection {
-    type ConnectInfo = Caller;
+    type ConnectInfo = ClientIdentity;
 
-    fn connect_info(&self) -> Caller {
+    fn connect_info(&self) -> ClientIdentity {
         self.caller.clone()
     }
 }

@@ -11,15 +11,15 @@ mod peer;
 #[cfg(test)]
 mod tests;
 
-use crate::times::{ALERT, LARGE_ABOVE, LATE, SLEPT};
-use peer::{Peer, Watch};
+use crate::timing::{ALERT_PERIOD, LARGE_CLUSTER_THRESHOLD, LONG_STALL_THRESHOLD, STALL_THRESHOLD};
+use peer::{MonitoringLevel, Peer};
 use placement::{Cluster, NodeId, observers};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use peer::{Figures, State};
+pub use peer::{PeerState, PeerStats};
 
 /// An input to the failure detector.
 #[derive(Clone, Debug)]
@@ -102,7 +102,7 @@ pub enum Effect {
         /// The peer.
         node: NodeId,
         /// The peer's new liveness state.
-        state: State,
+        state: PeerState,
         /// The peer's newest known incarnation (membership period).
         incarnation: u64,
     },
@@ -110,7 +110,7 @@ pub enum Effect {
 
 /// Counters since this process started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Totals {
+pub struct LivenessCounters {
     /// Peers declared dead.
     pub deaths: u64,
     /// Peers declared dead that came back without having restarted or rejoined.
@@ -138,7 +138,7 @@ pub struct Liveness {
     /// When this state machine last ran. `expected` is when it should run next.
     called: Instant,
     expected: Option<Instant>,
-    totals: Totals,
+    totals: LivenessCounters,
     effects: VecDeque<Effect>,
 }
 
@@ -155,31 +155,31 @@ impl Liveness {
             alert_until: Instant::ORIGIN,
             called: now,
             expected: None,
-            totals: Totals::default(),
+            totals: LivenessCounters::default(),
             effects: VecDeque::new(),
         }
     }
 
     /// A peer's state; `None` for unknown nodes and for this node.
     #[must_use]
-    pub fn state(&self, node: NodeId) -> Option<State> {
+    pub fn state(&self, node: NodeId) -> Option<PeerState> {
         self.peers.get(&node).map(Peer::state)
     }
 
     /// The peers that are up.
     #[must_use]
     pub fn live(&self) -> BTreeSet<NodeId> {
-        self.peers.iter().filter(|(_, peer)| peer.state() == State::Up).map(|(node, _)| *node).collect()
+        self.peers.iter().filter(|(_, peer)| peer.state() == PeerState::Up).map(|(node, _)| *node).collect()
     }
 
     /// The statistics of each peer.
-    pub fn figures(&self, now: Instant) -> impl Iterator<Item = (NodeId, Figures)> + '_ {
+    pub fn figures(&self, now: Instant) -> impl Iterator<Item = (NodeId, PeerStats)> + '_ {
         self.peers.iter().map(move |(node, peer)| (*node, peer.figures(now)))
     }
 
     /// The failure detector's counters since this process started.
     #[must_use]
-    pub const fn totals(&self) -> Totals {
+    pub const fn totals(&self) -> LivenessCounters {
         self.totals
     }
 
@@ -196,7 +196,7 @@ impl Liveness {
     /// Notes the members that a peer's heartbeat lists as reachable. If a voter misses one, this node checks for itself.
     pub fn note_reach(&mut self, now: Instant, from: NodeId, reaches: &[NodeId]) {
         if self.voters.contains(&from) && self.unfenced().any(|node| node != from && !reaches.contains(&node)) {
-            self.alert_until = now + ALERT;
+            self.alert_until = now + ALERT_PERIOD;
         }
     }
 
@@ -209,10 +209,15 @@ impl Liveness {
             Input::Heard { from, incarnation, rtt } => self.on_heard(now, from, incarnation, rtt),
             Input::Asked { from, about, round } => {
                 if let Some(peer) = self.peers.get(&about).filter(|_| self.peers.contains_key(&from)) {
-                    self.alert_until = now + ALERT;
+                    self.alert_until = now + ALERT_PERIOD;
                     // Without recent heartbeats there is no answer yet. The question will be repeated.
                     if let Some(state) = peer.opinion(now) {
-                        self.effects.push_back(Effect::Answer { to: from, about, round, heard: state == State::Up });
+                        self.effects.push_back(Effect::Answer {
+                            to: from,
+                            about,
+                            round,
+                            heard: state == PeerState::Up,
+                        });
                     }
                 }
             }
@@ -248,10 +253,10 @@ impl Liveness {
     }
 
     fn notice_stall(&mut self, now: Instant) {
-        let late = self.expected.is_some_and(|expected| now > expected + LATE);
+        let late = self.expected.is_some_and(|expected| now > expected + STALL_THRESHOLD);
         if late || now < self.called {
             self.totals.stalls += 1;
-            let slept = now < self.called || now.since(self.called) >= SLEPT;
+            let slept = now < self.called || now.since(self.called) >= LONG_STALL_THRESHOLD;
             self.peers.values_mut().for_each(|peer| peer.rejoin(now, slept));
         }
         self.called = now;
@@ -280,7 +285,7 @@ impl Liveness {
         };
         let (before, instance) = (peer.state(), peer.incarnation());
         peer.on_beat(now, incarnation, rtt);
-        if before == State::Dead && peer.state() == State::Up && instance == incarnation {
+        if before == PeerState::Dead && peer.state() == PeerState::Up && instance == incarnation {
             self.totals.false_positives += 1;
         }
         if (peer.state(), peer.incarnation()) != (before, instance) {
@@ -294,14 +299,14 @@ impl Liveness {
     }
 
     fn is_large(&self) -> bool {
-        self.cluster.members().len() > LARGE_ABOVE
+        self.cluster.members().len() > LARGE_CLUSTER_THRESHOLD
     }
 
     /// Whether this node leaves the monitoring of its peers to the voters.
     fn relies_on_voters(&self, now: Instant) -> bool {
         let is_led = self.leader.is_some_and(|leader| leader != self.me && self.voters.contains(&leader));
         let is_missed =
-            |(node, peer): (&NodeId, &Peer)| peer.state() != State::Up && self.unfenced().any(|it| it == *node);
+            |(node, peer): (&NodeId, &Peer)| peer.state() != PeerState::Up && self.unfenced().any(|it| it == *node);
         self.is_large()
             && is_led
             && !self.voters.contains(&self.me)
@@ -321,9 +326,9 @@ impl Liveness {
         for (node, peer) in &mut self.peers {
             // The leader's echoes reveal a pause of this machine in time.
             peer.set_watch(match relies_on_voters && self.leader != Some(*node) {
-                true if self.voters.contains(node) => Watch::Listening,
-                true => Watch::Slow,
-                false => Watch::Full,
+                true if self.voters.contains(node) => MonitoringLevel::Listening,
+                true => MonitoringLevel::Slow,
+                false => MonitoringLevel::Full,
             });
         }
         // This runs for every heartbeat, so the set is built only if it is needed.
@@ -347,7 +352,7 @@ impl Liveness {
             }
             self.totals.vetoes += u64::from(peer.judge(now));
             if peer.state() != before {
-                self.totals.deaths += u64::from(peer.state() == State::Dead);
+                self.totals.deaths += u64::from(peer.state() == PeerState::Dead);
                 let (state, incarnation) = (peer.state(), peer.incarnation());
                 self.effects.push_back(Effect::Changed { node: *node, state, incarnation });
             }

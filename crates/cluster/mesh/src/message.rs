@@ -8,21 +8,21 @@ use placement::NodeId;
 use tokio::sync::oneshot;
 
 /// The largest body of an inter-node message, in bytes.
-pub const LARGEST: usize = 1 << 20;
+pub const MAX_BODY_BYTES: usize = 1 << 20;
 
 /// A message to an actor of another node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct NodeMessage {
     /// The type of the body.
-    pub kind: Kind,
-    /// The message body, at most [`LARGEST`] bytes.
+    pub kind: MessageKind,
+    /// The message body, at most [`MAX_BODY_BYTES`] bytes.
     pub body: Bytes,
 }
 
 /// The type of a message body. The numbers are part of the wire format and never change their meaning.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
 #[repr(u8)]
-pub enum Kind {
+pub enum MessageKind {
     /// A SIP message for a call or registration of the other node.
     Sip = 1,
     /// The reply to send for a forwarded SIP message.
@@ -57,7 +57,7 @@ pub enum Kind {
     Visit = 240,
 }
 
-impl Kind {
+impl MessageKind {
     /// The number on the wire.
     #[must_use]
     pub const fn code(self) -> u32 {
@@ -118,9 +118,9 @@ impl Reply {
     }
 
     /// Sends the response. It is dropped and counted if the requester's queue is full or the requester is gone. A
-    /// response larger than [`LARGEST`] becomes a rejection.
+    /// response larger than [`MAX_BODY_BYTES`] becomes a rejection.
     pub fn send(mut self, body: Bytes) {
-        let refused = body.len() > LARGEST;
+        let refused = body.len() > MAX_BODY_BYTES;
         self.answer(refused, if refused { Bytes::new() } else { body });
     }
 

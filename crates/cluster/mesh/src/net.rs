@@ -8,7 +8,7 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpSocket, TcpStream};
 
 /// A boxed future.
-pub type Boxed<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
+pub type NetFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
 
 /// A connection.
 pub trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -17,15 +17,15 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 /// Creates listeners and outgoing connections.
 pub trait Net: Send + Sync + 'static {
     /// Starts listening for connections at this address.
-    fn listen(&self, at: SocketAddr) -> Boxed<'_, io::Result<Box<dyn Listener>>>;
+    fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>>;
     /// Connects to a host and port.
-    fn connect<'a>(&'a self, to: &'a str) -> Boxed<'a, io::Result<Box<dyn Stream>>>;
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>>;
 }
 
 /// A listening socket.
 pub trait Listener: Send + 'static {
     /// The next connection.
-    fn accept(&mut self) -> Boxed<'_, io::Result<(Box<dyn Stream>, SocketAddr)>>;
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>>;
     /// The listening address.
     ///
     /// # Errors
@@ -58,14 +58,14 @@ impl Tcp {
 }
 
 impl Net for Tcp {
-    fn listen(&self, at: SocketAddr) -> Boxed<'_, io::Result<Box<dyn Listener>>> {
+    fn listen(&self, at: SocketAddr) -> NetFuture<'_, io::Result<Box<dyn Listener>>> {
         Box::pin(async move {
             let listener: Box<dyn Listener> = Box::new(tokio::net::TcpListener::bind(at).await?);
             Ok(listener)
         })
     }
 
-    fn connect<'a>(&'a self, to: &'a str) -> Boxed<'a, io::Result<Box<dyn Stream>>> {
+    fn connect<'a>(&'a self, to: &'a str) -> NetFuture<'a, io::Result<Box<dyn Stream>>> {
         Box::pin(async move {
             let mut last = io::Error::new(io::ErrorKind::NotFound, format!("{to} has no address"));
             for address in tokio::net::lookup_host(to).await? {
@@ -83,7 +83,7 @@ impl Net for Tcp {
 }
 
 impl Listener for tokio::net::TcpListener {
-    fn accept(&mut self) -> Boxed<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
+    fn accept(&mut self) -> NetFuture<'_, io::Result<(Box<dyn Stream>, SocketAddr)>> {
         Box::pin(async move {
             let (stream, from) = Self::accept(self).await?;
             stream.set_nodelay(true)?;

@@ -1,8 +1,8 @@
 //! The mesh's configuration: `[node]` and `[cluster]` of node.toml, and its environment.
 
 use crate::Error;
-use crate::net::{Boxed, Net, Tcp};
-use crate::times::Waits;
+use crate::net::{Net, NetFuture, Tcp};
+use crate::timing::SafetyDelays;
 use crate::tls;
 use placement::{Liveness, Member};
 use primitives::clock::Instant;
@@ -17,7 +17,7 @@ pub type Clock = Arc<dyn Fn() -> Instant + Send + Sync>;
 /// Sends an OPTIONS to a SIP address. A node that responds there is not dead, only unreachable over the mesh.
 pub trait SipProbe: Send + Sync + 'static {
     /// Whether this host and port responded within half a second.
-    fn answers<'a>(&'a self, address: &'a str) -> Boxed<'a, bool>;
+    fn answers<'a>(&'a self, address: &'a str) -> NetFuture<'a, bool>;
 }
 
 /// The probe for a mesh without SIP, which never gets a response.
@@ -25,7 +25,7 @@ pub trait SipProbe: Send + Sync + 'static {
 pub struct NullProbe;
 
 impl SipProbe for NullProbe {
-    fn answers<'a>(&'a self, _: &'a str) -> Boxed<'a, bool> {
+    fn answers<'a>(&'a self, _: &'a str) -> NetFuture<'a, bool> {
         Box::pin(std::future::ready(false))
     }
 }
@@ -61,7 +61,7 @@ pub struct Options {
     /// The seed for backoff jitter and request IDs.
     pub seed: u64,
     /// The delays that keep two nodes from serving the same shard. Only simulations change the default.
-    pub waits: Waits,
+    pub waits: SafetyDelays,
     /// A runtime of its own for heartbeats, leases, Raft and the connections that carry them, so that they never wait
     /// behind calls. Messages for the [`crate::Receiver`] are still handled on the runtime that creates the mesh.
     pub runtime: Option<tokio::runtime::Handle>,
@@ -85,7 +85,7 @@ impl Options {
             clock: runtime_clock(),
             sip_probe: Arc::new(NullProbe),
             seed: StdRng::from_os_rng().random(),
-            waits: Waits::default(),
+            waits: SafetyDelays::default(),
             runtime: None,
         }
     }
@@ -102,7 +102,7 @@ impl Options {
             witness: self.witness,
             incarnation: 0,
             liveness: Liveness::Up,
-            protocol: crate::proto::PROTOCOL,
+            protocol: crate::proto::PROTOCOL_VERSION,
         }
     }
 

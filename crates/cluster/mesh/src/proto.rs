@@ -4,6 +4,6 @@
 
 include!("../generated/mesh.rs");
 
-pub use placement::PROTOCOL;
+pub use placement::PROTOCOL_VERSION;
 /// The oldest protocol version that this release supports.
 pub const OLDEST_PROTOCOL: u32 = 1;

@@ -8,7 +8,7 @@ use tokio::sync::mpsc;
 
 /// The capacity of a queue.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Limit {
+pub(crate) struct QueueLimit {
     pub(crate) messages: usize,
     pub(crate) bytes: usize,
     /// The value of the `queue` label in the metric `queue_full_total`.
@@ -16,41 +16,41 @@ pub(crate) struct Limit {
 }
 
 /// The limits of the queue for heartbeats, leases and probes. A peer that leaves a hundred of them unread is stuck.
-pub(crate) const CONTROL: Limit = Limit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
+pub(crate) const CONTROL_LIMIT: QueueLimit = QueueLimit { messages: 128, bytes: 1 << 20, name: "mesh_control" };
 /// The limits of the queue of inter-node messages to one node.
-pub(crate) const MESSAGES: Limit = Limit { messages: 4096, bytes: 16 << 20, name: "mesh" };
+pub(crate) const MESSAGE_LIMIT: QueueLimit = QueueLimit { messages: 4096, bytes: 16 << 20, name: "mesh" };
 
 /// The sending end of the bounded queue in front of a gRPC stream.
 #[derive(Debug)]
 pub(crate) struct Queue<T> {
     to: mpsc::Sender<(T, usize)>,
     bytes: Arc<AtomicUsize>,
-    limit: Limit,
+    limit: QueueLimit,
 }
 
 /// The receiving end of a bounded queue, read by a gRPC stream.
 #[derive(Debug)]
-pub(crate) struct Outgoing<T> {
+pub(crate) struct QueueReceiver<T> {
     from: mpsc::Receiver<(T, usize)>,
     bytes: Arc<AtomicUsize>,
 }
 
 /// Why something was not queued.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Dropped {
+pub(crate) enum EnqueueError {
     Full,
     Closed,
 }
 
-pub(crate) fn queue<T>(limit: Limit) -> (Queue<T>, Outgoing<T>) {
+pub(crate) fn queue<T>(limit: QueueLimit) -> (Queue<T>, QueueReceiver<T>) {
     let (to, from) = mpsc::channel(limit.messages);
     let bytes = Arc::new(AtomicUsize::new(0));
-    (Queue { to, bytes: Arc::clone(&bytes), limit }, Outgoing { from, bytes })
+    (Queue { to, bytes: Arc::clone(&bytes), limit }, QueueReceiver { from, bytes })
 }
 
 impl<T> Queue<T> {
     /// Queues an item whose body has `size` bytes.
-    pub(crate) fn push(&self, item: T, size: usize) -> Result<(), Dropped> {
+    pub(crate) fn push(&self, item: T, size: usize) -> Result<(), EnqueueError> {
         if self.bytes.fetch_add(size, Ordering::Relaxed) + size > self.limit.bytes {
             self.bytes.fetch_sub(size, Ordering::Relaxed);
             return Err(self.full());
@@ -59,14 +59,14 @@ impl<T> Queue<T> {
             self.bytes.fetch_sub(size, Ordering::Relaxed);
             match error {
                 mpsc::error::TrySendError::Full(_) => self.full(),
-                mpsc::error::TrySendError::Closed(_) => Dropped::Closed,
+                mpsc::error::TrySendError::Closed(_) => EnqueueError::Closed,
             }
         })
     }
 
-    fn full(&self) -> Dropped {
+    fn full(&self) -> EnqueueError {
         metrics::counter!("tandem_queue_full_total", "queue" => self.limit.name).increment(1);
-        Dropped::Full
+        EnqueueError::Full
     }
 }
 
@@ -76,7 +76,7 @@ impl<T> Clone for Queue<T> {
     }
 }
 
-impl<T> Outgoing<T> {
+impl<T> QueueReceiver<T> {
     /// The next item, for a reader on this node.
     pub(crate) async fn next(&mut self) -> Option<T> {
         let (item, size) = self.from.recv().await?;
@@ -95,7 +95,7 @@ impl<T> Outgoing<T> {
 }
 
 /// The client's request stream.
-impl<T> tokio_stream::Stream for Outgoing<T> {
+impl<T> tokio_stream::Stream for QueueReceiver<T> {
     type Item = T;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<T>> {
@@ -105,9 +105,9 @@ impl<T> tokio_stream::Stream for Outgoing<T> {
 
 /// The server's response stream.
 #[derive(Debug)]
-pub(crate) struct Answers<T>(pub(crate) Outgoing<T>);
+pub(crate) struct ResponseStream<T>(pub(crate) QueueReceiver<T>);
 
-impl<T> tokio_stream::Stream for Answers<T> {
+impl<T> tokio_stream::Stream for ResponseStream<T> {
     type Item = Result<T, tonic::Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -119,19 +119,19 @@ impl<T> tokio_stream::Stream for Answers<T> {
 mod tests {
     use super::*;
 
-    const SMALL: Limit = Limit { messages: 2, bytes: 10, name: "test" };
+    const SMALL_LIMIT: QueueLimit = QueueLimit { messages: 2, bytes: 10, name: "test" };
 
     #[tokio::test]
-    async fn messages_and_bytes_are_bounded_and_come_back() {
-        let (queue, mut outgoing) = queue(SMALL);
-        assert_eq!(queue.push(1, 11), Err(Dropped::Full), "too heavy");
+    async fn queue_limits_messages_and_bytes_and_frees_capacity_when_read() {
+        let (queue, mut outgoing) = queue(SMALL_LIMIT);
+        assert_eq!(queue.push(1, 11), Err(EnqueueError::Full), "too heavy");
         assert_eq!(queue.push(1, 6), Ok(()));
-        assert_eq!(queue.push(2, 6), Err(Dropped::Full), "too heavy together");
+        assert_eq!(queue.push(2, 6), Err(EnqueueError::Full), "too heavy together");
         assert_eq!(queue.push(2, 4), Ok(()));
-        assert_eq!(queue.push(3, 0), Err(Dropped::Full), "too many");
+        assert_eq!(queue.push(3, 0), Err(EnqueueError::Full), "too many");
         assert_eq!(outgoing.next().await, Some(1));
         assert_eq!(queue.push(3, 6), Ok(()));
         drop(outgoing);
-        assert_eq!(queue.push(4, 0), Err(Dropped::Closed));
+        assert_eq!(queue.push(4, 0), Err(EnqueueError::Closed));
     }
 }

@@ -4,18 +4,18 @@
 //! forwarded. Heartbeats, leases and Raft stay on direct links, so failure detection is not affected; leadership moves
 //! if the leader is at one end of the broken link.
 
-use crate::times::FAR;
+use crate::timing::CROSS_SITE_TIMING;
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The first protocol version that supports forwarding through a third node.
-pub(crate) const FORWARDING: u32 = 8;
+pub(crate) const FORWARDING_PROTOCOL: u32 = 8;
 
 /// How long the direct link to a node must be unusable before messages are sent through a third node. If the node has
 /// died instead, all its links closed at once, and by this time no third node still reports a link to it.
-const DETOUR_AFTER: Duration = FAR.suspect;
+const DETOUR_AFTER: Duration = CROSS_SITE_TIMING.suspect;
 
 /// The route to one peer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -28,7 +28,7 @@ pub(crate) struct Route {
 
 /// The state of the direct link to one peer.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Direct {
+pub(crate) struct DirectLink {
     pub(crate) node: NodeId,
     /// Heartbeats arrive in both directions, and the streams to the peer are open.
     pub(crate) is_usable: bool,
@@ -63,16 +63,16 @@ impl Router {
     pub(crate) fn routes(
         &mut self,
         now: Instant,
-        links: &[Direct],
+        links: &[DirectLink],
         current: &BTreeMap<NodeId, Route>,
     ) -> BTreeMap<NodeId, Route> {
-        let usable_at = |link: &Direct| {
+        let usable_at = |link: &DirectLink| {
             let before = self.usable_at.get(&link.node).copied().unwrap_or((now, Duration::ZERO));
             (link.node, if link.is_usable { (now, link.silent) } else { before })
         };
         self.usable_at = links.iter().map(usable_at).collect();
         self.reaches.retain(|node, _| self.usable_at.contains_key(node));
-        let route = |link: &Direct| {
+        let route = |link: &DirectLink| {
             let before = current.get(&link.node).copied().unwrap_or_default();
             let (at, silent) = self.usable_at[&link.node];
             let is_cut = !link.is_usable && now.since(at) + silent >= DETOUR_AFTER;
@@ -82,8 +82,8 @@ impl Router {
         links.iter().map(route).collect()
     }
 
-    fn detour(&self, links: &[Direct], to: NodeId, current: Option<NodeId>) -> Option<NodeId> {
-        let reaches = |link: &&Direct| self.reaches.get(&link.node).is_some_and(|nodes| nodes.contains(&to));
+    fn detour(&self, links: &[DirectLink], to: NodeId, current: Option<NodeId>) -> Option<NodeId> {
+        let reaches = |link: &&DirectLink| self.reaches.get(&link.node).is_some_and(|nodes| nodes.contains(&to));
         let fit = links.iter().filter(|link| link.is_usable).filter(reaches);
         fit.min_by_key(|link| (Some(link.node) != current, link.is_witness)).map(|link| link.node)
     }
@@ -102,7 +102,7 @@ mod tests {
 
     impl Node {
         fn route_to_2(&mut self, ms: u64, usable: &[NodeId]) -> (Option<NodeId>, u64) {
-            let link = |node| Direct {
+            let link = |node| DirectLink {
                 node,
                 is_usable: usable.contains(&node),
                 silent: Duration::ZERO,

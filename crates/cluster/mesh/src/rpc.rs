@@ -9,8 +9,8 @@ pub(crate) use client::send;
 pub(crate) use service::{Router, deliver};
 
 /// The first protocol version with these methods.
-pub(crate) const SINCE: u32 = 14;
+pub(crate) const RPC_PROTOCOL: u32 = 14;
 /// The metadata key of a request's [`crate::proto::Sender`].
-const SENDER: &str = "tandem-sender-bin";
+const SENDER_METADATA_KEY: &str = "tandem-sender-bin";
 /// The status of a request that the method's handler has rejected. The transport never uses it.
-const REJECTED: tonic::Code = tonic::Code::Aborted;
+const REJECTED_CODE: tonic::Code = tonic::Code::Aborted;

@@ -1,18 +1,18 @@
 //! The gRPC service that this node provides to others.
 
-use crate::admit::{Purpose, admit, certificate, check_certificate, refused};
+use crate::authorisation::{RequestKind, admit, certificate, check_certificate, refused};
 use crate::clocks::wall_ms;
 use crate::connections::LocalIdentity;
 use crate::core::{Core, count_refused};
 use crate::event::Event;
-use crate::inbound::Lane;
+use crate::inbound::StreamKind;
 use crate::link::Envelope;
 use crate::proto::mesh_server::Mesh;
 use crate::proto::{
     ControlReply, ControlRequest, Heartbeat, HelloReply, HelloRequest, Identity, JoinReply, JoinRequest, ParcelReply,
     ParcelRequest, RaftReply, RaftRequest, control_reply, control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, Answers, CONTROL, MESSAGES, Queue};
+use crate::queue::{self, CONTROL_LIMIT, MESSAGE_LIMIT, Queue, ResponseStream};
 use crate::{Reply, forward, joins};
 use raft_store::RaftCall;
 use std::sync::Arc;
@@ -21,15 +21,15 @@ use tokio::sync::{oneshot, watch};
 use tonic::{Request, Response, Status, Streaming};
 
 /// How long the first message of a stream may take.
-const OPENING: Duration = Duration::from_secs(2);
+const FIRST_MESSAGE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The implementation of the `Mesh` gRPC service.
 pub(crate) struct Service(pub(crate) Arc<Core>);
 
 #[tonic::async_trait]
 impl Mesh for Service {
-    type ControlStream = Answers<ControlReply>;
-    type ParcelsStream = Answers<ParcelReply>;
+    type ControlStream = ResponseStream<ControlReply>;
+    type ParcelsStream = ResponseStream<ParcelReply>;
 
     async fn hello(&self, request: Request<HelloRequest>) -> Result<Response<HelloReply>, Status> {
         let certificate = certificate(&request);
@@ -38,7 +38,7 @@ impl Mesh for Service {
         if member == self.0.options.name {
             self.note_claim(&from, certificate.as_deref());
         }
-        self.admit(&from, certificate.as_deref(), Purpose::Hello)?;
+        self.admit(&from, certificate.as_deref(), RequestKind::Hello)?;
         if !from.cluster.is_empty() {
             self.0.connections.is_at(from.node, &from.name, &mesh);
         }
@@ -58,7 +58,7 @@ impl Mesh for Service {
         let from = from.unwrap_or_default();
         // Raft messages go only to members, so the sender counts this node as one.
         self.note_claim(&from, certificate.as_deref());
-        self.admit(&from, certificate.as_deref(), Purpose::Raft)?;
+        self.admit(&from, certificate.as_deref(), RequestKind::Raft)?;
         // A removed node stays in the Raft group for a while. Its successor at that address must not answer for it.
         if to != 0 && to != self.0.connections.node() {
             return Err(Status::unavailable(format!("node {to} is no longer at this address")));
@@ -88,12 +88,12 @@ impl Mesh for Service {
                 "an inter-node stream must start with the message that identifies its sender",
             ));
         };
-        let replaced = self.open(&from, certificate.as_deref(), Lane::Control)?;
-        let (replies, outgoing) = queue::queue(CONTROL);
+        let replaced = self.open(&from, certificate.as_deref(), StreamKind::Control)?;
+        let (replies, outgoing) = queue::queue(CONTROL_LIMIT);
         let opening = control_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ControlReply { frame: Some(opening) }, 0);
         supervise::spawn(until_replaced(incarnation, replaced, control(Arc::clone(&self.0), from, stream, replies)));
-        Ok(Response::new(Answers(outgoing)))
+        Ok(Response::new(ResponseStream(outgoing)))
     }
 
     async fn parcels(
@@ -108,8 +108,8 @@ impl Mesh for Service {
                 "an inter-node stream must start with the message that identifies its sender",
             ));
         };
-        let replaced = self.open(&from, certificate.as_deref(), Lane::Messages)?;
-        let (replies, outgoing) = queue::queue(MESSAGES);
+        let replaced = self.open(&from, certificate.as_deref(), StreamKind::Messages)?;
+        let (replies, outgoing) = queue::queue(MESSAGE_LIMIT);
         let opening = parcel_reply::Frame::Opening(self.0.connections.identity());
         let _fits = replies.push(ParcelReply { frame: Some(opening) }, 0);
         let runtime = self.0.receiver_runtime.clone().unwrap_or_else(tokio::runtime::Handle::current);
@@ -118,12 +118,12 @@ impl Mesh for Service {
             replaced,
             serve_messages(Arc::clone(&self.0), from, stream, replies),
         ));
-        Ok(Response::new(Answers(outgoing)))
+        Ok(Response::new(ResponseStream(outgoing)))
     }
 }
 
 impl Service {
-    fn admit(&self, from: &Identity, certificate: Option<&str>, purpose: Purpose) -> Result<(), Status> {
+    fn admit(&self, from: &Identity, certificate: Option<&str>, purpose: RequestKind) -> Result<(), Status> {
         let core = &self.0;
         admit(&core.connections.borrow_me(), &core.tables.cluster(), from, certificate, purpose)
             .inspect_err(|status| refused(from, status))
@@ -139,10 +139,15 @@ impl Service {
         }
     }
 
-    fn open(&self, from: &Identity, certificate: Option<&str>, lane: Lane) -> Result<oneshot::Receiver<()>, Status> {
+    fn open(
+        &self,
+        from: &Identity,
+        certificate: Option<&str>,
+        lane: StreamKind,
+    ) -> Result<oneshot::Receiver<()>, Status> {
         let purpose = match lane {
-            Lane::Control => Purpose::Control,
-            Lane::Messages => Purpose::Messages,
+            StreamKind::Control => RequestKind::Control,
+            StreamKind::Messages => RequestKind::Messages,
         };
         self.admit(from, certificate, purpose)?;
         self.0.inbound.open(from.node, from.incarnation, lane).map_err(|older| {
@@ -155,7 +160,7 @@ impl Service {
 }
 
 async fn first<T>(stream: &mut Streaming<T>) -> Result<T, Status> {
-    let opening = tokio::time::timeout(OPENING, stream.message()).await;
+    let opening = tokio::time::timeout(FIRST_MESSAGE_TIMEOUT, stream.message()).await;
     let opening = opening.map_err(|_| {
         Status::deadline_exceeded("an inter-node stream must start with the message that identifies its sender")
     })??;
@@ -210,7 +215,7 @@ async fn serve_messages(
 ) -> Result<(), Status> {
     while let Some(request) = stream.message().await? {
         // The sender may have been fenced or started a new incarnation since the stream was opened.
-        admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), Purpose::Messages)?;
+        admit(&core.connections.borrow_me(), &core.tables.cluster(), &from, Some(&from.name), RequestKind::Messages)?;
         if !core.inbound.is_current(from.node, from.incarnation) {
             return Err(Status::failed_precondition("the node has started a newer incarnation"));
         }

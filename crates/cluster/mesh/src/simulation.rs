@@ -50,7 +50,7 @@ enum Message {
     SipAnswered { about: NodeId },
     Renew { stamp: Instant, incarnation: u64, lease: Duration },
     Grant { stamp: Instant, incarnation: u64, version: u64, lease: Duration, sent: u64 },
-    Opinions(Vec<(NodeId, crate::liveness::State)>),
+    Opinions(Vec<(NodeId, crate::liveness::PeerState)>),
     Release(Vec<(u16, u32)>),
     Started(Option<u64>),
     Done { ticket: u64, made: bool },

@@ -1,7 +1,7 @@
 //! State that the control loop publishes for non-blocking reads.
 
 use crate::handover::Handover;
-use crate::liveness::State;
+use crate::liveness::PeerState;
 use arc_swap::ArcSwap;
 use parking_lot::RwLock;
 use placement::NodeId;
@@ -21,7 +21,7 @@ pub struct Peer {
     /// The member's site.
     pub site: String,
     /// The member's liveness state.
-    pub state: State,
+    pub state: PeerState,
     /// The member's newest known incarnation (membership period).
     pub incarnation: u64,
     /// The time since the member's last heartbeat.
@@ -50,7 +50,7 @@ impl Peer {
     /// Whether the peer's heartbeats arrive directly.
     #[must_use]
     pub fn is_heard(&self) -> bool {
-        self.state == State::Up
+        self.state == PeerState::Up
     }
 }
 

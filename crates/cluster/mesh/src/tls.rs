@@ -6,7 +6,7 @@
 use crate::Error;
 use crate::certs::dns_name;
 use arc_swap::ArcSwap;
-use net::certificates::{Named, pair};
+use net::certificates::{ConfiguredFile, pair};
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
@@ -19,7 +19,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 /// The paths of the PEM files in `[cluster.tls]` of node.toml.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Files {
+pub struct TlsFiles {
     /// The cluster's CA.
     pub ca: PathBuf,
     /// The node's certificate.
@@ -31,7 +31,7 @@ pub struct Files {
 /// The reloadable certificates of a running node. Clones share them.
 #[derive(Clone)]
 pub struct Certificates {
-    files: Files,
+    files: TlsFiles,
     name: Arc<str>,
     now: Arc<ArcSwap<Tls>>,
 }
@@ -41,7 +41,7 @@ impl Certificates {
     ///
     /// # Errors
     /// Returns [`Error::Tls`] or [`Error::NotInDate`], naming the file and its problem.
-    pub fn load(files: Files, name: &str) -> Result<Self, Error> {
+    pub fn load(files: TlsFiles, name: &str) -> Result<Self, Error> {
         let now = Arc::new(ArcSwap::from_pointee(Tls::load(&files, name)?));
         Ok(Self { files, name: name.into(), now })
     }
@@ -74,14 +74,14 @@ pub(crate) struct Tls {
 }
 
 /// The placeholder server name that accepts any node of this cluster.
-const ANYBODY: &str = "anybody.invalid";
+const ANY_NODE_NAME: &str = "anybody.invalid";
 
 impl Tls {
     /// Loads the files and checks that the certificate is for this node, currently valid and signed by the CA.
-    pub(crate) fn load(files: &Files, name: &str) -> Result<Self, Error> {
+    pub(crate) fn load(files: &TlsFiles, name: &str) -> Result<Self, Error> {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
         let [ca, cert, key] = [("ca", &files.ca), ("cert", &files.cert), ("key", &files.key)]
-            .map(|(key, path)| Named { section: "cluster.tls", key, path });
+            .map(|(key, path)| ConfiguredFile { section: "cluster.tls", key, path });
         let roots = Arc::new(ca.authorities()?);
         let own = pair(cert, key)?;
         let no_authority = || ca.unfit("holds no usable CA certificate; name the cluster's ca.pem");
@@ -111,7 +111,7 @@ impl Tls {
 
 /// The TLS server name to expect: that of the given node, or the placeholder for any node.
 pub(crate) fn server_name(node: Option<&str>) -> Option<ServerName<'static>> {
-    ServerName::try_from(node.map_or_else(|| ANYBODY.to_owned(), dns_name)).ok()
+    ServerName::try_from(node.map_or_else(|| ANY_NODE_NAME.to_owned(), dns_name)).ok()
 }
 
 /// The name of the node that a certificate is for, if it is for exactly one.
@@ -163,7 +163,7 @@ fn reason(why: &CertificateError) -> String {
 /// Checks that other nodes will accept this node's certificate.
 fn check_own(
     verifier: &WebPkiServerVerifier,
-    cert: Named<'_>,
+    cert: ConfiguredFile<'_>,
     chain: &[CertificateDer<'_>],
     name: &str,
 ) -> Result<(), Error> {
@@ -206,7 +206,7 @@ impl ServerCertVerifier for NodeVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, rustls::Error> {
-        if wanted.to_str() != ANYBODY {
+        if wanted.to_str() != ANY_NODE_NAME {
             return self.0.verify_server_cert(certificate, intermediates, wanted, ocsp, now);
         }
         // The chain is checked first, so a certificate from another CA is reported as such whatever its name.
@@ -244,23 +244,23 @@ mod tests {
     use crate::certs::{make, tests::make_expired, tests::subject};
     use std::path::Path;
 
-    fn files(dir: &Path, name: &str) -> Files {
-        Files { ca: dir.join("ca.pem"), cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}.key")) }
+    fn files(dir: &Path, name: &str) -> TlsFiles {
+        TlsFiles { ca: dir.join("ca.pem"), cert: dir.join(format!("{name}.pem")), key: dir.join(format!("{name}.key")) }
     }
 
-    fn refused(files: &Files, name: &str) -> String {
+    fn refused(files: &TlsFiles, name: &str) -> String {
         Tls::load(files, name).err().expect("refused").to_string()
     }
 
     #[test]
-    fn a_made_set_loads() {
+    fn generated_certificates_load() {
         let dir = tempfile::tempdir().expect("a folder");
         make(dir.path(), &[subject("fra-1")]).expect("makes");
         Tls::load(&files(dir.path(), "fra-1"), "fra-1").expect("loads");
     }
 
     #[test]
-    fn what_cannot_work_is_refused_at_the_start_with_its_reason() {
+    fn invalid_tls_files_are_rejected_at_startup_with_the_reason() {
         let (dir, other) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         make(dir.path(), &[subject("fra-1"), subject("lon-1")]).expect("makes");
         make(other.path(), &[subject("fra-1")]).expect("makes");
@@ -270,9 +270,9 @@ mod tests {
             "lon-1.pem is for lon-1.tandem, not for fra-1.tandem; make one for this node: tandem cluster certs fra-1";
         assert!(wrong.ends_with(message), "{wrong}");
         assert!(refused(&files(dir.path(), "old-1"), "old-1").contains("is out of date"));
-        let foreign = Files { ca: other.path().join("ca.pem"), ..files(dir.path(), "fra-1") };
+        let foreign = TlsFiles { ca: other.path().join("ca.pem"), ..files(dir.path(), "fra-1") };
         assert!(refused(&foreign, "fra-1").contains("is from a different CA"));
-        let mixed = Files { key: dir.path().join("lon-1.key"), ..files(dir.path(), "fra-1") };
+        let mixed = TlsFiles { key: dir.path().join("lon-1.key"), ..files(dir.path(), "fra-1") };
         assert!(refused(&mixed, "fra-1").contains("lon-1.key is the key of another certificate"));
         let missing = refused(&files(dir.path(), "nobody"), "nobody");
         assert!(missing.starts_with("[cluster.tls] cert: ") && missing.contains("does not exist"), "{missing}");
@@ -296,7 +296,7 @@ mod tests {
         let [fra, lon] = &nodes;
         let before = meet(fra, lon).await.expect("they meet");
         for (name, node) in ["fra-1", "lon-1"].into_iter().zip(&nodes) {
-            let Files { cert, key, .. } = files(dir.path(), name);
+            let TlsFiles { cert, key, .. } = files(dir.path(), name);
             std::fs::remove_file(&cert).expect("removes");
             // A partial update: the new certificate is written, but its key is not.
             let old = std::fs::read(&key).expect("reads");
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_authority_is_changed_while_all_nodes_know_each_other() {
+    async fn ca_rotation_keeps_all_nodes_trusted() {
         let (old, new) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
         let (names, live) = (["fra-1", "lon-1"], tempfile::tempdir().expect("a folder"));
         for dir in [&old, &new] {
@@ -323,7 +323,7 @@ mod tests {
         }
         let authority = |dir: &tempfile::TempDir| std::fs::read_to_string(dir.path().join("ca.pem")).expect("reads");
         // Each node has its own CA file.
-        let of = |name: &str| Files { ca: live.path().join(format!("{name}.ca")), ..files(live.path(), name) };
+        let of = |name: &str| TlsFiles { ca: live.path().join(format!("{name}.ca")), ..files(live.path(), name) };
         let put = |name: &str, from: &tempfile::TempDir| {
             let (to, from) = (of(name), files(from.path(), name));
             std::fs::copy(from.cert, to.cert).and_then(|_| std::fs::copy(from.key, to.key)).expect("copies");
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_node_whose_certificate_has_ended_is_let_in_again_with_a_new_one() {
+    async fn node_with_an_expired_certificate_is_accepted_after_renewal() {
         let dir = tempfile::tempdir().expect("a folder");
         make(dir.path(), &[subject("fra-1"), subject("lon-1")]).expect("makes");
         make_expired(dir.path(), "old-1");
@@ -357,7 +357,7 @@ mod tests {
         let [fra, lon] =
             ["fra-1", "lon-1"].map(|name| Certificates::load(files(dir.path(), name), name).expect("loads"));
         // The certificate was valid when it was loaded.
-        let Files { cert, key, .. } = files(dir.path(), "old-1");
+        let TlsFiles { cert, key, .. } = files(dir.path(), "old-1");
         let expired = expired(&fra, &cert, &key);
         let refused = meet(&lon, &expired).await.expect_err("refused").to_string();
         assert!(refused.contains("xpired"), "{refused}");
@@ -368,7 +368,7 @@ mod tests {
     /// The certificates of a node whose certificate has expired since it was loaded.
     fn expired(node: &Certificates, cert: &Path, key: &Path) -> Certificates {
         let provider = Arc::new(rustls::crypto::ring::default_provider());
-        let named = |key, path| Named { section: "cluster.tls", key, path };
+        let named = |key, path| ConfiguredFile { section: "cluster.tls", key, path };
         let own = pair(named("cert", cert), named("key", key)).expect("they belong together");
         let roots = named("ca", &node.files.ca).authorities().expect("reads");
         let client = ClientConfig::builder_with_provider(provider)

@@ -3,20 +3,20 @@
 //! A heartbeat's echo confines that clock to an interval as wide as the round trip. The estimate runs on with our own
 //! clock and is corrected only as far as an echo demands, so congestion, which also delays the echoes, does not shift it.
 
-use crate::clocks::Reading;
+use crate::clocks::ClockReading;
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// An estimate runs slower than our clock by one part in this many, so that drift makes no transit time too long.
-const DRIFT: u32 = 1_000;
+const DRIFT_DIVISOR: u32 = 1_000;
 /// For how long an estimate is used without a further echo.
-const VALID: Duration = Duration::from_secs(10);
+const ESTIMATE_TTL: Duration = Duration::from_secs(10);
 
 /// The monotonic clocks of the other nodes.
 #[derive(Debug, Default)]
-pub(crate) struct Transit(BTreeMap<NodeId, Estimate>);
+pub(crate) struct TransitEstimator(BTreeMap<NodeId, Estimate>);
 
 #[derive(Debug)]
 struct Estimate {
@@ -27,12 +27,12 @@ struct Estimate {
     here: Instant,
 }
 
-impl Transit {
+impl TransitEstimator {
     /// Processes an echo that has arrived at `now`.
-    pub(crate) fn on_echo(&mut self, now: Instant, node: NodeId, incarnation: u64, echo: Reading) {
+    pub(crate) fn on_echo(&mut self, now: Instant, node: NodeId, incarnation: u64, echo: ClockReading) {
         let earliest = Instant::from_micros(echo.steady_us);
         let there = self.clock(now, node, incarnation).map_or(earliest, |it| it.min(earliest + echo.rtt).max(earliest));
-        self.0.retain(|_, estimate| now.since(estimate.here) <= VALID);
+        self.0.retain(|_, estimate| now.since(estimate.here) <= ESTIMATE_TTL);
         self.0.insert(node, Estimate { incarnation, there, here: now });
     }
 
@@ -44,7 +44,7 @@ impl Transit {
     fn clock(&self, now: Instant, node: NodeId, incarnation: u64) -> Option<Instant> {
         let estimate = self.0.get(&node).filter(|it| it.incarnation == incarnation)?;
         let age = now.since(estimate.here);
-        (age <= VALID).then(|| estimate.there + (age - age / DRIFT))
+        (age <= ESTIMATE_TTL).then(|| estimate.there + (age - age / DRIFT_DIVISOR))
     }
 }
 
@@ -59,10 +59,10 @@ mod tests {
     }
 
     /// Processes echoes, each given as its node's clock, its arrival and its round trip in milliseconds.
-    fn after(echoes: &[[u64; 3]]) -> Transit {
-        let mut transit = Transit::default();
+    fn after(echoes: &[[u64; 3]]) -> TransitEstimator {
+        let mut transit = TransitEstimator::default();
         for [sent, arrived, rtt] in echoes.iter().copied() {
-            let echo = Reading { wall_ms: 1, steady_us: there(sent).as_micros(), rtt: Duration::from_millis(rtt) };
+            let echo = ClockReading { wall_ms: 1, steady_us: there(sent).as_micros(), rtt: Duration::from_millis(rtt) };
             transit.on_echo(at(arrived), 2, 1, echo);
         }
         transit

@@ -8,15 +8,15 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Cluster, Liveness, Member, Move, NodeId, RESCUE, SHARDS};
+use super::{Cluster, Liveness, MAX_MOVES_PER_CHANGE, Member, Move, NodeId, SHARD_COUNT};
 use std::collections::BTreeSet;
 
 /// Maximum number of shards moved from live nodes in one log entry.
-pub const STEP: usize = 64;
+pub const MAX_REBALANCE_MOVES: usize = 64;
 
 /// Returns the next moves towards an even distribution; empty if there is nothing to move or no node can own shards.
 /// Urgent moves are made all at once: shards whose owner is gone, then those without a standby. Other moves are limited
-/// to [`STEP`].
+/// to [`MAX_REBALANCE_MOVES`].
 ///
 /// Repeated application terminates. Owners are then within 10% of the mean over the eligible members. Each standby is
 /// in another site if one has an eligible node, and otherwise on another node. Standbys are spread, overall and per
@@ -25,12 +25,12 @@ pub const STEP: usize = 64;
 pub fn balance(cluster: &Cluster) -> Vec<Move> {
     let Some(mut plan) = Plan::of(cluster) else { return Vec::new() };
     let is_gone = |node: Option<&Member>| node.is_none_or(|member| member.liveness == Liveness::Fenced);
-    plan.limit = RESCUE;
+    plan.limit = MAX_MOVES_PER_CHANGE;
     plan.give_up(cluster, is_gone);
     if plan.changed.is_empty() {
         plan.protect(cluster, is_gone);
     }
-    plan.limit = STEP;
+    plan.limit = MAX_REBALANCE_MOVES;
     plan.protect(cluster, |_| true);
     plan.give_up(cluster, |_| true);
     plan.level_owners();
@@ -77,12 +77,12 @@ impl Plan {
             apart: sites.iter().any(|site| *site != 0),
             sites,
             fitting: Vec::new(),
-            holders: vec![Holders { owner: None, backup: None }; usize::from(SHARDS)],
+            holders: vec![Holders { owner: None, backup: None }; usize::from(SHARD_COUNT)],
             owned: vec![0; count],
             backed: vec![0; count],
             pairs: vec![0; count * count],
             changed: BTreeSet::new(),
-            limit: STEP,
+            limit: MAX_REBALANCE_MOVES,
         };
         plan.fitting = (0..count).map(|owner| plan.fitting(owner).count() as u64).collect();
         for (at, shard) in cluster.shards().iter().enumerate() {
@@ -132,7 +132,7 @@ impl Plan {
     /// and the owner's shard count to stay integers.
     fn weight(&self, owner: usize, backed: u64, paired: u64) -> u64 {
         let (count, fitting) = (self.carriers.len() as u64, self.fitting[owner]);
-        backed * count * self.owned[owner].max(1) + paired * fitting * u64::from(SHARDS)
+        backed * count * self.owned[owner].max(1) + paired * fitting * u64::from(SHARD_COUNT)
     }
 
     fn lightest_backup(&self, owner: usize, but: Option<usize>) -> Option<usize> {
@@ -153,7 +153,7 @@ impl Plan {
 
     /// Moves shards of ineligible owners to their standby, which has their calls, or else to the least loaded node.
     fn give_up(&mut self, cluster: &Cluster, which: impl Fn(Option<&Member>) -> bool) {
-        for shard in 0..SHARDS {
+        for shard in 0..SHARD_COUNT {
             let owner = cluster.shard(shard).owner.and_then(|node| cluster.member(node));
             let held = self.holders[usize::from(shard)];
             if held.owner.is_some() || self.full() || !which(owner) {
@@ -168,7 +168,7 @@ impl Plan {
 
     /// Assigns a suitable standby to every shard that lacks one, where possible.
     fn protect(&mut self, cluster: &Cluster, which: impl Fn(Option<&Member>) -> bool) {
-        for shard in 0..SHARDS {
+        for shard in 0..SHARD_COUNT {
             let former = cluster.shard(shard).backup.and_then(|node| cluster.member(node));
             let Holders { owner: Some(owner), backup } = self.holders[usize::from(shard)] else { continue };
             if self.full() || !which(former) || backup.is_some_and(|backup| self.fits(owner, backup)) {
@@ -182,7 +182,7 @@ impl Plan {
 
     /// Moves shards from the most to the least loaded owner while either is more than 10% from the mean.
     fn level_owners(&mut self) {
-        let (count, shards) = (self.carriers.len() as u64, u64::from(SHARDS));
+        let (count, shards) = (self.carriers.len() as u64, u64::from(SHARD_COUNT));
         let low = (shards / count).min((shards * 9).div_ceil(count * 10));
         let high = shards.div_ceil(count).max(shards * 11 / (count * 10));
         while !self.full() {
@@ -209,7 +209,7 @@ impl Plan {
 
     fn shard_of_pair(&self, owner: usize, backup: usize) -> Option<u16> {
         let held = Holders { owner: Some(owner), backup: Some(backup) };
-        (0..SHARDS).find(|shard| self.holders[usize::from(*shard)] == held)
+        (0..SHARD_COUNT).find(|shard| self.holders[usize::from(*shard)] == held)
     }
 
     /// Moves standbys to less loaded nodes while the gain exceeds 10% of a mean share.
@@ -222,7 +222,7 @@ impl Plan {
                     let Some(to) = self.lightest_backup(owner, Some(from)) else { break };
                     let heavy = self.weight(owner, self.backed[from] - 1, self.pairs[pair] - 1);
                     let light = self.weight(owner, self.backed[to], self.pair(owner, to));
-                    let worth = heavy.saturating_sub(light) * 10 > u64::from(SHARDS) * self.owned[owner];
+                    let worth = heavy.saturating_sub(light) * 10 > u64::from(SHARD_COUNT) * self.owned[owner];
                     let Some(shard) = self.shard_of_pair(owner, from).filter(|_| worth) else { break };
                     self.assign(shard, Holders { owner: Some(owner), backup: Some(to) });
                     moved = true;

@@ -6,12 +6,12 @@
 #[cfg(test)]
 mod tests;
 
-use super::{Cluster, Liveness, MAX_MEMBERS, MAX_NAME_BYTES, Member, NodeId, SHARDS};
+use super::{Cluster, Liveness, MAX_MEMBERS, MAX_NAME_BYTES, Member, NodeId, SHARD_COUNT};
 use serde::{Deserialize, Serialize};
 
 /// The most shards moved in one change. It is enough to move all shards of a failed node at once, because that node's
 /// calls are waiting.
-pub const RESCUE: usize = SHARDS as usize;
+pub const MAX_MOVES_PER_CHANGE: usize = SHARD_COUNT as usize;
 
 /// The protocol that all members need for a drain to outlast a fence. An older node would apply the rejoin differently.
 const LASTING_DRAIN_PROTOCOL: u32 = 21;
@@ -47,7 +47,7 @@ pub enum ClusterChange {
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
         ends_drain: bool,
     },
-    /// Moves up to [`RESCUE`] shards. Stale moves are skipped; if all are stale, the change is rejected.
+    /// Moves up to [`MAX_MOVES_PER_CHANGE`] shards. Stale moves are skipped; if all are stale, the change is rejected.
     Place(Vec<Move>),
     /// Starts or stops draining a node.
     Drain {
@@ -85,12 +85,12 @@ pub enum Outcome {
         incarnation: u64,
     },
     /// The change was rejected.
-    Stale(Stale),
+    Stale(RejectReason),
 }
 
 /// Why a change was rejected.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize, thiserror::Error)]
-pub enum Stale {
+pub enum RejectReason {
     /// There is a cluster already.
     #[error("the cluster already exists")]
     Founded,
@@ -121,7 +121,7 @@ pub enum Stale {
     #[error("{0}")]
     Malformed(String),
     /// The change has too many moves.
-    #[error("{0} shards in one change; at most {RESCUE} may move at once")]
+    #[error("{0} shards in one change; at most {MAX_MOVES_PER_CHANGE} may move at once")]
     Steps(usize),
     /// Every shard move is either out of date or targets a node that may not own shards.
     #[error("no shard was moved, because the shards or the nodes have changed since the moves were planned")]
@@ -151,7 +151,7 @@ impl Cluster {
         Some(ClusterChange::Fence { node, incarnation: member.incarnation, ends_drain: true })
     }
 
-    fn try_apply(&mut self, change: &ClusterChange) -> Result<(NodeId, u64), Stale> {
+    fn try_apply(&mut self, change: &ClusterChange) -> Result<(NodeId, u64), RejectReason> {
         match change {
             ClusterChange::Found { id, secret, founder } => self.found(id, *secret, founder),
             ClusterChange::Join(member) => self.join(member),
@@ -163,14 +163,14 @@ impl Cluster {
         }
     }
 
-    fn found(&mut self, id: &str, secret: [u8; 32], founder: &Member) -> Result<(NodeId, u64), Stale> {
+    fn found(&mut self, id: &str, secret: [u8; 32], founder: &Member) -> Result<(NodeId, u64), RejectReason> {
         if !self.id.is_empty() {
-            return Err(Stale::Founded);
+            return Err(RejectReason::Founded);
         }
         if id.is_empty() || id.len() > MAX_NAME_BYTES {
-            return Err(Stale::Malformed(format!("a cluster ID must have 1 to {MAX_NAME_BYTES} bytes")));
+            return Err(RejectReason::Malformed(format!("a cluster ID must have 1 to {MAX_NAME_BYTES} bytes")));
         }
-        founder.check().map_err(Stale::Malformed)?;
+        founder.check().map_err(RejectReason::Malformed)?;
         (self.id, self.secret) = (id.to_owned(), secret);
         let founder = self.admit(founder);
         let owner = self.members[&founder].carries().then_some(founder);
@@ -180,16 +180,16 @@ impl Cluster {
         Ok((founder, 1))
     }
 
-    fn join(&mut self, member: &Member) -> Result<(NodeId, u64), Stale> {
+    fn join(&mut self, member: &Member) -> Result<(NodeId, u64), RejectReason> {
         if self.id.is_empty() {
-            return Err(Stale::Unfounded);
+            return Err(RejectReason::Unfounded);
         }
-        member.check().map_err(Stale::Malformed)?;
+        member.check().map_err(RejectReason::Malformed)?;
         if self.member_named(&member.name).is_some() {
-            return Err(Stale::NameTaken(member.name.to_string()));
+            return Err(RejectReason::NameTaken(member.name.to_string()));
         }
         if self.members.len() >= MAX_MEMBERS {
-            return Err(Stale::Full(self.members.len()));
+            return Err(RejectReason::Full(self.members.len()));
         }
         Ok((self.admit(member), 1))
     }
@@ -202,14 +202,14 @@ impl Cluster {
         self.last_id
     }
 
-    fn start(&mut self, member: &Member) -> Result<(NodeId, u64), Stale> {
-        member.check().map_err(Stale::Malformed)?;
-        let known = self.members.get_mut(&member.id).ok_or(Stale::Unknown(member.id))?;
+    fn start(&mut self, member: &Member) -> Result<(NodeId, u64), RejectReason> {
+        member.check().map_err(RejectReason::Malformed)?;
+        let known = self.members.get_mut(&member.id).ok_or(RejectReason::Unknown(member.id))?;
         if known.name != member.name {
-            return Err(Stale::NameTaken(member.name.to_string()));
+            return Err(RejectReason::NameTaken(member.name.to_string()));
         }
         if member.incarnation != 0 && member.incarnation != known.incarnation {
-            return Err(Stale::Incarnation(member.id));
+            return Err(RejectReason::Incarnation(member.id));
         }
         let resumes_drain = self.fenced_drains.remove(&member.id) && member.liveness == Liveness::Draining;
         let draining = resumes_drain || known.liveness == Liveness::Draining;
@@ -219,10 +219,10 @@ impl Cluster {
         Ok((member.id, incarnation))
     }
 
-    fn fence(&mut self, node: NodeId, incarnation: u64, ends_drain: bool) -> Result<(NodeId, u64), Stale> {
-        let member = self.members.get_mut(&node).ok_or(Stale::Unknown(node))?;
+    fn fence(&mut self, node: NodeId, incarnation: u64, ends_drain: bool) -> Result<(NodeId, u64), RejectReason> {
+        let member = self.members.get_mut(&node).ok_or(RejectReason::Unknown(node))?;
         if member.incarnation != incarnation {
-            return Err(Stale::Incarnation(node));
+            return Err(RejectReason::Incarnation(node));
         }
         if ends_drain {
             self.fenced_drains.remove(&node);
@@ -233,19 +233,19 @@ impl Cluster {
         Ok((node, incarnation))
     }
 
-    fn place(&mut self, moves: &[Move]) -> Result<(NodeId, u64), Stale> {
-        if moves.len() > RESCUE {
-            return Err(Stale::Steps(moves.len()));
+    fn place(&mut self, moves: &[Move]) -> Result<(NodeId, u64), RejectReason> {
+        if moves.len() > MAX_MOVES_PER_CHANGE {
+            return Err(RejectReason::Steps(moves.len()));
         }
         let made = moves.iter().filter(|step| self.step(step)).count();
-        if made == 0 { Err(Stale::Moved) } else { Ok((0, 0)) }
+        if made == 0 { Err(RejectReason::Moved) } else { Ok((0, 0)) }
     }
 
     /// Applies a move and returns whether it took effect. It is skipped if its epoch is stale, a node may not own
     /// shards, or nothing would change.
     fn step(&mut self, step: &Move) -> bool {
         let may = |node: Option<NodeId>| node.is_none_or(|node| self.members.get(&node).is_some_and(Member::carries));
-        if step.shard >= SHARDS || !may(step.owner) || !may(step.backup) {
+        if step.shard >= SHARD_COUNT || !may(step.owner) || !may(step.backup) {
             return false;
         }
         let shard = &mut self.shards[usize::from(step.shard)];
@@ -260,23 +260,23 @@ impl Cluster {
         true
     }
 
-    fn drain(&mut self, node: NodeId, draining: bool) -> Result<(NodeId, u64), Stale> {
-        let member = self.members.get_mut(&node).ok_or(Stale::Unknown(node))?;
+    fn drain(&mut self, node: NodeId, draining: bool) -> Result<(NodeId, u64), RejectReason> {
+        let member = self.members.get_mut(&node).ok_or(RejectReason::Unknown(node))?;
         member.liveness = match (member.liveness, draining) {
-            (Liveness::Fenced, _) => return Err(Stale::Fenced(node)),
+            (Liveness::Fenced, _) => return Err(RejectReason::Fenced(node)),
             (_, true) => Liveness::Draining,
             (_, false) => Liveness::Up,
         };
         Ok((node, member.incarnation))
     }
 
-    fn remove(&mut self, node: NodeId) -> Result<(NodeId, u64), Stale> {
+    fn remove(&mut self, node: NodeId) -> Result<(NodeId, u64), RejectReason> {
         if !self.members.contains_key(&node) {
-            return Err(Stale::Unknown(node));
+            return Err(RejectReason::Unknown(node));
         }
         let owned = self.shards.iter().filter(|shard| shard.owner == Some(node)).count();
         if owned > 0 {
-            return Err(Stale::Owns(node, owned));
+            return Err(RejectReason::Owns(node, owned));
         }
         self.members.remove(&node);
         self.fenced_drains.remove(&node);

@@ -14,14 +14,14 @@ mod shard;
 mod testing;
 mod voters;
 
-pub use balance::{STEP, balance};
-pub use change::{ClusterChange, Move, Outcome, RESCUE, Stale};
+pub use balance::{MAX_REBALANCE_MOVES, balance};
+pub use change::{ClusterChange, MAX_MOVES_PER_CHANGE, Move, Outcome, RejectReason};
 pub use member::{
-    Liveness, MAX_ADDRESS_BYTES, MAX_MEMBERS, MAX_NAME_BYTES, MAX_SIP_ADDRESSES, Member, NodeId, PROTOCOL,
+    Liveness, MAX_ADDRESS_BYTES, MAX_MEMBERS, MAX_NAME_BYTES, MAX_SIP_ADDRESSES, Member, NodeId, PROTOCOL_VERSION,
 };
-pub use observers::{OBSERVERS, observers};
-pub use shard::{PAST, SHARDS, Shard, shard_of};
-pub use voters::{GONE, voters};
+pub use observers::{MAX_OBSERVERS, observers};
+pub use shard::{MAX_PAST_OWNERS, SHARD_COUNT, Shard, shard_of};
+pub use voters::{VOTER_REPLACEMENT_DELAY, voters};
 
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -32,7 +32,7 @@ pub type Name = Arc<str>;
 
 /// The replicated state of the cluster. A clone is cheap enough for every change: some tens of kilobytes.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-#[serde(try_from = "Stored")]
+#[serde(try_from = "UncheckedCluster")]
 pub struct Cluster {
     /// The permanent cluster ID; empty until the cluster is founded.
     pub id: String,
@@ -55,7 +55,7 @@ impl Default for Cluster {
             secret: [0; 32],
             version: 0,
             members: BTreeMap::new(),
-            shards: vec![Shard::default(); usize::from(SHARDS)],
+            shards: vec![Shard::default(); usize::from(SHARD_COUNT)],
             last_id: 0,
             fenced_drains: BTreeSet::new(),
         }
@@ -119,7 +119,7 @@ impl Cluster {
     /// One shard; numbers past the last wrap around.
     #[must_use]
     pub fn shard(&self, shard: u16) -> &Shard {
-        &self.shards[usize::from(shard % SHARDS)]
+        &self.shards[usize::from(shard % SHARD_COUNT)]
     }
 
     /// A shard's owner in the given epoch, where calls with that epoch in their ID started. `None` if the epoch is too
@@ -132,7 +132,7 @@ impl Cluster {
 
 /// A deserialised [`Cluster`] before validation, which is needed because snapshots come from peers.
 #[derive(Deserialize)]
-struct Stored {
+struct UncheckedCluster {
     id: String,
     secret: [u8; 32],
     version: u64,
@@ -143,13 +143,15 @@ struct Stored {
     fenced_drains: BTreeSet<NodeId>,
 }
 
-impl TryFrom<Stored> for Cluster {
+impl TryFrom<UncheckedCluster> for Cluster {
     type Error = String;
 
-    fn try_from(stored: Stored) -> Result<Self, String> {
-        let Stored { id, secret, version, members, shards, last_id, fenced_drains } = stored;
-        if shards.len() != usize::from(SHARDS) || shards.iter().any(|shard| shard.past.len() > PAST) {
-            return Err(format!("a cluster must have {SHARDS} shards with at most {PAST} earlier owners each"));
+    fn try_from(stored: UncheckedCluster) -> Result<Self, String> {
+        let UncheckedCluster { id, secret, version, members, shards, last_id, fenced_drains } = stored;
+        if shards.len() != usize::from(SHARD_COUNT) || shards.iter().any(|shard| shard.past.len() > MAX_PAST_OWNERS) {
+            return Err(format!(
+                "a cluster must have {SHARD_COUNT} shards with at most {MAX_PAST_OWNERS} earlier owners each"
+            ));
         }
         if members.len() > MAX_MEMBERS || members.iter().any(|(id, member)| *id != member.id || *id > last_id) {
             return Err(format!("a cluster must have at most {MAX_MEMBERS} members, each under its own ID"));

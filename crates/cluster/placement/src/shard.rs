@@ -4,10 +4,10 @@ use super::NodeId;
 use serde::{Deserialize, Serialize};
 
 /// The number of shards. It can never change, because every call ID contains a shard number.
-pub const SHARDS: u16 = 1024;
+pub const SHARD_COUNT: u16 = 1024;
 
 /// The number of previous owners kept per shard, so that messages for their calls can be routed.
-pub const PAST: usize = 8;
+pub const MAX_PAST_OWNERS: usize = 8;
 
 /// A shard's ownership.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -42,7 +42,7 @@ impl Shard {
     /// Sets a new owner, starts a new epoch and records the previous owner.
     pub(super) fn give(&mut self, owner: Option<NodeId>) {
         if let Some(former) = self.owner {
-            if self.past.len() == PAST {
+            if self.past.len() == MAX_PAST_OWNERS {
                 self.past.remove(0);
             }
             self.past.push((self.epoch, former));
@@ -62,5 +62,5 @@ pub fn shard_of(name: &str) -> u16 {
     hash ^= hash >> 33;
     hash = hash.wrapping_mul(0xff51_afd7_ed55_8ccd);
     hash ^= hash >> 33;
-    u16::try_from(hash % u64::from(SHARDS)).unwrap_or(0)
+    u16::try_from(hash % u64::from(SHARD_COUNT)).unwrap_or(0)
 }

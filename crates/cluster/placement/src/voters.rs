@@ -13,13 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// How long a voter must be gone before it is replaced.
-pub const GONE: Duration = Duration::from_secs(300);
+pub const VOTER_REPLACEMENT_DELAY: Duration = Duration::from_secs(300);
 
 /// Returns the next voter set, or `None` if `current` is right or cannot be changed safely.
 ///
 /// `live` are the reachable nodes that have the log. Only they are promoted, and they must form a quorum of both the
 /// current and the next set. `gone_for` returns how long a node has been fenced, if it is. A voter that was removed, or
-/// fenced for [`GONE`], is replaced if there is a candidate; two such voters out of five are dropped if there is none.
+/// fenced for [`VOTER_REPLACEMENT_DELAY`], is replaced if there is a candidate; two such voters out of five are dropped if there is none.
 /// A merely unreachable voter keeps its seat. A draining node also keeps its seat, but is never promoted.
 #[must_use]
 pub fn voters(
@@ -34,14 +34,16 @@ pub fn voters(
     let lost: BTreeSet<NodeId> = current
         .iter()
         .copied()
-        .filter(|voter| cluster.member(*voter).is_none() || gone_for(*voter).is_some_and(|gone| gone >= GONE))
+        .filter(|voter| {
+            cluster.member(*voter).is_none() || gone_for(*voter).is_some_and(|gone| gone >= VOTER_REPLACEMENT_DELAY)
+        })
         .collect();
-    let election = Election { cluster, current, live, candidates, lost };
+    let election = VoterSelection { cluster, current, live, candidates, lost };
     let quorate = |set: &BTreeSet<NodeId>| set.intersection(live).count() * 2 > set.len();
     election.next().filter(|next| next != current && quorate(current) && quorate(next))
 }
 
-struct Election<'a> {
+struct VoterSelection<'a> {
     cluster: &'a Cluster,
     current: &'a BTreeSet<NodeId>,
     live: &'a BTreeSet<NodeId>,
@@ -50,7 +52,7 @@ struct Election<'a> {
     lost: BTreeSet<NodeId>,
 }
 
-impl Election<'_> {
+impl VoterSelection<'_> {
     fn next(&self) -> Option<BTreeSet<NodeId>> {
         let (seats, wanted) = (self.current.len(), self.wanted());
         if let Some(set) = self.replaced() {

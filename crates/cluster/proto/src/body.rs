@@ -5,7 +5,7 @@ use bytes::Bytes;
 use prost::Message;
 
 /// The first byte of a body in protobuf.
-const PROTOBUF: u8 = 2;
+const PROTOBUF_TAG: u8 = 2;
 
 /// The encoding of a body. A reply uses that of its request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -20,7 +20,7 @@ impl Encoding {
     /// The encoding of a received body.
     #[must_use]
     pub fn of(body: &[u8]) -> Self {
-        if body.first() == Some(&PROTOBUF) { Self::Protobuf } else { Self::Legacy }
+        if body.first() == Some(&PROTOBUF_TAG) { Self::Protobuf } else { Self::Legacy }
     }
 }
 
@@ -39,13 +39,13 @@ macro_rules! bodies {
         impl Body for messages::$message {
             fn to_body(&self) -> Bytes {
                 let mut body = Vec::with_capacity(1 + self.encoded_len());
-                body.push(PROTOBUF);
+                body.push(PROTOBUF_TAG);
                 self.encode(&mut body).expect("a vector grows");
                 body.into()
             }
 
             fn from_body(body: &[u8]) -> Option<Self> {
-                Message::decode(body.strip_prefix(&[PROTOBUF])?).ok()
+                Message::decode(body.strip_prefix(&[PROTOBUF_TAG])?).ok()
             }
         }
     )*};

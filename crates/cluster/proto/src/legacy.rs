@@ -4,15 +4,15 @@
 //!
 //! | envelope | messages | replaced in protocol |
 //! |---|---|---|
-//! | [`parcel`] | Between actors, and between CDR logs | 14 |
+//! | [`binary`] | Between actors, and between CDR logs | 14 |
 //! | [`query`] | Queries | 14 |
 //! | [`history`] | Requests of the CDR history, within a query | 14 |
 //! | [`frame`] | Raft's appends, votes and snapshots | 14 |
 //! | [`frame`] | Leadership transfers, and requests to the leader | 16 |
 
+pub mod binary;
 pub mod frame;
 pub mod history;
-pub mod parcel;
 pub mod query;
 #[cfg(test)]
 mod tests;

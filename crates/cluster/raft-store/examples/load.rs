@@ -5,7 +5,7 @@
 #![allow(clippy::print_stdout)]
 
 use ractor::Actor;
-use raft_store::{Alone, Apply, Handle, Options, Proposal, Tables};
+use raft_store::{ApplyOptions, Handle, Options, Proposal, StandaloneTransport, Tables};
 use schema::{Change, Document, Row, RowKey};
 use std::error::Error;
 use std::fmt::{self, Write};
@@ -36,10 +36,10 @@ async fn main() -> Result<(), Box<dyn Error>> {
 
 async fn measure(dir: &Path) -> Result<(), Box<dyn Error>> {
     let clock = Clock::start();
-    drop(Tables::open(&Options::new(dir), Arc::new(Alone))?);
+    drop(Tables::open(&Options::new(dir), Arc::new(StandaloneTransport))?);
     println!("open, from log    {clock}");
     let clock = Clock::start();
-    let (service, handle) = Tables::open(&Options::new(dir), Arc::new(Alone))?;
+    let (service, handle) = Tables::open(&Options::new(dir), Arc::new(StandaloneTransport))?;
     println!("open              {clock}");
     println!("memory            {} MB, peak {} MB", status_mb("VmRSS:"), status_mb("VmHWM:"));
     let (actor, task) = Actor::spawn(None, service, ()).await?;
@@ -53,14 +53,14 @@ async fn measure(dir: &Path) -> Result<(), Box<dyn Error>> {
 }
 
 async fn fill(dir: &Path, prefixes: u32) -> Result<(), Box<dyn Error>> {
-    let (service, handle) = Tables::open(&Options::new(dir), Arc::new(Alone))?;
+    let (service, handle) = Tables::open(&Options::new(dir), Arc::new(StandaloneTransport))?;
     let (actor, task) = Actor::spawn(None, service, ()).await?;
     let text = document(prefixes);
     let clock = Clock::start();
     let document = Document::parse(&[("tables.toml".into(), text)]).map_err(|errors| format!("{errors:?}"))?;
     println!("parse             {clock}");
     let clock = Clock::start();
-    handle.apply(document, Apply::default()).await?;
+    handle.apply(document, ApplyOptions::default()).await?;
     println!("first apply       {clock}");
     actor.stop(None);
     task.await?;

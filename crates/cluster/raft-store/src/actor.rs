@@ -3,11 +3,11 @@
 
 use crate::blocking::blocking;
 use crate::command::RequestId;
-use crate::renewal::Renewal;
 use crate::replica::Replica;
-use crate::shared::{Message, Queued, Request, Shared};
+use crate::resync::ResyncState;
+use crate::shared::{Message, QueuedProposal, Request, SharedState};
 use crate::stall_detector::StallDetector;
-use crate::sweep::Sweep;
+use crate::sweep::ImportSweeper;
 use crate::{identity, leader};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::collections::VecDeque;
@@ -15,39 +15,39 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval for Raft maintenance and for freeing old in-memory views of the tables that no call uses any more.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most proposed changes that the leader evaluates in one batch.
-const BATCH: usize = 512;
+const MAX_BATCH_PROPOSALS: usize = 512;
 
 /// The service that stores and replicates the tables. It is opened once and spawned by a supervisor, which spawns it
 /// again after a failure.
 #[derive(Clone, Debug)]
 pub struct Tables {
-    shared: Arc<Shared>,
+    shared: Arc<SharedState>,
 }
 
 /// The actor's state.
 #[derive(Debug, Default)]
-pub struct State {
-    queue: VecDeque<Queued>,
+pub struct ActorState {
+    queue: VecDeque<QueuedProposal>,
     busy: bool,
-    sweep: Sweep,
+    sweep: ImportSweeper,
     stall_detector: StallDetector,
-    renewal: Renewal,
+    renewal: ResyncState,
 }
 
 impl Tables {
-    pub(crate) const fn new(shared: Arc<Shared>) -> Self {
+    pub(crate) const fn new(shared: Arc<SharedState>) -> Self {
         Self { shared }
     }
 }
 
 impl Actor for Tables {
     type Msg = Message;
-    type State = State;
+    type State = ActorState;
     type Arguments = ();
 
-    async fn pre_start(&self, myself: ActorRef<Message>, (): ()) -> Result<State, ActorProcessingErr> {
+    async fn pre_start(&self, myself: ActorRef<Message>, (): ()) -> Result<ActorState, ActorProcessingErr> {
         let shared = &self.shared;
         // After a panic, the previous Raft instance is still running.
         shared.halt().await;
@@ -62,12 +62,12 @@ impl Actor for Tables {
             identity::found(shared, me).await?;
         }
         shared.start().await?;
-        myself.send_interval(TICK, || Message(Request::Tick));
+        myself.send_interval(TICK_INTERVAL, || Message(Request::Tick));
         shared.actor.store(Some(Arc::new(myself)));
-        Ok(State::default())
+        Ok(ActorState::default())
     }
 
-    async fn post_stop(&self, _: ActorRef<Message>, _: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(&self, _: ActorRef<Message>, _: &mut ActorState) -> Result<(), ActorProcessingErr> {
         let shared = &self.shared;
         shared.actor.store(None);
         if let Some(running) = shared.running.load_full() {
@@ -87,7 +87,7 @@ impl Actor for Tables {
         &self,
         myself: ActorRef<Message>,
         Message(request): Message,
-        state: &mut State,
+        state: &mut ActorState,
     ) -> Result<(), ActorProcessingErr> {
         match request {
             Request::Submit(queued) => state.queue.push_back(queued),
@@ -108,7 +108,7 @@ impl Actor for Tables {
         }
         if !state.busy && !state.queue.is_empty() {
             state.busy = true;
-            let length = state.queue.len().min(BATCH);
+            let length = state.queue.len().min(MAX_BATCH_PROPOSALS);
             self.run_batch(myself, state.queue.drain(..length).collect());
         }
         Ok(())
@@ -116,7 +116,7 @@ impl Actor for Tables {
 }
 
 impl Tables {
-    fn run_batch(&self, myself: ActorRef<Message>, batch: VecDeque<Queued>) {
+    fn run_batch(&self, myself: ActorRef<Message>, batch: VecDeque<QueuedProposal>) {
         let shared = Arc::clone(&self.shared);
         tokio::spawn(async move {
             let freed = Arc::clone(&shared.core.replica);
@@ -135,7 +135,7 @@ impl Tables {
         });
     }
 
-    async fn tick(&self, state: &mut State) {
+    async fn tick(&self, state: &mut ActorState) {
         let shared = &self.shared;
         let raft = shared.core.leadership.borrow().clone();
         state.stall_detector.watch(&raft);

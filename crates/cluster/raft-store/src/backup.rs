@@ -13,7 +13,7 @@ use crate::{Keyring, Revision, limits};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use ledger::credit::Money;
-use ledger::{BillingRecord, Change, DayCharge, Payment, PlanBackup, Recovery};
+use ledger::{BillingRecord, Change, DayCharge, Payment, PlanBackup, RecoveryStep};
 use primitives::secret::hex;
 use routing::View;
 use schema::{Name, Row, Tables};
@@ -22,24 +22,24 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeMap;
 
 /// The newest supported backup format, which has encrypted rows.
-const ENCRYPTED: u32 = 3;
+const ENCRYPTED_FORMAT: u32 = 3;
 /// The backup format with ledger lines after the header. Written only when such lines are needed.
-const FORMAT: u32 = 2;
+const LEDGER_LINES_FORMAT: u32 = 2;
 /// The backup format that has the whole ledger in the header.
-const SHORT: u32 = 1;
+const INLINE_LEDGER_FORMAT: u32 = 1;
 /// The maximum length of a line in a backup file: a row in Base64 plus its tag.
-const LINE_MAX: usize = limits::ROW / 3 * 4 + (1 << 20);
+const MAX_LINE_BYTES: usize = limits::MAX_ROW_BYTES / 3 * 4 + (1 << 20);
 /// Output chunk size in bytes.
-const PIECE: usize = 256 << 10;
+const CHUNK_BYTES: usize = 256 << 10;
 /// The most bytes of account balances in one line of a backup file. The same limit applies to payments, to
 /// fees and bundles, and to billing records.
-const PART: usize = (limits::ROW + (1 << 20)) / 4;
+const MAX_LEDGER_PART_BYTES: usize = (limits::MAX_ROW_BYTES + (1 << 20)) / 4;
 /// The most bytes of payments that one ledger change restores from a backup.
-const ENTERED: usize = 1 << 20;
+const RESTORE_BATCH_BYTES: usize = 1 << 20;
 
 /// The first line of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Head {
+pub struct BackupHeader {
     /// The version of the backup format.
     pub tandem_backup: u32,
     /// The cluster that was backed up.
@@ -50,24 +50,24 @@ pub struct Head {
     pub made: String,
     /// The ledger at the time of the backup. In the file, this field holds only the first part, and any others follow
     /// in separate lines.
-    #[serde(default, skip_serializing_if = "Statement::is_empty")]
-    pub ledger: Statement,
+    #[serde(default, skip_serializing_if = "LedgerBackup::is_empty")]
+    pub ledger: LedgerBackup,
     /// The erasures of the CDR history, in its own format. They hold no numbers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub erasures: Vec<serde_json::Value>,
 }
 
-impl Head {
+impl BackupHeader {
     /// Whether the backup's secrets are encrypted.
     #[must_use]
     pub const fn is_encrypted(&self) -> bool {
-        self.tandem_backup >= ENCRYPTED
+        self.tandem_backup >= ENCRYPTED_FORMAT
     }
 }
 
 /// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Statement {
+pub struct LedgerBackup {
     /// Each account with its balance.
     pub accounts: Vec<(Name, Money)>,
     /// Payments and corrections, the newest first.
@@ -89,14 +89,14 @@ pub struct Statement {
     pub availability: Vec<availability::Span>,
 }
 
-impl Statement {
+impl LedgerBackup {
     /// The most payments that a backup includes. Older payments are left out, because they are needed only to detect a
     /// repeated payment.
-    pub(crate) const PAYMENTS: usize = 50_000;
+    pub(crate) const MAX_PAYMENTS: usize = 50_000;
 
     /// The most fee and bundle entries that a backup includes, besides the bundle credits of the last months. Older
     /// ones are restored as part of the account's correction.
-    pub(crate) const ENTRIES: usize = 200_000;
+    pub(crate) const MAX_ENTRIES: usize = 200_000;
 
     fn is_empty(&self) -> bool {
         *self == Self::default()
@@ -104,12 +104,12 @@ impl Statement {
 
     /// Splits the statement into parts that each fit in one line of the backup file.
     fn parts(self) -> Vec<Self> {
-        let mut accounts = limits::portions(self.accounts, PART).into_iter();
-        let mut payments = limits::portions(self.payments, PART).into_iter();
-        let mut plans = limits::portions(self.plans, PART).into_iter();
-        let mut billing = limits::portions(self.billing, PART).into_iter();
-        let (mut recent, mut logs) = (limits::portions(self.recent, PART / 2).into_iter(), self.logs);
-        let mut spans = limits::portions(self.availability, PART / 4).into_iter();
+        let mut accounts = limits::portions(self.accounts, MAX_LEDGER_PART_BYTES).into_iter();
+        let mut payments = limits::portions(self.payments, MAX_LEDGER_PART_BYTES).into_iter();
+        let mut plans = limits::portions(self.plans, MAX_LEDGER_PART_BYTES).into_iter();
+        let mut billing = limits::portions(self.billing, MAX_LEDGER_PART_BYTES).into_iter();
+        let (mut recent, mut logs) = (limits::portions(self.recent, MAX_LEDGER_PART_BYTES / 2).into_iter(), self.logs);
+        let mut spans = limits::portions(self.availability, MAX_LEDGER_PART_BYTES / 4).into_iter();
         let next = || {
             let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
             let (plans, billing) = (plans.next().unwrap_or_default(), billing.next().unwrap_or_default());
@@ -127,18 +127,19 @@ impl Statement {
     /// cluster.
     #[must_use]
     pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
-        let payments = limits::portions(self.payments_from(cluster, at, opening), ENTERED);
-        let plans = limits::portions(self.plans.clone(), ENTERED).into_iter();
+        let payments = limits::portions(self.payments_from(cluster, at, opening), RESTORE_BATCH_BYTES);
+        let plans = limits::portions(self.plans.clone(), RESTORE_BATCH_BYTES).into_iter();
         let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
-        let billing = limits::portions(self.billing.clone(), ENTERED).into_iter().map(Change::RestoreBilling);
+        let billing =
+            limits::portions(self.billing.clone(), RESTORE_BATCH_BYTES).into_iter().map(Change::RestoreBilling);
         plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
     }
 
     /// The steps that restore `recent` from the backup of `cluster`.
     #[must_use]
-    pub fn days_from(&self, cluster: &str) -> Vec<Recovery> {
-        let parts = (0..).zip(limits::portions(self.recent.clone(), ENTERED));
-        parts.map(|(part, charges)| Recovery::Days { cluster: cluster.to_owned(), part, charges }).collect()
+    pub fn days_from(&self, cluster: &str) -> Vec<RecoveryStep> {
+        let parts = (0..).zip(limits::portions(self.recent.clone(), RESTORE_BATCH_BYTES));
+        parts.map(|(part, charges)| RecoveryStep::Days { cluster: cluster.to_owned(), part, charges }).collect()
     }
 
     /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
@@ -151,7 +152,7 @@ impl Statement {
         self.plans.iter().for_each(|plan| *paid.entry(&plan.account).or_default() += ledger::total(&plan.entries));
         let corrections = self.accounts.iter().map(|(account, balance)| Payment {
             account: account.clone(),
-            reference: format!("{}{cluster}", Payment::RESTORED),
+            reference: format!("{}{cluster}", Payment::RESTORE_REFERENCE_PREFIX),
             amount: *balance - opening(account) - paid.get(&**account).copied().unwrap_or_default(),
             at,
             who: String::new(),
@@ -166,21 +167,21 @@ impl Statement {
 /// A line of a backup file with balances and payments that did not fit in the header line.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct More {
-    ledger: Statement,
+struct LedgerLine {
+    ledger: LedgerBackup,
 }
 
 /// A line of a backup file with one encrypted row, in Base64.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Encrypted {
+struct EncryptedLine {
     encrypted: String,
 }
 
 /// The last line of a backup file, with the row count and checksum.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct End {
+struct BackupTrailer {
     rows: u64,
     sha256: String,
 }
@@ -190,25 +191,26 @@ struct End {
 pub fn write(
     view: &View,
     (cluster, made): (&str, &str),
-    ledger: Statement,
+    ledger: LedgerBackup,
     erasures: Vec<serde_json::Value>,
     keys: &Keyring,
     mut take: impl FnMut(Vec<u8>) -> bool,
 ) {
     let (cluster, made, mut parts) = (cluster.to_owned(), made.to_owned(), ledger.parts().into_iter());
     let ledger = parts.next().unwrap_or_default();
-    let (is_encrypted, plain_format) = (keys.current().is_some(), if parts.len() == 0 { SHORT } else { FORMAT });
-    let tandem_backup = if is_encrypted { ENCRYPTED } else { plain_format };
+    let (is_encrypted, plain_format) =
+        (keys.current().is_some(), if parts.len() == 0 { INLINE_LEDGER_FORMAT } else { LEDGER_LINES_FORMAT });
+    let tandem_backup = if is_encrypted { ENCRYPTED_FORMAT } else { plain_format };
     let row_line = |row: Row| match is_encrypted && row.key().kind().has_secrets() {
-        true => line(&Encrypted { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
+        true => line(&EncryptedLine { encrypted: BASE64_STANDARD.encode(keys.encrypt(&[], line(&row))) }),
         false => line(&row),
     };
-    let head = Head { tandem_backup, cluster, revision: view.revision, made, ledger, erasures };
+    let head = BackupHeader { tandem_backup, cluster, revision: view.revision, made, ledger, erasures };
     let (mut sum, mut piece, rows) = (Sha256::new(), Vec::new(), count(view.tables()));
-    let more = parts.map(|ledger| line(&More { ledger }));
+    let more = parts.map(|ledger| line(&LedgerLine { ledger }));
     for next in std::iter::once(line(&head)).chain(more).chain(view.tables().rows().map(row_line)) {
         piece.extend(next);
-        if piece.len() >= PIECE {
+        if piece.len() >= CHUNK_BYTES {
             sum.update(&piece);
             if !take(std::mem::take(&mut piece)) {
                 return;
@@ -216,7 +218,7 @@ pub fn write(
         }
     }
     sum.update(&piece);
-    piece.extend(line(&End { rows, sha256: hex(&sum.finalize()) }));
+    piece.extend(line(&BackupTrailer { rows, sha256: hex(&sum.finalize()) }));
     take(piece);
 }
 
@@ -230,7 +232,7 @@ fn line(what: &impl Serialize) -> Vec<u8> {
 #[derive(Debug)]
 pub struct Backup {
     /// The header line.
-    pub head: Head,
+    pub head: BackupHeader,
     /// The backup's rows, not checked for consistency. A reader without keys leaves out the encrypted ones.
     pub tables: Tables,
     /// The row count.
@@ -239,7 +241,7 @@ pub struct Backup {
 
 /// A streaming backup parser. The default one only verifies the checksum of encrypted rows.
 #[derive(Default)]
-pub struct Reader {
+pub struct BackupReader {
     keys: Option<Keyring>,
     /// The encrypted rows that were not decrypted.
     skipped: u64,
@@ -247,14 +249,14 @@ pub struct Reader {
     rest: Vec<u8>,
     line: u64,
     sum: Sha256,
-    head: Option<Head>,
+    head: Option<BackupHeader>,
     tables: Tables,
     rows: u64,
     end: bool,
     fault: Option<String>,
 }
 
-impl Reader {
+impl BackupReader {
     /// A reader that decrypts rows with these keys, and fails if it lacks one.
     #[must_use]
     pub fn with_keys(keys: Keyring) -> Self {
@@ -273,7 +275,7 @@ impl Reader {
             }
         }
         self.rest.extend_from_slice(bytes);
-        if self.rest.len() > LINE_MAX {
+        if self.rest.len() > MAX_LINE_BYTES {
             self.fail("is too long for a line of a backup");
         }
     }
@@ -327,7 +329,7 @@ impl Reader {
             self.rows += 1;
             return;
         }
-        if let Ok(More { ledger }) = serde_json::from_slice(line) {
+        if let Ok(LedgerLine { ledger }) = serde_json::from_slice(line) {
             self.sum.update(line);
             head.ledger.accounts.extend(ledger.accounts);
             head.ledger.payments.extend(ledger.payments);
@@ -337,7 +339,7 @@ impl Reader {
             head.ledger.availability.extend(ledger.availability);
             return;
         }
-        if let Ok(Encrypted { encrypted }) = serde_json::from_slice(line) {
+        if let Ok(EncryptedLine { encrypted }) = serde_json::from_slice(line) {
             self.sum.update(line);
             self.rows += 1;
             return match self.keys.as_ref().map(|keys| decrypted(keys, &encrypted)) {
@@ -346,17 +348,17 @@ impl Reader {
                 None => self.skipped += 1,
             };
         }
-        match serde_json::from_slice::<End>(line) {
+        match serde_json::from_slice::<BackupTrailer>(line) {
             Ok(end) => self.close(&end),
             Err(_) => self.fail("is not a row that this version knows: the file is damaged or from a later version"),
         }
     }
 
     fn begin(&mut self, line: &[u8]) {
-        match serde_json::from_slice::<Head>(line) {
-            Ok(head) if head.tandem_backup > ENCRYPTED => {
+        match serde_json::from_slice::<BackupHeader>(line) {
+            Ok(head) if head.tandem_backup > ENCRYPTED_FORMAT => {
                 let found = head.tandem_backup;
-                self.fail(&format!("is of format {found}, and this version reads up to {ENCRYPTED}"));
+                self.fail(&format!("is of format {found}, and this version reads up to {ENCRYPTED_FORMAT}"));
             }
             Ok(head) => {
                 self.sum.update(line);
@@ -366,7 +368,7 @@ impl Reader {
         }
     }
 
-    fn close(&mut self, end: &End) {
+    fn close(&mut self, end: &BackupTrailer) {
         let found = hex(&std::mem::take(&mut self.sum).finalize());
         if end.rows != self.rows {
             self.fail(&format!("declares {} rows, but has {}", end.rows, self.rows));

@@ -1,13 +1,13 @@
 //! Sends requests to the leader, retrying across elections and lost replies. A request is never executed twice.
 
 use crate::Error;
-use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::command::RequestId;
 use crate::envelope::{self, EncodedRequest, Envelope};
-use crate::outcome::{Answer, Outcome, Reply};
+use crate::leader_op::LeaderOp;
+use crate::outcome::{Outcome, Reply, RequestResult};
 use crate::raft::{read_message, write_message};
-use crate::shared::Shared;
+use crate::shared::SharedState;
 use crate::{IdempotencyKey, RaftCall, leader};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
@@ -19,20 +19,20 @@ use supervise::Slot;
 use tokio::time::Instant;
 
 /// How long a request is retried while there is no sign of a Raft leader.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const NO_LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Maximum wait for a leader that reports the request as pending.
-const LONGEST: Duration = Duration::from_secs(300);
+const PENDING_TIMEOUT: Duration = Duration::from_secs(300);
 /// The timeout of one attempt to send a request to the leader. The leader replies sooner, if only with "pending".
-const QUESTION: Duration = Duration::from_secs(4);
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(4);
 /// How long the leader waits for a large request to be parsed before it replies "pending".
-const READING: Duration = Duration::from_secs(2);
+const PARSE_WAIT: Duration = Duration::from_secs(2);
 /// Delay between retries.
-const PAUSE: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_millis(50);
 
 /// A request that is being sent to the Raft leader, with its retry state.
-struct Question {
+struct PendingRequest {
     id: RequestId,
-    ask: Arc<Ask>,
+    ask: Arc<LeaderOp>,
     /// The request's slot in this node's queue of proposed changes, held until the request is handed to the leader.
     place: Option<Slot>,
     /// The request's wire form, once encoded.
@@ -43,29 +43,29 @@ struct Question {
 
 /// Sends a request to the Raft leader and retries until it is answered. Then waits until this node's tables include the
 /// resulting change.
-pub(crate) fn ask(shared: &Shared, ask: Ask, place: Option<Slot>) -> BoxFuture<'_, Answer> {
+pub(crate) fn ask(shared: &SharedState, ask: LeaderOp, place: Option<Slot>) -> BoxFuture<'_, RequestResult> {
     ask_as(shared, None, ask, place)
 }
 
 /// Like [`ask`], under a client's idempotency key if there is one.
 pub(crate) fn ask_as(
-    shared: &Shared,
+    shared: &SharedState,
     key: Option<IdempotencyKey>,
-    ask: Ask,
+    ask: LeaderOp,
     place: Option<Slot>,
-) -> BoxFuture<'_, Answer> {
+) -> BoxFuture<'_, RequestResult> {
     Box::pin(async move {
         let id = key.map_or_else(|| shared.next_id(), |key| key.0);
         ask.check()?;
         let began = Instant::now();
-        let mut deadline = began + TIMEOUT;
-        let mut question = Question { id, ask: Arc::new(ask), place, encoded: None, pending: false };
+        let mut deadline = began + NO_LEADER_TIMEOUT;
+        let mut question = PendingRequest { id, ask: Arc::new(ask), place, encoded: None, pending: false };
         loop {
             let answer = try_once(shared, &mut question).await;
             question.pending = matches!(answer, Err(Error::Pending));
             let error = match answer {
                 Ok(reply) => {
-                    if !see(shared, reply.index).await && matches!(*question.ask, Ask::ReadIndex) {
+                    if !see(shared, reply.index).await && matches!(*question.ask, LeaderOp::ReadIndex) {
                         // The caller would go on to read stale data.
                         let what = "the leader responds, but its commits do not reach this node";
                         return Err(Error::NoQuorum(what.into()));
@@ -73,7 +73,7 @@ pub(crate) fn ask_as(
                     return Ok(reply.outcome);
                 }
                 Err(error @ Error::Pending) => {
-                    deadline = (Instant::now() + TIMEOUT).min(began + LONGEST);
+                    deadline = (Instant::now() + NO_LEADER_TIMEOUT).min(began + PENDING_TIMEOUT);
                     error
                 }
                 // Retry: another node may be the leader, or this one may soon be.
@@ -85,13 +85,13 @@ pub(crate) fn ask_as(
             }
             let mut leadership = shared.core.leadership.subscribe();
             // Retry as soon as the leader changes, or after the pause.
-            let _ = tokio::time::timeout(PAUSE, leadership.changed()).await;
+            let _ = tokio::time::timeout(RETRY_DELAY, leadership.changed()).await;
         }
     })
 }
 
 /// Sends the request to the current leader.
-async fn try_once(shared: &Shared, question: &mut Question) -> Result<Reply, Error> {
+async fn try_once(shared: &SharedState, question: &mut PendingRequest) -> Result<Reply, Error> {
     shared.revive().await?;
     let running = shared.running()?;
     let leader = shared.core.leadership.borrow().leader.clone();
@@ -105,7 +105,12 @@ async fn try_once(shared: &Shared, question: &mut Question) -> Result<Reply, Err
     }
 }
 
-async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut Question) -> Result<Reply, Error> {
+async fn forward(
+    shared: &SharedState,
+    leader: NodeId,
+    address: &str,
+    question: &mut PendingRequest,
+) -> Result<Reply, Error> {
     // A retry may go to a leader of another release.
     let encoding = RaftCall::Forward.encoding(shared.core.transport.protocol(leader));
     let request = match question.encoded.take().filter(|(used, _)| *used == encoding) {
@@ -133,7 +138,12 @@ async fn forward(shared: &Shared, leader: NodeId, address: &str, question: &mut 
 
 /// Encodes a request for sending to the Raft leader. This is async because encoding a document of many megabytes must
 /// not delay SIP messages.
-async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>, encoding: Encoding) -> Result<EncodedRequest, Error> {
+async fn write(
+    shared: &SharedState,
+    id: RequestId,
+    ask: &Arc<LeaderOp>,
+    encoding: Encoding,
+) -> Result<EncodedRequest, Error> {
     if !ask.is_revision() {
         return EncodedRequest::write(id, ask, encoding);
     }
@@ -141,10 +151,10 @@ async fn write(shared: &Shared, id: RequestId, ask: &Arc<Ask>, encoding: Encodin
     blocking(&shared.core.replica, move || EncodedRequest::write(id, &ask, encoding)).await
 }
 
-async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Result<Reply, Error> {
-    let answer = shared.core.transport.call(leader, address, RaftCall::Forward, body, QUESTION);
+async fn call(shared: &SharedState, leader: NodeId, address: &str, body: Bytes) -> Result<Reply, Error> {
+    let answer = shared.core.transport.call(leader, address, RaftCall::Forward, body, ATTEMPT_TIMEOUT);
     let away = |what| Error::NoQuorum(format!("node {leader}, the last known leader, does not answer: {what}"));
-    let answer = tokio::time::timeout(QUESTION, answer).await.map_err(|_| away("in time".to_owned()))?;
+    let answer = tokio::time::timeout(ATTEMPT_TIMEOUT, answer).await.map_err(|_| away("in time".to_owned()))?;
     let bytes = answer.map_err(|unreachable| away(unreachable.0))?;
     let answer: Result<Reply, Error> = read_message(bytes).map_err(Error::Fault)?;
     match answer {
@@ -155,7 +165,7 @@ async fn call(shared: &Shared, leader: NodeId, address: &str, body: Bytes) -> Re
 }
 
 /// Serves a request forwarded to this node as leader.
-pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
+pub(crate) fn serve(shared: &Arc<SharedState>, from: NodeId, body: Bytes) -> BoxFuture<'_, Result<Bytes, Error>> {
     Box::pin(async move {
         let garbled = |what| Error::Message { from, what };
         let encoding = Encoding::of(&body);
@@ -168,7 +178,7 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
             Envelope::Part { id, number, of, data } => match shared.parts.take(id, number, of, &data) {
                 Ok(Some(whole)) => {
                     let reading = tokio::spawn(read_and_serve(Arc::clone(shared), id, whole));
-                    match tokio::time::timeout(READING, reading).await {
+                    match tokio::time::timeout(PARSE_WAIT, reading).await {
                         Ok(served) => served.unwrap_or_else(|stopped| Err(Error::Fault(stopped.to_string()))),
                         // Processing continues, and the requester will poll again.
                         Err(_) => Err(Error::Pending),
@@ -184,17 +194,17 @@ pub(crate) fn serve(shared: &Arc<Shared>, from: NodeId, body: Bytes) -> BoxFutur
 
 /// Parses a request that another node forwarded to this Raft leader, and executes it. Parsing a large document can take
 /// longer than the sender waits for a reply.
-async fn read_and_serve(shared: Arc<Shared>, id: RequestId, whole: Bytes) -> Result<Reply, Error> {
+async fn read_and_serve(shared: Arc<SharedState>, id: RequestId, whole: Bytes) -> Result<Reply, Error> {
     let _read = shared.parts.reading(id);
     let (id, ask) = blocking(&shared.core.replica, move || envelope::read(whole)).await?;
     leader::serve(&shared, id, Arc::new(ask), None).await
 }
 
 /// Waits until this node has applied a Raft log entry. Returns `false` on timeout; the change is committed regardless.
-async fn see(shared: &Shared, index: u64) -> bool {
+async fn see(shared: &SharedState, index: u64) -> bool {
     let mut applied = shared.core.replica.applied.subscribe();
     let seen = applied.wait_for(|applied| *applied >= index);
-    let in_time = tokio::time::timeout(TIMEOUT, seen).await.is_ok();
+    let in_time = tokio::time::timeout(NO_LEADER_TIMEOUT, seen).await.is_ok();
     if !in_time {
         tracing::warn!(index, "tables: a change is committed but not yet applied on this node");
     }

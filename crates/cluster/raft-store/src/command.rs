@@ -21,10 +21,10 @@ impl RequestId {
     /// The bit of `number` that is set if the request ID was derived from a client's
     /// [`IdempotencyKey`](crate::IdempotencyKey). `process` is then a hash of the key, and the rest of `number` a hash
     /// of the request.
-    pub(crate) const KEYED: u64 = 1 << 63;
+    pub(crate) const IDEMPOTENCY_BIT: u64 = 1 << 63;
 
     pub(crate) const fn is_keyed(self) -> bool {
-        self.number & Self::KEYED != 0
+        self.number & Self::IDEMPOTENCY_BIT != 0
     }
 
     /// Whether both request IDs come from the same idempotency key, even if their requests differ.
@@ -36,7 +36,7 @@ impl RequestId {
 /// One log entry. It must be readable by members of every release, and by any node that has it in its log.
 ///
 /// Rows come in chunks, and an entry commits them: [`Command::Change`] contains one chunk per revision, while those of
-/// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`Rows`]).
+/// [`Command::CommitStaged`] were staged earlier. Both are applied the same way ([`RowLocation`]).
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) enum Command {
     /// A change of the tables, or of the state that is stored next to them.
@@ -44,7 +44,7 @@ pub(crate) enum Command {
     /// A change of the cluster state.
     Cluster { id: RequestId, change: ClusterChange },
     /// Stores one chunk of the rows of a large change, which a later entry commits. The rows follow the entry as a
-    /// separate body; see [`crate::piece`].
+    /// separate body; see [`crate::chunk`].
     Stage {
         import: RequestId,
         piece: u32,
@@ -63,19 +63,19 @@ pub(crate) enum Command {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct ChangeEntry {
     pub(crate) base: Revision,
-    pub(crate) revisions: Vec<Made>,
+    pub(crate) revisions: Vec<RevisionEntry>,
     /// A change of account balances. An entry that has one changes no tables. Releases without balances ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) money: Option<Box<ledger::Change>>,
     /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) tokens: Option<Box<access::tokens::Change>>,
+    pub(crate) tokens: Option<Box<access::tokens::TokenChange>>,
     /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) fraud: Option<Box<fraud::Change>>,
     /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) logins: Option<Box<access::logins::Change>>,
+    pub(crate) logins: Option<Box<access::logins::LoginChange>>,
     /// A change of the mail queue, in an entry of its own. Releases without mail ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) mail: Option<Box<mail_queue::Change>>,
@@ -87,7 +87,7 @@ pub(crate) struct ChangeEntry {
     pub(crate) messaging: Option<Box<messaging::Change>>,
     /// A change of the receipts of API requests, in an entry of its own. Releases without receipts ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) receipts: Option<Box<access::receipts::Change>>,
+    pub(crate) receipts: Option<Box<access::receipts::ReceiptChange>>,
     /// Outages and time in service, in an entry of their own. Releases that do not record them ignore it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) availability: Option<Box<availability::Change>>,
@@ -95,7 +95,7 @@ pub(crate) struct ChangeEntry {
 
 /// One revision of a [`Command::Change`].
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Made {
+pub(crate) struct RevisionEntry {
     pub(crate) id: RequestId,
     /// The revision's history entry. Its time, author and comment come from the leader, so that all nodes have the same
     /// history.
@@ -105,7 +105,7 @@ pub(crate) struct Made {
 
 /// Where the rows of a committed revision are stored.
 #[derive(Debug)]
-pub(crate) enum Rows {
+pub(crate) enum RowLocation {
     /// The rows are in the log entry itself, as one chunk.
     Here(Change),
     /// The rows are in `pieces` chunks that earlier log entries staged under `import`.
@@ -139,12 +139,12 @@ mod tests {
 
     /// The fields of an entry that members before protocol 6 read.
     #[derive(Deserialize)]
-    enum Older {
-        Change { base: Revision, revisions: Vec<Made> },
+    enum LegacyCommand {
+        Change { base: Revision, revisions: Vec<RevisionEntry> },
     }
 
     #[test]
-    fn a_change_of_the_ledger_is_nothing_to_older_members() {
+    fn ledger_change_is_a_no_op_for_older_members() {
         let money = Some(Box::new(ledger::Change::Enter(Vec::new())));
         let written = serde_json::to_string(&Command::Change(ChangeEntry {
             base: 7,
@@ -153,7 +153,7 @@ mod tests {
             ..ChangeEntry::default()
         }))
         .expect("written");
-        let Older::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
+        let LegacyCommand::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
         assert!(base == 7 && revisions.is_empty());
         let usual = Command::Change(ChangeEntry { base: 7, revisions: Vec::new(), ..ChangeEntry::default() });
         assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);

@@ -6,32 +6,32 @@ use schema::{Change, Row, RowDiff, RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A callback that receives each step of a diff. Returning an error stops the iteration.
-pub(crate) type Take<'t> = &'t mut dyn FnMut(&RowDiff) -> Result<(), Error>;
+pub(crate) type DiffCallback<'t> = &'t mut dyn FnMut(&RowDiff) -> Result<(), Error>;
 
 /// The difference between two states of the tables, as a series of steps that each change one row. The step for a
 /// routing plan or rate deck comes before the steps for its routes or rates; otherwise the order does not matter.
 pub(crate) trait Difference {
     /// Emits the steps from the earlier state to the later one.
-    fn there(&self, take: Take<'_>) -> Result<(), Error>;
+    fn there(&self, take: DiffCallback<'_>) -> Result<(), Error>;
     /// Emits the steps from the later state to the earlier one.
-    fn back(&self, take: Take<'_>) -> Result<(), Error>;
+    fn back(&self, take: DiffCallback<'_>) -> Result<(), Error>;
 }
 
 /// A diff computed by walking both states, without holding all its rows at once.
 #[derive(Debug)]
-pub(crate) struct Between<'t>(pub(crate) &'t Tables, pub(crate) &'t Tables);
+pub(crate) struct ComputedDiff<'t>(pub(crate) &'t Tables, pub(crate) &'t Tables);
 
-impl Difference for Between<'_> {
-    fn there(&self, take: Take<'_>) -> Result<(), Error> {
+impl Difference for ComputedDiff<'_> {
+    fn there(&self, take: DiffCallback<'_>) -> Result<(), Error> {
         walk(self.0, self.1, take)
     }
 
-    fn back(&self, take: Take<'_>) -> Result<(), Error> {
+    fn back(&self, take: DiffCallback<'_>) -> Result<(), Error> {
         walk(self.1, self.0, take)
     }
 }
 
-fn walk(from: &Tables, to: &Tables, take: Take<'_>) -> Result<(), Error> {
+fn walk(from: &Tables, to: &Tables, take: DiffCallback<'_>) -> Result<(), Error> {
     let mut taken = Ok(());
     from.steps(to, |step| {
         give_way();
@@ -50,11 +50,11 @@ pub(crate) struct Delta {
 }
 
 impl Difference for Delta {
-    fn there(&self, take: Take<'_>) -> Result<(), Error> {
+    fn there(&self, take: DiffCallback<'_>) -> Result<(), Error> {
         self.there.iter().try_for_each(take)
     }
 
-    fn back(&self, take: Take<'_>) -> Result<(), Error> {
+    fn back(&self, take: DiffCallback<'_>) -> Result<(), Error> {
         self.back.iter().try_for_each(take)
     }
 }
@@ -65,8 +65,8 @@ impl Delta {
         self.there.is_empty()
     }
 
-    pub(crate) fn counts(&self) -> Counts {
-        let mut counts = Counts::default();
+    pub(crate) fn counts(&self) -> RowCounts {
+        let mut counts = RowCounts::default();
         self.there.iter().for_each(|step| counts.add(step));
         counts
     }
@@ -101,13 +101,13 @@ fn change(steps: Vec<RowDiff>) -> Change {
 
 /// How many rows a change changes.
 #[derive(Debug, Default, Clone, Copy)]
-pub(crate) struct Counts {
+pub(crate) struct RowCounts {
     pub(crate) added: u64,
     pub(crate) changed: u64,
     pub(crate) deleted: u64,
 }
 
-impl Counts {
+impl RowCounts {
     pub(crate) const fn add(&mut self, step: &RowDiff) {
         match step {
             RowDiff::Added(_) => self.added += 1,
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn a_change_that_was_made_and_two_states_that_are_compared_have_the_same_steps() {
+    fn recorded_and_computed_diffs_are_equal() {
         let plan =
             |prefix: &str| format!("[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"{prefix}\"\ntrunks = [\"t\"]\n");
         let account = "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n";
@@ -255,7 +255,7 @@ mod tests {
             let before = tables.clone();
             let delta = make(&mut tables, &change);
             let [there, back] = steps(&delta);
-            let [there_again, back_again] = steps(&Between(&before, &tables));
+            let [there_again, back_again] = steps(&ComputedDiff(&before, &tables));
             assert_eq!((&there.put, &back.put), (&there_again.put, &back_again.put));
             let sorted = |mut keys: Vec<RowKey>| {
                 keys.sort();
@@ -263,7 +263,7 @@ mod tests {
             };
             assert_eq!(sorted(there.delete), sorted(there_again.delete));
             assert_eq!(sorted(back.delete), sorted(back_again.delete));
-            let Counts { added, changed, deleted } = delta.counts();
+            let RowCounts { added, changed, deleted } = delta.counts();
             counted.push((added, changed, deleted));
         }
         assert_eq!(counted, [(3, 0, 0), (1, 0, 1), (0, 0, 0), (0, 0, 3)]);

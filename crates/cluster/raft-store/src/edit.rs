@@ -1,12 +1,12 @@
 //! Edits of single rows. The Raft leader evaluates them, so their preconditions are checked against the very tables
 //! that they change.
 
+use crate::Authorship;
 use crate::Revision;
-use crate::Signature;
 use crate::command::RequestId;
 use ledger::Ledger;
 use schema::Tables;
-use schema::resource::{Edits, Shown};
+use schema::resource::{Edits, JsonRow};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
@@ -18,7 +18,7 @@ pub struct EditRequest {
     /// Only report what would change.
     pub dry_run: bool,
     /// Author and comment.
-    pub by: Signature,
+    pub by: Authorship,
 }
 
 /// The result of an [`EditRequest`].
@@ -27,7 +27,7 @@ pub struct EditReply {
     /// The resulting revision; the current one if nothing changed or in a dry run.
     pub revision: Revision,
     /// Each edit's row at that revision; `None` if it is deleted.
-    pub rows: Vec<Option<Shown>>,
+    pub rows: Vec<Option<JsonRow>>,
     /// The diff, one line per row. Empty if the reply repeats the result of an earlier attempt (`is_replayed`).
     pub lines: Vec<String>,
     /// Warnings about the limits and prices that the edits remove. Empty if the reply repeats the result of an earlier
@@ -50,7 +50,7 @@ impl IdempotencyKey {
         let hash =
             |bytes: &[u8]| Sha256::digest(bytes).iter().take(8).fold(0, |word, byte| word << 8 | u64::from(*byte));
         let process = hash(format!("{client}\0{key}").as_bytes());
-        Self(RequestId { process, number: hash(request) | RequestId::KEYED })
+        Self(RequestId { process, number: hash(request) | RequestId::IDEMPOTENCY_BIT })
     }
 }
 
@@ -64,7 +64,7 @@ pub(crate) fn balance_losses(before: &Tables, after: &Tables, ledger: &Ledger) -
         let balance = ledger
             .books()
             .book(name)
-            .map(ledger::credit::Book::balance)
+            .map(ledger::credit::AccountBook::balance)
             .filter(|left| *left != ledger::credit::Money::ZERO);
         let Some(balance) = balance else { return };
         let Some(was) = was else {

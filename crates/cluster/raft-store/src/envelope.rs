@@ -1,14 +1,14 @@
 //! Framing of requests to the leader. Those too long for one message are split and reassembled there.
 
+mod json_fields;
 mod reply;
 mod request;
-mod stored;
 #[cfg(test)]
 mod tests;
 
 use crate::Error;
-use crate::ask::Ask;
 use crate::command::RequestId;
+use crate::leader_op::LeaderOp;
 use crate::raft::{read_message, write_message};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -17,17 +17,17 @@ use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 
 /// Maximum bytes per message.
-const PART: usize = 768 << 10;
+const MAX_PART_BYTES: usize = 768 << 10;
 /// The most split requests that the leader reassembles at once. A new one evicts the oldest.
-const OPEN: usize = 4;
+const MAX_PARTIAL_REQUESTS: usize = 4;
 /// The most parts into which a request may be split, which allows a few hundred megabytes.
-const PARTS: u32 = 512;
+const MAX_PARTS: u32 = 512;
 
 /// A message to the leader.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Envelope {
     /// A complete request.
-    Whole { id: RequestId, ask: Box<Ask> },
+    Whole { id: RequestId, ask: Box<LeaderOp> },
     /// One part of a long request.
     Part {
         id: RequestId,
@@ -47,17 +47,17 @@ pub(crate) enum EncodedRequest {
 }
 
 impl EncodedRequest {
-    pub(crate) fn write(id: RequestId, ask: &Ask, encoding: Encoding) -> Result<Self, Error> {
+    pub(crate) fn write(id: RequestId, ask: &LeaderOp, encoding: Encoding) -> Result<Self, Error> {
         let body = write_message(&Envelope::Whole { id, ask: Box::new(ask.clone()) }, encoding)?;
-        if body.len() <= PART {
+        if body.len() <= MAX_PART_BYTES {
             return Ok(Self::Whole(body));
         }
-        let of = u32::try_from(body.len().div_ceil(PART)).unwrap_or(u32::MAX);
-        if of > PARTS {
+        let of = u32::try_from(body.len().div_ceil(MAX_PART_BYTES)).unwrap_or(u32::MAX);
+        if of > MAX_PARTS {
             let what = format!("{} MB is too large for one change; use `tandem import`", body.len() >> 20);
             return Err(Error::Fault(what));
         }
-        let parts = (0..of).zip(body.chunks(PART));
+        let parts = (0..of).zip(body.chunks(MAX_PART_BYTES));
         parts
             .map(|(number, part)| {
                 write_message(&Envelope::Part { id, number, of, data: body.slice_ref(part) }, encoding)
@@ -69,32 +69,32 @@ impl EncodedRequest {
 
 /// Requests that are being reassembled or parsed.
 #[derive(Debug, Default)]
-pub(crate) struct Parts {
-    open: Mutex<VecDeque<Open>>,
+pub(crate) struct RequestAssembler {
+    open: Mutex<VecDeque<PartialRequest>>,
     read: Mutex<Vec<RequestId>>,
 }
 
 /// Marks a request as being parsed until dropped.
-pub(crate) struct Reading<'p>(&'p Parts, RequestId);
+pub(crate) struct ParseGuard<'p>(&'p RequestAssembler, RequestId);
 
-impl Drop for Reading<'_> {
+impl Drop for ParseGuard<'_> {
     fn drop(&mut self) {
         self.0.read.lock().retain(|id| *id != self.1);
     }
 }
 
 #[derive(Debug)]
-struct Open {
+struct PartialRequest {
     id: RequestId,
     next: u32,
     body: Vec<u8>,
 }
 
-impl Parts {
+impl RequestAssembler {
     /// Marks a request as being parsed until the returned guard is dropped.
-    pub(crate) fn reading(&self, id: RequestId) -> Reading<'_> {
+    pub(crate) fn reading(&self, id: RequestId) -> ParseGuard<'_> {
         self.read.lock().push(id);
-        Reading(self, id)
+        ParseGuard(self, id)
     }
 
     /// Whether a request is being parsed.
@@ -108,14 +108,14 @@ impl Parts {
         let mut open = self.open.lock();
         if number == 0 {
             open.retain(|question| question.id != id);
-            if open.len() == OPEN {
+            if open.len() == MAX_PARTIAL_REQUESTS {
                 open.pop_front();
             }
-            open.push_back(Open { id, next: 0, body: Vec::new() });
+            open.push_back(PartialRequest { id, next: 0, body: Vec::new() });
         }
         let at = open.iter().position(|question| question.id == id && question.next == number);
         let lost = || Error::NoQuorum("a part of the change was lost in transit".into());
-        let question = at.and_then(|at| open.get_mut(at)).filter(|_| of <= PARTS).ok_or_else(lost)?;
+        let question = at.and_then(|at| open.get_mut(at)).filter(|_| of <= MAX_PARTS).ok_or_else(lost)?;
         question.body.extend_from_slice(part);
         question.next += 1;
         if question.next < of {
@@ -126,7 +126,7 @@ impl Parts {
 }
 
 /// Parses a reassembled request.
-pub(crate) fn read(whole: Bytes) -> Result<(RequestId, Ask), Error> {
+pub(crate) fn read(whole: Bytes) -> Result<(RequestId, LeaderOp), Error> {
     match read_message(whole).map_err(Error::Fault)? {
         Envelope::Whole { id, ask } => Ok((id, *ask)),
         Envelope::Part { .. } | Envelope::Again { .. } => Err(Error::Fault("a change made of parts".into())),

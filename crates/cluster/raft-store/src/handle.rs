@@ -15,38 +15,38 @@ mod tokens;
 mod undo;
 mod voicemail;
 
+use crate::Authorship;
 use crate::Revision;
-use crate::Signature;
 use crate::actor::Tables;
-use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::history::RevisionInfo;
-use crate::outcome::{Answer, Outcome};
+use crate::leader_op::LeaderOp;
+use crate::outcome::{Outcome, RequestResult};
 use crate::plan::{change_of, lines};
-use crate::proposal::{Applied, Apply, Proposal};
+use crate::proposal::{ApplyOptions, ApplyOutcome, Proposal};
 use crate::replica::Replica;
-use crate::shared::{CUSTOMERS, Shared};
+use crate::shared::{CUSTOMER_QUEUE_CAPACITY, SharedState};
 use crate::store::Engine;
 use crate::{EditReply, EditRequest, IdempotencyKey};
-use crate::{Error, Options, Transport, client, compatibility, identity, limits, overtaken};
+use crate::{Error, Options, Transport, client, compatibility, identity, limits, lost_updates};
 use arc_swap::Guard;
 use futures_util::future::BoxFuture;
 use placement::Cluster;
 use ractor::{Actor, ActorCell};
 use routing::View;
-use schema::resource::Code;
-use schema::{Document, Row, Withheld};
+use schema::resource::EditErrorCode;
+use schema::{Document, Row, VersionGate};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use supervise::Slot;
 
 /// Timeout for this node to catch up with a revision that the leader has, and for a customer's turn in the queue.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle for reading the published view of the tables and proposing changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<SharedState>,
 }
 
 impl Tables {
@@ -63,7 +63,7 @@ impl Tables {
         if engine.blocks() && options.keys.current().is_none() && replica.publisher.view().trunks().any(has_password) {
             tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
         }
-        let shared = Arc::new(Shared::new(options, replica, transport, identity::read(&engine)?));
+        let shared = Arc::new(SharedState::new(options, replica, transport, identity::read(&engine)?));
         Ok((Self::new(shared.clone()), Handle { shared }))
     }
 
@@ -168,7 +168,7 @@ impl Handle {
     pub async fn propose_rebased(&self, proposal: Proposal, rebase: Option<crate::Rebase>) -> Result<Revision, Error> {
         let Proposal { change, by, expect } = proposal;
         may_write(&self.cluster(), &change.put, None)?;
-        self.ask(Ask::Propose { change, by, expect, rebase }).await?.applied().map(|applied| applied.revision)
+        self.ask(LeaderOp::Propose { change, by, expect, rebase }).await?.applied().map(|applied| applied.revision)
     }
 
     /// Edits single rows as one revision, or reports the result in a dry run. Repeating a request with its `key`, on any
@@ -179,10 +179,10 @@ impl Handle {
     pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
         compatibility::all_know_edits(&self.cluster())?;
         let key = key.filter(|_| !request.dry_run);
-        let ask = Ask::Edit(request);
+        let ask = LeaderOp::Edit(request);
         let place = match ask.customer() {
             None => self.place()?,
-            account => tokio::time::timeout(TIMEOUT, self.shared.queue.acquire(account))
+            account => tokio::time::timeout(WAIT_TIMEOUT, self.shared.queue.acquire(account))
                 .await
                 .map_err(|_| self.shared.refuse())?,
         };
@@ -193,7 +193,7 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::propose`].
-    pub async fn apply(&self, document: Document, apply: Apply) -> Result<Applied, Error> {
+    pub async fn apply(&self, document: Document, apply: ApplyOptions) -> Result<ApplyOutcome, Error> {
         self.apply_once(document, apply, None).await
     }
 
@@ -204,11 +204,11 @@ impl Handle {
     pub async fn apply_once(
         &self,
         document: Document,
-        apply: Apply,
+        apply: ApplyOptions,
         key: Option<IdempotencyKey>,
-    ) -> Result<Applied, Error> {
+    ) -> Result<ApplyOutcome, Error> {
         key.map_or(Ok(()), |_| compatibility::all_know_edits(&self.cluster()))?;
-        let Apply { prune, dry_run, by, expect, since } = apply;
+        let ApplyOptions { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
         let mut was_overtaken = false;
         loop {
@@ -221,7 +221,7 @@ impl Handle {
                 let mut rows = None;
                 if !digests.is_empty() {
                     let change = change_of(view.tables(), &document, prune)?;
-                    overtaken::check(&history, &view, &change, &digests)?;
+                    lost_updates::check(&history, &view, &change, &digests)?;
                     rows = was_overtaken.then(|| (lines(&change, view.tables()), change));
                 }
                 let would = dry_run.then(|| would_apply(&view, &document, prune, expect)).transpose()?;
@@ -232,7 +232,7 @@ impl Handle {
                 return Ok(would);
             }
             if since.is_empty() {
-                let ask = Ask::Apply { document: looked_at, prune, by, expect };
+                let ask = LeaderOp::Apply { document: looked_at, prune, by, expect };
                 return client::ask_as(&self.shared, key, ask, place).await?.applied();
             }
             // The change must apply to the revision that was checked. A stream of customers' changes would overtake
@@ -240,22 +240,26 @@ impl Handle {
             let (by, at) = (by.clone(), expect.or(Some(seen)));
             let (ask, diff) = match rows {
                 Some((diff, change)) => {
-                    (Ask::Propose { change, by, expect: at, rebase: Some(crate::Rebase::default()) }, Some(diff))
+                    (LeaderOp::Propose { change, by, expect: at, rebase: Some(crate::Rebase::default()) }, Some(diff))
                 }
-                None => (Ask::Apply { document: looked_at.clone(), prune, by, expect: at }, None),
+                None => (LeaderOp::Apply { document: looked_at.clone(), prune, by, expect: at }, None),
             };
             let newer = match client::ask_as(&self.shared, key, ask, place).await.and_then(Outcome::applied) {
                 Err(Error::Moved { found, .. }) if expect.is_none() => found,
-                Err(Error::Edit(refusals)) if refusals.iter().any(|refusal| refusal.code == Code::Stale) => seen + 1,
+                Err(Error::Edit(refusals)) if refusals.iter().any(|refusal| refusal.code == EditErrorCode::Stale) => {
+                    seen + 1
+                }
                 Err(error) => return Err(error),
-                Ok(Applied { revision, lines }) => return Ok(Applied { revision, lines: diff.unwrap_or(lines) }),
+                Ok(ApplyOutcome { revision, lines }) => {
+                    return Ok(ApplyOutcome { revision, lines: diff.unwrap_or(lines) });
+                }
             };
             (document, was_overtaken) = (looked_at, true);
             self.reach(newer).await?;
         }
     }
 
-    /// The digest of the tables at a past revision, as used by [`Apply::since`].
+    /// The digest of the tables at a past revision, as used by [`ApplyOptions::since`].
     #[must_use]
     pub fn digest(&self, revision: Revision) -> Option<u64> {
         if revision == 0 {
@@ -267,14 +271,14 @@ impl Handle {
     /// Whether the tables had this digest at any revision that is still in the history.
     #[must_use]
     pub fn knows(&self, digest: u64) -> bool {
-        overtaken::revision_of(&self.history(), digest).is_some()
+        lost_updates::revision_of(&self.history(), digest).is_some()
     }
 
     /// Restores revision `to` as a new revision, or reports the diff in a dry run.
     ///
     /// # Errors
     /// [`Error::NoRevision`], or as [`Handle::propose`].
-    pub async fn rollback(&self, to: Revision, by: Signature, dry_run: bool) -> Result<Applied, Error> {
+    pub async fn rollback(&self, to: Revision, by: Authorship, dry_run: bool) -> Result<ApplyOutcome, Error> {
         self.rollback_from(None, to, by, dry_run).await
     }
 
@@ -287,9 +291,9 @@ impl Handle {
         &self,
         expect: Option<Revision>,
         to: Revision,
-        by: Signature,
+        by: Authorship,
         dry_run: bool,
-    ) -> Result<Applied, Error> {
+    ) -> Result<ApplyOutcome, Error> {
         if let Some(expected) = expect
             && dry_run
             && expected != self.revision()
@@ -301,11 +305,11 @@ impl Handle {
             let job = move || {
                 let target = replica.tables_at(view.tables(), view.revision, to)?;
                 let lines = view.tables().diff(&target).lines(view.tables());
-                Ok(Applied { revision: view.revision, lines })
+                Ok(ApplyOutcome { revision: view.revision, lines })
             };
             return blocking(&self.shared.core.replica, job).await;
         }
-        self.ask(Ask::Rollback { to, by, expect }).await?.applied()
+        self.ask(LeaderOp::Rollback { to, by, expect }).await?.applied()
     }
 
     /// The rows that a revision in the history added or changed. Blocks.
@@ -338,11 +342,11 @@ impl Handle {
     /// The changes that were proposed on this node and are not finished.
     #[must_use]
     pub fn queued(&self) -> usize {
-        (self.shared.options.queue + CUSTOMERS).saturating_sub(self.shared.queue.free())
+        (self.shared.options.queue + CUSTOMER_QUEUE_CAPACITY).saturating_sub(self.shared.queue.free())
     }
 
     /// Reserves a slot in this node's queue of proposed changes, and sends the request to the leader.
-    async fn ask(&self, ask: Ask) -> Answer {
+    async fn ask(&self, ask: LeaderOp) -> RequestResult {
         let place = self.place()?;
         client::ask(&self.shared, ask, Some(place)).await
     }
@@ -351,7 +355,7 @@ impl Handle {
     async fn reach(&self, revision: Revision) -> Result<(), Error> {
         let mut applied = self.shared.core.replica.applied.subscribe();
         let reached = applied.wait_for(|_| self.revision() >= revision);
-        let in_time = tokio::time::timeout(TIMEOUT, reached).await.is_ok();
+        let in_time = tokio::time::timeout(WAIT_TIMEOUT, reached).await.is_ok();
         if in_time { Ok(()) } else { Err(Error::Behind) }
     }
 
@@ -374,15 +378,15 @@ fn may_write<'r>(
 ) -> Result<(), Error> {
     let rows: Vec<&Row> = rows.into_iter().collect();
     limits::check_rows(rows.iter().copied(), document)?;
-    Withheld::from(cluster).check(rows, document).map_err(Error::Refused)
+    VersionGate::from(cluster).check(rows, document).map_err(Error::Refused)
 }
 
-fn would_apply(view: &View, document: &Document, prune: bool, expect: Option<Revision>) -> Result<Applied, Error> {
+fn would_apply(view: &View, document: &Document, prune: bool, expect: Option<Revision>) -> Result<ApplyOutcome, Error> {
     if let Some(expected) = expect
         && expected != view.revision
     {
         return Err(Error::Moved { expected, found: view.revision });
     }
     let lines = change_of(view.tables(), document, prune)?.lines(view.tables());
-    Ok(Applied { revision: view.revision, lines })
+    Ok(ApplyOutcome { revision: view.revision, lines })
 }

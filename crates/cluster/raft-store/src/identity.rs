@@ -1,23 +1,23 @@
 //! The identity of a data directory: written once and checked on every use.
 
-use crate::ask::Ask;
 use crate::blocking::blocking;
-use crate::shared::Shared;
+use crate::leader_op::LeaderOp;
+use crate::shared::SharedState;
 use crate::store::{self, Batch, Engine, Family};
 use crate::{Error, Identity, client, raft};
 use placement::{Cluster, ClusterChange, Member, NodeId, Outcome};
 use rand::RngCore;
 use std::sync::Arc;
 
-const KEY: &[u8] = b"identity";
+const IDENTITY_KEY: &[u8] = b"identity";
 
 pub(crate) fn read(engine: &Engine) -> Result<Option<Identity>, Error> {
-    store::read(engine, Family::Meta, KEY)
+    store::read(engine, Family::Meta, IDENTITY_KEY)
 }
 
 /// Records in the data directory that this node is the first member of a new cluster, in one atomic write. Existing
 /// table rows are kept.
-pub(crate) async fn found(shared: &Shared, me: &Member) -> Result<(NodeId, u64), Error> {
+pub(crate) async fn found(shared: &SharedState, me: &Member) -> Result<(NodeId, u64), Error> {
     if let Some(identity) = &*shared.identity.lock() {
         return Err(taken(identity, format!("a new cluster of {}", me.name)));
     }
@@ -36,14 +36,14 @@ pub(crate) async fn found(shared: &Shared, me: &Member) -> Result<(NodeId, u64),
 }
 
 /// A unique cluster ID.
-fn new_id(shared: &Shared) -> String {
+fn new_id(shared: &SharedState) -> String {
     let mut random = shared.random.lock();
     format!("{:016x}{:016x}", random.next_u64(), random.next_u64())
 }
 
 /// Turns this node into a single-node cluster, keeping even the Raft log entries that were not committed. Raft must be
 /// stopped first.
-pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
+pub(crate) async fn rescue(shared: &SharedState) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if shared.core.replica.summary().applied.is_none() {
         let why = "the leader has not sent its copy yet; the previous tables are saved in a file in `data_dir`";
@@ -63,7 +63,7 @@ pub(crate) async fn rescue(shared: &Shared) -> Result<Identity, Error> {
 }
 
 /// Assigns the directory to a node that a cluster has admitted.
-pub(crate) async fn join_as(shared: &Shared, identity: Identity) -> Result<(), Error> {
+pub(crate) async fn join_as(shared: &SharedState, identity: Identity) -> Result<(), Error> {
     let there = shared.identity.lock().clone();
     match there {
         Some(there) if there == identity => return Ok(()),
@@ -79,7 +79,7 @@ pub(crate) async fn join_as(shared: &Shared, identity: Identity) -> Result<(), E
 }
 
 /// Returns the data directory's identity, or an error if the directory does not belong to this member.
-pub(crate) fn check(shared: &Shared, me: &Member) -> Result<Identity, Error> {
+pub(crate) fn check(shared: &SharedState, me: &Member) -> Result<Identity, Error> {
     let identity = shared.identity.lock().clone().ok_or(Error::NotFounded)?;
     if *identity.name != *me.name {
         return Err(taken(&identity, format!("node {}", me.name)));
@@ -93,26 +93,26 @@ pub(crate) fn check(shared: &Shared, me: &Member) -> Result<Identity, Error> {
 
 /// Whether the member record of a standalone node still has another release's protocol version. That can happen because
 /// such a node does not rejoin when it is upgraded.
-pub(crate) fn is_outdated(shared: &Shared) -> bool {
+pub(crate) fn is_outdated(shared: &SharedState) -> bool {
     let protocol = shared.options.alone.as_ref().map(|me| me.protocol);
     protocol.is_some_and(|protocol| known(shared).is_some_and(|known| known.protocol != protocol))
 }
 
 /// This node's member record.
-fn known(shared: &Shared) -> Option<Member> {
+fn known(shared: &SharedState) -> Option<Member> {
     let node = shared.identity.lock().as_ref()?.node;
     shared.core.replica.publisher.cluster().member(node).cloned()
 }
 
 /// Records a standalone node's current protocol version.
-pub(crate) async fn renew(shared: &Shared) -> Result<(), Error> {
+pub(crate) async fn renew(shared: &SharedState) -> Result<(), Error> {
     let Some((known, me)) = known(shared).zip(shared.options.alone.as_ref()) else { return Ok(()) };
     let me = Member { protocol: me.protocol, ..known };
-    client::ask(shared, Ask::Cluster(ClusterChange::Start(me)), None).await.map(drop)
+    client::ask(shared, LeaderOp::Cluster(ClusterChange::Start(me)), None).await.map(drop)
 }
 
-async fn keep(shared: &Shared, mut batch: Batch, identity: Identity) -> Result<(), Error> {
-    batch.put(Family::Meta, KEY, store::encode(&identity)?);
+async fn keep(shared: &SharedState, mut batch: Batch, identity: Identity) -> Result<(), Error> {
+    batch.put(Family::Meta, IDENTITY_KEY, store::encode(&identity)?);
     let replica = Arc::clone(&shared.core.replica);
     blocking(&shared.core.replica, move || {
         replica.engine.write(batch, true)?;

@@ -1,23 +1,23 @@
 //! Bulk import: rows are staged in chunks and committed as one revision.
 
-use crate::ask::Ask;
+use crate::chunk::{Chunker, MAX_CHUNKS_IN_FLIGHT, StagedChunk, sent};
 use crate::command::RequestId;
+use crate::leader_op::LeaderOp;
 use crate::outcome::Outcome;
-use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
-use crate::{Error, Handle, Revision, Signature, client};
+use crate::{Authorship, Error, Handle, Revision, client};
 use futures_util::StreamExt;
 use schema::{Row, RowKey};
 use std::sync::Arc;
 
 /// How an import treats existing rows.
 #[derive(Clone, Debug, Default)]
-pub struct Import {
+pub struct ImportOptions {
     /// Decks and plans to replace entirely with the imported rows. All other existing rows are kept.
     pub replace: Vec<RowKey>,
     /// Single rows to delete before the imported ones are written.
     pub delete: Vec<RowKey>,
     /// Author and comment.
-    pub by: Signature,
+    pub by: Authorship,
     /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision at commit time.
     pub expect: Option<Revision>,
     /// Tolerate changes of other rows since `expect`.
@@ -26,7 +26,7 @@ pub struct Import {
 
 /// The progress of an import.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Progress {
+pub struct ImportProgress {
     /// The number of rows that a quorum has stored so far, ahead of the commit.
     pub staged: u64,
     /// Whether all rows are staged and only the commit remains.
@@ -42,16 +42,16 @@ impl Handle {
     pub async fn import(
         &self,
         batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
-        import: Import,
-        mut progress: impl FnMut(Progress) + Send,
+        import: ImportOptions,
+        mut progress: impl FnMut(ImportProgress) + Send,
     ) -> Result<Revision, Error> {
         let id = self.shared.next_id();
-        let Import { replace, delete, by, expect, rebase } = import;
+        let ImportOptions { replace, delete, by, expect, rebase } = import;
         let staged = self.stage(id, batches, delete, &mut progress).await;
         let committed = match staged {
             Ok((pieces, rows)) => {
-                progress(Progress { staged: rows, committing: true });
-                let commit = Ask::Commit { import: id, pieces, replace, by, expect, rebase };
+                progress(ImportProgress { staged: rows, committing: true });
+                let commit = LeaderOp::Commit { import: id, pieces, replace, by, expect, rebase };
                 let done = client::ask(&self.shared, commit, None).await;
                 done.and_then(Outcome::applied).map(|applied| applied.revision)
             }
@@ -68,20 +68,20 @@ impl Handle {
         import: RequestId,
         batches: impl Iterator<Item = Vec<Row>> + Send + 'static,
         delete: Vec<RowKey>,
-        progress: &mut (impl FnMut(Progress) + Send),
+        progress: &mut (impl FnMut(ImportProgress) + Send),
     ) -> Result<(u32, u64), Error> {
-        let pieces = Pieces::new(batches.flatten(), delete, &self.cluster());
+        let pieces = Chunker::new(batches.flatten(), delete, &self.cluster());
         let asks = sent(pieces, self.shared.core.replica.engine.blocks()).map(|piece| async move {
-            let Staged { number: piece, body, rows } = piece?;
-            client::ask(&self.shared, Ask::Stage { import, piece, body }, None).await?;
+            let StagedChunk { number: piece, body, rows } = piece?;
+            client::ask(&self.shared, LeaderOp::Stage { import, piece, body }, None).await?;
             Ok::<_, Error>(rows)
         });
-        let mut under_way = asks.buffer_unordered(UNDER_WAY);
+        let mut under_way = asks.buffer_unordered(MAX_CHUNKS_IN_FLIGHT);
         let (mut count, mut staged) = (0, 0);
         while let Some(rows) = under_way.next().await {
             count += 1;
             staged += rows?;
-            progress(Progress { staged, committing: false });
+            progress(ImportProgress { staged, committing: false });
         }
         Ok((count, staged))
     }
@@ -92,7 +92,7 @@ impl Handle {
         let shared = Arc::clone(&self.shared);
         shared.abandon(import);
         tokio::spawn(async move {
-            if let Err(error) = client::ask(&shared, Ask::Discard { import }, None).await {
+            if let Err(error) = client::ask(&shared, LeaderOp::Discard { import }, None).await {
                 tracing::warn!(%error, "tables: failed to delete the temporary data of an import; retrying later");
             }
         });

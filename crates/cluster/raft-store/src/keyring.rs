@@ -12,7 +12,7 @@ use std::sync::Arc;
 /// The start of an encrypted value. JSON, Raft entries and import chunks never begin with these bytes.
 const MAGIC: &[u8; 8] = b"\xffaesgcm1";
 /// The line of a key file that switches encryption off while the keys below it still decrypt.
-const NONE: &str = "none";
+const NO_ENCRYPTION: &str = "none";
 
 /// Names a key in messages and in stored values, without revealing it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -39,7 +39,7 @@ impl Key {
 
 /// Why a value cannot be decrypted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub(crate) enum Undecryptable {
+pub(crate) enum DecryptError {
     #[error(
         "it is encrypted with key {0}; add that key to the file that `[node] key_file` names, and restart the node"
     )]
@@ -71,17 +71,17 @@ impl Keyring {
     /// # Errors
     /// Returns what is wrong, without quoting the file.
     pub fn parse(text: &str) -> Result<Self, String> {
-        const HINT: &str = "generate one with `openssl rand -base64 32`";
+        const KEY_HINT: &str = "generate one with `openssl rand -base64 32`";
         let lines = (1..).zip(text.lines().map(str::trim));
         let mut lines = lines.filter(|(_, line)| !line.is_empty() && !line.starts_with('#')).peekable();
         if lines.peek().is_none() {
-            return Err(format!("has no key; {HINT}"));
+            return Err(format!("has no key; {KEY_HINT}"));
         }
-        let encrypts = lines.next_if(|(_, line)| *line == NONE).is_none();
+        let encrypts = lines.next_if(|(_, line)| *line == NO_ENCRYPTION).is_none();
         let key = |(number, line): (u32, &str)| {
             Key::parse(line)
                 .map(Arc::new)
-                .ok_or_else(|| format!("has no key of 32 bytes in Base64 on line {number}; {HINT}"))
+                .ok_or_else(|| format!("has no key of 32 bytes in Base64 on line {number}; {KEY_HINT}"))
         };
         Ok(Self { keys: lines.map(key).collect::<Result<_, _>>()?, encrypts })
     }
@@ -108,14 +108,14 @@ impl Keyring {
     }
 
     /// Decrypts a value; `None` if it is not encrypted.
-    pub(crate) fn decrypt(&self, context: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, Undecryptable> {
+    pub(crate) fn decrypt(&self, context: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, DecryptError> {
         let Some(rest) = value.strip_prefix(MAGIC) else { return Ok(None) };
-        let (id, rest) = rest.split_first_chunk().ok_or(Undecryptable::Altered)?;
-        let (nonce, rest) = rest.split_first_chunk().ok_or(Undecryptable::Altered)?;
-        let key = self.keys.iter().find(|key| key.id.0 == *id).ok_or(Undecryptable::UnknownKey(KeyId(*id)))?;
+        let (id, rest) = rest.split_first_chunk().ok_or(DecryptError::Altered)?;
+        let (nonce, rest) = rest.split_first_chunk().ok_or(DecryptError::Altered)?;
+        let key = self.keys.iter().find(|key| key.id.0 == *id).ok_or(DecryptError::UnknownKey(KeyId(*id)))?;
         let mut plain = rest.to_vec();
         let opened = key.cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context), &mut plain);
-        let length = opened.map_err(|_| Undecryptable::Altered)?.len();
+        let length = opened.map_err(|_| DecryptError::Altered)?.len();
         plain.truncate(length);
         Ok(Some(plain))
     }
@@ -136,10 +136,10 @@ pub(crate) mod tests {
         let mut value = keyring("a").encrypt(b"row", b"secret".to_vec());
         assert_ne!(value, keyring("a").encrypt(b"row", b"secret".to_vec()), "the nonce is random");
         assert_eq!(keyring("ba").decrypt(b"row", &value), Ok(Some(b"secret".to_vec())));
-        assert!(matches!(keyring("b").decrypt(b"row", &value), Err(Undecryptable::UnknownKey(_))));
-        assert_eq!(keyring("a").decrypt(b"other", &value), Err(Undecryptable::Altered));
+        assert!(matches!(keyring("b").decrypt(b"row", &value), Err(DecryptError::UnknownKey(_))));
+        assert_eq!(keyring("a").decrypt(b"other", &value), Err(DecryptError::Altered));
         value[26] ^= 1;
-        assert_eq!(keyring("a").decrypt(b"row", &value), Err(Undecryptable::Altered));
+        assert_eq!(keyring("a").decrypt(b"row", &value), Err(DecryptError::Altered));
     }
 
     #[test]

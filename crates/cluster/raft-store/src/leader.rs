@@ -1,24 +1,24 @@
 //! The leader's request handling, one batch of revisions at a time.
 
 use crate::Error;
-use crate::ask::Ask;
 use crate::blocking::blocking;
-use crate::command::{ChangeEntry, Command, Made, RequestId};
+use crate::chunk::{Chunker, MAX_CHUNKS_IN_FLIGHT, StagedChunk, sent};
+use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry};
 use crate::compatibility::{
     all_can_apply, all_keep_availability, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_receipts,
     all_keep_texts, all_keep_tokens, may_join_with, may_join_with_blocks, may_join_with_logins,
 };
-use crate::limits::ENTRY;
+use crate::leader_op::LeaderOp;
+use crate::limits::MAX_ENTRY_BYTES;
 use crate::outcome::{Outcome, Reply};
-use crate::piece::{Pieces, Staged, UNDER_WAY, sent};
-use crate::plan::{NewRevision, Plan, Planned, plan};
-use crate::raft::Running;
-use crate::shared::{Answered, Message, Queued, Request, Shared};
+use crate::plan::{BatchPlan, NewRevision, PlannedChange, plan};
+use crate::raft::RaftInstance;
+use crate::shared::{Message, QueuedProposal, ReplySlot, Request, SharedState};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use placement::ClusterChange;
-use schema::{Change, Withheld};
+use schema::{Change, VersionGate};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,17 +26,17 @@ use supervise::Slot;
 use tokio::sync::watch;
 
 /// How long a requester waits before it gets a "pending" reply.
-const PENDING: Duration = Duration::from_secs(2);
+const PENDING_REPLY_DELAY: Duration = Duration::from_secs(2);
 /// Timeout for a quorum to confirm this node's leadership.
-const CONFIRMED: Duration = Duration::from_millis(500);
+const QUORUM_TIMEOUT: Duration = Duration::from_millis(500);
 /// The most times that the leader re-evaluates a batch of proposed changes because the tables have changed meanwhile.
-const PLANS: usize = 8;
+const MAX_PLAN_ATTEMPTS: usize = 8;
 
 /// Executes a request on the Raft leader. Errors are converted to the variants that other nodes can decode.
 pub(crate) fn serve(
-    shared: &Shared,
+    shared: &SharedState,
     id: RequestId,
-    ask: Arc<Ask>,
+    ask: Arc<LeaderOp>,
     place: Option<Slot>,
 ) -> BoxFuture<'_, Result<Reply, Error>> {
     Box::pin(async move {
@@ -53,7 +53,7 @@ pub(crate) fn serve(
 }
 
 /// Handles a requester's repeated query for the result of a request that is already queued.
-pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error> {
+pub(crate) async fn again(shared: &SharedState, id: RequestId) -> Result<Reply, Error> {
     let running = shared.running().map_err(Error::for_wire)?;
     let waiting = shared.waiting.lock().get(&id).cloned();
     let unknown = || Error::NoQuorum("the leader no longer has the pending request".into());
@@ -61,16 +61,18 @@ pub(crate) async fn again(shared: &Shared, id: RequestId) -> Result<Reply, Error
 }
 
 /// Runs `work` and returns its result, or "pending" if it does not finish within the reply timeout.
-async fn in_time(running: &Running, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
-    match tokio::time::timeout(PENDING, work).await {
+async fn in_time(running: &RaftInstance, work: impl Future<Output = Result<Reply, Error>>) -> Result<Reply, Error> {
+    match tokio::time::timeout(PENDING_REPLY_DELAY, work).await {
         Ok(answer) => answer.map_err(Error::for_wire),
         // Raft does not answer while the disk hangs.
-        Err(_) if tokio::time::timeout(CONFIRMED, running.is_confirmed()).await.unwrap_or(false) => Err(Error::Pending),
+        Err(_) if tokio::time::timeout(QUORUM_TIMEOUT, running.is_confirmed()).await.unwrap_or(false) => {
+            Err(Error::Pending)
+        }
         Err(_) => Err(Error::NoQuorum(format!("node {} is the leader but has no quorum", running.me))),
     }
 }
 
-async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
+async fn wait(mut answer: watch::Receiver<ReplySlot>) -> Result<Reply, Error> {
     let gone = |_| Error::Fault("an internal error dropped the change".into());
     let answered = answer.wait_for(Option::is_some).await.map_err(gone)?;
     answered.clone().unwrap_or(Err(Error::Pending))
@@ -78,7 +80,7 @@ async fn wait(mut answer: watch::Receiver<Answered>) -> Result<Reply, Error> {
 
 /// Waits for the result of a change in the leader's queue of proposed changes. A retry of the same request waits for
 /// the same result.
-async fn queued(shared: &Shared, id: RequestId, ask: Arc<Ask>, place: Option<Slot>) -> Result<Reply, Error> {
+async fn queued(shared: &SharedState, id: RequestId, ask: Arc<LeaderOp>, place: Option<Slot>) -> Result<Reply, Error> {
     let answer = {
         let mut waiting = shared.waiting.lock();
         match waiting.get(&id) {
@@ -90,7 +92,7 @@ async fn queued(shared: &Shared, id: RequestId, ask: Arc<Ask>, place: Option<Slo
                 };
                 let (to, answer) = watch::channel(None);
                 let actor = shared.actor.load_full().ok_or(Error::Stopped)?;
-                let queued = Queued { id, ask, to, place: Some(place) };
+                let queued = QueuedProposal { id, ask, to, place: Some(place) };
                 actor.send_message(Message(Request::Submit(queued))).map_err(|_| Error::Stopped)?;
                 waiting.insert(id, answer.clone());
                 answer
@@ -100,7 +102,7 @@ async fn queued(shared: &Shared, id: RequestId, ask: Arc<Ask>, place: Option<Slo
     wait(answer).await
 }
 
-async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) -> Result<Reply, Error> {
+async fn direct(shared: &SharedState, running: &RaftInstance, id: RequestId, ask: &LeaderOp) -> Result<Reply, Error> {
     let cluster = || shared.core.replica.publisher.cluster();
     let beside_rows = |entry: ChangeEntry| async move {
         let base = shared.core.replica.publisher.guard().revision;
@@ -108,53 +110,57 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
         Ok(Reply { index, outcome })
     };
     let index = match ask {
-        Ask::Cluster(change) => {
+        LeaderOp::Cluster(change) => {
             admit(shared, change).await?;
             let (index, outcome) = running.write(Command::Cluster { id, change: change.clone() }).await?;
             return Ok(Reply { index, outcome });
         }
-        Ask::Money(change) => {
+        LeaderOp::Money(change) => {
             all_can_apply(&cluster(), change)?;
             return beside_rows(ChangeEntry { money: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Tokens(change) => {
+        LeaderOp::Tokens(change) => {
             all_keep_tokens(&cluster())?;
             return beside_rows(ChangeEntry { tokens: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Fraud(change) => {
+        LeaderOp::Fraud(change) => {
             all_keep_incidents(&cluster())?;
             return beside_rows(ChangeEntry { fraud: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Logins(change) => {
+        LeaderOp::Logins(change) => {
             all_keep_logins(&cluster(), change)?;
             return beside_rows(ChangeEntry { logins: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Messaging(change) => {
+        LeaderOp::Messaging(change) => {
             all_keep_texts(&cluster())?;
             return beside_rows(ChangeEntry { messaging: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Voicemail(change) => {
+        LeaderOp::Voicemail(change) => {
             return beside_rows(ChangeEntry { voicemail: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Mail(change) => {
+        LeaderOp::Mail(change) => {
             all_keep_mail(&cluster())?;
             return beside_rows(ChangeEntry { mail: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Availability(change) => {
+        LeaderOp::Availability(change) => {
             all_keep_availability(&cluster())?;
             return beside_rows(ChangeEntry { availability: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Receipts(change) => {
+        LeaderOp::Receipts(change) => {
             all_keep_receipts(&cluster())?;
             return beside_rows(ChangeEntry { receipts: Some(change.clone()), ..ChangeEntry::default() }).await;
         }
-        Ask::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
-        Ask::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
-        Ask::ReadIndex => running.read_index().await?,
-        Ask::AddLearner { node, address } => running.add_learner(*node, address.clone()).await?,
-        Ask::SetVoters(voters) => running.set_voters(voters.clone()).await?,
-        Ask::RemoveLearner(node) => running.remove_learner(*node).await?,
-        Ask::Edit(_) | Ask::Propose { .. } | Ask::Apply { .. } | Ask::Rollback { .. } | Ask::Commit { .. } => {
+        LeaderOp::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
+        LeaderOp::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
+        LeaderOp::ReadIndex => running.read_index().await?,
+        LeaderOp::AddLearner { node, address } => running.add_learner(*node, address.clone()).await?,
+        LeaderOp::SetVoters(voters) => running.set_voters(voters.clone()).await?,
+        LeaderOp::RemoveLearner(node) => running.remove_learner(*node).await?,
+        LeaderOp::Edit(_)
+        | LeaderOp::Propose { .. }
+        | LeaderOp::Apply { .. }
+        | LeaderOp::Rollback { .. }
+        | LeaderOp::Commit { .. } => {
             return Err(Error::Fault("a revision must go through the proposal queue".into()));
         }
     };
@@ -162,12 +168,12 @@ async fn direct(shared: &Shared, running: &Running, id: RequestId, ask: &Ask) ->
 }
 
 /// Rejects a joining or restarting node if it runs an older release that would lose part of the tables.
-async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
+async fn admit(shared: &SharedState, change: &ClusterChange) -> Result<(), Error> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
     may_join_with(&shared.core.replica.tokens.read(), node)?;
     may_join_with_logins(&shared.core.replica.logins.read(), node)?;
     may_join_with_blocks(shared.core.replica.publisher.guard().blocks(), node)?;
-    let withheld = Withheld::from_node(&node.name, node.protocol);
+    let withheld = VersionGate::from_node(&node.name, node.protocol);
     if withheld.is_empty() {
         return Ok(());
     }
@@ -178,23 +184,23 @@ async fn admit(shared: &Shared, change: &ClusterChange) -> Result<(), Error> {
         .await
 }
 
-async fn stage(running: &Running, import: RequestId, piece: u32, body: Bytes) -> Result<u64, Error> {
+async fn stage(running: &RaftInstance, import: RequestId, piece: u32, body: Bytes) -> Result<u64, Error> {
     // An entry too large to replicate would block all later commits.
-    let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= ENTRY);
+    let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= MAX_ENTRY_BYTES);
     let length = length.ok_or_else(|| Error::Fault(format!("a chunk of {} bytes is too long", body.len())))?;
     running.write(Command::Stage { import, piece, length, body }).await.map(|(index, _)| index)
 }
 
 /// Commits the revisions of a batch and replies to each request.
-pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
+pub(crate) async fn run(shared: &SharedState, mut batch: VecDeque<QueuedProposal>) {
     let mut plans = 0;
     while !batch.is_empty() {
         match step(shared, &batch).await {
             Ok(answers) => {
                 plans = if answers.is_empty() { plans + 1 } else { 0 };
-                let answered: Vec<Queued> = batch.drain(..answers.len()).collect();
+                let answered: Vec<QueuedProposal> = batch.drain(..answers.len()).collect();
                 answered.into_iter().zip(answers).for_each(|(queued, answer)| answer_one(shared, queued, answer));
-                if plans < PLANS {
+                if plans < MAX_PLAN_ATTEMPTS {
                     continue;
                 }
                 let moved = Error::NoQuorum("concurrent changes kept invalidating this one".into());
@@ -205,7 +211,7 @@ pub(crate) async fn run(shared: &Shared, mut batch: VecDeque<Queued>) {
     }
 }
 
-fn answer_one(shared: &Shared, mut queued: Queued, answer: Result<Reply, Error>) {
+fn answer_one(shared: &SharedState, mut queued: QueuedProposal, answer: Result<Reply, Error>) {
     shared.waiting.lock().remove(&queued.id);
     // Free the permit before replying, so that an immediate next request can get it.
     queued.place = None;
@@ -215,33 +221,39 @@ fn answer_one(shared: &Shared, mut queued: Queued, answer: Result<Reply, Error>)
 
 /// Commits the proposed changes at the front of the queue in one Raft log entry, and returns their results. No results
 /// means that the tables changed meanwhile, and the caller must try again.
-async fn step(shared: &Shared, batch: &VecDeque<Queued>) -> Result<Vec<Result<Reply, Error>>, Error> {
+async fn step(shared: &SharedState, batch: &VecDeque<QueuedProposal>) -> Result<Vec<Result<Reply, Error>>, Error> {
     let running = shared.running()?;
     running.barrier().await?;
     let asks: Vec<_> = batch.iter().map(|queued| (queued.id, Arc::clone(&queued.ask))).collect();
     let replica = Arc::clone(&shared.core.replica);
-    let Plan { base, applied, mut planned } = blocking(&shared.core.replica, move || plan(&replica, &asks)).await?;
+    let BatchPlan { base, applied, mut planned } =
+        blocking(&shared.core.replica, move || plan(&replica, &asks)).await?;
     let index = match commit(shared, &running, base, &mut planned).await {
         Ok(written) => written.unwrap_or(applied),
         Err(Error::Moved { .. }) => return Ok(Vec::new()),
         Err(error) => return Err(error),
     };
-    let reply = |planned: Planned| planned.answer().map(|outcome| Reply { index, outcome });
+    let reply = |planned: PlannedChange| planned.answer().map(|outcome| Reply { index, outcome });
     Ok(planned.into_iter().map(reply).collect())
 }
 
 /// Writes the log entry that commits the planned revisions, staging their rows first if needed. Returns `None` if no
 /// revision was planned.
-async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Planned]) -> Result<Option<u64>, Error> {
+async fn commit(
+    shared: &SharedState,
+    running: &RaftInstance,
+    base: u64,
+    planned: &mut [PlannedChange],
+) -> Result<Option<u64>, Error> {
     let mut revisions = Vec::new();
     for planned in planned {
-        let Planned::Revision(revision) = planned else { continue };
+        let PlannedChange::Revision(revision) = planned else { continue };
         if revision.is_apart {
             // A staged revision is the only one in its plan.
             return commit_staged(shared, running, base, revision).await.map(Some);
         }
         let change = std::mem::take(&mut revision.rows);
-        revisions.push(Made { id: revision.id, info: revision.info.clone(), change });
+        revisions.push(RevisionEntry { id: revision.id, info: revision.info.clone(), change });
     }
     if revisions.is_empty() {
         return Ok(None);
@@ -254,8 +266,8 @@ async fn commit(shared: &Shared, running: &Running, base: u64, planned: &mut [Pl
 
 /// Commits a revision too large for one entry, staging its rows in chunks first.
 async fn commit_staged(
-    shared: &Shared,
-    running: &Running,
+    shared: &SharedState,
+    running: &RaftInstance,
     base: u64,
     revision: &mut NewRevision,
 ) -> Result<u64, Error> {
@@ -279,19 +291,19 @@ async fn commit_staged(
 /// Replicates rows through Raft in chunks, without committing them to the tables. The chunks are stored under the ID
 /// `import` and numbered from `first`. Returns the number of chunks.
 async fn stage_all(
-    shared: &Shared,
-    running: &Running,
+    shared: &SharedState,
+    running: &RaftInstance,
     (import, first): (RequestId, u32),
     rows: Change,
 ) -> Result<u32, Error> {
     let replica = &shared.core.replica;
-    let pieces = Pieces::new(rows.put.into_iter(), rows.delete, &replica.publisher.cluster());
+    let pieces = Chunker::new(rows.put.into_iter(), rows.delete, &replica.publisher.cluster());
     sent(pieces, replica.engine.blocks())
         .map(|piece| async move {
-            let Staged { number, body, .. } = piece?;
+            let StagedChunk { number, body, .. } = piece?;
             stage(running, import, first + number, body).await
         })
-        .buffer_unordered(UNDER_WAY)
+        .buffer_unordered(MAX_CHUNKS_IN_FLIGHT)
         .try_fold(0, |count, _| async move { Ok(count + 1) })
         .await
 }

@@ -6,13 +6,12 @@
 //! and no socket is opened; messages to other nodes go through a [`Transport`].
 
 mod actor;
-mod ask;
 pub mod backup;
 mod blocking;
+mod chunk;
 mod client;
 mod command;
 mod compatibility;
-mod content;
 mod delta;
 mod edit;
 mod envelope;
@@ -22,11 +21,11 @@ mod identity;
 mod import;
 mod keyring;
 mod leader;
+mod leader_op;
 mod leadership;
 mod limits;
+mod lost_updates;
 mod outcome;
-mod overtaken;
-mod piece;
 mod plan;
 mod priority;
 mod proposal;
@@ -35,34 +34,35 @@ mod raft;
 mod raft_types;
 mod rate_block;
 mod rebase;
-mod renewal;
 mod replica;
+mod resync;
 mod shared;
 mod stall_detector;
 mod store;
 mod sweep;
+mod tables_digest;
 mod transport;
 
 pub use actor::Tables;
-pub use content::Content;
+pub use chunk::COMPRESSION_PROTOCOL;
 pub use edit::{EditReply, EditRequest, IdempotencyKey};
 pub use handle::Handle;
 pub use handle::access_backup::AccessBackup;
 pub use history::RevisionInfo;
-pub use import::{Import, Progress};
+pub use import::{ImportOptions, ImportProgress};
 pub use keyring::Keyring;
 pub use leadership::{Identity, Leadership};
-pub use piece::PACKED;
 pub use priority::{LowPriority, give_way, set_has_calls};
-pub use proposal::{Applied, Apply, Proposal};
-pub use raft::NO_VOTE;
+pub use proposal::{ApplyOptions, ApplyOutcome, Proposal};
+pub use raft::NO_VOTE_PERIOD;
 pub use rebase::Rebase;
-pub use schema::revision::{Error, Revision, Signature};
+pub use schema::revision::{Authorship, Error, Revision};
 pub use shared::Message;
 pub use store::MemoryStore;
-pub use transport::{Alone, Answering, RaftCall, Transport, Unreachable};
+pub use tables_digest::TablesDigest;
+pub use transport::{RaftCall, ReplyFuture, StandaloneTransport, Transport, UnreachableError};
 
-use placement::{Liveness, Member, PROTOCOL};
+use placement::{Liveness, Member, PROTOCOL_VERSION};
 use std::path::PathBuf;
 
 /// The storage backend.
@@ -140,6 +140,6 @@ pub fn member(name: &str, site: &str, mesh: &str) -> Member {
         witness: false,
         incarnation: 0,
         liveness: Liveness::Up,
-        protocol: PROTOCOL,
+        protocol: PROTOCOL_VERSION,
     }
 }

@@ -1,33 +1,33 @@
 //! Size limits, checked before anything is written: every log entry must be replicable to every node, and blocks later
 //! commits until it is.
 
-use crate::{Error, Signature};
+use crate::{Authorship, Error};
 use ledger::Change;
 use schema::{Document, Row, RowKey};
 use serde::Serialize;
 use std::io::{self, Write};
 
 /// The maximum stored size of a row in bytes, which is enough for 1.7 million prefixes.
-pub(crate) const ROW: usize = 32 << 20;
+pub(crate) const MAX_ROW_BYTES: usize = 32 << 20;
 /// A row's size is measured only if its lists have more values than this. Each value is under a kilobyte, so a row with
 /// fewer cannot be too large.
-const VALUES: usize = ROW >> 10;
-/// The maximum length of a change's author, in bytes. `COMMENT` limits its comment.
-const WHO: usize = 256;
-const COMMENT: usize = 16 << 10;
+const MAX_UNMEASURED_VALUES: usize = MAX_ROW_BYTES >> 10;
+/// The maximum length of a change's author, in bytes. `MAX_COMMENT_BYTES` limits its comment.
+const MAX_AUTHOR_BYTES: usize = 256;
+const MAX_COMMENT_BYTES: usize = 16 << 10;
 /// Maximum bytes per log entry. An inter-node message holds 4 MB.
-pub(crate) const ENTRY: usize = 3 << 20;
+pub(crate) const MAX_ENTRY_BYTES: usize = 3 << 20;
 /// A ledger change's size is measured only if it has more items than this. Each item is under 8 KB, so a change with
 /// fewer cannot be too large.
-const PARTS: usize = ENTRY >> 13;
+const MAX_UNMEASURED_ITEMS: usize = MAX_ENTRY_BYTES >> 13;
 
 /// Rejects oversized rows, with their file and line in the document.
 pub(crate) fn check_rows<'r>(
     rows: impl IntoIterator<Item = &'r Row>,
     document: Option<&Document>,
 ) -> Result<(), Error> {
-    let mut long = rows.into_iter().filter(|row| values(row) > VALUES);
-    long.try_for_each(|row| check_row(row, ROW, document))
+    let mut long = rows.into_iter().filter(|row| values(row) > MAX_UNMEASURED_VALUES);
+    long.try_for_each(|row| check_row(row, MAX_ROW_BYTES, document))
 }
 
 fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(), Error> {
@@ -41,8 +41,8 @@ fn check_row(row: &Row, limit: usize, document: Option<&Document>) -> Result<(),
 }
 
 /// Rejects an overlong author or comment, since both are stored in every node's history and log.
-pub(crate) fn check_signature(by: &Signature) -> Result<(), Error> {
-    for (field, text, limit) in [("who", &by.who, WHO), ("comment", &by.comment, COMMENT)] {
+pub(crate) fn check_signature(by: &Authorship) -> Result<(), Error> {
+    for (field, text, limit) in [("who", &by.who, MAX_AUTHOR_BYTES), ("comment", &by.comment, MAX_COMMENT_BYTES)] {
         if text.len() > limit {
             return Err(Error::Signature { field: field.to_owned(), bytes: text.len(), limit });
         }
@@ -63,11 +63,11 @@ pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
         }
         Change::Pay(_) | Change::Warned { .. } => 1,
     };
-    let bytes = if parts > PARTS { length(change) } else { 0 };
-    if bytes <= ENTRY {
+    let bytes = if parts > MAX_UNMEASURED_ITEMS { length(change) } else { 0 };
+    if bytes <= MAX_ENTRY_BYTES {
         return Ok(());
     }
-    Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {ENTRY}; split it")))
+    Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {MAX_ENTRY_BYTES}; split it")))
 }
 
 /// Splits items, in order, into groups of at most `most` bytes of JSON. A larger item forms its own group.
@@ -123,8 +123,8 @@ fn values(row: &Row) -> usize {
 
 /// The length of a value as JSON. Serialisation errors surface later, when it is written.
 pub(crate) fn length(what: &impl Serialize) -> usize {
-    struct Count(usize);
-    impl Write for Count {
+    struct ByteCounter(usize);
+    impl Write for ByteCounter {
         fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
             self.0 += bytes.len();
             Ok(bytes.len())
@@ -134,7 +134,7 @@ pub(crate) fn length(what: &impl Serialize) -> usize {
             Ok(())
         }
     }
-    let mut count = Count(0);
+    let mut count = ByteCounter(0);
     let _fails_again = serde_json::to_writer(&mut count, what);
     count.0
 }
@@ -154,23 +154,23 @@ mod tests {
     }
 
     #[test]
-    fn a_row_may_be_long_but_not_without_end() {
+    fn row_size_is_limited() {
         // Each prefix takes 17 bytes.
-        const LIMIT: usize = 1 << 20;
-        assert!(check_row(&blocking(60_000), LIMIT, None).is_ok());
-        let error = check_row(&blocking(70_000), LIMIT, None).expect_err("too long").to_string();
+        const LIMIT_BYTES: usize = 1 << 20;
+        assert!(check_row(&blocking(60_000), LIMIT_BYTES, None).is_ok());
+        let error = check_row(&blocking(70_000), LIMIT_BYTES, None).expect_err("too long").to_string();
         assert!(
             error.starts_with("screen spam: it has 1 MB") && error.ends_with("write it as several rows"),
             "{error}"
         );
         let few = blocking(10);
-        assert!(values(&few) <= VALUES && check_rows([&few], None).is_ok());
+        assert!(values(&few) <= MAX_UNMEASURED_VALUES && check_rows([&few], None).is_ok());
     }
 
     #[test]
     fn a_change_of_the_ledger_is_refused_before_it_is_too_long_for_a_message() {
         let open = |count: usize| {
-            let entry = |at| ledger::credit::Entry::Open { account: format!("{at:0>64}").into() };
+            let entry = |at| ledger::credit::BalanceOperation::Open { account: format!("{at:0>64}").into() };
             Change::Enter((0..count).map(entry).collect())
         };
         assert!(check_ledger(&open(20_000)).is_ok());
@@ -189,14 +189,14 @@ mod tests {
 
     #[test]
     fn an_invalid_comment_is_refused_with_a_hint() {
-        let by = |who: usize, comment: usize| Signature {
+        let by = |who: usize, comment: usize| Authorship {
             who: "w".repeat(who),
             token: String::new(),
             comment: "c".repeat(comment),
         };
-        assert!(check_signature(&by(WHO, COMMENT)).is_ok());
+        assert!(check_signature(&by(MAX_AUTHOR_BYTES, MAX_COMMENT_BYTES)).is_ok());
         let refused = |by| check_signature(&by).expect_err("too long").to_string();
         assert_eq!(refused(by(0, 5 << 20)), "`comment` has 5242880 bytes, but the limit is 16384; shorten it");
-        assert!(refused(by(WHO + 1, 0)).starts_with("`who`"));
+        assert!(refused(by(MAX_AUTHOR_BYTES + 1, 0)).starts_with("`who`"));
     }
 }

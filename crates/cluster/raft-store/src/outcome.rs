@@ -1,7 +1,7 @@
 //! The result of a request to the leader or of a log entry.
 
 use crate::Error;
-use crate::proposal::Applied;
+use crate::proposal::ApplyOutcome;
 use placement::Outcome as ClusterOutcome;
 use serde::{Deserialize, Serialize};
 
@@ -9,19 +9,19 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub(crate) enum Outcome {
     /// The resulting revision, with diff lines where needed.
-    Revision(Applied),
+    Revision(ApplyOutcome),
     Cluster(ClusterOutcome),
     Nothing,
     /// The result of a ledger change.
-    Money(ledger::Outcome),
+    Money(ledger::ChangeOutcome),
     /// The result of an edit of single rows.
     Edited(Box<crate::EditReply>),
     /// The result of a change of the API tokens.
-    Tokens(access::tokens::Outcome),
+    Tokens(access::tokens::TokenOutcome),
     /// The result of a change of fraud control.
-    Fraud(fraud::Outcome),
+    Fraud(fraud::ChangeOutcome),
     /// The result of a change of the logins.
-    Logins(access::logins::Outcome),
+    Logins(access::logins::LoginOutcome),
     /// The result of a change of the mail queue.
     Mail(mail_queue::Outcome),
     /// The result of a change of the messaging state.
@@ -29,7 +29,7 @@ pub(crate) enum Outcome {
 }
 
 /// An outcome or an error.
-pub(crate) type Answer = Result<Outcome, Error>;
+pub(crate) type RequestResult = Result<Outcome, Error>;
 
 /// The leader's reply to a request: the outcome, and the index of the log entry that the requester must apply before it
 /// can observe that outcome.
@@ -43,10 +43,10 @@ pub(crate) struct Reply {
 impl Outcome {
     /// The outcome that reports a revision number without its diff.
     pub(crate) const fn revision(revision: u64) -> Self {
-        Self::Revision(Applied { revision, lines: Vec::new() })
+        Self::Revision(ApplyOutcome { revision, lines: Vec::new() })
     }
 
-    pub(crate) fn applied(self) -> Result<Applied, Error> {
+    pub(crate) fn applied(self) -> Result<ApplyOutcome, Error> {
         if let Self::Revision(applied) = self { Ok(applied) } else { Err(misplaced()) }
     }
 
@@ -58,15 +58,15 @@ impl Outcome {
         if let Self::Cluster(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_ledger(self) -> Result<ledger::Outcome, Error> {
+    pub(crate) fn of_ledger(self) -> Result<ledger::ChangeOutcome, Error> {
         if let Self::Money(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_fraud(self) -> Result<fraud::Outcome, Error> {
+    pub(crate) fn of_fraud(self) -> Result<fraud::ChangeOutcome, Error> {
         if let Self::Fraud(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_logins(self) -> Result<access::logins::Outcome, Error> {
+    pub(crate) fn of_logins(self) -> Result<access::logins::LoginOutcome, Error> {
         if let Self::Logins(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
@@ -78,7 +78,7 @@ impl Outcome {
         if let Self::Messaging(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_tokens(self) -> Result<access::tokens::Outcome, Error> {
+    pub(crate) fn of_tokens(self) -> Result<access::tokens::TokenOutcome, Error> {
         if let Self::Tokens(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 }

@@ -1,40 +1,40 @@
 //! The Raft leader turns proposed changes into planned revisions, validating each against the result of the previous
 //! one. The code is pure, except for reading history and staged import chunks from the store.
 
+use crate::Authorship;
 use crate::Error;
 use crate::Revision;
-use crate::Signature;
-use crate::ask::Ask;
 use crate::command::RequestId;
-use crate::delta::{self, Counts, Delta, owner};
+use crate::delta::{self, Delta, RowCounts, owner};
 use crate::edit::{EditReply, EditRequest, balance_losses};
 use crate::history::RevisionInfo;
+use crate::leader_op::LeaderOp;
 use crate::limits;
-use crate::outcome::{Answer, Outcome};
+use crate::outcome::{Outcome, RequestResult};
 use crate::priority::give_way;
-use crate::proposal::Applied;
+use crate::proposal::ApplyOutcome;
 use crate::rebase::Rebase;
 use crate::replica::{Replica, filled, heads};
 use primitives::clock::Wall;
-use schema::resource::{Code, Edited, Nodes, Refusal};
-use schema::{Change, Document, Row, RowKey, Scope, Tables};
+use schema::resource::{ClusterContext, EditError, EditErrorCode, EditOutcome};
+use schema::{ApplyScope, Change, Document, Row, RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::SystemTime;
 
 /// The most rows and keys in one log entry. A change with more, or with too many bytes, is staged in chunks first.
-const LARGE: usize = 1000;
-const LARGE_BYTES: usize = 256 << 10;
+const MAX_INLINE_ROWS: usize = 1000;
+const MAX_INLINE_BYTES: usize = 256 << 10;
 
 /// Maximum diff lines and bytes in a reply. A large diff is never read in full, and messages must stay under 4 MB.
-const LINES: usize = 10_000;
-const LINES_BYTES: usize = 1 << 20;
+const MAX_DIFF_LINES: usize = 10_000;
+const MAX_DIFF_BYTES: usize = 1 << 20;
 
 /// What the Raft leader has decided to do with one proposed change.
 #[derive(Debug)]
-pub(crate) enum Planned {
+pub(crate) enum PlannedChange {
     /// The proposal is answered without a log entry.
-    Answered(Answer),
+    Answered(RequestResult),
     Revision(Box<NewRevision>),
 }
 
@@ -57,14 +57,14 @@ pub(crate) struct NewRevision {
     edited: Option<Box<EditReply>>,
 }
 
-impl Planned {
+impl PlannedChange {
     /// The answer for the requester, to be sent once the planned revision is written.
-    pub(crate) fn answer(self) -> Answer {
+    pub(crate) fn answer(self) -> RequestResult {
         match self {
             Self::Answered(answer) => answer,
             Self::Revision(made) => Ok(match made.edited {
                 Some(reply) => Outcome::Edited(reply),
-                None => Outcome::Revision(Applied { revision: made.info.revision, lines: made.lines }),
+                None => Outcome::Revision(ApplyOutcome { revision: made.info.revision, lines: made.lines }),
             }),
         }
     }
@@ -72,13 +72,13 @@ impl Planned {
 
 /// The revisions and answers that the leader has planned for the proposed changes at the front of its queue.
 #[derive(Debug)]
-pub(crate) struct Plan {
+pub(crate) struct BatchPlan {
     /// The revision on which the plan is based.
     pub(crate) base: Revision,
     /// The index of the last log entry applied to the tables at revision `base`.
     pub(crate) applied: u64,
     /// One result per planned proposal, in order. The remaining proposals go into the next plan.
-    pub(crate) planned: Vec<Planned>,
+    pub(crate) planned: Vec<PlannedChange>,
 }
 
 /// A working copy of the tables, to which the leader applies each proposed change of a batch in order to validate the
@@ -87,17 +87,17 @@ struct Draft<'r> {
     replica: &'r Replica,
     tables: Tables,
     revision: Revision,
-    nodes: Nodes,
+    nodes: ClusterContext,
 }
 
 /// Validates as many proposed changes as fit in one log entry, and plans their revisions.
-pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<Plan, Error> {
+pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<LeaderOp>)]) -> Result<BatchPlan, Error> {
     let (mut draft, applied, known) = {
         let state = replica.state();
         let answer =
             |id| if state.answers.is_reused(id) { Some(Err(key_reused())) } else { state.answers.get(id).map(Ok) };
-        let known: Vec<Option<Answer>> = asks.iter().map(|(id, _)| answer(*id)).collect();
-        let nodes = Nodes::of(&state.cluster, &replica.listeners.read());
+        let known: Vec<Option<RequestResult>> = asks.iter().map(|(id, _)| answer(*id)).collect();
+        let nodes = ClusterContext::of(&state.cluster, &replica.listeners.read());
         let draft = Draft { replica, tables: state.tables.clone(), revision: state.revision, nodes };
         (draft, state.applied.map_or(0, |id| id.index), known)
     };
@@ -106,7 +106,7 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
     let (mut rows, mut bytes) = (0, 0);
     for ((id, ask), known) in asks.iter().zip(known) {
         if let Some(answer) = known {
-            planned.push(Planned::Answered(answer.and_then(|outcome| draft.again(ask, outcome))));
+            planned.push(PlannedChange::Answered(answer.and_then(|outcome| draft.again(ask, outcome))));
             continue;
         }
         // The reuse of an idempotency key can be detected only once its first use is committed.
@@ -114,15 +114,15 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
         if follows_its_key || (ask.stands_alone() && !planned.is_empty()) {
             break;
         }
-        let next = draft.one(*id, ask).unwrap_or_else(|error| Planned::Answered(Err(error)));
+        let next = draft.one(*id, ask).unwrap_or_else(|error| PlannedChange::Answered(Err(error)));
         let mut is_last = ask.stands_alone();
-        if let Planned::Revision(revision) = &next {
+        if let PlannedChange::Revision(revision) = &next {
             if !revision.is_apart {
                 rows += size(&revision.rows);
                 bytes += limits::length(&revision.rows);
             }
             // Leave this proposal to be replanned as the first of the next entry.
-            if !planned.is_empty() && (revision.is_apart || rows > LARGE || bytes > LARGE_BYTES) {
+            if !planned.is_empty() && (revision.is_apart || rows > MAX_INLINE_ROWS || bytes > MAX_INLINE_BYTES) {
                 break;
             }
             is_last |= revision.is_apart;
@@ -132,21 +132,21 @@ pub(crate) fn plan(replica: &Replica, asks: &[(RequestId, Arc<Ask>)]) -> Result<
             break;
         }
     }
-    Ok(Plan { base, applied, planned })
+    Ok(BatchPlan { base, applied, planned })
 }
 
 impl Draft<'_> {
     /// Answers a retry of a completed request.
-    fn again(&self, ask: &Ask, outcome: Outcome) -> Answer {
+    fn again(&self, ask: &LeaderOp, outcome: Outcome) -> RequestResult {
         let applied = outcome.applied()?;
-        if let Ask::Edit(request) = ask {
+        if let LeaderOp::Edit(request) = ask {
             let (revision, view) = (applied.revision, self.replica.publisher.view());
             // Beyond the history, the current rows have to do.
             let then = self.replica.tables_at(view.tables(), view.revision, revision);
             let rows = request.edits.shown(then.as_ref().unwrap_or(view.tables()));
             return Ok(Outcome::Edited(EditReply { revision, rows, is_replayed: true, ..EditReply::default() }.into()));
         }
-        if !matches!(ask, Ask::Apply { .. } | Ask::Rollback { .. }) {
+        if !matches!(ask, LeaderOp::Apply { .. } | LeaderOp::Rollback { .. }) {
             return Ok(Outcome::Revision(applied));
         }
         let lines = match self.replica.change(applied.revision) {
@@ -154,13 +154,13 @@ impl Draft<'_> {
             Err(Error::NoRevision { .. }) => Vec::new(),
             Err(error) => return Err(error),
         };
-        Ok(Outcome::Revision(Applied { lines, ..applied }))
+        Ok(Outcome::Revision(ApplyOutcome { lines, ..applied }))
     }
 
-    fn one(&mut self, id: RequestId, ask: &Ask) -> Result<Planned, Error> {
+    fn one(&mut self, id: RequestId, ask: &LeaderOp) -> Result<PlannedChange, Error> {
         ask.check()?;
         match ask {
-            Ask::Propose { change, by, expect, rebase } => {
+            LeaderOp::Propose { change, by, expect, rebase } => {
                 self.expect(expect.filter(|_| rebase.is_none()))?;
                 if let Some((expected, rebase)) = expect.zip(rebase.as_ref()) {
                     let mut after = self.tables.clone();
@@ -169,56 +169,60 @@ impl Draft<'_> {
                 }
                 self.make(id, change, by, None, Vec::new())
             }
-            Ask::Edit(request) => self.edit(id, request),
-            Ask::Apply { document, prune, by, expect } => {
+            LeaderOp::Edit(request) => self.edit(id, request),
+            LeaderOp::Apply { document, prune, by, expect } => {
                 self.expect(*expect)?;
                 let change = change_of(&self.tables, document, *prune)?;
                 let lines = lines(&change, &self.tables);
                 self.make(id, &change, by, None, lines)
             }
-            Ask::Rollback { to, by, expect } => {
+            LeaderOp::Rollback { to, by, expect } => {
                 self.expect(*expect)?;
                 let target = self.replica.tables_at(&self.tables, self.revision, *to)?;
                 let change = self.tables.diff(&target);
                 let lines = lines(&change, &self.tables);
                 self.make(id, &change, by, Some(*to), lines)
             }
-            Ask::Commit { import, pieces, replace, by, expect, rebase } => {
+            LeaderOp::Commit { import, pieces, replace, by, expect, rebase } => {
                 self.expect(expect.filter(|_| rebase.is_none()))?;
                 self.commit(id, (*import, *pieces), replace, by, expect.zip(rebase.as_ref()))
             }
-            Ask::Cluster(_)
-            | Ask::Stage { .. }
-            | Ask::Discard { .. }
-            | Ask::ReadIndex
-            | Ask::Tokens(_)
-            | Ask::Logins(_)
-            | Ask::Mail(_)
-            | Ask::Voicemail(_)
-            | Ask::Messaging(_)
-            | Ask::Receipts(_)
-            | Ask::Availability(_)
-            | Ask::Fraud(_) => Err(misplaced()),
-            Ask::AddLearner { .. } | Ask::SetVoters(_) | Ask::RemoveLearner(_) | Ask::Money(_) => Err(misplaced()),
+            LeaderOp::Cluster(_)
+            | LeaderOp::Stage { .. }
+            | LeaderOp::Discard { .. }
+            | LeaderOp::ReadIndex
+            | LeaderOp::Tokens(_)
+            | LeaderOp::Logins(_)
+            | LeaderOp::Mail(_)
+            | LeaderOp::Voicemail(_)
+            | LeaderOp::Messaging(_)
+            | LeaderOp::Receipts(_)
+            | LeaderOp::Availability(_)
+            | LeaderOp::Fraud(_) => Err(misplaced()),
+            LeaderOp::AddLearner { .. } | LeaderOp::SetVoters(_) | LeaderOp::RemoveLearner(_) | LeaderOp::Money(_) => {
+                Err(misplaced())
+            }
         }
     }
 
-    fn edit(&mut self, id: RequestId, request: &EditRequest) -> Result<Planned, Error> {
+    fn edit(&mut self, id: RequestId, request: &EditRequest) -> Result<PlannedChange, Error> {
         let EditRequest { edits, dry_run, by } = request;
-        let Edited { change, after, mut losses } = edits.apply_on(&self.tables, &self.nodes).map_err(Error::Edit)?;
+        let EditOutcome { change, after, mut losses } =
+            edits.apply_on(&self.tables, &self.nodes).map_err(Error::Edit)?;
         losses.extend(balance_losses(&self.tables, &after, &self.replica.money.read()));
         if !losses.is_empty() && !edits.permits.losses {
-            let refusal = |loss| Refusal::new(Code::Unconfirmed, loss, "if that is intended, add `confirm=true`");
+            let refusal =
+                |loss| EditError::new(EditErrorCode::Unconfirmed, loss, "if that is intended, add `confirm=true`");
             return Err(Error::Edit(losses.into_iter().map(refusal).collect()));
         }
         let (rows, lines) = (edits.shown(&after), lines(&change, &self.tables));
         let mut reply = Box::new(EditReply { revision: self.revision, rows, lines, losses, is_replayed: false });
-        if !dry_run && let Planned::Revision(mut made) = self.make(id, &change, by, None, Vec::new())? {
+        if !dry_run && let PlannedChange::Revision(mut made) = self.make(id, &change, by, None, Vec::new())? {
             reply.revision = made.info.revision;
             made.edited = Some(reply);
-            return Ok(Planned::Revision(made));
+            return Ok(PlannedChange::Revision(made));
         }
-        Ok(Planned::Answered(Ok(Outcome::Edited(reply))))
+        Ok(PlannedChange::Answered(Ok(Outcome::Edited(reply))))
     }
 
     fn expect(&self, expected: Option<Revision>) -> Result<(), Error> {
@@ -232,19 +236,27 @@ impl Draft<'_> {
         &mut self,
         id: RequestId,
         change: &Change,
-        by: &Signature,
+        by: &Authorship,
         rollback_to: Option<Revision>,
         lines: Vec<String>,
-    ) -> Result<Planned, Error> {
+    ) -> Result<PlannedChange, Error> {
         let delta = self.checked(change)?;
         if delta.is_empty() {
-            return Ok(Planned::Answered(Ok(Outcome::Revision(Applied { revision: self.revision, lines }))));
+            return Ok(PlannedChange::Answered(Ok(Outcome::Revision(ApplyOutcome { revision: self.revision, lines }))));
         }
         self.revision += 1;
         let info = describe(self.revision, delta.counts(), by, rollback_to);
         let rows = delta.into_change();
-        let is_apart = size(&rows) > LARGE || limits::length(&rows) > LARGE_BYTES;
-        Ok(Planned::Revision(Box::new(NewRevision { id, info, staged: None, rows, is_apart, lines, edited: None })))
+        let is_apart = size(&rows) > MAX_INLINE_ROWS || limits::length(&rows) > MAX_INLINE_BYTES;
+        Ok(PlannedChange::Revision(Box::new(NewRevision {
+            id,
+            info,
+            staged: None,
+            rows,
+            is_apart,
+            lines,
+            edited: None,
+        })))
     }
 
     /// Applies a change to the draft if the result is valid.
@@ -268,9 +280,9 @@ impl Draft<'_> {
         id: RequestId,
         (import, pieces): (RequestId, u32),
         replace: &[RowKey],
-        by: &Signature,
+        by: &Authorship,
         rebase: Option<(Revision, &Rebase)>,
-    ) -> Result<Planned, Error> {
+    ) -> Result<PlannedChange, Error> {
         let engine = &self.replica.engine;
         let open = self.replica.summary().imports;
         let there = open.iter().find(|(open, _)| *open == import).map_or(0, |(_, pieces)| *pieces);
@@ -287,7 +299,7 @@ impl Draft<'_> {
             rebase.check(self.replica, (expected, self.revision), &self.tables, &after)?;
         }
         after.validate().map_err(Error::Refused)?;
-        let (mut counts, mut newer) = (Counts::default(), Ok(()));
+        let (mut counts, mut newer) = (RowCounts::default(), Ok(()));
         self.tables.steps(&after, |step| {
             give_way();
             counts.add(&step);
@@ -297,13 +309,13 @@ impl Draft<'_> {
         });
         newer.map_err(Error::Refused)?;
         if counts.is_none() {
-            return Ok(Planned::Answered(Ok(Outcome::revision(self.revision))));
+            return Ok(PlannedChange::Answered(Ok(Outcome::revision(self.revision))));
         }
         self.tables = after;
         self.revision += 1;
         let info = describe(self.revision, counts, by, None);
         let staged = Some((import, pieces));
-        Ok(Planned::Revision(Box::new(NewRevision {
+        Ok(PlannedChange::Revision(Box::new(NewRevision {
             id,
             info,
             staged,
@@ -325,7 +337,7 @@ impl Draft<'_> {
 
 /// The change that a document requires.
 pub(crate) fn change_of(before: &Tables, document: &Document, prune: bool) -> Result<Change, Error> {
-    let scope = if prune { Scope::Declare } else { Scope::Merge };
+    let scope = if prune { ApplyScope::Declare } else { ApplyScope::Merge };
     let mut change = before.plan_change(document, scope).map_err(Error::Refused)?;
     if !prune {
         without_stale_bodies(before, document, &mut change)?;
@@ -367,7 +379,7 @@ fn without_stale_bodies(before: &Tables, document: &Document, change: &mut Chang
 
 /// The diff of a change, truncated to fit one reply.
 pub(crate) fn lines(change: &Change, before: &Tables) -> Vec<String> {
-    change.first_lines(before, LINES, LINES_BYTES)
+    change.first_lines(before, MAX_DIFF_LINES, MAX_DIFF_BYTES)
 }
 
 fn size(change: &Change) -> usize {
@@ -378,9 +390,9 @@ fn keys(rows: impl Iterator<Item = Row>) -> Vec<RowKey> {
     rows.map(|row| row.key()).collect()
 }
 
-fn describe(revision: Revision, counts: Counts, by: &Signature, rollback_to: Option<Revision>) -> RevisionInfo {
-    let Signature { who, token, comment } = by.clone();
-    let Counts { added, changed, deleted } = counts;
+fn describe(revision: Revision, counts: RowCounts, by: &Authorship, rollback_to: Option<Revision>) -> RevisionInfo {
+    let Authorship { who, token, comment } = by.clone();
+    let RowCounts { added, changed, deleted } = counts;
     RevisionInfo { revision, at: now(), who, token, comment, added, changed, deleted, rollback_to, digest: None }
 }
 
@@ -391,7 +403,7 @@ fn now() -> Wall {
 
 fn key_reused() -> Error {
     let what = "this idempotency key was used for a different request";
-    Error::Edit(vec![Refusal::new(Code::KeyReused, what, "use a new key for each request")])
+    Error::Edit(vec![EditError::new(EditErrorCode::KeyReused, what, "use a new key for each request")])
 }
 
 fn misplaced() -> Error {
@@ -402,7 +414,7 @@ fn misplaced() -> Error {
 mod tests {
     use super::*;
     use crate::command::Command;
-    use crate::replica::Load;
+    use crate::replica::LogPayload;
     use crate::store::Engine;
     use crate::{Options, Storage};
 
@@ -419,7 +431,7 @@ mod tests {
     /// The header row of a replaced deck is only in the chunks that the leader adds, which remain staged from the first
     /// attempt.
     #[test]
-    fn an_import_that_is_committed_at_the_second_try_is_what_it_was_at_the_first() {
+    fn import_is_unchanged_when_its_commit_is_retried() {
         let options = Options::meshed(Storage::Memory);
         let replica =
             Replica::open(Arc::new(Engine::open(&Storage::Memory).expect("memory")), &options).expect("empty");
@@ -427,24 +439,33 @@ mod tests {
         let mut index = 0;
         let mut apply = |command: Command| {
             index += 1;
-            let id = crate::raft_types::Id::new(leader, index);
-            replica.apply(vec![(id, Load::Command(command))]).expect("it is applied").remove(0).expect("it is done")
+            let id = crate::raft_types::EntryId::new(leader, index);
+            replica
+                .apply(vec![(id, LogPayload::Command(command))])
+                .expect("it is applied")
+                .remove(0)
+                .expect("it is done")
         };
         let id = |number| RequestId { process: 1, number };
         let deck = "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\nrate = \"0.01\"\n";
         let (there, import) = (rows(deck), id(7));
-        let info = describe(1, Counts::default(), &Signature::default(), None);
-        let made = crate::command::Made { id: id(1), info, change: Change { put: there.clone(), delete: Vec::new() } };
+        let info = describe(1, RowCounts::default(), &Authorship::default(), None);
+        let made = crate::command::RevisionEntry {
+            id: id(1),
+            info,
+            change: Change { put: there.clone(), delete: Vec::new() },
+        };
         apply(Command::Change(crate::command::ChangeEntry { base: 0, revisions: vec![made], ..Default::default() }));
         let rate = rows(&deck.replace("44", "49")).into_iter().filter(|row| matches!(row, Row::Rate(_))).collect();
         apply(staged(import, 0, &Change { put: rate, delete: Vec::new() }));
         let replace = vec![RowKey::Deck("d".into())];
-        let ask = Ask::Commit { import, pieces: 1, replace, by: Signature::default(), expect: None, rebase: None };
+        let ask =
+            LeaderOp::Commit { import, pieces: 1, replace, by: Authorship::default(), expect: None, rebase: None };
         let ask = [(id(2), Arc::new(ask))];
         let mut tries = Vec::new();
         for _ in 0..2 {
-            let Plan { planned, .. } = plan(&replica, &ask).expect("it is planned");
-            let [Planned::Revision(revision)] = &planned[..] else { panic!("{planned:?}") };
+            let BatchPlan { planned, .. } = plan(&replica, &ask).expect("it is planned");
+            let [PlannedChange::Revision(revision)] = &planned[..] else { panic!("{planned:?}") };
             assert_eq!((revision.rows.put.as_slice(), revision.rows.delete.len()), (&there[..1], 1));
             apply(staged(import, 1, &revision.rows));
             tries.push(revision.info.clone());

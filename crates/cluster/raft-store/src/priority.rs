@@ -19,19 +19,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 /// The nice value for background work (setpriority(2)). Other threads have 0, or the process's initial value.
-const NICE: i32 = 10;
+const BACKGROUND_NICE: i32 = 10;
 /// The time slice for background work, in nanoseconds. The default is at most 2.8 ms.
-const SLICE: u64 = 3_000_000;
+const BACKGROUND_SLICE_NS: u64 = 3_000_000;
 /// The value that selects the scheduler's default time slice.
-const USUAL: u64 = 0;
+const DEFAULT_SLICE: u64 = 0;
 /// Work time between two pauses. A scheduler tick is 1 to 10 ms.
-const WORK: Duration = Duration::from_micros(500);
+const YIELD_INTERVAL: Duration = Duration::from_micros(500);
 /// The length of a pause in background work. About ten SIP messages or other call events can be processed in that time.
-const PAUSE: Duration = Duration::from_micros(200);
+const YIELD_PAUSE: Duration = Duration::from_micros(200);
 
 thread_local! {
     /// When this thread last yielded. Set only while its priority is low.
-    static LAST: Cell<Option<Instant>> = const { Cell::new(None) };
+    static LAST_YIELD: Cell<Option<Instant>> = const { Cell::new(None) };
 }
 
 static HAS_CALLS: AtomicBool = AtomicBool::new(false);
@@ -44,15 +44,15 @@ pub fn set_has_calls(has_calls: bool) {
 /// A yield point for long work. Sleeps briefly if there are calls, and this thread has run at low priority for a while.
 pub fn give_way() {
     if HAS_CALLS.load(Ordering::Relaxed) {
-        give_way_by(|| std::thread::sleep(PAUSE));
+        give_way_by(|| std::thread::sleep(YIELD_PAUSE));
     }
 }
 
 fn give_way_by(pause: impl FnOnce()) {
-    let Some(last) = LAST.get() else { return };
-    if last.elapsed() >= WORK {
+    let Some(last) = LAST_YIELD.get() else { return };
+    if last.elapsed() >= YIELD_INTERVAL {
         pause();
-        LAST.set(Some(Instant::now()));
+        LAST_YIELD.set(Some(Instant::now()));
     }
 }
 
@@ -68,11 +68,11 @@ impl LowPriority {
     /// is reused for other work.
     #[must_use]
     pub fn begin() -> Self {
-        static MAY_RETURN: OnceLock<bool> = OnceLock::new();
+        static CAN_RESTORE_PRIORITY: OnceLock<bool> = OnceLock::new();
         let may_return = || std::thread::spawn(|| lower().is_some_and(raise)).join().unwrap_or(false);
-        let before = if *MAY_RETURN.get_or_init(may_return) { lower() } else { None };
+        let before = if *CAN_RESTORE_PRIORITY.get_or_init(may_return) { lower() } else { None };
         if before.is_some() {
-            LAST.set(Some(Instant::now()));
+            LAST_YIELD.set(Some(Instant::now()));
         }
         Self { before }
     }
@@ -81,7 +81,7 @@ impl LowPriority {
 impl Drop for LowPriority {
     fn drop(&mut self) {
         if let Some(before) = self.before {
-            LAST.set(None);
+            LAST_YIELD.set(None);
             raise(before);
         }
     }
@@ -90,12 +90,12 @@ impl Drop for LowPriority {
 /// Returns the previous nice value, or `None` if the priority is already as low or cannot be changed. On Linux this
 /// affects only the calling thread.
 fn lower() -> Option<i32> {
-    let before = getpriority_process(None).ok().filter(|before| *before < NICE)?;
-    set(0, NICE, SLICE).then_some(before)
+    let before = getpriority_process(None).ok().filter(|before| *before < BACKGROUND_NICE)?;
+    set(0, BACKGROUND_NICE, BACKGROUND_SLICE_NS).then_some(before)
 }
 
 fn raise(to: i32) -> bool {
-    set(0, to, USUAL)
+    set(0, to, DEFAULT_SLICE)
 }
 
 /// Lowers the priority of RocksDB's process-wide background threads. Writes go to memory first, so a writer waits for
@@ -108,7 +108,7 @@ pub(crate) fn lower_rocksdb() {
         if let Some(id) = id.filter(|_| name.starts_with("rocksdb:"))
             && let Ok(before) = getpriority_process(Pid::from_raw(id))
         {
-            set(id, before.max(NICE), SLICE);
+            set(id, before.max(BACKGROUND_NICE), BACKGROUND_SLICE_NS);
         }
     }
 }
@@ -156,46 +156,47 @@ mod tests {
         {
             let _low = LowPriority::begin();
             // If the priority could not be restored afterwards, it is left unchanged.
-            let may_return = std::thread::spawn(move || set(0, NICE, SLICE) && raise(before.0));
-            let expected = if may_return.join().expect("it ends") { before.0.max(NICE) } else { before.0 };
+            let may_return =
+                std::thread::spawn(move || set(0, BACKGROUND_NICE, BACKGROUND_SLICE_NS) && raise(before.0));
+            let expected = if may_return.join().expect("it ends") { before.0.max(BACKGROUND_NICE) } else { before.0 };
             assert_eq!(nice(), expected);
             if expected > before.0 && before.1 > 0 {
-                assert_eq!(slice(0), SLICE);
+                assert_eq!(slice(0), BACKGROUND_SLICE_NS);
             }
         }
         assert_eq!((nice(), slice(0)), before);
     }
 
     #[test]
-    fn only_a_thread_of_low_priority_gives_way_and_only_after_a_while() {
+    fn only_a_low_priority_thread_yields_and_only_after_its_interval() {
         let paused = || {
             let mut paused = false;
             give_way_by(|| paused = true);
             paused
         };
         let wait = |since: Instant| {
-            while since.elapsed() < WORK {
+            while since.elapsed() < YIELD_INTERVAL {
                 std::hint::spin_loop();
             }
         };
         wait(Instant::now());
         assert!(!paused(), "its priority is the usual one");
         let low = LowPriority::begin();
-        if let Some(began) = LAST.get() {
-            assert!(!paused() || began.elapsed() >= WORK, "it has just begun");
-            let last = LAST.get().expect("its priority is low");
+        if let Some(began) = LAST_YIELD.get() {
+            assert!(!paused() || began.elapsed() >= YIELD_INTERVAL, "it has just begun");
+            let last = LAST_YIELD.get().expect("its priority is low");
             wait(last);
             assert!(paused(), "a while has passed");
-            assert!(LAST.get() > Some(last), "the next while begins");
+            assert!(LAST_YIELD.get() > Some(last), "the next while begins");
         }
-        assert_eq!(LAST.get().is_some(), low.before.is_some());
+        assert_eq!(LAST_YIELD.get().is_some(), low.before.is_some());
         drop(low);
         wait(Instant::now());
         assert!(!paused(), "its priority is the usual one again");
     }
 
     #[test]
-    fn what_rocksdb_does_in_the_background_is_interrupted() {
+    fn rocksdb_background_work_is_preemptible() {
         let folder = tempfile::tempdir().expect("a folder");
         let _db = rocksdb::DB::open_default(folder.path()).expect("it opens");
         lower_rocksdb();
@@ -205,7 +206,7 @@ mod tests {
             let id: i32 = thread.file_name().to_str().and_then(|id| id.parse().ok()).expect("a number");
             if name.starts_with("rocksdb:") && slice(0) > 0 {
                 found += 1;
-                assert_eq!(slice(id), SLICE, "{name}");
+                assert_eq!(slice(id), BACKGROUND_SLICE_NS, "{name}");
             }
         }
         assert!(found > 0 || slice(0) == 0, "RocksDB names its threads otherwise now");

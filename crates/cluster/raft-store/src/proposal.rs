@@ -1,7 +1,7 @@
 //! Requests that change the tables.
 
+use crate::Authorship;
 use crate::Revision;
-use crate::Signature;
 use schema::Change;
 use serde::{Deserialize, Serialize};
 
@@ -11,7 +11,7 @@ pub struct Proposal {
     /// The rows to add, modify or delete.
     pub change: Change,
     /// Author and comment.
-    pub by: Signature,
+    pub by: Authorship,
     /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
 }
@@ -21,13 +21,13 @@ pub struct Proposal {
 /// Listed rows are inserted or updated. A listed plan is replaced together with its routes, as is a deck with listed
 /// rates, since authors treat each as a unit. Other rows are kept unless `prune` is set.
 #[derive(Clone, Debug, Default)]
-pub struct Apply {
-    /// Replace every table that the document names ([`schema::Scope::Declare`]), deleting unlisted rows.
+pub struct ApplyOptions {
+    /// Replace every table that the document names ([`schema::ApplyScope::Declare`]), deleting unlisted rows.
     pub prune: bool,
     /// Only report what would change.
     pub dry_run: bool,
     /// Author and comment.
-    pub by: Signature,
+    pub by: Authorship,
     /// Fail with [`Error::Moved`](crate::Error::Moved) unless the tables are at this revision.
     pub expect: Option<Revision>,
     /// The digests (checksums) of the tables at the time when the document was exported. If the document would revert
@@ -37,7 +37,7 @@ pub struct Apply {
 
 /// The result of an apply or rollback, or of its dry run.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Applied {
+pub struct ApplyOutcome {
     /// The resulting revision; the current one if nothing changed or in a dry run.
     pub revision: Revision,
     /// The diff, one line per row; see [`Change::lines`]. Empty if nothing changes. For an applied change, the first

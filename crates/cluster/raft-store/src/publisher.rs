@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 /// The most old views of the tables that are retained for readers that still use them, such as calls in setup. Beyond
 /// that, a view is freed by its last reader.
-const RETIRED_LIMIT: usize = 16;
+const MAX_RETIRED_VIEWS: usize = 16;
 
 /// Publishes in-memory views of the tables to calls. Freeing a view with a million prefixes takes a tenth of a second,
 /// so the publisher keeps each old view until no call uses it, and then frees it itself.
@@ -102,7 +102,7 @@ impl Publisher {
     pub(crate) fn free_retired(&self) -> bool {
         let (free, left) = {
             let mut retired = self.retired.lock();
-            let beyond = retired.len().saturating_sub(RETIRED_LIMIT);
+            let beyond = retired.len().saturating_sub(MAX_RETIRED_VIEWS);
             let mut free: Vec<_> = retired.drain(..beyond).collect();
             let is_unused = |view: &mut Arc<View>| Arc::strong_count(view) == 1 && Arc::weak_count(view) == 0;
             free.extend(retired.extract_if(.., is_unused));

@@ -7,16 +7,16 @@ mod log;
 mod machine;
 mod messages;
 mod network;
-mod times;
+mod timeouts;
 mod writer;
 
-pub(crate) use core::{Core, Running};
+pub(crate) use core::{RaftContext, RaftInstance};
 pub(crate) use log::forgetting;
 #[cfg(test)]
 pub(crate) use messages::assert_compatible;
 pub(crate) use messages::{Message, NO_OUTCOME, read as read_message, write as write_message};
-pub use times::NO_VOTE;
+pub use timeouts::NO_VOTE_PERIOD;
 
-use crate::raft_types::{Entry, Id, Members, Types, Vote};
+use crate::raft_types::{Entry, EntryId, Members, Types, Vote};
 
-type Raft = openraft::Raft<Types, machine::Machine>;
+type Raft = openraft::Raft<Types, machine::StateMachine>;

@@ -3,21 +3,21 @@
 
 mod runtime;
 
-pub(crate) use runtime::{HEARTBEAT, seed};
+pub(crate) use runtime::{HEARTBEAT_INTERVAL, seed};
 
 use crate::command::Command;
-use crate::outcome::Answer;
+use crate::outcome::RequestResult;
 
 openraft::declare_raft_types!(
     /// The openraft type configuration.
     pub(crate) Types:
         D = Command,
-        R = Answer,
+        R = RequestResult,
         AsyncRuntime = runtime::Runtime,
 );
 
 /// The log ID of an entry.
-pub(crate) type Id = openraft::alias::LogIdOf<Types>;
+pub(crate) type EntryId = openraft::alias::LogIdOf<Types>;
 /// Voters and learners, with the entry that set them.
 pub(crate) type Members = openraft::alias::StoredMembershipOf<Types>;
 pub(crate) type Vote = openraft::alias::VoteOf<Types>;

@@ -7,12 +7,12 @@ use crate::delta::owner;
 use crate::priority::give_way;
 use crate::replica::Replica;
 use crate::{Error, Revision, store};
-use schema::resource::{Code, Permits, Refusal};
+use schema::resource::{EditError, EditErrorCode, EditPermissions};
 use schema::{RowKey, Tables};
 use serde::{Deserialize, Serialize};
 
 /// The conditions for committing an import on a later revision than the expected one. It never overwrites a row that
-/// has changed since, and is refused with [`Code::Stale`] instead.
+/// has changed since, and is refused with [`EditErrorCode::Stale`] instead.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Rebase {
     /// Further rows that must not have changed, such as the deck that gives imported rates their currency.
@@ -20,7 +20,7 @@ pub struct Rebase {
     /// The decks from which the rows were computed. Neither they nor their rates may have changed.
     pub sources: Vec<RowKey>,
     /// The exceptions with which ownership is checked again; `None` if the rows belong to no account.
-    pub permits: Option<Permits>,
+    pub permits: Option<EditPermissions>,
 }
 
 impl Rebase {
@@ -51,7 +51,11 @@ impl Rebase {
             })?;
             if let Some(key) = conflict {
                 let what = format!("{key} was changed meanwhile, by revision {revision}");
-                return Err(Error::Edit(vec![Refusal::new(Code::Stale, what, "check that revision, and try again")]));
+                return Err(Error::Edit(vec![EditError::new(
+                    EditErrorCode::Stale,
+                    what,
+                    "check that revision, and try again",
+                )]));
             }
         }
         self.permits.map_or(Ok(()), |permits| now.check_ownership(after, permits, false)).map_err(Error::Edit)
@@ -61,13 +65,13 @@ impl Rebase {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ask::Ask;
+    use crate::leader_op::LeaderOp;
 
     #[test]
     fn leader_that_ignores_the_field_still_gets_the_expected_revision() {
-        let (change, by) = (schema::Change::default(), crate::Signature::default());
-        let ask = Ask::Propose { change, by, expect: Some(7), rebase: Some(Rebase::default()) };
+        let (change, by) = (schema::Change::default(), crate::Authorship::default());
+        let ask = LeaderOp::Propose { change, by, expect: Some(7), rebase: Some(Rebase::default()) };
         let unknown = serde_json::to_string(&ask).expect("JSON").replace("rebase", "unknown");
-        assert!(matches!(serde_json::from_str(&unknown), Ok(Ask::Propose { expect: Some(7), rebase: None, .. })));
+        assert!(matches!(serde_json::from_str(&unknown), Ok(LeaderOp::Propose { expect: Some(7), rebase: None, .. })));
     }
 }

@@ -3,7 +3,6 @@
 //! Log entries are applied in order and in groups, with one write to the store and one new view of the tables per
 //! group. The leader has already validated them; only a wrong base revision is rejected here.
 
-mod answers;
 mod apply;
 mod availability;
 mod billing;
@@ -15,30 +14,31 @@ mod mail;
 mod messaging;
 mod money;
 mod receipts;
+mod reply_cache;
 mod snapshot;
 pub(crate) mod spool;
 mod tokens;
 mod voicemail;
 
-pub(crate) use apply::Load;
+pub(crate) use apply::LogPayload;
 pub(crate) use imports::{filled, heads};
-pub(crate) use snapshot::{Received, Taken, remove};
+pub(crate) use snapshot::{OutgoingSnapshot, ReceivedSnapshot, remove};
 
 use crate::Error;
 use crate::Options;
 use crate::Revision;
 use crate::command::RequestId;
-use crate::content::{Content, Past, Sum};
 use crate::history::RevisionInfo;
 use crate::publisher::Publisher;
-use crate::raft_types::{Id, Members};
+use crate::raft_types::{EntryId, Members};
 use crate::store::{self, Batch, Engine, Family};
+use crate::tables_digest::{DigestHistory, RowsDigest, TablesDigest};
 use access::tokens::Tokens;
-use answers::Answers;
 use imports::Imports;
-use money::Money;
+use money::SharedLedger;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use placement::{Cluster, NodeId};
+use reply_cache::ReplyCache;
 use routing::View;
 use schema::{Change, Tables};
 use std::collections::VecDeque;
@@ -54,7 +54,7 @@ const APPLIED_KEY: &[u8] = b"applied";
 const MEMBERS_KEY: &[u8] = b"members";
 
 /// The key in [`Family::Meta`] under which the reason for a resynchronisation is stored while it lasts.
-pub(crate) const RENEWING_KEY: &[u8] = b"astray";
+pub(crate) const RESYNC_KEY: &[u8] = b"astray";
 
 /// The replicated state, its store and its published views.
 #[derive(Debug)]
@@ -63,10 +63,10 @@ pub(crate) struct Replica {
     pub(crate) publisher: Publisher,
     /// The IP addresses of this node's SIP listeners. They are not replicated.
     pub(crate) listeners: RwLock<Vec<std::net::IpAddr>>,
-    pub(crate) money: Money,
+    pub(crate) money: SharedLedger,
     pub(crate) tokens: RwLock<Tokens>,
     pub(crate) voicemail: RwLock<mailboxes::Index>,
-    pub(crate) logins: RwLock<access::logins::Store>,
+    pub(crate) logins: RwLock<access::logins::LoginStore>,
     pub(crate) mail: RwLock<mail_queue::Queue>,
     pub(crate) messaging: messaging::Messaging,
     pub(crate) receipts: RwLock<access::receipts::Receipts>,
@@ -75,43 +75,43 @@ pub(crate) struct Replica {
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
     /// Recent table digests, for detecting divergence.
-    past: Mutex<Past>,
+    past: Mutex<DigestHistory>,
     /// Whether the tables are believed to match the cluster's. Otherwise the node neither votes nor is an active
     /// member.
     whole: AtomicBool,
-    summary: Mutex<Summary>,
-    state: Mutex<State>,
+    summary: Mutex<ReplicaSummary>,
+    state: Mutex<ReplicaState>,
     kept: u64,
 }
 
 /// A summary of the replicated state for readers that must not wait, since the full state is locked while a batch of
 /// log entries is applied.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Summary {
-    pub(crate) applied: Option<Id>,
+pub(crate) struct ReplicaSummary {
+    pub(crate) applied: Option<EntryId>,
     pub(crate) members: Members,
     /// The open imports with their staged chunk counts.
     pub(crate) imports: Vec<(RequestId, u32)>,
     pub(crate) former: Option<NodeId>,
-    pub(crate) content: Content,
+    pub(crate) content: TablesDigest,
 }
 
 /// The full replicated state. It is ahead of the published view only while a batch of log entries is applied.
 #[derive(Debug, Default)]
-pub(crate) struct State {
+pub(crate) struct ReplicaState {
     pub(crate) tables: Tables,
     pub(crate) revision: Revision,
     rows: u64,
-    sum: Sum,
+    sum: RowsDigest,
     /// The oldest revision in the history.
     first: Revision,
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) applied: Option<Id>,
+    pub(crate) applied: Option<EntryId>,
     /// The node that was Raft leader before the latest leader; no other leader committed an entry between the two. It
     /// is known once the latest leader's first log entry has been applied.
     former: Option<NodeId>,
     pub(crate) members: Members,
-    pub(crate) answers: Answers,
+    pub(crate) answers: ReplyCache,
     pub(crate) imports: Imports,
     /// A hash of the history of the ledger and the API tokens, equal on members that have applied the same changes to
     /// them.
@@ -121,16 +121,16 @@ pub(crate) struct State {
 impl Replica {
     /// Loads the state from the store.
     pub(crate) fn open(engine: Arc<Engine>, options: &Options) -> Result<Self, Error> {
-        let (state, history) = State::load(&engine)?;
+        let (state, history) = ReplicaState::load(&engine)?;
         let fraud = fraud::load(&engine)?;
         let view = View::build(&state.tables, state.revision).with_blocks(fraud.blocks());
         let publisher = Publisher::new(view, history, Arc::clone(&state.cluster), options.revisions_kept);
         let kept = options.revisions_kept.max(1) as u64;
         let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
-        let whole = AtomicBool::new(engine.get(Family::Meta, RENEWING_KEY)?.is_none());
+        let whole = AtomicBool::new(engine.get(Family::Meta, RESYNC_KEY)?.is_none());
         let voicemail = RwLock::new(voicemail::load(&engine, state.revision)?);
-        let (money, tokens) = (Money::load(&engine)?, RwLock::new(tokens::load(&engine)?));
+        let (money, tokens) = (SharedLedger::load(&engine)?, RwLock::new(tokens::load(&engine)?));
         let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
         let availability = RwLock::new(availability::load(&engine)?);
         let (mail, receipts) = (RwLock::new(mail::load(&engine)?), RwLock::new(receipts::load(&engine)?));
@@ -161,7 +161,7 @@ impl Replica {
     /// Reloads the state after the store was reopened, and publishes it if it differs.
     pub(crate) fn reload(&self) -> Result<(), Error> {
         let mut state = self.state.lock();
-        let (loaded, history) = State::load(&self.engine)?;
+        let (loaded, history) = ReplicaState::load(&self.engine)?;
         *state = loaded;
         self.money.reload(&self.engine)?;
         *self.tokens.write() = tokens::load(&self.engine)?;
@@ -195,7 +195,7 @@ impl Replica {
     }
 
     /// Announces that the state is written and published.
-    fn settle(&self, state: &State) {
+    fn settle(&self, state: &ReplicaState) {
         let summary = state.summary();
         self.past.lock().note(summary.content);
         *self.summary.lock() = summary;
@@ -203,13 +203,13 @@ impl Replica {
     }
 
     /// The current summary. Never waits for a batch in progress.
-    pub(crate) fn summary(&self) -> Summary {
+    pub(crate) fn summary(&self) -> ReplicaSummary {
         self.summary.lock().clone()
     }
 
     /// Whether another node's summary of the tables matches this node's at the same Raft log entry; `None` if that is
     /// not known.
-    pub(crate) fn is_same(&self, other: &Content) -> Option<bool> {
+    pub(crate) fn is_same(&self, other: &TablesDigest) -> Option<bool> {
         self.past.lock().is_same(other)
     }
 
@@ -224,7 +224,7 @@ impl Replica {
     }
 
     /// Locks the state. Only for threads that may block.
-    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+    pub(crate) fn state(&self) -> MutexGuard<'_, ReplicaState> {
         self.state.lock()
     }
 
@@ -299,14 +299,14 @@ impl Replica {
     }
 }
 
-impl State {
-    fn summary(&self) -> Summary {
-        Summary {
+impl ReplicaState {
+    fn summary(&self) -> ReplicaSummary {
+        ReplicaSummary {
             applied: self.applied,
             members: self.members.clone(),
             imports: self.imports.list(),
             former: self.former,
-            content: Content {
+            content: TablesDigest {
                 entry: self.applied.map_or(0, |id| id.index),
                 revision: self.revision,
                 // The ledger counts as cluster state too.
@@ -327,7 +327,7 @@ impl State {
             cluster: store::read(engine, Family::Cluster, CLUSTER_KEY)?.unwrap_or_default(),
             applied: store::read(engine, Family::Cluster, APPLIED_KEY)?,
             members: store::read(engine, Family::Cluster, MEMBERS_KEY)?.unwrap_or_default(),
-            answers: Answers::load(engine)?,
+            answers: ReplyCache::load(engine)?,
             imports: Imports::load(engine)?,
             mark: money::read_mark(engine)?,
             former: None,
@@ -339,7 +339,7 @@ impl State {
 /// Adds to `batch` the initial state of a new single-node cluster, stored as if it came from a Raft snapshot. The table
 /// rows that the node already has are not in the Raft log, and this makes Raft send them to every joining node as a
 /// snapshot.
-pub(crate) fn founding(batch: &mut Batch, cluster: &Cluster, applied: Id, members: &Members) -> Result<(), Error> {
+pub(crate) fn founding(batch: &mut Batch, cluster: &Cluster, applied: EntryId, members: &Members) -> Result<(), Error> {
     batch.put(Family::Cluster, CLUSTER_KEY, store::encode(cluster)?);
     batch.put(Family::Cluster, APPLIED_KEY, store::encode(&Some(applied))?);
     batch.put(Family::Cluster, MEMBERS_KEY, store::encode(members)?);

@@ -1,12 +1,12 @@
 //! State shared by the service, its handles and its tasks.
 
 use crate::Error;
-use crate::ask::Ask;
 use crate::blocking::blocking;
 use crate::command::RequestId;
-use crate::envelope::Parts;
+use crate::envelope::RequestAssembler;
+use crate::leader_op::LeaderOp;
 use crate::outcome::Reply;
-use crate::raft::{Core, Running};
+use crate::raft::{RaftContext, RaftInstance};
 use crate::replica::Replica;
 use crate::{Identity, Leadership, Options, Transport, raft_types};
 use arc_swap::ArcSwapOption;
@@ -23,21 +23,21 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 /// How long after an import is abandoned a chunk may still arrive.
-const LATE: Duration = Duration::from_secs(60);
+const LATE_CHUNK_WINDOW: Duration = Duration::from_secs(60);
 /// Queue capacity for proposals forwarded by other nodes.
-const FORWARDED: usize = 1024;
+const FORWARDED_QUEUE_CAPACITY: usize = 1024;
 /// A node's separate queue capacity for customers' changes. It is small, because the provider's next change waits
 /// for those that are queued.
-pub(crate) const CUSTOMERS: usize = 16;
-/// The part of [`CUSTOMERS`] that one account may use.
-const PER_CUSTOMER: usize = 2;
+pub(crate) const CUSTOMER_QUEUE_CAPACITY: usize = 16;
+/// The part of [`CUSTOMER_QUEUE_CAPACITY`] that one account may use.
+const MAX_QUEUED_PER_CUSTOMER: usize = 2;
 /// The number of other nodes whose full queues of customers' changes the leader accepts at once.
-const NODES: usize = 8;
+const MAX_FORWARDING_NODES: usize = 8;
 
 /// State shared by the service and its handles.
-pub(crate) struct Shared {
-    pub(crate) core: Core,
-    pub(crate) running: ArcSwapOption<Running>,
+pub(crate) struct SharedState {
+    pub(crate) core: RaftContext,
+    pub(crate) running: ArcSwapOption<RaftInstance>,
     pub(crate) identity: Mutex<Option<Identity>>,
     pub(crate) actor: ArcSwapOption<ActorRef<Message>>,
     /// The free slots in the queue of changes proposed on this node. `forwarded` has those for changes from other
@@ -45,8 +45,8 @@ pub(crate) struct Shared {
     pub(crate) queue: Slots,
     pub(crate) forwarded: Slots,
     /// Pending requests by ID.
-    pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<Answered>>>,
-    pub(crate) parts: Parts,
+    pub(crate) waiting: Mutex<HashMap<RequestId, watch::Receiver<ReplySlot>>>,
+    pub(crate) parts: RequestAssembler,
     /// Abandoned imports, with the time they were abandoned.
     abandoned: Mutex<BTreeMap<RequestId, Instant>>,
     pub(crate) random: Mutex<StdRng>,
@@ -56,14 +56,14 @@ pub(crate) struct Shared {
 }
 
 /// The result of a queued request, once available.
-pub(crate) type Answered = Option<Result<Reply, Error>>;
+pub(crate) type ReplySlot = Option<Result<Reply, Error>>;
 
 /// A proposed change that is waiting in the leader's queue.
 #[derive(Debug)]
-pub(crate) struct Queued {
+pub(crate) struct QueuedProposal {
     pub(crate) id: RequestId,
-    pub(crate) ask: Arc<Ask>,
-    pub(crate) to: watch::Sender<Answered>,
+    pub(crate) ask: Arc<LeaderOp>,
+    pub(crate) to: watch::Sender<ReplySlot>,
     /// The change's slot in the queue of proposed changes, released before the reply is sent.
     pub(crate) place: Option<Slot>,
 }
@@ -75,7 +75,7 @@ pub struct Message(pub(crate) Request);
 #[derive(Debug)]
 pub(crate) enum Request {
     /// Add a proposed change to the queue.
-    Submit(Queued),
+    Submit(QueuedProposal),
     /// The current batch of proposed changes has been processed.
     Ended,
     /// Start Raft with the directory's current identity.
@@ -87,13 +87,13 @@ pub(crate) enum Request {
     Tick,
 }
 
-impl std::fmt::Debug for Shared {
+impl std::fmt::Debug for SharedState {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Shared").field("options", &self.options).finish_non_exhaustive()
     }
 }
 
-impl Shared {
+impl SharedState {
     pub(crate) fn new(
         options: &Options,
         replica: Arc<Replica>,
@@ -107,13 +107,17 @@ impl Shared {
         }
         Self {
             identity: Mutex::new(identity),
-            core: Core { replica, transport, leadership: watch::channel(Leadership::default()).0 },
+            core: RaftContext { replica, transport, leadership: watch::channel(Leadership::default()).0 },
             running: ArcSwapOption::empty(),
             actor: ArcSwapOption::empty(),
-            queue: Slots::new(options.queue.max(1), CUSTOMERS, PER_CUSTOMER),
-            forwarded: Slots::new(FORWARDED, NODES * CUSTOMERS, NODES * PER_CUSTOMER),
+            queue: Slots::new(options.queue.max(1), CUSTOMER_QUEUE_CAPACITY, MAX_QUEUED_PER_CUSTOMER),
+            forwarded: Slots::new(
+                FORWARDED_QUEUE_CAPACITY,
+                MAX_FORWARDING_NODES * CUSTOMER_QUEUE_CAPACITY,
+                MAX_FORWARDING_NODES * MAX_QUEUED_PER_CUSTOMER,
+            ),
             waiting: Mutex::default(),
-            parts: Parts::default(),
+            parts: RequestAssembler::default(),
             abandoned: Mutex::default(),
             random: Mutex::new(random),
             options: options.clone(),
@@ -131,7 +135,7 @@ impl Shared {
         self.random.lock().next_u64()
     }
 
-    pub(crate) fn running(&self) -> Result<Arc<Running>, Error> {
+    pub(crate) fn running(&self) -> Result<Arc<RaftInstance>, Error> {
         self.running.load_full().ok_or(Error::Stopped)
     }
 
@@ -149,7 +153,7 @@ impl Shared {
     /// that have no stored chunks, once no delayed chunk can still arrive.
     pub(crate) fn abandoned(&self, open: &[RequestId]) -> Vec<RequestId> {
         let mut abandoned = self.abandoned.lock();
-        abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE);
+        abandoned.retain(|import, since| open.contains(import) || since.elapsed() < LATE_CHUNK_WINDOW);
         abandoned.keys().filter(|import| open.contains(import)).copied().collect()
     }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long a stall lasts before it is logged. Elections finish much sooner.
-const LONG: Duration = Duration::from_secs(5);
+const STALL_THRESHOLD: Duration = Duration::from_secs(5);
 /// Interval between repeated log messages.
-const AGAIN: Duration = Duration::from_secs(60);
+const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The stall detector's last observation of the log.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ impl StallDetector {
         let now = Instant::now();
         let waits = self.look(now, raft);
         metrics::gauge!("tandem_raft_waiting_seconds").set(waits.as_secs_f64());
-        if waits < LONG || self.logged.is_some_and(|logged| now.duration_since(logged) < AGAIN) {
+        if waits < STALL_THRESHOLD || self.logged.is_some_and(|logged| now.duration_since(logged) < WARNING_INTERVAL) {
             return;
         }
         self.logged = Some(now);
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_waits_while_nothing_is_committed_stands_still() {
+    fn log_is_stalled_only_if_entries_wait_and_none_commits() {
         let began = Instant::now();
         let mut stall_detector = StallDetector::default();
         let mut look = |second: u64, log: u64, committed: u64| {

@@ -3,10 +3,10 @@
 //! This module knows keys and values, not what rows mean. Unreadable data is reported, never repaired.
 
 mod batch;
+mod change_log;
 mod encryption;
 mod engine;
 mod folder;
-mod ledger;
 mod load;
 mod memory_store;
 mod revision;
@@ -20,25 +20,25 @@ pub(crate) use revision::put_revision;
 
 use crate::Error;
 use crate::Revision;
-use crate::content::Sum;
 use crate::history::RevisionInfo;
-use placement::PROTOCOL;
+use crate::tables_digest::RowsDigest;
+use placement::PROTOCOL_VERSION;
 use schema::{Change, Row, RowKey};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The storage format that this version writes. Incremented when older versions could no longer read it.
-const FORMAT: u32 = 2;
-/// The storage format of a store whose secrets are encrypted. It is otherwise the same as [`FORMAT`].
+const FORMAT_VERSION: u32 = 2;
+/// The storage format of a store whose secrets are encrypted. It is otherwise the same as [`FORMAT_VERSION`].
 const ENCRYPTED_FORMAT: u32 = 3;
 /// The key of the format number, in decimal digits. Every version can read it.
 const FORMAT_KEY: &[u8] = b"format";
 /// The key prefix of logins in [`Family::Cluster`], followed by the login's name. They contain TOTP secrets.
-pub(crate) const LOGINS: &[u8] = b"$l";
+pub(crate) const LOGIN_PREFIX: &[u8] = b"$l";
 /// The key prefix of mails in [`Family::Cluster`], followed by the ID in decimal digits. Their text may be confidential.
-pub(crate) const MAIL: &[u8] = b"$q";
+pub(crate) const MAIL_PREFIX: &[u8] = b"$q";
 /// The key prefix of the messaging state in [`Family::Cluster`]. Texts are confidential.
-pub(crate) const MESSAGING: &[u8] = b"$x";
+pub(crate) const MESSAGING_PREFIX: &[u8] = b"$x";
 /// The key of the [`Head`] record, which describes the current revision.
 pub(crate) const HEAD_KEY: &[u8] = b"head";
 /// The key of the revision whose rows are being written, if they are too many for one batch.
@@ -50,32 +50,32 @@ pub(crate) struct Head {
     pub(crate) revision: Revision,
     /// The row count, verified on load.
     pub(crate) rows: u64,
-    /// The digest of all rows ([`Sum`]), and the protocol version that determines which columns it covers.
+    /// The digest of all rows ([`RowsDigest`]), and the protocol version that determines which columns it covers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     sum: Option<(u32, u64)>,
 }
 
 impl Head {
-    pub(crate) const fn new(revision: Revision, rows: u64, sum: Sum) -> Self {
-        Self { revision, rows, sum: Some((PROTOCOL, sum.0)) }
+    pub(crate) const fn new(revision: Revision, rows: u64, sum: RowsDigest) -> Self {
+        Self { revision, rows, sum: Some((PROTOCOL_VERSION, sum.0)) }
     }
 
     /// The stored digest of all rows, unless it is missing or was written by another release.
-    fn sum(&self) -> Option<Sum> {
-        self.sum.filter(|(protocol, _)| *protocol == PROTOCOL).map(|(_, sum)| Sum(sum))
+    fn sum(&self) -> Option<RowsDigest> {
+        self.sum.filter(|(protocol, _)| *protocol == PROTOCOL_VERSION).map(|(_, sum)| RowsDigest(sum))
     }
 }
 
 /// The initial content of a new store.
 fn first_content() -> Result<Batch, Error> {
     let mut batch = Batch::default();
-    batch.put(Family::Meta, FORMAT_KEY, FORMAT.to_string().into_bytes());
+    batch.put(Family::Meta, FORMAT_KEY, FORMAT_VERSION.to_string().into_bytes());
     batch.put(Family::Meta, HEAD_KEY, encode(&Head::default())?);
     Ok(batch)
 }
 
 /// Writes the history entry and the head record that commit a revision.
-fn put_head(batch: &mut Batch, info: &RevisionInfo, rows: u64, sum: Sum) -> Result<(), Error> {
+fn put_head(batch: &mut Batch, info: &RevisionInfo, rows: u64, sum: RowsDigest) -> Result<(), Error> {
     batch.put(Family::History, info.revision.to_be_bytes(), encode(info)?);
     batch.put(Family::Meta, HEAD_KEY, encode(&Head::new(info.revision, rows, sum))?);
     Ok(())
@@ -89,7 +89,7 @@ pub(crate) fn forget_revisions(batch: &mut Batch, first: Revision, oldest: Revis
 
 /// The rows of a change that is in the history.
 pub(crate) fn change(engine: &Engine, revision: Revision) -> Result<Change, Error> {
-    ledger::read(engine, revision, ledger::ChangeDirection::There)
+    change_log::read(engine, revision, change_log::ChangeDirection::There)
 }
 
 /// Passes the keys of a past change to `take`, chunk by chunk: upserted keys, then deleted ones.
@@ -99,7 +99,7 @@ pub(crate) fn keys(
     mut take: impl FnMut(&[RowKey], &[RowKey]),
 ) -> Result<(), Error> {
     let mut number = 0;
-    while let Some(piece) = ledger::piece(engine, revision, ledger::ChangeDirection::There, number)? {
+    while let Some(piece) = change_log::piece(engine, revision, change_log::ChangeDirection::There, number)? {
         let put: Vec<RowKey> = piece.put.iter().map(Row::key).collect();
         take(&put, &piece.delete);
         number += 1;
@@ -109,7 +109,7 @@ pub(crate) fn keys(
 
 /// The change that undoes a revision.
 pub(crate) fn inverse(engine: &Engine, revision: Revision) -> Result<Change, Error> {
-    ledger::read(engine, revision, ledger::ChangeDirection::Back)
+    change_log::read(engine, revision, change_log::ChangeDirection::Back)
 }
 
 /// Deletes a row, including a plan's routes or a deck's rates, as in [`schema::Tables::delete`].

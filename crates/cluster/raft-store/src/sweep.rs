@@ -1,9 +1,9 @@
 //! Discards uncommitted imports: those that this node has abandoned and, on the leader, those that have stalled.
 
-use crate::ask::Ask;
 use crate::client;
 use crate::command::{Command, RequestId};
-use crate::shared::Shared;
+use crate::leader_op::LeaderOp;
+use crate::shared::SharedState;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,18 +11,18 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 /// How long an import may make no progress before the leader discards it.
-const STILL: Duration = Duration::from_secs(120);
+const IMPORT_STALL_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Each open import's chunk count, and when it last changed.
 #[derive(Debug, Default)]
-pub(crate) struct Sweep {
+pub(crate) struct ImportSweeper {
     seen: BTreeMap<RequestId, (u32, Instant)>,
     discarding: Option<JoinHandle<()>>,
 }
 
-impl Sweep {
+impl ImportSweeper {
     /// Discards abandoned imports and, on the leader, stalled ones.
-    pub(crate) fn sweep(&mut self, shared: &Arc<Shared>) {
+    pub(crate) fn sweep(&mut self, shared: &Arc<SharedState>) {
         let open = shared.core.replica.summary().imports;
         self.discard_abandoned(shared, &open.iter().map(|(import, _)| *import).collect::<Vec<_>>());
         let Ok(running) = shared.running() else { return };
@@ -37,7 +37,7 @@ impl Sweep {
             if seen.0 != pieces {
                 *seen = (pieces, now);
             }
-            if now.duration_since(seen.1) > STILL {
+            if now.duration_since(seen.1) > IMPORT_STALL_TIMEOUT {
                 seen.1 = now;
                 tracing::warn!(pieces, "tables: an import stopped making progress; discarding it");
                 let running = running.clone();
@@ -52,7 +52,7 @@ impl Sweep {
 
     /// Retries discarding abandoned imports, because chunks may arrive after their import was abandoned, or there may
     /// have been no leader.
-    fn discard_abandoned(&mut self, shared: &Arc<Shared>, open: &[RequestId]) {
+    fn discard_abandoned(&mut self, shared: &Arc<SharedState>, open: &[RequestId]) {
         let abandoned = shared.abandoned(open);
         if abandoned.is_empty() || self.discarding.as_ref().is_some_and(|task| !task.is_finished()) {
             return;
@@ -60,7 +60,7 @@ impl Sweep {
         let shared = Arc::clone(shared);
         self.discarding = Some(tokio::spawn(async move {
             for import in abandoned {
-                if let Err(error) = client::ask(&shared, Ask::Discard { import }, None).await {
+                if let Err(error) = client::ask(&shared, LeaderOp::Discard { import }, None).await {
                     tracing::debug!(%error, "tables: failed to delete the temporary data of an import; retrying later");
                 }
             }

@@ -53,12 +53,12 @@ impl RaftCall {
 }
 
 /// A pending reply.
-pub type Answering = Pin<Box<dyn Future<Output = Result<Bytes, Unreachable>> + Send>>;
+pub type ReplyFuture = Pin<Box<dyn Future<Output = Result<Bytes, UnreachableError>> + Send>>;
 
 /// Carries Raft's messages to other nodes.
 pub trait Transport: Send + Sync + 'static {
     /// Calls the node at `address` (gRPC host and port), with timeout `timeout`.
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering;
+    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> ReplyFuture;
 
     /// The protocol version of the link to a node; 0 while it is down. It must not be taken from the tables, because a
     /// downgraded node needs Raft to record its version there.
@@ -70,14 +70,16 @@ pub trait Transport: Send + Sync + 'static {
 /// Why a node could not be reached.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{0}")]
-pub struct Unreachable(pub String);
+pub struct UnreachableError(pub String);
 
 /// The transport of a standalone node. Every call fails.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Alone;
+pub struct StandaloneTransport;
 
-impl Transport for Alone {
-    fn call(&self, to: NodeId, _: &str, _: RaftCall, _: Bytes, _: Duration) -> Answering {
-        Box::pin(async move { Err(Unreachable(format!("node {to} cannot be reached: this node runs without a mesh"))) })
+impl Transport for StandaloneTransport {
+    fn call(&self, to: NodeId, _: &str, _: RaftCall, _: Bytes, _: Duration) -> ReplyFuture {
+        Box::pin(
+            async move { Err(UnreachableError(format!("node {to} cannot be reached: this node runs without a mesh"))) },
+        )
     }
 }

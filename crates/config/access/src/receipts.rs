@@ -11,11 +11,11 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The bytes of receipts that are kept for the provider's tokens, and again for all accounts.
 const POOL_BYTES: usize = 16 << 20;
 /// The bytes that a receipt counts as, apart from its response. All nodes must agree on this and on [`POOL_BYTES`].
-const RECEIPT_BYTES: usize = 512;
+const RECEIPT_OVERHEAD_BYTES: usize = 512;
 
 /// Whose space a receipt takes.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Owner {
+pub enum ReceiptOwner {
     /// A token of the provider, by name.
     Token(String),
     /// An account, whichever token acts for it.
@@ -28,27 +28,27 @@ pub struct Receipt {
     /// The hash of the key and its client.
     pub key: String,
     /// Whose space it takes.
-    pub owner: Owner,
+    pub owner: ReceiptOwner,
     /// A random number that tells the attempts with this key apart.
     pub attempt: u64,
     /// What became of that attempt.
-    pub progress: Progress,
+    pub progress: RequestProgress,
 }
 
 /// What became of a request.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Progress {
+pub enum RequestProgress {
     /// A node is executing it. If this time passes, the node has failed.
     RunningUntil(Wall),
     /// It failed, but may have taken effect.
     Unknown,
     /// It succeeded.
-    Done(Success),
+    Done(StoredResponse),
 }
 
 /// A successful request and its response.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Success {
+pub struct StoredResponse {
     /// The request's [`Fingerprint`].
     pub request: String,
     /// The HTTP status.
@@ -78,7 +78,7 @@ impl Fingerprint {
 
 /// A change of the receipts. Applying it twice has the effect of once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Change {
+pub enum ReceiptChange {
     /// Claims a free key, or records the end of an attempt. The first success is final.
     Put(Receipt),
     /// Frees a key whose attempt had no effect.
@@ -96,18 +96,18 @@ pub struct Receipts {
     by_number: BTreeMap<u64, Receipt>,
     by_key: BTreeMap<String, u64>,
     /// The provider's pool, and that of the accounts.
-    pools: [Pool; 2],
+    pools: [ReceiptPool; 2],
 }
 
 /// The use of [`POOL_BYTES`]. Beyond that, the owner that uses the most loses its oldest receipt.
 #[derive(Debug, Default)]
-struct Pool {
+struct ReceiptPool {
     bytes: usize,
     /// Each owner's bytes and receipts.
-    owners: BTreeMap<Owner, (usize, BTreeSet<u64>)>,
+    owners: BTreeMap<ReceiptOwner, (usize, BTreeSet<u64>)>,
 }
 
-impl Pool {
+impl ReceiptPool {
     fn excess(&self) -> Option<u64> {
         if self.bytes <= POOL_BYTES {
             return None;
@@ -118,23 +118,25 @@ impl Pool {
 
 impl Receipt {
     fn pool(&self) -> usize {
-        usize::from(matches!(self.owner, Owner::Account(_)))
+        usize::from(matches!(self.owner, ReceiptOwner::Account(_)))
     }
 
     fn bytes(&self) -> usize {
-        let Progress::Done(Success { headers, body, .. }) = &self.progress else { return RECEIPT_BYTES };
+        let RequestProgress::Done(StoredResponse { headers, body, .. }) = &self.progress else {
+            return RECEIPT_OVERHEAD_BYTES;
+        };
         let headers: usize = headers.iter().map(|(name, value)| name.len() + value.len()).sum();
-        RECEIPT_BYTES + headers + body.as_ref().map_or(0, String::len)
+        RECEIPT_OVERHEAD_BYTES + headers + body.as_ref().map_or(0, String::len)
     }
 
-    fn yields_to(&self, change: &Change) -> bool {
+    fn yields_to(&self, change: &ReceiptChange) -> bool {
         match change {
-            _ if matches!(self.progress, Progress::Done(_)) => false,
-            Change::Release { attempt, .. } => *attempt == self.attempt,
-            Change::Put(new) => match new.progress {
-                Progress::RunningUntil(_) => false,
-                Progress::Unknown => new.attempt == self.attempt,
-                Progress::Done(_) => true,
+            _ if matches!(self.progress, RequestProgress::Done(_)) => false,
+            ReceiptChange::Release { attempt, .. } => *attempt == self.attempt,
+            ReceiptChange::Put(new) => match new.progress {
+                RequestProgress::RunningUntil(_) => false,
+                RequestProgress::Unknown => new.attempt == self.attempt,
+                RequestProgress::Done(_) => true,
             },
         }
     }
@@ -154,8 +156,8 @@ impl Receipts {
     }
 
     /// Applies a change, and returns the numbers of the receipts that were added or removed.
-    pub fn apply(&mut self, change: &Change) -> Vec<u64> {
-        let (Change::Put(Receipt { key, .. }) | Change::Release { key, .. }) = change;
+    pub fn apply(&mut self, change: &ReceiptChange) -> Vec<u64> {
+        let (ReceiptChange::Put(Receipt { key, .. }) | ReceiptChange::Release { key, .. }) = change;
         let mut changed = Vec::new();
         if let Some(&number) = self.by_key.get(key) {
             if !self.by_number[&number].yields_to(change) {
@@ -164,7 +166,7 @@ impl Receipts {
             self.remove(number);
             changed.push(number);
         }
-        if let Change::Put(receipt) = change {
+        if let ReceiptChange::Put(receipt) = change {
             let number = self.by_number.last_key_value().map_or(0, |(last, _)| last + 1);
             self.insert(number, receipt.clone());
             changed.push(number);
@@ -205,26 +207,26 @@ impl Receipts {
 mod tests {
     use super::*;
 
-    fn done(bytes: usize) -> Progress {
-        Progress::Done(Success { body: Some("x".repeat(bytes)), ..Success::default() })
+    fn done(bytes: usize) -> RequestProgress {
+        RequestProgress::Done(StoredResponse { body: Some("x".repeat(bytes)), ..StoredResponse::default() })
     }
 
     #[test]
     fn one_attempt_holds_a_key_and_the_first_success_is_final() {
         let put = |attempt, progress| {
-            Change::Put(Receipt { key: "k".into(), owner: Owner::Token("t".into()), attempt, progress })
+            ReceiptChange::Put(Receipt { key: "k".into(), owner: ReceiptOwner::Token("t".into()), attempt, progress })
         };
-        let release = |attempt| Change::Release { key: "k".into(), attempt };
-        let (mut receipts, running) = (Receipts::default(), || Progress::RunningUntil(Wall(9)));
+        let release = |attempt| ReceiptChange::Release { key: "k".into(), attempt };
+        let (mut receipts, running) = (Receipts::default(), || RequestProgress::RunningUntil(Wall(9)));
         for (change, expected) in [
             (put(1, running()), Some((1, running()))),
             (put(2, running()), Some((1, running()))),
-            (put(2, Progress::Unknown), Some((1, running()))),
+            (put(2, RequestProgress::Unknown), Some((1, running()))),
             (release(2), Some((1, running()))),
             (release(1), None),
             (put(3, running()), Some((3, running()))),
-            (put(3, Progress::Unknown), Some((3, Progress::Unknown))),
-            (put(3, running()), Some((3, Progress::Unknown))),
+            (put(3, RequestProgress::Unknown), Some((3, RequestProgress::Unknown))),
+            (put(3, running()), Some((3, RequestProgress::Unknown))),
             (put(4, done(1)), Some((4, done(1)))),
             (put(5, done(2)), Some((4, done(1)))),
             (release(4), Some((4, done(1)))),
@@ -238,16 +240,16 @@ mod tests {
     fn busy_owner_displaces_only_its_own_oldest_receipts() {
         let (mut receipts, mut stored) = (Receipts::default(), BTreeSet::new());
         let mut put = |key: &str, owner, bytes| {
-            let change = Change::Put(Receipt { key: key.into(), owner, attempt: 0, progress: done(bytes) });
+            let change = ReceiptChange::Put(Receipt { key: key.into(), owner, attempt: 0, progress: done(bytes) });
             for number in receipts.apply(&change) {
                 stored.remove(&number);
                 stored.extend(receipts.get(number).map(|_| number));
             }
         };
-        put("provider", Owner::Token("billing".into()), POOL_BYTES - RECEIPT_BYTES);
-        put("quiet", Owner::Account("quiet".into()), 1);
+        put("provider", ReceiptOwner::Token("billing".into()), POOL_BYTES - RECEIPT_OVERHEAD_BYTES);
+        put("quiet", ReceiptOwner::Account("quiet".into()), 1);
         for key in ["1", "2", "3", "4", "5"] {
-            put(key, Owner::Account("busy".into()), POOL_BYTES / 4);
+            put(key, ReceiptOwner::Account("busy".into()), POOL_BYTES / 4);
         }
         assert_eq!(Vec::from_iter(receipts.by_key.keys()), ["3", "4", "5", "provider", "quiet"]);
         assert!(stored.iter().eq(receipts.by_number.keys()));

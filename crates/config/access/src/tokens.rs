@@ -11,16 +11,16 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 /// The start of every secret, by which secret scanners and the server recognise it.
-pub const PREFIX: &str = "tandem_";
+pub const SECRET_PREFIX: &str = "tandem_";
 /// The most tokens that are kept. At the limit, revoked and expired ones are dropped.
-pub const TOKENS_MAX: usize = 20_000;
+pub const MAX_TOKENS: usize = 20_000;
 /// The maximum length of a token's name, in bytes.
-pub const NAME_MAX: usize = 64;
+pub const MAX_NAME_BYTES: usize = 64;
 
 /// Formats 256 random bits as a secret.
 #[must_use]
 pub fn secret(random: [u8; 32]) -> String {
-    format!("{PREFIX}{}", hex(&random))
+    format!("{SECRET_PREFIX}{}", hex(&random))
 }
 
 /// The stored form of a secret.
@@ -30,10 +30,10 @@ pub fn hash(secret: &[u8]) -> String {
 }
 
 /// Whether a name is safe in a URL path, a log line and a spreadsheet cell: a letter or digit, followed by letters,
-/// digits and `-_.@`, [`NAME_MAX`] in all.
+/// digits and `-_.@`, [`MAX_NAME_BYTES`] in all.
 #[must_use]
 pub fn is_valid_name(name: &str) -> bool {
-    name.len() <= NAME_MAX
+    name.len() <= MAX_NAME_BYTES
         && name.starts_with(|first: char| first.is_ascii_alphanumeric())
         && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_.@".contains(&byte))
 }
@@ -50,16 +50,16 @@ pub struct Token {
     /// The [`hash`] of the token's secret.
     pub hash: String,
     /// When this token was created, and which token authorised that.
-    pub created: Stamp,
+    pub created: ChangeStamp,
     /// When the token stops working.
     pub expires: Option<Wall>,
     /// When this token was revoked, and which token authorised that.
-    pub revoked: Option<Stamp>,
+    pub revoked: Option<ChangeStamp>,
 }
 
 /// The time and author of a change.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct ChangeStamp {
     /// The time of the change, by the clock of the node that received the request.
     pub at: Wall,
     /// The name of the request's token; empty if it had none.
@@ -76,7 +76,7 @@ impl Token {
 
 /// A change of the tokens. Applying it twice has the effect of applying it once.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Change {
+pub enum TokenChange {
     /// Adds a token. It replaces a revoked or expired one of the same name.
     Create(Token),
     /// Revokes a token.
@@ -85,20 +85,20 @@ pub enum Change {
         /// newer token with that name.
         hash: String,
         /// Time and author.
-        stamp: Stamp,
+        stamp: ChangeStamp,
     },
 }
 
-/// The result of a [`Change`].
+/// The result of a [`TokenChange`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Outcome {
+pub enum TokenOutcome {
     /// The change is in effect.
     Done,
     /// An active token has this name.
     NameTaken,
     /// The token's account does not exist.
     NoAccount,
-    /// There are [`TOKENS_MAX`] active tokens.
+    /// There are [`MAX_TOKENS`] active tokens.
     Full,
 }
 
@@ -154,43 +154,45 @@ impl Tokens {
     }
 
     /// Applies a change. Also returns the names of the tokens that were written or removed.
-    pub fn apply(&mut self, change: &Change, has_account: impl Fn(&str) -> bool) -> (Outcome, Vec<String>) {
+    pub fn apply(&mut self, change: &TokenChange, has_account: impl Fn(&str) -> bool) -> (TokenOutcome, Vec<String>) {
         match change {
-            Change::Create(token) => self.create(token, has_account),
-            Change::Revoke { hash, stamp } => (Outcome::Done, self.revoke(stamp, |token| token.hash == *hash)),
+            TokenChange::Create(token) => self.create(token, has_account),
+            TokenChange::Revoke { hash, stamp } => {
+                (TokenOutcome::Done, self.revoke(stamp, |token| token.hash == *hash))
+            }
         }
     }
 
-    fn create(&mut self, token: &Token, has_account: impl Fn(&str) -> bool) -> (Outcome, Vec<String>) {
+    fn create(&mut self, token: &Token, has_account: impl Fn(&str) -> bool) -> (TokenOutcome, Vec<String>) {
         let now = token.created.at;
         match self.get(&token.name) {
-            Some(known) if known.hash == token.hash => return (Outcome::Done, Vec::new()),
-            Some(known) if known.is_active(now) => return (Outcome::NameTaken, Vec::new()),
+            Some(known) if known.hash == token.hash => return (TokenOutcome::Done, Vec::new()),
+            Some(known) if known.is_active(now) => return (TokenOutcome::NameTaken, Vec::new()),
             Some(_) | None => {}
         }
         if token.account.as_deref().is_some_and(|account| !has_account(account)) {
-            return (Outcome::NoAccount, Vec::new());
+            return (TokenOutcome::NoAccount, Vec::new());
         }
         let mut changed = Vec::new();
-        if self.len() >= TOKENS_MAX {
+        if self.len() >= MAX_TOKENS {
             changed.extend(self.after(None).filter(|old| !old.is_active(now)).map(|old| old.name.clone()));
             if changed.is_empty() {
-                return (Outcome::Full, changed);
+                return (TokenOutcome::Full, changed);
             }
             changed.iter().for_each(|name| self.remove(name));
         }
         self.insert(token.clone());
         changed.push(token.name.clone());
-        (Outcome::Done, changed)
+        (TokenOutcome::Done, changed)
     }
 
     /// Revokes the tokens of deleted accounts and returns their names. An account that is later created under the same
     /// name may belong to another customer.
-    pub fn revoke_orphans(&mut self, stamp: &Stamp, has_account: impl Fn(&str) -> bool) -> Vec<String> {
+    pub fn revoke_orphans(&mut self, stamp: &ChangeStamp, has_account: impl Fn(&str) -> bool) -> Vec<String> {
         self.revoke(stamp, |token| token.account.as_deref().is_some_and(|account| !has_account(account)))
     }
 
-    fn revoke(&mut self, stamp: &Stamp, selects: impl Fn(&Token) -> bool) -> Vec<String> {
+    fn revoke(&mut self, stamp: &ChangeStamp, selects: impl Fn(&Token) -> bool) -> Vec<String> {
         let selected = self.by_name.values_mut().filter(|token| token.revoked.is_none() && selects(token));
         let revoke = |token: &mut Token| {
             token.revoked = Some(stamp.clone());
@@ -204,8 +206,8 @@ impl Tokens {
 mod tests {
     use super::*;
 
-    fn stamp(at: u64) -> Stamp {
-        Stamp { at: Wall(at), by: "root".into() }
+    fn stamp(at: u64) -> ChangeStamp {
+        ChangeStamp { at: Wall(at), by: "root".into() }
     }
 
     fn token(name: &str, secret: &str) -> Token {
@@ -213,8 +215,8 @@ mod tests {
         Token { name, role, account: None, hash, created: stamp(10), expires: None, revoked: None }
     }
 
-    fn create(tokens: &mut Tokens, token: Token) -> Outcome {
-        tokens.apply(&Change::Create(token), |account| account == "acme").0
+    fn create(tokens: &mut Tokens, token: Token) -> TokenOutcome {
+        tokens.apply(&TokenChange::Create(token), |account| account == "acme").0
     }
 
     fn works(tokens: &Tokens, secret: &str) -> bool {
@@ -224,13 +226,13 @@ mod tests {
     #[test]
     fn repeated_changes_neither_revive_a_token_nor_revoke_its_successor() {
         let mut tokens = Tokens::default();
-        let revoke = Change::Revoke { hash: hash(b"first"), stamp: stamp(10) };
-        assert_eq!(create(&mut tokens, token("portal", "first")), Outcome::Done);
-        assert_eq!(create(&mut tokens, token("portal", "second")), Outcome::NameTaken);
+        let revoke = TokenChange::Revoke { hash: hash(b"first"), stamp: stamp(10) };
+        assert_eq!(create(&mut tokens, token("portal", "first")), TokenOutcome::Done);
+        assert_eq!(create(&mut tokens, token("portal", "second")), TokenOutcome::NameTaken);
         tokens.apply(&revoke, |_| true);
-        assert_eq!(create(&mut tokens, token("portal", "first")), Outcome::Done);
+        assert_eq!(create(&mut tokens, token("portal", "first")), TokenOutcome::Done);
         assert!(!works(&tokens, "first"));
-        assert_eq!(create(&mut tokens, token("portal", "second")), Outcome::Done);
+        assert_eq!(create(&mut tokens, token("portal", "second")), TokenOutcome::Done);
         tokens.apply(&revoke, |_| true);
         assert!(works(&tokens, "second") && !works(&tokens, "first"));
     }
@@ -239,7 +241,7 @@ mod tests {
     fn token_of_an_account_needs_the_account_and_ends_with_it() {
         let mut tokens = Tokens::default();
         let of = |account: &str| Token { account: Some(account.into()), ..token(account, account) };
-        assert_eq!(create(&mut tokens, of("other")), Outcome::NoAccount);
+        assert_eq!(create(&mut tokens, of("other")), TokenOutcome::NoAccount);
         create(&mut tokens, of("acme"));
         create(&mut tokens, token("staff", "staff"));
         assert_eq!(tokens.revoke_orphans(&stamp(10), |_| false), ["acme"]);
@@ -250,11 +252,11 @@ mod tests {
     fn expired_tokens_make_room_at_the_limit() {
         let mut tokens = Tokens::default();
         let template = token("", "");
-        (1..TOKENS_MAX).for_each(|at| tokens.insert(Token { name: at.to_string(), ..template.clone() }));
+        (1..MAX_TOKENS).for_each(|at| tokens.insert(Token { name: at.to_string(), ..template.clone() }));
         tokens.insert(Token { expires: Some(Wall(11)), ..token("brief", "brief") });
-        assert_eq!(create(&mut tokens, token("new", "new")), Outcome::Full);
-        assert_eq!(create(&mut tokens, Token { created: stamp(11), ..token("new", "new") }), Outcome::Done);
-        assert!(tokens.get("brief").is_none() && tokens.len() == TOKENS_MAX);
+        assert_eq!(create(&mut tokens, token("new", "new")), TokenOutcome::Full);
+        assert_eq!(create(&mut tokens, Token { created: stamp(11), ..token("new", "new") }), TokenOutcome::Done);
+        assert!(tokens.get("brief").is_none() && tokens.len() == MAX_TOKENS);
     }
 
     #[test]

@@ -4,21 +4,21 @@ mod parties;
 
 pub use parties::CallParties;
 
-use super::cells::{AlreadyReported, Cells};
+use super::cells::{Cells, ReportedError};
 use super::columns::{Column, Layout};
-use super::dates::{Dates, Stamp};
+use super::dates::{CellDateTime, DateParser};
 use super::file_errors::FileErrors;
 use super::list::Report;
-use super::money::{Money, Unit, may_part_thousands, money};
+use super::money::{PriceCell, PriceUnit, may_part_thousands, money};
 use super::preview::Answer;
-use super::sheet::{Form, Sheet, reader};
+use super::sheet::{ImportFormat, SheetReader, reader};
 use super::spelling::words;
-use super::values::{Read, problem, whole};
+use super::values::{CellResult, problem, whole};
 use crate::DateOrder;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use rust_decimal::prelude::ToPrimitive as _;
-use schema::import_options::{DecimalSign, Profile};
+use schema::import_options::{DecimalSign, ImportOptions};
 use std::path::Path;
 use std::sync::LazyLock;
 
@@ -36,14 +36,14 @@ const AMOUNT: usize = 10;
 const CURRENCY: usize = 11;
 const DESTINATION: usize = 12;
 const CALLED_IN: usize = 13;
-/// The fields of [`parties::COLUMNS`].
-const ACCOUNT: usize = CallForm::COLUMNS.len();
+/// The fields of [`parties::PARTY_COLUMNS`].
+const ACCOUNT: usize = CallFormat::COLUMNS.len();
 const VENDOR: usize = ACCOUNT + 1;
 const COST: usize = ACCOUNT + 2;
 
 /// The fields that can give a call's time and its duration, the preferred one first.
-const TIMES: [usize; 4] = [ANSWER, START, END, DATE];
-const DURATIONS: [usize; 4] = [BILLED, DURATION, DURATION_MS, MINUTES];
+const TIME_FIELDS: [usize; 4] = [ANSWER, START, END, DATE];
+const DURATION_FIELDS: [usize; 4] = [BILLED, DURATION, DURATION_MS, MINUTES];
 
 const MINUTE_WORDS: [&str; 5] = ["min", "mins", "minute", "minutes", "minuten"];
 /// The longest duration that is accepted, in milliseconds: 31 days.
@@ -93,53 +93,53 @@ pub struct CallList {
 
 reader! {
     /// Reads a partner's CDR file.
-    Calls of CallForm => CallList
+    Calls of CallFormat => CallList
 }
 
 impl Calls {
-    /// The options of a [`Profile`] that apply to CDR files.
+    /// The options of a [`ImportOptions`] that apply to CDR files.
     pub const OPTIONS: &[&str] = &["column", "ignore_column", "timezone", "dates", "decimal", "sheet"];
 
     /// Creates a reader. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path) -> Self {
-        Self { sheet: Sheet::new(file, CallForm::default()) }
+        Self { sheet: SheetReader::new(file, CallFormat::default()) }
     }
 
     /// Creates a reader for the CDRs of another switch, which name each call's customer and vendor.
     #[must_use]
     pub fn of_switch(file: &Path) -> Self {
-        Self { sheet: Sheet::new(file, CallForm { is_of_switch: true, ..CallForm::default() }) }
+        Self { sheet: SheetReader::new(file, CallFormat { is_of_switch: true, ..CallFormat::default() }) }
     }
 }
 
 #[derive(Default)]
-struct CallForm {
-    dates: Dates,
+struct CallFormat {
+    dates: DateParser,
     decimal: Option<DecimalSign>,
     /// The fields from which the time and the duration are read.
     time: usize,
     duration: usize,
     /// Milliseconds per unit of the duration.
     duration_unit: u32,
-    amount_unit: Unit,
-    cost_unit: Unit,
+    amount_unit: PriceUnit,
+    cost_unit: PriceUnit,
     is_of_switch: bool,
-    names: parties::Names,
+    names: parties::NameInterner,
     /// Whether a number has a decimal comma, and the first line with one such as `1.234`, which is then ambiguous.
     has_decimal_comma: bool,
     grouped_line: Option<u32>,
     /// The time of each call as written, until the order of day and month is known. `None` for a Unix time.
-    stamps: Vec<Option<Stamp>>,
+    stamps: Vec<Option<CellDateTime>>,
     list: CallList,
 }
 
-impl CallForm {
+impl CallFormat {
     fn into_list(self) -> CallList {
         self.list
     }
 
-    fn call(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReported> {
+    fn call(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), ReportedError> {
         let duration_ms = cells.get(self.duration, errors, |text| self.duration_ms(text))?.unwrap_or(0);
         let amount = cells.get(AMOUNT, errors, |text| self.amount(AMOUNT, text))?.unwrap_or(0);
         for text in [self.duration, AMOUNT, COST].map(|field| cells.text(field)) {
@@ -173,7 +173,7 @@ impl CallForm {
         Ok(())
     }
 
-    fn add_parties(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), AlreadyReported> {
+    fn add_parties(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), ReportedError> {
         let account = cells.need(ACCOUNT, errors, |text| self.names.shared(&whole(text)))?;
         let vendor = cells.get(VENDOR, errors, |text| self.names.shared(&whole(text)))?.unwrap_or_default();
         let cost = cells.get(COST, errors, |text| self.amount(COST, text))?;
@@ -186,7 +186,7 @@ impl CallForm {
 
     /// Reads a date with a time of day, also as `20260131120000`, a time of day on `date`, or a Unix time in seconds
     /// or milliseconds.
-    fn time(&mut self, date: &str, text: &str) -> Read<(Wall, Option<Stamp>)> {
+    fn time(&mut self, date: &str, text: &str) -> CellResult<(Wall, Option<CellDateTime>)> {
         match (text.len(), text.parse::<u64>(), text.find(':')) {
             (10, Ok(seconds), _) => Ok((Wall(seconds * 1_000), None)),
             (13, Ok(ms), _) => Ok((Wall(ms), None)),
@@ -205,14 +205,14 @@ impl CallForm {
     }
 
     /// Reads `1:02:03`, `2:03`, or a number in the column's unit.
-    fn duration_ms(&mut self, text: &str) -> Read<u64> {
+    fn duration_ms(&mut self, text: &str) -> CellResult<u64> {
         let invalid = || problem(format!("{text:?} is not a duration"), "write seconds, or h:mm:ss");
         let parts: Vec<&str> = text.trim_end_matches(" sec.").split(':').collect();
         let Some((last, larger)) = parts.split_last().filter(|(_, larger)| larger.len() <= 2) else { return invalid() };
         let number = match money(last, self.decimal) {
-            Ok(Money::Amount(number, unit)) if unit == Unit::default() => number,
+            Ok(PriceCell::Amount(number, unit)) if unit == PriceUnit::default() => number,
             Err(ambiguity) if !ambiguity.answers.is_empty() => return Err(ambiguity),
-            Ok(Money::Amount(..) | Money::None) | Err(_) => return invalid(),
+            Ok(PriceCell::Amount(..) | PriceCell::None) | Err(_) => return invalid(),
         };
         let unit = if larger.is_empty() { self.duration_unit } else { 1_000 };
         if unit == 60_000 {
@@ -224,8 +224,8 @@ impl CallForm {
         total.filter(|ms| *ms <= MAX_DURATION_MS).map_or_else(invalid, Ok)
     }
 
-    fn amount(&mut self, field: usize, text: &str) -> Read<i64> {
-        let Money::Amount(amount, unit) = money(text, self.decimal)? else { return Ok(0) };
+    fn amount(&mut self, field: usize, text: &str) -> CellResult<i64> {
+        let PriceCell::Amount(amount, unit) = money(text, self.decimal)? else { return Ok(0) };
         let header = if field == COST { self.cost_unit } else { self.amount_unit };
         if let Some(currency) = unit.currency.or(header.currency).filter(|_| field != COST) {
             self.note_currency(currency)?;
@@ -238,7 +238,7 @@ impl CallForm {
     }
 
     /// Records a currency code. A symbol such as `$` stands for several currencies, and is ignored.
-    fn note_currency(&mut self, text: &str) -> Read<()> {
+    fn note_currency(&mut self, text: &str) -> CellResult<()> {
         if text.len() != 3 || !text.bytes().all(|byte| byte.is_ascii_alphabetic()) {
             return Ok(());
         }
@@ -251,7 +251,7 @@ impl CallForm {
 }
 
 /// The digits of a phone number, or of the user part of a URI.
-fn digits(text: &str) -> Read<Box<str>> {
+fn digits(text: &str) -> CellResult<Box<str>> {
     let user = whole(text.split(['@', ';']).next().unwrap_or_default());
     if user.contains("E+") || user.contains("e+") {
         return problem(format!("{text:?} has lost digits in a spreadsheet"), "ask for the original file");
@@ -270,7 +270,7 @@ fn mentions_minutes(header: &str) -> bool {
     words(header).any(|word| MINUTE_WORDS.contains(&&*word))
 }
 
-impl Form for CallForm {
+impl ImportFormat for CallFormat {
     #[rustfmt::skip]
     const COLUMNS: &'static [Column] = &[
         Column::needed("called", &[
@@ -316,8 +316,8 @@ impl Form for CallForm {
     const ROW_BYTES: usize = 600;
 
     fn columns(&self) -> &'static [Column] {
-        static OF_SWITCH: LazyLock<Vec<Column>> = LazyLock::new(|| parties::with_parties(CallForm::COLUMNS));
-        if self.is_of_switch { &OF_SWITCH } else { Self::COLUMNS }
+        static SWITCH_CDR_COLUMNS: LazyLock<Vec<Column>> = LazyLock::new(|| parties::with_parties(CallFormat::COLUMNS));
+        if self.is_of_switch { &SWITCH_CDR_COLUMNS } else { Self::COLUMNS }
     }
 
     fn settle(layout: &mut Layout) {
@@ -334,11 +334,11 @@ impl Form for CallForm {
     }
 
     fn is_row(cells: &Cells<'_>) -> bool {
-        DURATIONS.into_iter().any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()))
+        DURATION_FIELDS.into_iter().any(|field| cells.text(field).starts_with(|sign: char| sign.is_ascii_digit()))
     }
 
-    fn configure(&mut self, profile: &Profile) {
-        self.dates = Dates::new(profile.dates);
+    fn configure(&mut self, profile: &ImportOptions) {
+        self.dates = DateParser::new(profile.dates);
         self.dates.zone.clone_from(&profile.timezone);
         self.decimal = profile.decimal;
     }
@@ -355,11 +355,11 @@ impl Form for CallForm {
         // A call is priced by its start and its talk time, which Asterisk and FreeSWITCH call `billsec`.
         let is_rounded =
             layout.header(BILLED).is_some_and(|header| !crate::spelling::plain(header).starts_with("billsec"));
-        let times = if self.is_of_switch { [START, ANSWER, END, DATE] } else { TIMES };
+        let times = if self.is_of_switch { [START, ANSWER, END, DATE] } else { TIME_FIELDS };
         let durations =
-            if self.is_of_switch && is_rounded { [DURATION_MS, DURATION, BILLED, MINUTES] } else { DURATIONS };
+            if self.is_of_switch && is_rounded { [DURATION_MS, DURATION, BILLED, MINUTES] } else { DURATION_FIELDS };
         (self.time, self.duration) = (choose(times, "start"), choose(durations, "duration"));
-        self.cost_unit = layout.header(COST).map(Unit::of_header).unwrap_or_default();
+        self.cost_unit = layout.header(COST).map(PriceUnit::of_header).unwrap_or_default();
         self.list.has_end_times = self.time == END;
         self.duration_unit = match self.duration {
             DURATION_MS => 1,
@@ -367,7 +367,7 @@ impl Form for CallForm {
             _ => 1_000,
         };
         let Some((place, header)) = layout.place(AMOUNT).zip(layout.header(AMOUNT)) else { return };
-        self.amount_unit = Unit::of_header(header);
+        self.amount_unit = PriceUnit::of_header(header);
         if mentions_minutes(header) && !layout.is_explicit(AMOUNT) {
             let hint = format!("use {} or {}", layout.ignore_option(place), layout.map_option(place, "amount"));
             errors.cell(layout.line, place, header, "this may be a rate and not the call's charge".into(), hint);

@@ -3,24 +3,24 @@
 use super::columns::Layout;
 use super::file_errors::FileErrors;
 use super::record::Record;
-use super::values::{Problem, Read, problem};
+use super::values::{CellError, CellResult, problem};
 use std::fmt::Display;
 
 /// Placeholders that people and spreadsheets use for an empty value.
-const NOTHING: [&str; 6] = ["-", "--", "–", "n/a", "none", "null"];
+const EMPTY_PLACEHOLDERS: [&str; 6] = ["-", "--", "–", "n/a", "none", "null"];
 
 /// Whether a cell holds a placeholder for "no value". A spreadsheet error such as `#N/A` is not one.
 pub(super) fn is_nothing(text: &str) -> bool {
-    NOTHING.iter().any(|word| word.eq_ignore_ascii_case(text))
+    EMPTY_PLACEHOLDERS.iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
 /// Whether a workbook shows a cell struck through.
 pub(super) fn is_struck(text: &str) -> bool {
-    text.starts_with(sheets::STRUCK) && text.ends_with(sheets::STRUCK)
+    text.starts_with(sheets::STRIKETHROUGH_MARKER) && text.ends_with(sheets::STRIKETHROUGH_MARKER)
 }
 
 /// The error for a row whose problems have already been reported.
-pub(super) struct AlreadyReported;
+pub(super) struct ReportedError;
 
 /// The cells of a record, indexed by the import format's columns.
 pub(super) struct Cells<'r> {
@@ -44,9 +44,9 @@ impl Cells<'_> {
         &self,
         column: usize,
         errors: &mut FileErrors,
-        read: impl FnOnce(&str) -> Read<T>,
-    ) -> Result<Option<T>, AlreadyReported> {
-        self.read(self.layout.place(column), errors, read, &NOTHING)
+        read: impl FnOnce(&str) -> CellResult<T>,
+    ) -> Result<Option<T>, ReportedError> {
+        self.read(self.layout.place(column), errors, read, &EMPTY_PLACEHOLDERS)
     }
 
     /// Like [`Cells::need`], for one of several columns of a field.
@@ -54,12 +54,12 @@ impl Cells<'_> {
         &self,
         place: usize,
         errors: &mut FileErrors,
-        read: impl FnOnce(&str) -> Read<T>,
-    ) -> Result<T, AlreadyReported> {
+        read: impl FnOnce(&str) -> CellResult<T>,
+    ) -> Result<T, ReportedError> {
         self.read(Some(place), errors, read, &[])?.ok_or_else(|| {
             let header = &self.layout.headers[place];
             errors.cell(self.line(), place, header, "the cell is empty".into(), "fill it in".into());
-            AlreadyReported
+            ReportedError
         })
     }
 
@@ -68,16 +68,16 @@ impl Cells<'_> {
         &self,
         place: Option<usize>,
         errors: &mut FileErrors,
-        read: impl FnOnce(&str) -> Read<T>,
+        read: impl FnOnce(&str) -> CellResult<T>,
         nothing: &[&str],
-    ) -> Result<Option<T>, AlreadyReported> {
+    ) -> Result<Option<T>, ReportedError> {
         let Some(place) = place else { return Ok(None) };
         let text = self.record.field(place).unwrap_or_default();
         if text.is_empty() {
             return Ok(None);
         }
         let read = match text {
-            sheets::NOT_CALCULATED => problem(
+            sheets::FORMULA_PLACEHOLDER => problem(
                 "the formula has no stored result",
                 "open the workbook in a spreadsheet, recalculate all cells and save it again",
             ),
@@ -87,10 +87,10 @@ impl Cells<'_> {
         match read {
             Ok(value) => Ok(Some(value)),
             Err(_) if nothing.iter().any(|word| word.eq_ignore_ascii_case(text)) => Ok(None),
-            Err(Problem { what, hint, answers }) => {
+            Err(CellError { what, hint, answers }) => {
                 errors.cell(self.line(), place, &self.layout.headers[place], what, hint);
                 errors.offer(answers);
-                Err(AlreadyReported)
+                Err(ReportedError)
             }
         }
     }
@@ -100,13 +100,13 @@ impl Cells<'_> {
         &self,
         column: usize,
         errors: &mut FileErrors,
-        read: impl FnOnce(&str) -> Read<T>,
-    ) -> Result<T, AlreadyReported> {
+        read: impl FnOnce(&str) -> CellResult<T>,
+    ) -> Result<T, ReportedError> {
         if let Some(value) = self.read(self.layout.place(column), errors, read, &[])? {
             return Ok(value);
         }
         self.wrong(column, errors, "the cell is empty", "fill it in");
-        Err(AlreadyReported)
+        Err(ReportedError)
     }
 
     /// Reports a row whose key already appeared on an earlier line.

@@ -2,12 +2,12 @@
 
 use super::currency;
 use super::file_errors::{FileErrors, begin};
-use super::phrase::Phrase;
+use super::phrase::HeaderPhrase;
 use super::preview::Answer;
 use super::record::Record;
 use super::spelling::plain;
-use super::values::{Read, problem};
-use schema::import_options::{Profile, normalized, quoted};
+use super::values::{CellResult, problem};
+use schema::import_options::{ImportOptions, normalized, quoted};
 
 /// The most columns in a header, not counting trailing empty ones.
 pub(super) const MAX_COLUMNS: usize = 1_024;
@@ -19,7 +19,7 @@ pub(super) struct Column {
     pub(super) name: &'static str,
     /// Alternative headers for the field, normalised by [`plain`].
     pub(super) spellings: &'static [&'static str],
-    /// Patterns of further headers, for [`Phrase::matches`].
+    /// Patterns of further headers, for [`HeaderPhrase::matches`].
     phrases: &'static [&'static str],
     /// Whether the column is required.
     pub(super) needed: bool,
@@ -55,10 +55,10 @@ impl Column {
 }
 
 /// Required fields that an option can supply instead.
-const BY_OPTION: [(&str, &str); 1] = [("to", "--to")];
+const FIELD_OPTIONS: [(&str, &str); 1] = [("to", "--to")];
 
 /// Unit words in a header, which are ignored when matching it to a field.
-const UNITS: [&str; 19] = [
+const UNIT_WORDS: [&str; 19] = [
     "per", "min", "mins", "minute", "minuten", "in", "us", "cent", "cents", "ct", "cts", "p", "pence", "s", "sec",
     "secs", "seconds", "net", "the",
 ];
@@ -68,11 +68,11 @@ const UNITS: [&str; 19] = [
 pub(super) struct Schema {
     pub(super) columns: &'static [Column],
     /// The operator's mapping from a header or column number to a field.
-    mapped: Vec<(String, Found)>,
+    mapped: Vec<(String, HeaderMatch)>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Found {
+enum HeaderMatch {
     /// The header names the field with this index.
     Column(usize),
     Ignored,
@@ -84,13 +84,13 @@ impl Schema {
         Self { columns, mapped: Vec::new() }
     }
 
-    pub(super) fn new(columns: &'static [Column], profile: &Profile) -> Read<Self> {
+    pub(super) fn new(columns: &'static [Column], profile: &ImportOptions) -> CellResult<Self> {
         let mut schema = Self::unmapped(columns);
         for (header, field) in &profile.columns {
             let found =
                 match field.as_ref().map(|field| (field, columns.iter().position(|column| column.name == field))) {
-                    None => Found::Ignored,
-                    Some((_, Some(at))) => Found::Column(at),
+                    None => HeaderMatch::Ignored,
+                    Some((_, Some(at))) => HeaderMatch::Column(at),
                     Some((field, None)) => {
                         return problem(format!("--column names the unknown field `{field}`"), schema.fields());
                     }
@@ -112,26 +112,26 @@ impl Schema {
     /// The file then needs no header.
     pub(super) fn numbered_width(&self) -> Option<usize> {
         let numbered = || self.mapped.iter().filter_map(|(key, found)| Some((key.parse::<usize>().ok()?, *found)));
-        let is_needed = |found: Found| matches!(found, Found::Column(at) if self.columns[at].needed);
+        let is_needed = |found: HeaderMatch| matches!(found, HeaderMatch::Column(at) if self.columns[at].needed);
         let width = numbered().map(|(number, _)| number.min(MAX_COLUMNS)).max();
         width.filter(|_| numbered().any(|(_, found)| is_needed(found)))
     }
 
-    fn by_header(&self, text: &str) -> Option<Found> {
+    fn by_header(&self, text: &str) -> Option<HeaderMatch> {
         let text = (!self.mapped.is_empty()).then(|| normalized(text))?;
         // A column's number is no header, and may well be a value in the first row of a file without one.
         let is_number = |key: &str| key.parse().is_ok_and(|number: usize| number <= MAX_COLUMNS);
         self.mapped.iter().find(|(key, _)| !is_number(key) && normalized(key) == text).map(|(_, found)| *found)
     }
 
-    fn by_number(&self, place: usize) -> Option<Found> {
+    fn by_number(&self, place: usize) -> Option<HeaderMatch> {
         self.mapped.iter().find(|(key, _)| key.parse() == Ok(place + 1)).map(|(_, found)| *found)
     }
 
     /// Matches a header to a field, ignoring case, spaces, punctuation and units: `Dial Code` equals `dial_code`, and
     /// `Rate (EUR/min)` equals `Rate`.
-    fn by_spelling(&self, text: &str) -> Found {
-        let is_unit = |word: &&str| UNITS.contains(&&*plain(word)) || currency::of_word(word).is_some();
+    fn by_spelling(&self, text: &str) -> HeaderMatch {
+        let is_unit = |word: &&str| UNIT_WORDS.contains(&&*plain(word)) || currency::of_word(word).is_some();
         let bare: String = text.split(|sign: char| !sign.is_alphanumeric()).filter(|word| !is_unit(word)).collect();
         let field = |plain: String| {
             let is_name = |column: &Column| column.name.bytes().filter(u8::is_ascii_alphanumeric).eq(plain.bytes());
@@ -140,17 +140,20 @@ impl Schema {
         let by_phrase = || {
             // Under the wrong separator, a whole line is one cell.
             let phrase = (text.contains(char::is_alphabetic) && !text.contains([',', ';', '|', '\t']))
-                .then(|| Phrase::of(text))?;
+                .then(|| HeaderPhrase::of(text))?;
             self.columns.iter().position(|column| column.phrases.iter().any(|pattern| phrase.matches(pattern)))
         };
-        field(plain(text)).or_else(|| field(plain(&bare))).or_else(by_phrase).map_or(Found::Nothing, Found::Column)
+        field(plain(text))
+            .or_else(|| field(plain(&bare)))
+            .or_else(by_phrase)
+            .map_or(HeaderMatch::Nothing, HeaderMatch::Column)
     }
 
     /// The fields that a CSV record's cells would name if the record were the header line.
     pub(super) fn named(&self, record: &Record) -> Vec<usize> {
         let field = |text: &str| match self.by_header(text).unwrap_or_else(|| self.by_spelling(text)) {
-            Found::Column(at) => Some(at),
-            Found::Ignored | Found::Nothing => None,
+            HeaderMatch::Column(at) => Some(at),
+            HeaderMatch::Ignored | HeaderMatch::Nothing => None,
         };
         record.written().take(MAX_COLUMNS).filter_map(field).collect()
     }
@@ -304,10 +307,10 @@ impl Layout {
             let mapped = schema.by_number(place).or_else(|| schema.by_header(text(place)));
             layout.explicit.extend(mapped.map(|_| place));
             match mapped.unwrap_or_else(|| schema.by_spelling(text(place))) {
-                Found::Column(column) => layout.assign(column, place, &schema.columns[column], errors),
-                Found::Ignored => {}
-                Found::Nothing if text(place).is_empty() => layout.unnamed.push(place),
-                Found::Nothing => layout.unmapped.push(place),
+                HeaderMatch::Column(column) => layout.assign(column, place, &schema.columns[column], errors),
+                HeaderMatch::Ignored => {}
+                HeaderMatch::Nothing if text(place).is_empty() => layout.unnamed.push(place),
+                HeaderMatch::Nothing => layout.unmapped.push(place),
             }
         }
         settle(&mut layout);
@@ -356,7 +359,7 @@ impl Layout {
             if !self.unmapped.is_empty() {
                 what += &format!(" (unmapped: {})", list(&mut self.unmapped.iter().copied()));
             }
-            let option = BY_OPTION.iter().find(|(name, _)| *name == column.name);
+            let option = FIELD_OPTIONS.iter().find(|(name, _)| *name == column.name);
             let option = option.map_or_else(String::new, |(_, option)| format!(", or give {option} for all rows"));
             let hint = format!("map one with --column \"HEADER={}\"{option}; {}", column.name, schema.fields());
             errors.line(self.line, what, hint);

@@ -3,7 +3,7 @@
 //! A symbol that several currencies share (`$`, `¥`, `kr`) is kept as it is and matches each of them.
 
 /// ISO 4217 codes, without those that are also common words or country codes (ALL, CUP, MKD, SOS, TOP).
-const CODES: &str = "\
+const CURRENCY_CODES: &str = "\
      AED AFN AMD ANG AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BRL BSD BTN BWP BYN BZD CAD CDF CHF \
      CLP CNY COP CRC CVE CZK DJF DKK DOP DZD EGP ERN ETB EUR FJD FKP GBP GEL GHS GIP GMD GNF GTQ GYD HKD HNL HRK \
      HTG HUF IDR ILS INR IQD IRR ISK JMD JOD JPY KES KGS KHR KMF KPW KRW KWD KYD KZT LAK LBP LKR LRD LSL LYD MAD \
@@ -13,7 +13,7 @@ const CODES: &str = "\
 
 /// Currency symbols, in lower case. A symbol that contains another is listed first.
 #[rustfmt::skip]
-const SYMBOLS: [(&str, &str); 22] = [
+const CURRENCY_SYMBOLS: [(&str, &str); 22] = [
     ("us$", "USD"), ("ca$", "CAD"), ("au$", "AUD"), ("nz$", "NZD"), ("hk$", "HKD"), ("r$", "BRL"), ("c$", "CAD"),
     ("a$", "AUD"), ("s$", "SGD"), ("$", "$"), ("€", "EUR"), ("£", "GBP"), ("¥", "¥"), ("₹", "INR"), ("₽", "RUB"),
     ("₺", "TRY"), ("₩", "KRW"), ("₪", "ILS"), ("₦", "NGN"), ("₱", "PHP"), ("₴", "UAH"), ("฿", "THB"),
@@ -21,7 +21,7 @@ const SYMBOLS: [(&str, &str); 22] = [
 
 /// Currency names, and the currency codes that are also written in lower case. A final `s` is ignored.
 #[rustfmt::skip]
-const NAMES: [(&str, &str); 22] = [
+const CURRENCY_NAMES: [(&str, &str); 22] = [
     ("eur", "EUR"), ("euro", "EUR"), ("eurocent", "EUR"), ("usd", "USD"), ("dollar", "$"), ("dólare", "$"),
     ("dolare", "$"), ("gbp", "GBP"), ("pound", "GBP"), ("sterling", "GBP"), ("chf", "CHF"), ("franken", "CHF"),
     ("cad", "CAD"), ("aud", "AUD"), ("jpy", "JPY"), ("yen", "JPY"), ("inr", "INR"), ("rmb", "CNY"), ("yuan", "CNY"),
@@ -29,7 +29,7 @@ const NAMES: [(&str, &str); 22] = [
 ];
 
 /// Words that qualify `dollar`, `cent` or `$` with a country.
-const DOLLARS: [(&str, &str); 6] = [
+const DOLLAR_QUALIFIERS: [(&str, &str); 6] = [
     ("us", "USD"),
     ("u s", "USD"),
     ("american", "USD"),
@@ -50,7 +50,7 @@ pub(super) fn fits(named: &str, code: &str) -> bool {
 }
 
 fn code(word: &str) -> Option<&'static str> {
-    (word.len() == 3).then(|| CODES.split(' ').find(|code| *code == word))?
+    (word.len() == 3).then(|| CURRENCY_CODES.split(' ').find(|code| *code == word))?
 }
 
 /// The currency named by one word of running text. Most codes count only in capitals, because `try` and `pen` are also
@@ -59,14 +59,14 @@ pub(super) fn of_word(word: &str) -> Option<&'static str> {
     code(word).or_else(|| {
         let low = word.to_lowercase();
         let singular = low.strip_suffix('s').unwrap_or(&low);
-        NAMES.iter().find(|(name, _)| *name == singular).map(|(_, currency)| *currency)
+        CURRENCY_NAMES.iter().find(|(name, _)| *name == singular).map(|(_, currency)| *currency)
     })
 }
 
 /// The currency named by a whole text, such as the unit next to a price.
 pub(super) fn named(text: &str) -> Option<&'static str> {
     let low = text.to_lowercase();
-    let symbol = SYMBOLS.iter().find(|(symbol, _)| *symbol == low).map(|(_, currency)| *currency);
+    let symbol = CURRENCY_SYMBOLS.iter().find(|(symbol, _)| *symbol == low).map(|(_, currency)| *currency);
     symbol.or((low == "kr").then_some("kr")).or_else(|| of_word(&text.to_uppercase()))
 }
 
@@ -77,12 +77,12 @@ pub(super) fn mentioned(text: &str) -> Vec<&'static str> {
     let mut low = text.to_lowercase();
     let spaced =
         format!(" {} ", low.replace(['.', '-', '(', ')', '_'], " ").split_whitespace().collect::<Vec<_>>().join(" "));
-    for (country, currency) in DOLLARS {
+    for (country, currency) in DOLLAR_QUALIFIERS {
         if ["dollar", "cent", "$", "¢"].iter().any(|unit| spaced.contains(&format!(" {country} {unit}"))) {
             found.push(currency);
         }
     }
-    for (symbol, currency) in SYMBOLS {
+    for (symbol, currency) in CURRENCY_SYMBOLS {
         // `Rates$` must not be read as ending in `S$` (Singapore dollar).
         let starts_word =
             |at: usize| !symbol.starts_with(char::is_alphabetic) || !low[..at].ends_with(char::is_alphabetic);

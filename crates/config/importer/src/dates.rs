@@ -2,19 +2,19 @@
 //! other dates, such as `18/02/2027`.
 
 use super::preview::Answer;
-use super::values::{Read, problem, question};
+use super::values::{CellResult, problem, question};
 use jiff::tz::TimeZone;
 use primitives::clock::{DAY_MS, Wall};
 use schema::import_options::DateOrder;
 use schema::time::in_zone;
 
 /// An end time at or after this second of the day means the end of that day.
-const LAST_MINUTE: u32 = 86_340;
+const LAST_MINUTE_START_S: u32 = 86_340;
 
 /// The date of a cell, with its time of day.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Stamp {
-    day: Day,
+pub(super) struct CellDateTime {
+    day: ParsedDate,
     /// The time of day in seconds since midnight.
     seconds: u32,
     /// Whether the cell specifies UTC.
@@ -25,7 +25,7 @@ pub(super) struct Stamp {
 
 /// A parsed date: a whole day, or an exact time with its UTC offset.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Day {
+enum ParsedDate {
     /// Midnight UTC of a day.
     Whole(Wall),
     Moment(Wall),
@@ -39,15 +39,15 @@ enum Day {
 
 /// The date parser of one file.
 #[derive(Debug, Default)]
-pub(super) struct Dates {
+pub(super) struct DateParser {
     /// The last value of each column, cached because most rows have the same one.
-    last: [Option<(String, Stamp)>; 2],
+    last: [Option<(String, CellDateTime)>; 2],
     order: Option<DateOrder>,
     /// The file's time zone. Without one, a date begins at midnight UTC and a time of day is an error.
     pub(super) zone: Option<TimeZone>,
 }
 
-impl Dates {
+impl DateParser {
     pub(super) fn new(order: Option<DateOrder>) -> Self {
         Self { order, ..Self::default() }
     }
@@ -57,14 +57,14 @@ impl Dates {
     }
 
     /// Reads a cell of the column of start dates (0) or of end dates (1).
-    pub(super) fn read(&mut self, column: usize, text: &str) -> Read<Stamp> {
+    pub(super) fn read(&mut self, column: usize, text: &str) -> CellResult<CellDateTime> {
         if let Some((last, stamp)) = &self.last[column]
             && last == text
         {
             return Ok(*stamp);
         }
         let stamp = self.stamp(text)?;
-        let is_end_of_day = column == 1 && stamp.seconds >= LAST_MINUTE;
+        let is_end_of_day = column == 1 && stamp.seconds >= LAST_MINUTE_START_S;
         if stamp.seconds > 0 && !stamp.is_utc && self.zone.is_none() && !is_end_of_day {
             let hint = "give it with --timezone, for example --timezone UTC or --timezone Europe/Berlin";
             return question(format!("{text:?} has a time of day but no time zone"), hint, Answer::timezones());
@@ -73,31 +73,31 @@ impl Dates {
         Ok(stamp)
     }
 
-    fn stamp(&mut self, text: &str) -> Read<Stamp> {
+    fn stamp(&mut self, text: &str) -> CellResult<CellDateTime> {
         if let Some(at) = super::date(text).or_else(|| with_offset(text)) {
-            let day = if text.len() == 10 { Day::Whole(at) } else { Day::Moment(at) };
-            return Ok(Stamp { day, seconds: 0, is_utc: false, has_time: false });
+            let day = if text.len() == 10 { ParsedDate::Whole(at) } else { ParsedDate::Moment(at) };
+            return Ok(CellDateTime { day, seconds: 0, is_utc: false, has_time: false });
         }
         let Some(colon) = text.find(':') else {
-            return Ok(Stamp { day: self.day(text)?, seconds: 0, is_utc: false, has_time: false });
+            return Ok(CellDateTime { day: self.day(text)?, seconds: 0, is_utc: false, has_time: false });
         };
         let date = text[..colon].trim_end_matches(|sign: char| sign.is_ascii_digit());
         let Some((seconds, is_utc)) = time_of_day(&text[date.len()..]) else {
-            return problem(format!("{text:?} is not a valid date and time"), EXAMPLES);
+            return problem(format!("{text:?} is not a valid date and time"), DATE_FORMAT_HINT);
         };
-        Ok(Stamp { day: self.day(date.trim_end())?, seconds, is_utc, has_time: true })
+        Ok(CellDateTime { day: self.day(date.trim_end())?, seconds, is_utc, has_time: true })
     }
 
-    fn day(&mut self, text: &str) -> Read<Day> {
+    fn day(&mut self, text: &str) -> CellResult<ParsedDate> {
         // Treat the `T` of a timestamp as a separator, but not that of `OCT`.
         let parts_time = |(at, sign): (usize, char)| at == 10 && sign == 'T';
         let bare: String = text.char_indices().map(|sign| if parts_time(sign) { ' ' } else { sign.1 }).collect();
         let parts: Vec<&str> =
             bare.split(|sign: char| !sign.is_alphanumeric()).filter(|part| !part.is_empty()).collect();
         let numbers: Vec<Option<u32>> = parts.iter().map(|part| part.parse().ok()).collect();
-        let no_date = || problem(format!("{text:?} is not a date"), EXAMPLES);
+        let no_date = || problem(format!("{text:?} is not a date"), DATE_FORMAT_HINT);
         let whole = |year: u32, month: u32, day: u32| match midnight(year, month, day) {
-            Some(at) => Ok(Day::Whole(at)),
+            Some(at) => Ok(ParsedDate::Whole(at)),
             None => no_date(),
         };
         // A time of midnight can be ignored. Any other time would need a UTC offset.
@@ -106,7 +106,7 @@ impl Dates {
         }
         match (&parts[..], &numbers[..]) {
             // Spreadsheets count the days since the end of 1899.
-            ([_], [Some(days @ 36_526..=73_050)]) => Ok(Day::Whole(Wall(u64::from(days - 25_569) * DAY_MS))),
+            ([_], [Some(days @ 36_526..=73_050)]) => Ok(ParsedDate::Whole(Wall(u64::from(days - 25_569) * DAY_MS))),
             ([one], [Some(number)]) if one.len() == 8 => whole(number / 10_000, number / 100 % 100, number % 100),
             ([year, ..], [Some(number), Some(month), Some(day), ..]) if year.len() == 4 => whole(*number, *month, *day),
             ([_, name, ..], [Some(day), None, Some(year), ..]) if month(name).is_some() => {
@@ -145,13 +145,13 @@ impl Dates {
                 else {
                     return no_date();
                 };
-                let day = Day::Either { first, second, year };
+                let day = ParsedDate::Either { first, second, year };
                 match self.order {
                     None if first == second => whole(year.into(), first.into(), second.into()),
                     None if day.settled(DateOrder::DayFirst).is_none() => no_date(),
                     None => Ok(day),
                     Some(order) => match day.settled(order) {
-                        Some(at) => Ok(Day::Whole(at)),
+                        Some(at) => Ok(ParsedDate::Whole(at)),
                         None => no_date(),
                     },
                 }
@@ -161,7 +161,7 @@ impl Dates {
     }
 }
 
-const EXAMPLES: &str = "write 2026-01-31 or 2026-01-31T12:00:00Z";
+const DATE_FORMAT_HINT: &str = "write 2026-01-31 or 2026-01-31T12:00:00Z";
 
 /// Reads `2026-01-31 12:00:00 +0200`.
 fn with_offset(text: &str) -> Option<Wall> {
@@ -191,10 +191,10 @@ fn time_of_day(text: &str) -> Option<(u32, bool)> {
     (hour < 24 && minute < 60 && second < 60).then(|| (hour * 3600 + minute * 60 + second, is_utc))
 }
 
-impl Stamp {
+impl CellDateTime {
     /// Whether the date's meaning depends on the order of day and month.
     pub(super) const fn is_ambiguous(self) -> bool {
-        matches!(self.day, Day::Either { .. })
+        matches!(self.day, ParsedDate::Either { .. })
     }
 
     /// The start time of the date; `None` if the date does not exist in this day/month order.
@@ -206,20 +206,20 @@ impl Stamp {
     pub(super) fn end(self, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
         match self.seconds {
             0 if self.has_time => self.begin(order, zone),
-            0 | LAST_MINUTE.. => self.after_midnight(DAY_MS, order, zone),
+            0 | LAST_MINUTE_START_S.. => self.after_midnight(DAY_MS, order, zone),
             _ => self.begin(order, zone),
         }
     }
 
     fn after_midnight(self, ms: u64, order: DateOrder, zone: Option<&TimeZone>) -> Option<Wall> {
-        if let Day::Moment(at) = self.day {
+        if let ParsedDate::Moment(at) = self.day {
             return Some(at);
         }
         in_zone(Wall(self.day.settled(order)?.0 + ms), zone.filter(|_| !self.is_utc))
     }
 }
 
-impl Day {
+impl ParsedDate {
     /// The start of the date in this order; `None` if the date does not exist.
     fn settled(self, order: DateOrder) -> Option<Wall> {
         match (self, order) {
@@ -245,7 +245,7 @@ const fn full(year: u32) -> u32 {
 
 /// The number of a month from its English, German, French or Spanish name, matched by its first letters.
 pub(super) fn month(name: &str) -> Option<u32> {
-    const NAMES: [&[&str]; 12] = [
+    const MONTH_NAMES: [&[&str]; 12] = [
         &["jan", "ene"],
         &["feb", "fév", "fev"],
         &["mar", "mär", "mrz"],
@@ -260,7 +260,7 @@ pub(super) fn month(name: &str) -> Option<u32> {
         &["dec", "dez", "déc", "dic"],
     ];
     let name = name.to_lowercase();
-    let at = NAMES.iter().position(|names| names.iter().any(|begin| name.starts_with(begin)))?;
+    let at = MONTH_NAMES.iter().position(|names| names.iter().any(|begin| name.starts_with(begin)))?;
     u32::try_from(at + 1).ok()
 }
 
@@ -268,7 +268,7 @@ pub(super) fn month(name: &str) -> Option<u32> {
 mod tests {
     use super::*;
 
-    fn read(dates: &mut Dates, text: &str) -> String {
+    fn read(dates: &mut DateParser, text: &str) -> String {
         match dates.read(0, text) {
             Ok(stamp) if stamp.is_ambiguous() => "?".into(),
             Ok(stamp) => stamp.begin(DateOrder::DayFirst, None).map(schema::time::show_short).unwrap_or_default(),
@@ -301,19 +301,19 @@ mod tests {
             ("27-02-14", "\"27-02-14\" is ambiguous: the year can be first or last"),
             ("soon", "\"soon\" is not a date"),
         ] {
-            assert_eq!(read(&mut Dates::default(), text), expected, "{text}");
+            assert_eq!(read(&mut DateParser::default(), text), expected, "{text}");
         }
     }
 
     #[test]
     fn one_date_determines_the_order_of_all() {
-        let mut dates = Dates::default();
+        let mut dates = DateParser::default();
         assert_eq!(
             ["3/2/2027", "18/2/2027", "3/2/2027", "4/2/2027"].map(|text| read(&mut dates, text)),
             ["?", "2027-02-18", "2027-02-03", "2027-02-04"]
         );
         assert!(read(&mut dates, "2/18/2027").contains("a different order"));
-        let open = Dates::default().read(1, "3/2/2027").expect("a date");
+        let open = DateParser::default().read(1, "3/2/2027").expect("a date");
         let days =
             [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| open.end(order, None).map(schema::time::show));
         assert_eq!(days.map(Option::unwrap_or_default), ["2027-02-04T00:00:00Z", "2027-03-03T00:00:00Z"]);

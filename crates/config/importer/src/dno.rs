@@ -3,10 +3,10 @@
 use super::cells::Cells;
 use super::columns::{Column, Layout};
 use super::file_errors::FileErrors;
-use super::list::{List, Report, Sample, Summary, spread};
-use super::phones::Phones;
-use super::ported::NUMBERS;
-use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::list::{ImportList, Report, Sample, Summary, spread};
+use super::phones::PhoneParser;
+use super::ported::NUMBER_HEADERS;
+use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
 use schema::country::Country;
 use schema::digits::E164;
 use schema::row::Row;
@@ -15,7 +15,7 @@ use std::path::Path;
 
 reader! {
     /// Reads a do-not-originate list.
-    Dno of DnoForm => DnoList
+    Dno of DnoFormat => DnoList
 }
 
 impl Dno {
@@ -24,7 +24,7 @@ impl Dno {
     #[must_use]
     pub fn new(file: &Path, replace: bool, country: Option<Country>) -> Self {
         let list = DnoList { replace, numbers: DnoRows::default(), report: Report::default() };
-        Self { sheet: Sheet::new(file, DnoForm { list, phones: Phones::of(country) }) }
+        Self { sheet: SheetReader::new(file, DnoFormat { list, phones: PhoneParser::of(country) }) }
     }
 }
 
@@ -36,7 +36,7 @@ pub struct DnoList {
     report: Report,
 }
 
-impl List for DnoList {
+impl ImportList for DnoList {
     fn report(&self) -> &Report {
         &self.report
     }
@@ -73,13 +73,13 @@ impl List for DnoList {
 
 /// The import format and the numbers read so far.
 #[derive(Debug)]
-struct DnoForm {
+struct DnoFormat {
     list: DnoList,
-    phones: Phones,
+    phones: PhoneParser,
 }
 
-impl Form for DnoForm {
-    const COLUMNS: &'static [Column] = &[Column::needed("number", NUMBERS)];
+impl ImportFormat for DnoFormat {
+    const COLUMNS: &'static [Column] = &[Column::needed("number", NUMBER_HEADERS)];
 
     const MAX_ROWS: usize = 100_000_000;
 
@@ -108,7 +108,7 @@ impl Form for DnoForm {
     }
 }
 
-impl DnoForm {
+impl DnoFormat {
     fn into_list(self) -> DnoList {
         self.list
     }

@@ -6,13 +6,13 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// The most errors reported. A file of the wrong kind has one on every line.
-const MAX: usize = 100;
+const MAX_ERRORS: usize = 100;
 
 /// The maximum length of a message that quotes a cell.
-const MAX_TEXT: usize = 300;
+const MAX_CELL_MESSAGE_LEN: usize = 300;
 
 /// The maximum length of any other message, in characters.
-const MAX_MESSAGE: usize = 2_000;
+const MAX_MESSAGE_CHARS: usize = 2_000;
 
 /// The start of a text from a file, safe to print on one line.
 pub(super) fn excerpt(text: &str, length: usize) -> String {
@@ -59,7 +59,8 @@ impl FileErrors {
     /// Reports an error in one cell. `place` is the field index, counted from 0.
     pub(super) fn cell(&mut self, line: u32, place: usize, header: &str, what: String, hint: String) {
         let column = u32::try_from(place + 1).unwrap_or(u32::MAX);
-        let (header, what, hint) = (excerpt(header, 64), excerpt(&what, MAX_TEXT), excerpt(&hint, MAX_MESSAGE));
+        let (header, what, hint) =
+            (excerpt(header, 64), excerpt(&what, MAX_CELL_MESSAGE_LEN), excerpt(&hint, MAX_MESSAGE_CHARS));
         self.push(Error::Cell { place: self.place(line), column, header, what, hint });
     }
 
@@ -70,7 +71,11 @@ impl FileErrors {
 
     /// Reports an error in a line of any sheet.
     pub(super) fn at(&mut self, place: SourceLine, what: String, hint: String) {
-        self.push(Error::Written { place, what: excerpt(&what, MAX_MESSAGE), hint: excerpt(&hint, MAX_MESSAGE) });
+        self.push(Error::Written {
+            place,
+            what: excerpt(&what, MAX_MESSAGE_CHARS),
+            hint: excerpt(&hint, MAX_MESSAGE_CHARS),
+        });
     }
 
     /// Reports an error that stops reading.
@@ -85,14 +90,14 @@ impl FileErrors {
     }
 
     fn push(&mut self, error: Error) {
-        if self.errors.len() < MAX {
+        if self.errors.len() < MAX_ERRORS {
             self.errors.push(Question { error, answers: Vec::new() });
         }
     }
 
     /// Lists the options that resolve the last error. It is dropped if they also resolve an earlier one.
     pub(super) fn offer(&mut self, answers: impl IntoIterator<Item = Answer>) {
-        let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX);
+        let (answers, is_full) = (Vec::from_iter(answers), self.errors.len() >= MAX_ERRORS);
         self.offered = None;
         let Some((last, earlier)) = self.errors.split_last_mut().filter(|_| !is_full) else { return };
         let is_same = |question: &Question| {
@@ -108,7 +113,7 @@ impl FileErrors {
 
     /// Offers to leave a line out, for its errors from index `first` on that no other option resolves.
     pub(super) fn offer_to_skip(&mut self, first: usize, line: &str) {
-        let line = excerpt(line, MAX_TEXT);
+        let line = excerpt(line, MAX_CELL_MESSAGE_LEN);
         // An excerpt may end within a word.
         let line = line.strip_suffix('…').and_then(|cut| cut.rsplit_once(' ')).map_or(&*line, |(whole, _)| whole);
         for (at, question) in self.errors.iter_mut().enumerate().skip(first).filter(|(_, it)| it.answers.is_empty()) {
@@ -131,7 +136,7 @@ impl FileErrors {
     }
 
     pub(super) const fn has_failed(&self) -> bool {
-        self.fatal || self.errors.len() >= MAX
+        self.fatal || self.errors.len() >= MAX_ERRORS
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -141,11 +146,11 @@ impl FileErrors {
     /// All errors. If there were too many, a last one states where reading stopped.
     pub(super) fn into_questions(self) -> Vec<Question> {
         let mut errors = self.errors;
-        if errors.len() >= MAX
+        if errors.len() >= MAX_ERRORS
             && let Some(Error::Written { place, .. } | Error::Cell { place, .. }) =
                 errors.last().map(|last| last.error.clone())
         {
-            let what = format!("stopped after {MAX} errors");
+            let what = format!("stopped after {MAX_ERRORS} errors");
             let error = Error::Written { place, what, hint: "fix these and import again".into() };
             errors.push(Question { error, answers: Vec::new() });
         }

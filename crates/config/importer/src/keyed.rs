@@ -14,7 +14,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 /// A row with a unique key.
-pub(super) trait Keyed: PartialEq + Sized {
+pub(super) trait KeyedRow: PartialEq + Sized {
     /// The row's unique key.
     type Key: Ord + Clone + Display + Debug;
 
@@ -29,7 +29,7 @@ pub(super) trait Keyed: PartialEq + Sized {
     fn key_of(key: &RowKey) -> Option<&Self::Key>;
 }
 
-impl Keyed for Number {
+impl KeyedRow for Number {
     type Key = E164;
 
     fn there(tables: &Tables) -> &CowMap<E164, Arc<Self>> {
@@ -49,7 +49,7 @@ impl Keyed for Number {
     }
 }
 
-impl Keyed for User {
+impl KeyedRow for User {
     type Key = Name;
 
     fn there(tables: &Tables) -> &CowMap<Name, Arc<Self>> {
@@ -71,13 +71,13 @@ impl Keyed for User {
 
 /// The rows of a file, by key.
 #[derive(Debug)]
-pub(super) struct ByKey<T: Keyed> {
+pub(super) struct RowsByKey<T: KeyedRow> {
     /// Whether these rows replace the whole table.
     pub(super) replace: bool,
     pub(super) rows: BTreeMap<T::Key, Arc<T>>,
 }
 
-impl<T: Keyed> ByKey<T> {
+impl<T: KeyedRow> RowsByKey<T> {
     pub(super) const fn new(replace: bool) -> Self {
         Self { replace, rows: BTreeMap::new() }
     }

@@ -1,28 +1,28 @@
 //! Imports rate decks, DIDs, ported numbers and SIP users from CSV files and workbooks. A file is read whole before any
 //! row changes.
 //!
-//! [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take a file in chunks of any size and produce a [`List`], or up to
+//! [`Rates`], [`Numbers`], [`Ported`] and [`Users`] take a file in chunks of any size and produce a [`ImportList`], or up to
 //! a hundred errors with line and column. Anything ambiguous is an error, and so is anything in a rate sheet that is
-//! not understood and may affect money; a [`Profile`] holds the options that resolve such cases. A list can be
-//! previewed ([`List::summary`]), converted to a [`schema::Change`], and sent as [`schema::block`]s. No file is opened
+//! not understood and may affect money; a [`ImportOptions`] holds the options that resolve such cases. A list can be
+//! previewed ([`ImportList::summary`]), converted to a [`schema::Change`], and sent as [`schema::block`]s. No file is opened
 //! here.
 
 mod calls;
 mod cells;
-mod codes;
 mod columns;
 mod currency;
 mod dates;
 mod dno;
 mod file_errors;
+mod header_search;
 mod keyed;
 mod list;
 mod money;
 mod numbers;
-mod opening;
 mod phones;
 mod phrase;
 mod ported;
+mod prefix_cell;
 mod preview;
 mod rates;
 mod record;
@@ -38,15 +38,15 @@ mod zones;
 
 pub use calls::{CallList, CallParties, Calls, PartnerCall};
 pub use dno::{Dno, DnoList};
-pub use list::{List, Report, Sample, Summary};
+pub use list::{ImportList, Report, Sample, Summary};
 pub use numbers::{NumberList, NumberOptions, Numbers};
 pub use phones::typed_number;
 pub use ported::{Ported, PortedList};
 pub use preview::{Answer, Preview, Question};
 pub use rates::{RateList, RateOptions, Rates};
-pub use schema::import_options::{BadOption, DateOrder, DecimalSign, Deleted, Profile};
+pub use schema::import_options::{DateOrder, DecimalSign, DeletionPolicy, ImportOptionError, ImportOptions};
 pub use schema::time::date;
-pub use sheet::{ReadWorkbook, Reading};
-pub use table_rows::{RowList, TableRows, WrittenRows};
+pub use sheet::{ReadOptions, WorkbookReader};
+pub use table_rows::{ParsedRows, RowList, TableRows};
 pub use users::{UserList, UserOptions, Users};
 pub use zones::{ZoneList, Zones};

@@ -6,13 +6,13 @@ use schema::change::Change;
 use schema::digits::Prefix;
 use schema::error::Error;
 use schema::row::Row;
-use schema::runs::{Entry, Runs};
+use schema::sorted_array::{SortedArray, SortedEntry};
 use schema::tables::Tables;
 use schema::time::show_short;
 use std::fmt;
 
 /// The rows imported from one file. No two have the same key.
-pub trait List {
+pub trait ImportList {
     /// Every row in order.
     fn rows(&self) -> impl Iterator<Item = Row> + '_;
 
@@ -169,17 +169,17 @@ impl fmt::Display for Summary {
 
 /// The line number of each prefix or number seen so far in a file, for detecting duplicates.
 #[derive(Debug, Default)]
-pub(super) struct Seen {
-    lines: Runs<Line>,
+pub(super) struct DuplicateTracker {
+    lines: SortedArray<KeyLine>,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Line {
+struct KeyLine {
     key: (u64, u64),
     line: u32,
 }
 
-impl Entry for Line {
+impl SortedEntry for KeyLine {
     type Key = (u64, u64);
     const FULL: usize = 512;
 
@@ -188,13 +188,13 @@ impl Entry for Line {
     }
 }
 
-impl Seen {
+impl DuplicateTracker {
     /// Records a key's line. Returns its earlier line if it is a duplicate.
     pub(super) fn again(&mut self, digits: Prefix, from: Option<Wall>, line: u32) -> Option<u32> {
         let key = (digits.word(), from.map_or(0, |from| from.0.saturating_add(1)));
         let before = self.lines.get(key).map(|seen| seen.line);
         if before.is_none() {
-            self.lines.put(Line { key, line });
+            self.lines.put(KeyLine { key, line });
         }
         before
     }

@@ -3,39 +3,39 @@
 use super::currency;
 use super::preview::Answer;
 use super::spelling::words;
-use super::values::{Read, problem, question};
+use super::values::{CellResult, problem, question};
 use rust_decimal::Decimal;
 use schema::import_options::DecimalSign;
 
 /// The content of a price cell.
 #[derive(Clone, PartialEq, Debug)]
-pub(super) enum Money {
+pub(super) enum PriceCell {
     /// An amount, and the unit that is written next to it.
-    Amount(Decimal, Unit),
+    Amount(Decimal, PriceUnit),
     /// No price: a dash or `N/A`.
     None,
 }
 
 /// The unit that a header or a cell gives its amounts.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub(super) struct Unit {
+pub(super) struct PriceUnit {
     /// The prices are in hundredths.
     pub(super) is_cents: bool,
     pub(super) currency: Option<&'static str>,
 }
 
 /// Words for a hundredth of the currency.
-const CENTS: [&str; 7] = ["c", "ct", "cts", "cent", "cents", "eurocent", "eurocents"];
-const PENCE: [&str; 2] = ["p", "pence"];
+const CENT_WORDS: [&str; 7] = ["c", "ct", "cts", "cent", "cents", "eurocent", "eurocents"];
+const PENCE_WORDS: [&str; 2] = ["p", "pence"];
 
 /// Words that mean "no price".
-const NONE: [&str; 8] = ["-", "–", "—", "n/a", "na", "n.a.", "x", "none"];
+const NO_PRICE_WORDS: [&str; 8] = ["-", "–", "—", "n/a", "na", "n.a.", "x", "none"];
 
-impl Unit {
+impl PriceUnit {
     /// Parses a header such as `Rate (¢/min)` or `Price (EUR)`.
     pub(super) fn of_header(text: &str) -> Self {
-        let is_pence = words(text).any(|word| PENCE.contains(&&*word));
-        let is_cents = text.contains('¢') || words(&text.replace("C$", "")).any(|word| CENTS.contains(&&*word));
+        let is_pence = words(text).any(|word| PENCE_WORDS.contains(&&*word));
+        let is_cents = text.contains('¢') || words(&text.replace("C$", "")).any(|word| CENT_WORDS.contains(&&*word));
         let currency = currency::mentioned(text).first().copied().or(is_pence.then_some("GBP"));
         let currency = currency.or_else(|| words(text).any(|word| word == "kr").then_some("kr"));
         Self { is_cents: is_cents || is_pence, currency }
@@ -45,8 +45,8 @@ impl Unit {
     fn and(self, text: &str) -> Option<Self> {
         match text.trim_matches(|sign: char| sign.is_whitespace() || "'’".contains(sign)) {
             "" => Some(self),
-            text if text == "¢" || CENTS.contains(&text) => Some(Self { is_cents: true, ..self }),
-            text if PENCE.contains(&text) => Some(Self { is_cents: true, currency: Some("GBP") }),
+            text if text == "¢" || CENT_WORDS.contains(&text) => Some(Self { is_cents: true, ..self }),
+            text if PENCE_WORDS.contains(&text) => Some(Self { is_cents: true, currency: Some("GBP") }),
             text => {
                 // Only next to an amount is a single `R` the rand.
                 let named = if text == "r" { "ZAR" } else { currency::named(text)? };
@@ -58,26 +58,26 @@ impl Unit {
 }
 
 /// Splits a lower-case price cell into its amount and its unit.
-fn without_unit(text: &str) -> Option<(&str, Unit)> {
+fn without_unit(text: &str) -> Option<(&str, PriceUnit)> {
     let per_minute =
         ["/min", "/ min", "/minute", "per min", "per minute"].iter().find_map(|unit| text.strip_suffix(unit));
     let text = per_minute.unwrap_or(text);
     let is_figure = |sign: char| sign.is_ascii_digit() || "-–—".contains(sign);
     let (before, rest) = text.split_at(text.find(|sign| is_figure(sign) || ".,".contains(sign))?);
     let figure = rest.trim_end_matches(|sign| !is_figure(sign));
-    Some((figure, Unit::default().and(before)?.and(&rest[figure.len()..])?))
+    Some((figure, PriceUnit::default().and(before)?.and(&rest[figure.len()..])?))
 }
 
 /// Parses a non-negative price. An ambiguous comma is rejected unless the decimal separator was specified.
-pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
+pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> CellResult<PriceCell> {
     if let Some(amount) = plain(text).filter(|_| !may_part_thousands(text, sign)) {
-        return Ok(Money::Amount(amount, Unit::default()));
+        return Ok(PriceCell::Amount(amount, PriceUnit::default()));
     }
     let low = text.to_lowercase();
     let hint = "write digits with one decimal point, for example 0.0100";
-    let (rest, unit) = without_unit(low.trim()).unwrap_or((low.trim(), Unit::default()));
-    if NONE.contains(&rest) {
-        return Ok(Money::None);
+    let (rest, unit) = without_unit(low.trim()).unwrap_or((low.trim(), PriceUnit::default()));
+    if NO_PRICE_WORDS.contains(&rest) {
+        return Ok(PriceCell::None);
     }
     if may_part_thousands(rest, sign) {
         return problem(
@@ -106,14 +106,14 @@ pub(super) fn money(text: &str, sign: Option<DecimalSign>) -> Read<Money> {
     }
     match plain(&digits).or_else(|| Decimal::from_scientific(&digits).ok().filter(|amount| !amount.is_sign_negative()))
     {
-        Some(amount) => Ok(Money::Amount(amount, unit)),
+        Some(amount) => Ok(PriceCell::Amount(amount, unit)),
         None => problem(format!("{text:?} is not a price"), hint),
     }
 }
 
 /// Whether a cell is an amount of zero.
 pub(super) fn is_zero(text: &str) -> bool {
-    matches!(money(text, None), Ok(Money::Amount(amount, _)) if amount.is_zero())
+    matches!(money(text, None), Ok(PriceCell::Amount(amount, _)) if amount.is_zero())
 }
 
 /// Whether a point may be a thousands separator, given that the decimal separator is a comma.
@@ -182,10 +182,11 @@ mod tests {
             ("R10.63", "10.63", Some("ZAR")),
             ("$0.02 CAD", "0.02", Some("CAD")),
         ] {
-            let expected = Money::Amount(amount.parse().expect("a decimal"), Unit { is_cents: false, currency });
+            let expected =
+                PriceCell::Amount(amount.parse().expect("a decimal"), PriceUnit { is_cents: false, currency });
             assert!(money(text, None).is_ok_and(|read| read == expected), "{text}");
         }
-        let is_none = |text: &str| money(text, None).is_ok_and(|read| read == Money::None);
+        let is_none = |text: &str| money(text, None).is_ok_and(|read| read == PriceCell::None);
         assert!(["-", "$ -   ", "N/A", "x"].into_iter().all(is_none));
         for (text, message) in [
             ("1,250", "\"1,250\" is ambiguous: the comma may separate thousands"),
@@ -204,8 +205,8 @@ mod tests {
     #[test]
     fn a_comma_has_the_configured_meaning() {
         let read = |text: &str, sign| match money(text, Some(sign)) {
-            Ok(Money::Amount(amount, _)) => amount.to_string(),
-            Ok(Money::None) => "none".to_owned(),
+            Ok(PriceCell::Amount(amount, _)) => amount.to_string(),
+            Ok(PriceCell::None) => "none".to_owned(),
             Err(problem) => problem.what,
         };
         for (text, comma, point) in [
@@ -226,7 +227,7 @@ mod tests {
     #[test]
     fn a_header_specifies_its_unit() {
         let unit = |text| {
-            let unit = Unit::of_header(text);
+            let unit = PriceUnit::of_header(text);
             (unit.is_cents, unit.currency)
         };
         assert_eq!(unit("Rate (¢/min)"), (true, None));

@@ -1,14 +1,14 @@
 //! Imports DIDs. The columns are the keys of `[[number]]`.
 
-use super::cells::{AlreadyReported, Cells};
+use super::cells::{Cells, ReportedError};
 use super::columns::{Column, Layout};
 use super::file_errors::FileErrors;
-use super::keyed::ByKey;
-use super::list::{List, Report, Sample, Seen, Summary, optional, spread};
-use super::phones::{Phones, range};
-use super::ported::NUMBERS;
-use super::sheet::{Form, Sheet, reader, reject_switches};
-use super::values::{Read, name, problem, seconds, words};
+use super::keyed::RowsByKey;
+use super::list::{DuplicateTracker, ImportList, Report, Sample, Summary, optional, spread};
+use super::phones::{PhoneParser, range};
+use super::ported::NUMBER_HEADERS;
+use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
+use super::values::{CellResult, name, problem, seconds, words};
 use schema::change::Change;
 use schema::country::Country;
 use schema::digits::E164;
@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 reader! {
     /// Reads a file of DIDs.
-    Numbers of NumberForm => NumberList
+    Numbers of NumberFormat => NumberList
 }
 
 /// The options for importing a file of DIDs.
@@ -48,17 +48,22 @@ impl Numbers {
     pub fn new(file: &Path, options: NumberOptions) -> Self {
         let NumberOptions { replace, account, to, country, stock, label } = options;
         let list = NumberList { file: Some(file.into()), ..NumberList::new(replace) };
-        Self { sheet: Sheet::new(file, NumberForm { list, phones: Phones::of(country), account, to, stock, label }) }
+        Self {
+            sheet: SheetReader::new(
+                file,
+                NumberFormat { list, phones: PhoneParser::of(country), account, to, stock, label },
+            ),
+        }
     }
 }
 
 /// A list of unique DIDs.
 #[derive(Debug)]
 pub struct NumberList {
-    numbers: ByKey<Number>,
+    numbers: RowsByKey<Number>,
     /// The file that the list was read from.
     file: Option<Arc<Path>>,
-    seen: Seen,
+    seen: DuplicateTracker,
     report: Report,
     /// Columns that the file does not have. Their existing values are kept.
     silent: Vec<usize>,
@@ -68,7 +73,7 @@ impl NumberList {
     /// Creates an empty list, to be filled row by row.
     #[must_use]
     pub fn new(replace: bool) -> Self {
-        let (numbers, seen) = (ByKey::new(replace), Seen::default());
+        let (numbers, seen) = (RowsByKey::new(replace), DuplicateTracker::default());
         Self { numbers, file: None, seen, report: Report::default(), silent: Vec::new() }
     }
 
@@ -111,7 +116,7 @@ impl NumberList {
     }
 }
 
-impl List for NumberList {
+impl ImportList for NumberList {
     fn report(&self) -> &Report {
         &self.report
     }
@@ -185,9 +190,9 @@ impl List for NumberList {
 
 /// The DID import format and the rows read so far.
 #[derive(Debug)]
-struct NumberForm {
+struct NumberFormat {
     list: NumberList,
-    phones: Phones,
+    phones: PhoneParser,
     account: Option<Name>,
     to: Option<Destination>,
     stock: bool,
@@ -208,12 +213,12 @@ const OPEN_LENGTH: usize = 10;
 const LABEL: usize = 11;
 
 /// The columns whose existing values are kept if a file lacks them.
-const KEPT: [usize; 9] =
+const PRESERVED_FIELDS: [usize; 9] =
     [ACCOUNT, ON_FAILURE, EMERGENCY_ADDRESS, RING_SECONDS, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE, OPEN_LENGTH, LABEL];
 
-impl Form for NumberForm {
+impl ImportFormat for NumberFormat {
     const COLUMNS: &'static [Column] = &[
-        Column::needed("number", NUMBERS),
+        Column::needed("number", NUMBER_HEADERS),
         Column::optional("account", &[]),
         Column::needed("to", &["destination", "route", "leadsto"]),
         Column::optional("on_failure", &[]),
@@ -239,7 +244,7 @@ impl Form for NumberForm {
 
     fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
-        self.list.silent = layout.lacks(&KEPT);
+        self.list.silent = layout.lacks(&PRESERVED_FIELDS);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
         self.list.silent.retain(|column| *column != LABEL || self.label.is_none());
         let assigning = [ACCOUNT, TO, ON_FAILURE, ON_BUSY, ON_NO_ANSWER, ON_UNREACHABLE];
@@ -290,12 +295,12 @@ impl Form for NumberForm {
     }
 }
 
-impl NumberForm {
+impl NumberFormat {
     fn into_list(self) -> NumberList {
         self.list
     }
 
-    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Number, AlreadyReported> {
+    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Number, ReportedError> {
         let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
         let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
         let to = match &self.to {
@@ -350,7 +355,7 @@ fn keep_reason(row: &mut Number, was: &Number, column: usize) {
 }
 
 /// Parses a destination such as `trunk:acme-pbx`, ignoring spaces.
-fn destination(text: &str) -> Read<Destination> {
+fn destination(text: &str) -> CellResult<Destination> {
     let bare: String = text.split_whitespace().collect();
     match bare.parse() {
         Ok(destination) => Ok(destination),

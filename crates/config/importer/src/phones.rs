@@ -2,21 +2,21 @@
 //! operator specifies. Without that option, ten bare digits count as North American only if another number in the file
 //! has country code 1.
 
-use super::codes::is_shortened;
 use super::file_errors::FileErrors;
-use super::values::{Read, problem, whole};
+use super::prefix_cell::is_shortened;
+use super::values::{CellResult, problem, whole};
 use schema::country::{Country, has_usual_length, may_be_block};
-use schema::digits::{BadDigits, E164};
+use schema::digits::{E164, ParseDigitsError};
 
 /// The most numbers that a range may expand to.
-const MOST: u64 = 10_000;
+const MAX_RANGE_NUMBERS: u64 = 10_000;
 
 /// How many numbers are checked for a valid length in their country.
-const LOOKED_AT: usize = 10_000;
+const MAX_LENGTH_CHECKS: usize = 10_000;
 
 /// The phone number parser of one file.
 #[derive(Debug, Default)]
-pub(super) struct Phones {
+pub(super) struct PhoneParser {
     /// The country for numbers without a country code.
     country: Option<Country>,
     looked_at: usize,
@@ -27,7 +27,7 @@ pub(super) struct Phones {
     is_american: bool,
 }
 
-impl Phones {
+impl PhoneParser {
     pub(super) fn of(country: Option<Country>) -> Self {
         Self { country, ..Self::default() }
     }
@@ -35,7 +35,7 @@ impl Phones {
     /// Checks a DID's length, because one with an extra digit would never be dialled.
     pub(super) fn look_at(&mut self, number: E164, line: u32) {
         self.looked_at += 1;
-        if self.looked_at <= LOOKED_AT && !has_usual_length(number) {
+        if self.looked_at <= MAX_LENGTH_CHECKS && !has_usual_length(number) {
             let (count, first, line) = self.odd.unwrap_or((0, number, line));
             self.odd = Some((count + 1, first, line));
         }
@@ -48,7 +48,7 @@ impl Phones {
     }
 
     /// Reads `+44 (0)20 7946 0103`, `0044-20-7946-0102`, `442079460104`, `(202) 555-0143`.
-    pub(super) fn read(&mut self, text: &str, line: u32) -> Read<E164> {
+    pub(super) fn read(&mut self, text: &str, line: u32) -> CellResult<E164> {
         let text = &*whole(text);
         if let Ok(number) = text.parse::<E164>() {
             self.is_american |= number.digits().symbols().next() == Some(b'1');
@@ -74,7 +74,7 @@ impl Phones {
         // national.
         let full = abroad.or_else(|| (bare.len() > 10 && !bare.starts_with('0')).then_some(&*bare));
         let number: E164 = full
-            .map_or(Err(BadDigits::Local), |digits| ["+", digits].concat().parse())
+            .map_or(Err(ParseDigitsError::Local), |digits| ["+", digits].concat().parse())
             .or_else(|error| unread(text, error))?;
         if may_be_block(text, number) {
             let hint = "write one number per line, or put the last one in a `last_number` column";
@@ -102,7 +102,7 @@ pub fn typed_number(text: &str, country: Option<Country>) -> Option<E164> {
 }
 
 /// Parses a national number, with or without its trunk prefix, which a spreadsheet may have dropped.
-fn within(country: Country, digits: &str, text: &str) -> Read<E164> {
+fn within(country: Country, digits: &str, text: &str) -> CellResult<E164> {
     let (code, trunk) = (country.code(), country.trunk_prefix());
     let is_long = |rest: &&str| country.has_length(rest.len()) && rest.bytes().all(|digit| digit.is_ascii_digit());
     let dialled = digits.strip_prefix(trunk).filter(|_| !trunk.is_empty());
@@ -129,8 +129,8 @@ fn within(country: Country, digits: &str, text: &str) -> Read<E164> {
     }
 }
 
-fn unread<T>(text: &str, error: BadDigits) -> Read<T> {
-    let beside = if matches!(error, BadDigits::Local) { ", or give --country" } else { "" };
+fn unread<T>(text: &str, error: ParseDigitsError) -> CellResult<T> {
+    let beside = if matches!(error, ParseDigitsError::Local) { ", or give --country" } else { "" };
     problem(
         format!("{text:?} is not a valid number: {error}"),
         format!("write it in E.164 format, for example +442071230000{beside}"),
@@ -144,9 +144,9 @@ fn is_within_america(digits: &str) -> bool {
 }
 
 /// Every number from the first to the last.
-pub(super) fn range(first: E164, last: E164) -> Read<Vec<E164>> {
-    let Some(numbers) = schema::phone::range(first, last, MOST) else {
-        let hint = format!("a block has up to {MOST} ascending numbers of the same length");
+pub(super) fn range(first: E164, last: E164) -> CellResult<Vec<E164>> {
+    let Some(numbers) = schema::phone::range(first, last, MAX_RANGE_NUMBERS) else {
+        let hint = format!("a block has up to {MAX_RANGE_NUMBERS} ascending numbers of the same length");
         return problem(format!("{first} to {last} is not a valid block"), hint);
     };
     Ok(numbers)
@@ -157,11 +157,11 @@ mod tests {
     use super::*;
 
     fn read(text: &str) -> String {
-        Phones::default().read(text, 1).map_or_else(|problem| problem.what, |number| number.to_string())
+        PhoneParser::default().read(text, 1).map_or_else(|problem| problem.what, |number| number.to_string())
     }
 
     #[test]
-    fn numbers_are_read_in_every_dress() {
+    fn numbers_are_parsed_in_every_notation() {
         for text in [
             "+44 20 7946 0103",
             "0044 20 7946 0103",
@@ -183,10 +183,10 @@ mod tests {
     }
 
     #[test]
-    fn numbers_of_a_country_are_read_as_people_there_write_them() {
+    fn national_number_formats_are_parsed() {
         let read = |country: &str, text: &str| {
             let country = Some(country.parse().expect("a country"));
-            Phones::of(country).read(text, 1).map_or_else(|problem| problem.what, |number| number.to_string())
+            PhoneParser::of(country).read(text, 1).map_or_else(|problem| problem.what, |number| number.to_string())
         };
         for text in ["020 7946 0103", "2079460103", "442079460103", "+44 20 7946 0103", "0044 20 7946 0103"] {
             assert_eq!(read("GB", text), "+442079460103", "{text}");
@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_block_has_every_number_of_it() {
+    fn number_block_expands_to_all_its_numbers() {
         let number = |text: &str| text.parse::<E164>().expect("a number");
         let numbers = range(number("+442079460208"), number("+442079460211")).expect("a block");
         assert_eq!(numbers.len(), 4);

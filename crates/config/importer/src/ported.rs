@@ -1,15 +1,15 @@
 //! Ported numbers: `number,lrn`.
 
-use super::cells::{AlreadyReported, Cells};
-use super::codes::is_shortened;
+use super::cells::{Cells, ReportedError};
 use super::columns::{Column, Layout};
 use super::file_errors::FileErrors;
-use super::list::{List, Report, Sample, Seen, Summary, batches, spread};
-use super::phones::Phones;
-use super::sheet::{Form, Sheet, reader, reject_switches};
+use super::list::{DuplicateTracker, ImportList, Report, Sample, Summary, batches, spread};
+use super::phones::PhoneParser;
+use super::prefix_cell::is_shortened;
+use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
 use schema::Ported as Line;
 use schema::RoutingNumber;
-use schema::block::{self, BadBlock};
+use schema::block::{self, BlockError};
 use schema::country::Country;
 use schema::row::Row;
 use schema::tables::{PortedRows, Tables};
@@ -17,7 +17,7 @@ use std::path::Path;
 
 reader! {
     /// Reads a file of ported numbers.
-    Ported of PortedForm => PortedList
+    Ported of PortedFormat => PortedList
 }
 
 impl Ported {
@@ -25,8 +25,12 @@ impl Ported {
     /// applies to numbers without a country code.
     #[must_use]
     pub fn new(file: &Path, replace: bool, country: Option<Country>) -> Self {
-        let form = PortedForm { list: PortedList::new(replace), seen: Seen::default(), phones: Phones::of(country) };
-        Self { sheet: Sheet::new(file, form) }
+        let form = PortedFormat {
+            list: PortedList::new(replace),
+            seen: DuplicateTracker::default(),
+            phones: PhoneParser::of(country),
+        };
+        Self { sheet: SheetReader::new(file, form) }
     }
 }
 
@@ -66,13 +70,13 @@ impl PortedList {
     ///
     /// # Errors
     /// Fails if the bytes are not a valid block of ported numbers.
-    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BadBlock> {
+    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BlockError> {
         block::decode_ported(bytes)?.into_iter().for_each(|row| self.ported.put(row));
         Ok(())
     }
 }
 
-impl List for PortedList {
+impl ImportList for PortedList {
     fn report(&self) -> &Report {
         &self.report
     }
@@ -124,17 +128,17 @@ impl List for PortedList {
 
 /// The ported number import format and the rows read so far.
 #[derive(Debug)]
-struct PortedForm {
+struct PortedFormat {
     list: PortedList,
-    seen: Seen,
-    phones: Phones,
+    seen: DuplicateTracker,
+    phones: PhoneParser,
 }
 
 const NUMBER: usize = 0;
 const LRN: usize = 1;
 
 /// Header aliases for a column of phone numbers.
-pub(super) const NUMBERS: &[&str] = &[
+pub(super) const NUMBER_HEADERS: &[&str] = &[
     "phonenumber",
     "telephonenumber",
     "firstnumber",
@@ -149,9 +153,9 @@ pub(super) const NUMBERS: &[&str] = &[
     "nummer",
 ];
 
-impl Form for PortedForm {
+impl ImportFormat for PortedFormat {
     const COLUMNS: &'static [Column] =
-        &[Column::needed("number", NUMBERS), Column::needed("lrn", &["routingnumber", "locationroutingnumber"])];
+        &[Column::needed("number", NUMBER_HEADERS), Column::needed("lrn", &["routingnumber", "locationroutingnumber"])];
 
     const MAX_ROWS: usize = 100_000_000;
 
@@ -181,12 +185,12 @@ impl Form for PortedForm {
     }
 }
 
-impl PortedForm {
+impl PortedFormat {
     fn into_list(self) -> PortedList {
         self.list
     }
 
-    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Line, AlreadyReported> {
+    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Line, ReportedError> {
         let number = cells.need(NUMBER, errors, |text| self.phones.read(text, cells.line()));
         if cells.text(LRN).is_empty() {
             let what = "the number has no LRN";
@@ -196,7 +200,7 @@ impl PortedForm {
                 what,
                 "to remove numbers that were ported back, import the full list without them and with --replace",
             );
-            return Err(AlreadyReported);
+            return Err(ReportedError);
         }
         let lrn = cells.need(LRN, errors, |text| match text.parse::<RoutingNumber>() {
             Ok(code) if code.as_lrn().is_none() && !is_shortened(text) => Ok(code),

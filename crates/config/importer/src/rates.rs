@@ -1,8 +1,9 @@
 //! Import of rate decks in the formats that carriers send.
 
 mod countries;
+mod fields;
 mod figures;
-mod form;
+mod format;
 mod header;
 mod history;
 mod layouts;
@@ -14,22 +15,21 @@ mod qualifiers;
 mod remark;
 mod review;
 mod schedule;
-mod spellings;
 mod stored_options;
 mod vocabulary;
 
 use super::currency;
-use super::list::{List, Report, Sample, Summary, batches, optional, spread};
-use super::sheet::{Sheet, reader};
+use super::list::{ImportList, Report, Sample, Summary, batches, optional, spread};
+use super::sheet::{SheetReader, reader};
 use crate::DateOrder;
-use form::RateForm;
+use format::RateFormat;
 use primitives::clock::Wall;
 use schedule::END_OF_TIME;
 use schema::Breakout;
-use schema::block::{self, BadBlock};
+use schema::block::{self, BlockError};
 use schema::digits::Prefix;
 use schema::error::Error;
-use schema::import_options::{DecimalSign, Deleted};
+use schema::import_options::{DecimalSign, DeletionPolicy};
 use schema::qualifier::{INVALID_ORIGIN, Qualifier};
 use schema::row::{Row, RowKey};
 use schema::tables::{Rates as Body, Tables};
@@ -53,21 +53,21 @@ pub struct RateOptions {
     /// The meaning of a comma in an ambiguous price.
     pub decimal: Option<DecimalSign>,
     /// How to treat prefixes that the file marks as deleted.
-    pub deleted: Deleted,
+    pub deleted: DeletionPolicy,
     /// The current time. When a deck is replaced, current rates stay active until the new ones take effect.
     pub now: Wall,
 }
 
 reader! {
     /// Reads a file of rates.
-    Rates of RateForm => RateList
+    Rates of RateFormat => RateList
 }
 
 impl Rates {
     /// Creates a reader for a file of rates. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, options: RateOptions) -> Self {
-        Self { sheet: Sheet::new(file, RateForm::new(options)) }
+        Self { sheet: SheetReader::new(file, RateFormat::new(options)) }
     }
 
     /// Lets the labels in the file's origin and band columns refer to the zones and bands of these tables.
@@ -102,10 +102,10 @@ pub struct RateList {
     /// Whether the file has no way to give a price for some calls only, apart from surcharges.
     is_flat: bool,
     /// Fields missing from the file, which keep their existing values.
-    silent: Silent,
+    silent: MissingColumns,
     /// The prefixes for which an option gives the increments, even if the file does not.
     given_increments: Vec<Prefix>,
-    currency: Option<Denomination>,
+    currency: Option<CurrencyMention>,
 }
 
 /// Rates that the file withdraws.
@@ -120,7 +120,7 @@ struct Removal {
 
 /// A currency that the file names.
 #[derive(Clone, Debug)]
-struct Denomination {
+struct CurrencyMention {
     currency: String,
     /// Where the file names the currency, for messages.
     place: String,
@@ -130,7 +130,7 @@ struct Denomination {
 
 /// Columns that a file does not have.
 #[derive(Clone, Copy, Debug, Default)]
-struct Silent {
+struct MissingColumns {
     connect_fee: bool,
     steps: bool,
     grace: bool,
@@ -156,7 +156,7 @@ impl RateList {
             report: Report::default(),
             listed: None,
             is_flat: false,
-            silent: Silent::default(),
+            silent: MissingColumns::default(),
             given_increments: Vec::new(),
             currency: None,
         }
@@ -238,13 +238,13 @@ impl RateList {
     ///
     /// # Errors
     /// Returns an error if `bytes` is not a rate block.
-    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BadBlock> {
+    pub fn add_block(&mut self, bytes: &[u8]) -> Result<(), BlockError> {
         block::decode_rates(bytes)?.iter().for_each(|price| self.rates.put(price));
         Ok(())
     }
 }
 
-impl List for RateList {
+impl ImportList for RateList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         let zones = self.zones.values().cloned().map(Row::Zone);
         zones.chain(self.prices().map(|price| Row::Rate(price.of_deck(&self.deck).into())))
@@ -311,7 +311,7 @@ impl List for RateList {
             return wrong("the deck does not exist".into(), hint.into());
         };
         let own = deck.head.currency.to_string();
-        if let Some(Denomination { currency, place, ignore }) = &self.currency
+        if let Some(CurrencyMention { currency, place, ignore }) = &self.currency
             && !currency::fits(currency, &own)
         {
             let what = format!("the deck is in {own}, but the file is in {currency} according to {place}");

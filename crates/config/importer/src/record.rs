@@ -4,7 +4,7 @@
 //! quote.
 
 /// Maximum record size in bytes. A longer record indicates an unclosed quote.
-pub(super) const MAX_BYTES: usize = 64 * 1024;
+pub(super) const MAX_RECORD_BYTES: usize = 64 * 1024;
 
 /// One CSV record, with its fields unquoted.
 #[derive(Clone, Default, Debug)]
@@ -73,18 +73,18 @@ impl Record {
 
 /// A syntax error after which record boundaries cannot be found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Broken {
+pub(super) enum CsvSyntaxError {
     /// Text between a closing quote and the separator.
     AfterQuote,
     /// A quote that is open at the end of the file.
     OpenQuote,
-    /// Longer than [`MAX_BYTES`].
+    /// Longer than [`MAX_RECORD_BYTES`].
     Long,
 }
 
 /// The parser's position within a record.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum At {
+enum ParserState {
     /// Before the first byte of a record.
     Start,
     /// At the start of a field.
@@ -97,36 +97,36 @@ enum At {
 
 /// Assembles records from chunks of bytes.
 #[derive(Debug)]
-pub(super) struct Records {
+pub(super) struct CsvParser {
     separator: u8,
-    at: At,
+    at: ParserState,
     line: u32,
     record: Record,
 }
 
-impl Records {
+impl CsvParser {
     /// `line` is the line number of the first input byte.
     pub(super) fn new(separator: u8, line: u32) -> Self {
-        Self { separator, at: At::Start, line, record: Record { line, ..Record::default() } }
+        Self { separator, at: ParserState::Start, line, record: Record { line, ..Record::default() } }
     }
 
     /// Consumes `bytes` up to the end of the next record. Returns `None` if the input ends first.
-    pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<&Record>, Broken> {
-        if self.at == At::Start {
+    pub(super) fn next(&mut self, bytes: &mut &[u8]) -> Result<Option<&Record>, CsvSyntaxError> {
+        if self.at == ParserState::Start {
             self.record.clear(self.line);
         }
         while let Some((&byte, rest)) = bytes.split_first() {
-            if self.record.bytes.len() + self.record.ends.len() > MAX_BYTES {
-                return Err(Broken::Long);
+            if self.record.bytes.len() + self.record.ends.len() > MAX_RECORD_BYTES {
+                return Err(CsvSyntaxError::Long);
             }
-            if self.at == At::Plain && byte != self.separator && byte != b'\n' {
+            if self.at == ParserState::Plain && byte != self.separator && byte != b'\n' {
                 self.run(bytes);
                 continue;
             }
             *bytes = rest;
             if byte == b'\n' {
                 self.line += 1;
-                if self.at != At::Quoted {
+                if self.at != ParserState::Quoted {
                     return Ok(Some(self.close()));
                 }
             }
@@ -136,11 +136,11 @@ impl Records {
     }
 
     /// Returns the record after the last line break, if any.
-    pub(super) fn last(&mut self) -> Result<Option<&Record>, Broken> {
-        if self.at == At::Quoted {
-            return Err(Broken::OpenQuote);
+    pub(super) fn last(&mut self) -> Result<Option<&Record>, CsvSyntaxError> {
+        if self.at == ParserState::Quoted {
+            return Err(CsvSyntaxError::OpenQuote);
         }
-        Ok(if self.at == At::Start { None } else { Some(self.close()) })
+        Ok(if self.at == ParserState::Start { None } else { Some(self.close()) })
     }
 
     /// Consumes the available part of an unquoted field.
@@ -152,32 +152,34 @@ impl Records {
         *bytes = rest;
     }
 
-    fn take(&mut self, byte: u8) -> Result<(), Broken> {
+    fn take(&mut self, byte: u8) -> Result<(), CsvSyntaxError> {
         match (self.at, byte) {
-            (At::Start | At::Begin | At::Plain | At::Quote, byte) if byte == self.separator => {
+            (ParserState::Start | ParserState::Begin | ParserState::Plain | ParserState::Quote, byte)
+                if byte == self.separator =>
+            {
                 self.record.ends.push(self.record.bytes.len());
-                self.at = At::Begin;
+                self.at = ParserState::Begin;
             }
-            (At::Start | At::Begin, b'"') => self.at = At::Quoted,
-            (At::Quoted, b'"') => self.at = At::Quote,
-            (At::Quote, b'"') => {
+            (ParserState::Start | ParserState::Begin, b'"') => self.at = ParserState::Quoted,
+            (ParserState::Quoted, b'"') => self.at = ParserState::Quote,
+            (ParserState::Quote, b'"') => {
                 self.record.bytes.push(byte);
-                self.at = At::Quoted;
+                self.at = ParserState::Quoted;
             }
-            (At::Quote, b' ' | b'\t' | b'\r') => {}
-            (At::Quote, _) => return Err(Broken::AfterQuote),
-            (At::Start | At::Begin | At::Plain, _) => {
+            (ParserState::Quote, b' ' | b'\t' | b'\r') => {}
+            (ParserState::Quote, _) => return Err(CsvSyntaxError::AfterQuote),
+            (ParserState::Start | ParserState::Begin | ParserState::Plain, _) => {
                 self.record.bytes.push(byte);
-                self.at = At::Plain;
+                self.at = ParserState::Plain;
             }
-            (At::Quoted, _) => self.record.bytes.push(byte),
+            (ParserState::Quoted, _) => self.record.bytes.push(byte),
         }
         Ok(())
     }
 
     fn close(&mut self) -> &Record {
         self.record.ends.push(self.record.bytes.len());
-        self.at = At::Start;
+        self.at = ParserState::Start;
         &self.record
     }
 
@@ -193,8 +195,8 @@ mod tests {
     use proptest::prelude::*;
 
     /// Parses text in chunks of `size` bytes, and returns each record with its line.
-    fn read(text: &[u8], size: usize) -> Result<Vec<(u32, Vec<String>)>, Broken> {
-        let mut records = Records::new(b',', 1);
+    fn read(text: &[u8], size: usize) -> Result<Vec<(u32, Vec<String>)>, CsvSyntaxError> {
+        let mut records = CsvParser::new(b',', 1);
         let mut found = Vec::new();
         let own = |record: &Record| {
             let fields = (0..record.len()).map(|at| record.field(at).expect("within").to_owned()).collect();
@@ -226,11 +228,15 @@ mod tests {
 
     #[test]
     fn ambiguous_input_is_refused() {
-        assert_eq!(read(b"\"a\"b,c\n", 4), Err(Broken::AfterQuote));
-        assert_eq!(read(b"a,\"b\n", 4), Err(Broken::OpenQuote));
-        let long = [b"\"".to_vec(), vec![b'\n'; MAX_BYTES + 10]].concat();
-        assert_eq!(read(&long, 1000), Err(Broken::Long));
-        assert_eq!(read(&[b','; MAX_BYTES + 10], 1000), Err(Broken::Long), "empty fields take memory too");
+        assert_eq!(read(b"\"a\"b,c\n", 4), Err(CsvSyntaxError::AfterQuote));
+        assert_eq!(read(b"a,\"b\n", 4), Err(CsvSyntaxError::OpenQuote));
+        let long = [b"\"".to_vec(), vec![b'\n'; MAX_RECORD_BYTES + 10]].concat();
+        assert_eq!(read(&long, 1000), Err(CsvSyntaxError::Long));
+        assert_eq!(
+            read(&[b','; MAX_RECORD_BYTES + 10], 1000),
+            Err(CsvSyntaxError::Long),
+            "empty fields take memory too"
+        );
         assert!(read(b"", 1).unwrap().is_empty());
     }
 
@@ -247,7 +253,7 @@ mod tests {
         }
 
         #[test]
-        fn pieces_make_no_difference(text in prop::collection::vec(prop::sample::select(b"ab,\"\n\r \xff".to_vec()), 0..60), size in 1..9usize) {
+        fn chunk_boundaries_do_not_affect_parsing(text in prop::collection::vec(prop::sample::select(b"ab,\"\n\r \xff".to_vec()), 0..60), size in 1..9usize) {
             prop_assert_eq!(read(&text, size), read(&text, 1000));
         }
     }

@@ -1,52 +1,52 @@
-//! Reads a file: finds its header, then passes each record to a [`Form`].
+//! Reads a file: finds its header, then passes each record to a [`ImportFormat`].
 
-mod form;
+mod format;
 mod lines;
 mod unreadable;
 
-pub(super) use form::{Form, Note};
+pub(super) use format::{ImportFormat, Note};
 pub(super) use lines::is_total_label;
 
 use super::columns::{Layout, MAX_COLUMNS, Schema};
 use super::file_errors::{FileErrors, begin, excerpt};
+use super::header_search::{DetectedHeader, HeaderError, first_records, open};
 use super::list::Report;
-use super::opening::{Closed, Opening, first_records, open};
 use super::preview::{Answer, Preview};
-use super::record::{MAX_BYTES, Record, Records};
+use super::record::{CsvParser, MAX_RECORD_BYTES, Record};
 use super::spelling::words;
 use super::stored::{self, LayoutChange};
-use super::survey::Survey;
-use super::workbook::{self, Chosen};
+use super::survey::ColumnSurvey;
+use super::workbook::{self, SelectedSheet};
 use schema::ImportProfile;
 use schema::error::{Error, SourceLine};
-use schema::import_options::Profile;
-use sheets::{Book, End, File, Unreadable};
+use schema::import_options::ImportOptions;
+use sheets::{DetectedFile, FileDecoder, ReadError, Workbook};
 use std::borrow::Cow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use unreadable::{report_broken, report_closed};
 
-/// Converts the bytes of a workbook, as [`Book::read`] does.
-pub type ReadWorkbook = Box<dyn FnOnce(Vec<u8>) -> Result<Book, Unreadable> + Send>;
+/// Converts the bytes of a workbook, as [`Workbook::read`] does.
+pub type WorkbookReader = Box<dyn FnOnce(Vec<u8>) -> Result<Workbook, ReadError> + Send>;
 
 /// Options for reading a file that apply to every import format.
 #[derive(Default)]
-pub struct Reading {
+pub struct ReadOptions {
     /// The workbook sheet to import, unless the profile names one. Without either, exactly one sheet must have all
     /// required columns.
     pub sheet: Option<String>,
     /// The profiles of earlier imports. The one that fits the file supplies the options that `profile` lacks.
     pub stored: Vec<ImportProfile>,
     /// The operator's import profile.
-    pub profile: Profile,
+    pub profile: ImportOptions,
     /// Memory that the import may use, in bytes. A file with more rows than fit is rejected.
     pub memory: Option<u64>,
     /// The workbook converter. Without one, workbooks are parsed in this process, which is safe only for trusted files.
-    pub workbook: Option<ReadWorkbook>,
+    pub workbook: Option<WorkbookReader>,
 }
 
 /// Bytes collected before the header is looked for.
-const HEAD: usize = MAX_BYTES + 4096;
+const HEADER_SEARCH_BYTES: usize = MAX_RECORD_BYTES + 4096;
 
 /// The number of rows in a [`Preview`].
 const PREVIEW_ROWS: usize = 5;
@@ -55,58 +55,59 @@ const PREVIEW_ROWS: usize = 5;
 const SURVEYED_ROWS: usize = 200;
 
 /// The size limit of a file after decompression, in bytes.
-const MAX_FILE: u64 = 8 << 30;
+const MAX_FILE_BYTES: u64 = 8 << 30;
 
-pub(super) struct Sheet<F> {
+pub(super) struct SheetReader<F> {
     form: F,
     errors: FileErrors,
     schema: Schema,
-    reading: Reading,
+    reading: ReadOptions,
     /// The decoder of the uploaded file; `None` after an error.
-    file: Option<File>,
+    file: Option<FileDecoder>,
     /// The start of the text, until the header is found.
     head: Vec<u8>,
-    body: Option<Body>,
-    skipped: Skipped,
+    body: Option<SheetBody>,
+    skipped: SkippedLines,
     /// The lines that `skip_line` names.
-    left_out: Skipped,
+    left_out: SkippedLines,
     /// How the file's headers differ from the stored ones.
     change: Option<LayoutChange>,
     preview: Preview,
-    survey: Survey,
+    survey: ColumnSurvey,
 }
 
-struct Body {
-    records: Records,
+struct SheetBody {
+    records: CsvParser,
     layout: Layout,
     count: usize,
 }
 
 /// Lines that are not rows.
 #[derive(Default)]
-struct Skipped {
+struct SkippedLines {
     count: usize,
     /// The numbers of the first few skipped lines.
     lines: Vec<u32>,
 }
 
 /// Why decoding stopped.
-enum Stop {
-    Unreadable(Unreadable),
+enum DecodeError {
+    Unreadable(ReadError),
     /// The import has failed, and its errors are already recorded.
     Failed,
 }
 
-impl From<Unreadable> for Stop {
-    fn from(error: Unreadable) -> Self {
+impl From<ReadError> for DecodeError {
+    fn from(error: ReadError) -> Self {
         Self::Unreadable(error)
     }
 }
 
-impl<F: Form> Sheet<F> {
+impl<F: ImportFormat> SheetReader<F> {
     pub(super) fn new(file: &Path, form: F) -> Self {
-        let (errors, schema, reading) = (FileErrors::of(file), Schema::unmapped(form.columns()), Reading::default());
-        let (file, skipped) = (Some(File::new(MAX_FILE)), Skipped::default());
+        let (errors, schema, reading) =
+            (FileErrors::of(file), Schema::unmapped(form.columns()), ReadOptions::default());
+        let (file, skipped) = (Some(FileDecoder::new(MAX_FILE_BYTES)), SkippedLines::default());
         let preview =
             Preview { fields: form.columns().iter().map(|column| column.name).collect(), ..Preview::default() };
         Self {
@@ -118,14 +119,14 @@ impl<F: Form> Sheet<F> {
             head: Vec::new(),
             body: None,
             skipped,
-            left_out: Skipped::default(),
+            left_out: SkippedLines::default(),
             change: None,
             preview,
-            survey: Survey::default(),
+            survey: ColumnSurvey::default(),
         }
     }
 
-    pub(super) fn configure(&mut self, mut reading: Reading) {
+    pub(super) fn configure(&mut self, mut reading: ReadOptions) {
         reading.sheet = reading.profile.sheet.clone().or(reading.sheet);
         match Schema::new(self.schema.columns, &reading.profile) {
             Ok(schema) => self.schema = schema,
@@ -146,12 +147,12 @@ impl<F: Form> Sheet<F> {
         if known.is_empty() {
             return;
         }
-        let headers = |profile: &Profile| {
+        let headers = |profile: &ImportOptions| {
             let schema = Schema::new(self.schema.columns, profile).ok()?;
             match open(&schema, &text(&schema, profile.sheet.as_deref())?) {
                 Ok(opening) => Some(stored::headers(&opening.header)),
-                Err(Closed::Nameless(table)) => table.first().map(stored::headers),
-                Err(Closed::Empty | Closed::Unclear(_) | Closed::Broken(..)) => None,
+                Err(HeaderError::Nameless(table)) => table.first().map(stored::headers),
+                Err(HeaderError::Empty | HeaderError::Unclear(_) | HeaderError::Broken(..)) => None,
             }
         };
         let (profile, change) = stored::recall(&known, &self.reading.profile, |one| headers(one).unwrap_or_default());
@@ -189,23 +190,23 @@ impl<F: Form> Sheet<F> {
         }
     }
 
-    fn stop(&mut self, stop: &Stop) {
-        if let Stop::Unreadable(error) = stop {
+    fn stop(&mut self, stop: &DecodeError) {
+        if let DecodeError::Unreadable(error) = stop {
             self.errors.fatal(1, &error.what, &error.hint);
         }
     }
 
-    fn take_text(&mut self, mut bytes: &[u8]) -> Result<(), Stop> {
+    fn take_text(&mut self, mut bytes: &[u8]) -> Result<(), DecodeError> {
         if self.body.is_none() && !self.has_failed() {
-            let (head, rest) = bytes.split_at(bytes.len().min(HEAD - self.head.len()));
+            let (head, rest) = bytes.split_at(bytes.len().min(HEADER_SEARCH_BYTES - self.head.len()));
             self.head.extend_from_slice(head);
             bytes = rest;
-            if self.head.len() == HEAD {
+            if self.head.len() == HEADER_SEARCH_BYTES {
                 self.open();
             }
         }
         self.take_rows(bytes);
-        if self.has_failed() { Err(Stop::Failed) } else { Ok(()) }
+        if self.has_failed() { Err(DecodeError::Failed) } else { Ok(()) }
     }
 
     fn take_rows(&mut self, mut bytes: &[u8]) {
@@ -216,7 +217,7 @@ impl<F: Form> Sheet<F> {
 
     /// Reads up to one record from `bytes`, or without them the unterminated last one.
     fn take_record(&mut self, bytes: Option<&mut &[u8]>) {
-        let Some(Body { records, layout, count }) = &mut self.body else { return };
+        let Some(SheetBody { records, layout, count }) = &mut self.body else { return };
         let next = match bytes {
             Some(bytes) => records.next(bytes),
             None => records.last(),
@@ -274,17 +275,17 @@ impl<F: Form> Sheet<F> {
         (if errors.is_empty() { Ok(form) } else { Err(errors) }, preview)
     }
 
-    fn end_file(&mut self, file: File) -> Result<(), Stop> {
+    fn end_file(&mut self, file: FileDecoder) -> Result<(), DecodeError> {
         let bytes = match file.finish(&mut |text| self.take_text(text.as_bytes()))? {
-            End::Text if self.reading.sheet.is_some() => {
-                return Err(Unreadable::new("the file is not a workbook, so it has no sheets", "remove --sheet").into());
+            DetectedFile::Text if self.reading.sheet.is_some() => {
+                return Err(ReadError::new("the file is not a workbook, so it has no sheets", "remove --sheet").into());
             }
-            End::Text => return Ok(()),
-            End::Workbook(bytes) => bytes,
+            DetectedFile::Text => return Ok(()),
+            DetectedFile::Workbook(bytes) => bytes,
         };
         let book = match self.reading.workbook.take() {
             Some(read) => read(bytes)?,
-            None => Book::read(&bytes)?,
+            None => Workbook::read(&bytes)?,
         };
         let (given, named) = (self.form.given(), self.reading.sheet.clone());
         let choose = |schema: &Schema, stored: Option<&str>| {
@@ -305,7 +306,7 @@ impl<F: Form> Sheet<F> {
                 self.errors.fatal(1, &error.what, &error.hint);
                 let sheets = book.sheets.iter().filter(|_| named.is_none()).take(30);
                 self.errors.offer(sheets.map(|sheet| Answer::new("sheet", sheet.name.clone())));
-                return Err(Stop::Failed);
+                return Err(DecodeError::Failed);
             }
         };
         let workbook = self.errors.place(1).file;
@@ -321,7 +322,7 @@ impl<F: Form> Sheet<F> {
     }
 
     /// Passes the workbook's other sheets and comments to the import format for review.
-    fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Book, chosen: &Chosen<'_>) {
+    fn take_rest_of_book(&mut self, workbook: &Arc<Path>, book: &Workbook, chosen: &SelectedSheet<'_>) {
         let mut show = |file: &Arc<Path>, line: u32, text: &str, sheet: Option<&str>, is_pair: bool| {
             if !self.errors.has_failed() && !lines::is_left_out(&self.reading.profile, || text.to_owned()) {
                 let place = SourceLine { file: file.clone(), line };
@@ -330,12 +331,12 @@ impl<F: Form> Sheet<F> {
             !self.errors.has_failed()
         };
         show(workbook, 1, chosen.name, None, false);
-        let comments = sheet_path(workbook, COMMENTS);
+        let comments = sheet_path(workbook, COMMENTS_LABEL);
         for (line, comment) in (1..).zip(&book.comments) {
             // Excel starts a comment with its author's name.
             let text =
                 comment.split_once(":\n").filter(|(name, _)| !name.contains('\n')).map_or(&**comment, |(_, text)| text);
-            show(&comments, line, text, Some(COMMENTS), false);
+            show(&comments, line, text, Some(COMMENTS_LABEL), false);
         }
         for other in &chosen.others {
             let (file, name) = (sheet_path(workbook, &other.sheet.name), Some(&*other.sheet.name));
@@ -358,8 +359,8 @@ impl<F: Form> Sheet<F> {
             Err(closed) => {
                 self.report_change(1);
                 report_closed(&closed, &self.schema, &mut self.preview, &mut self.errors);
-                if let Closed::Nameless(table) = &closed {
-                    self.survey = Survey::of(self.preview.columns.len(), table);
+                if let HeaderError::Nameless(table) = &closed {
+                    self.survey = ColumnSurvey::of(self.preview.columns.len(), table);
                 }
                 return;
             }
@@ -382,7 +383,7 @@ impl<F: Form> Sheet<F> {
             self.form.note(&note, &mut self.errors);
             self.skipped.add(title.line);
         }
-        self.body = Some(Body { records: Records::new(opening.separator, opening.next_line), layout, count: 0 });
+        self.body = Some(SheetBody { records: CsvParser::new(opening.separator, opening.next_line), layout, count: 0 });
         self.take_rows(&head[opening.end..]);
     }
 
@@ -397,24 +398,24 @@ impl<F: Form> Sheet<F> {
     }
 
     /// Records the header and the first rows for the preview.
-    fn show(&mut self, opening: &Opening, layout: &Layout, head: &[u8]) {
+    fn show(&mut self, opening: &DetectedHeader, layout: &Layout, head: &[u8]) {
         let headers = stored::headers(&opening.header);
         let column = |(place, header): (usize, &String)| (header.clone(), layout.field(&self.schema, place));
         self.preview.columns = headers.iter().enumerate().map(column).collect();
         let records = first_records(&head[opening.end..], opening.separator, SURVEYED_ROWS);
-        (self.preview.rows, self.survey) = (shown(&records), Survey::of(headers.len(), &records));
+        (self.preview.rows, self.survey) = (shown(&records), ColumnSurvey::of(headers.len(), &records));
         self.preview.profile.headers = headers;
     }
 }
 
 /// What messages and `--ignore-note` call the cell comments, text boxes, page headers and footers of a workbook.
-const COMMENTS: &str = "cell comments";
+const COMMENTS_LABEL: &str = "cell comments";
 
 fn sheet_path(workbook: &Path, sheet: &str) -> Arc<Path> {
     PathBuf::from(format!("{} ({})", workbook.display(), begin(sheet))).into()
 }
 
-impl Skipped {
+impl SkippedLines {
     fn add(&mut self, line: u32) {
         self.count += 1;
         if self.lines.len() < 5 {
@@ -439,13 +440,14 @@ fn shown(records: &[Record]) -> Vec<Vec<String>> {
 }
 
 /// Words in a header that switch a row on or off.
-const SWITCHES: [&str; 8] = ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
+const TOGGLE_HEADERS: [&str; 8] =
+    ["active", "inactive", "enabled", "disabled", "blocked", "barred", "suspended", "deleted"];
 
 /// Rejects unmapped columns that enable or disable rows. Used by import formats that otherwise ignore unmapped columns.
 pub(super) fn reject_switches(layout: &Layout, errors: &mut FileErrors) {
     for &place in &layout.unmapped {
         let header = &layout.headers[place];
-        if words(header).any(|word| SWITCHES.contains(&&*word)) {
+        if words(header).any(|word| TOGGLE_HEADERS.contains(&&*word)) {
             let what = "the column may mark rows as out of service, but every row would be imported as active";
             let hint = format!("remove such rows, then skip the column with {}", layout.ignore_option(place));
             errors.cell(layout.line, place, header, what.into(), hint);
@@ -458,13 +460,13 @@ macro_rules! reader {
     ($(#[$meta:meta])* $name:ident of $form:ty => $list:ty) => {
         $(#[$meta])*
         pub struct $name {
-            sheet: crate::sheet::Sheet<$form>,
+            sheet: crate::sheet::SheetReader<$form>,
         }
 
         impl $name {
             /// Sets how the file is read. Call it before the first [`feed`](Self::feed).
             #[must_use]
-            pub fn with(mut self, reading: crate::sheet::Reading) -> Self {
+            pub fn with(mut self, reading: crate::sheet::ReadOptions) -> Self {
                 self.sheet.configure(reading);
                 self
             }
@@ -504,9 +506,9 @@ mod tests {
     use crate::cells::Cells;
     use crate::columns::Column;
 
-    struct Short(usize);
+    struct LimitedFormat(usize);
 
-    impl Form for Short {
+    impl ImportFormat for LimitedFormat {
         const COLUMNS: &'static [Column] = &[Column::needed("a", &[])];
         const MAX_ROWS: usize = 3;
         const ROW_BYTES: usize = 100;
@@ -527,8 +529,8 @@ mod tests {
     #[test]
     fn rows_are_limited_by_count_and_by_memory() {
         let read = |text: &str, memory| {
-            let mut sheet = Sheet::new(Path::new("s.csv"), Short(0));
-            sheet.configure(Reading { memory, ..Reading::default() });
+            let mut sheet = SheetReader::new(Path::new("s.csv"), LimitedFormat(0));
+            sheet.configure(ReadOptions { memory, ..ReadOptions::default() });
             sheet.feed(text.as_bytes());
             sheet.finish().0.map(|form| form.0).map_err(|errors| errors[0].to_string())
         };

@@ -5,7 +5,7 @@
 use super::file_errors::{begin, excerpt};
 use super::record::Record;
 use schema::ImportProfile;
-use schema::import_options::{LayoutAnswer, Profile, normalized};
+use schema::import_options::{ImportOptions, LayoutAnswer, normalized};
 
 /// How the headers of a file differ from those of the most similar stored profile.
 #[derive(Debug)]
@@ -35,9 +35,9 @@ fn has(headers: &[String], header: &str) -> bool {
 /// that the file has under a set of options.
 pub(super) fn recall(
     stored: &[ImportProfile],
-    given: &Profile,
-    read: impl Fn(&Profile) -> Vec<String>,
-) -> (Profile, Option<LayoutChange>) {
+    given: &ImportOptions,
+    read: impl Fn(&ImportOptions) -> Vec<String>,
+) -> (ImportOptions, Option<LayoutChange>) {
     let candidates = stored.iter().filter(|_| given.layout != Some(LayoutAnswer::New));
     let candidates = candidates.map(|known| (known, read(&given.over(known, |_| true))));
     // Of equally good profiles `max_by_key` returns the last, and the newest is stored first.
@@ -53,7 +53,7 @@ pub(super) fn recall(
         Ok(number) => number.checked_sub(1).is_some_and(|place| known.headers.get(place) == found.get(place)),
         Err(_) => has(&found, column),
     };
-    let before = Profile::default().over(known, |_| true);
+    let before = ImportOptions::default().over(known, |_| true);
     let is_remapped = |field: &String| given.columns.iter().any(|(_, new)| new.as_ref() == Some(field));
     let is_lost = |(column, field): &(String, Option<String>)| {
         // A column number says nothing once columns have been added or removed.

@@ -6,12 +6,12 @@ use crate::record::Record;
 const MAX_VALUES: usize = 32;
 
 /// The most characters that are kept of a value.
-const MAX_LENGTH: usize = 80;
+const MAX_VALUE_CHARS: usize = 80;
 
 #[derive(Debug, Default)]
-pub(super) struct Survey(Vec<Vec<String>>);
+pub(super) struct ColumnSurvey(Vec<Vec<String>>);
 
-impl Survey {
+impl ColumnSurvey {
     /// Starts with the first lines below a header of `width` columns, leaving out headings and notes.
     pub(super) fn of(width: usize, records: &[Record]) -> Self {
         let mut survey = Self(vec![Vec::new(); width]);
@@ -27,7 +27,7 @@ impl Survey {
         for (place, values) in self.0.iter_mut().enumerate() {
             if values.len() < MAX_VALUES && is_wanted(place) {
                 let text = record.field(place).unwrap_or_default();
-                let text = text.char_indices().nth(MAX_LENGTH).map_or(text, |(end, _)| &text[..end]);
+                let text = text.char_indices().nth(MAX_VALUE_CHARS).map_or(text, |(end, _)| &text[..end]);
                 if !text.is_empty() && !values.iter().any(|known| known == text) {
                     values.push(text.to_owned());
                 }

@@ -6,18 +6,18 @@ mod keys;
 mod list;
 mod value;
 
-pub use list::{RowList, WrittenRows};
+pub use list::{ParsedRows, RowList};
 
 use crate::cells::Cells;
-use crate::codes::codes;
 use crate::columns::{Column, Layout};
 use crate::file_errors::FileErrors;
 use crate::list::Report;
-use crate::sheet::{Form, Sheet, reader};
-use crate::values::Read;
-use keys::{Key, TableKeys};
-use list::WrittenRow;
-use schema::import_options::Profile;
+use crate::prefix_cell::codes;
+use crate::sheet::{ImportFormat, SheetReader, reader};
+use crate::values::CellResult;
+use keys::{ColumnKey, TableKeys};
+use list::ParsedRow;
+use schema::import_options::ImportOptions;
 use schema::{Kind, RowKey};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
@@ -28,31 +28,31 @@ use value::CellReader;
 
 reader! {
     /// Reads a file with rows of one table.
-    TableRows of TableForm => WrittenRows
+    TableRows of TableFormat => ParsedRows
 }
 
 impl TableRows {
     /// The tables that can be imported, each before those that refer to it.
-    pub const KINDS: [Kind; 5] = keys::KINDS;
-    /// The options of a [`Profile`] that apply.
+    pub const KINDS: [Kind; 5] = keys::IMPORTABLE_KINDS;
+    /// The options of a [`ImportOptions`] that apply.
     pub const OPTIONS: &[&str] = &["column", "ignore_column", "dates", "decimal"];
 
     /// Creates a reader; `None` unless `kind` is one of [`Self::KINDS`]. `file` is the path shown in error messages.
     #[must_use]
     pub fn new(file: &Path, kind: Kind) -> Option<Self> {
-        let written = WrittenRows { kind, file: file.into(), rows: BTreeMap::new(), report: Report::default() };
-        let form = TableForm { keys: TableKeys::of(kind)?, reader: CellReader::default(), written };
-        Some(Self { sheet: Sheet::new(file, form) })
+        let written = ParsedRows { kind, file: file.into(), rows: BTreeMap::new(), report: Report::default() };
+        let form = TableFormat { keys: TableKeys::of(kind)?, reader: CellReader::default(), written };
+        Some(Self { sheet: SheetReader::new(file, form) })
     }
 }
 
-struct TableForm {
+struct TableFormat {
     keys: &'static TableKeys,
     reader: CellReader,
-    written: WrittenRows,
+    written: ParsedRows,
 }
 
-impl Form for TableForm {
+impl ImportFormat for TableFormat {
     const COLUMNS: &'static [Column] = &[];
 
     const MAX_ROWS: usize = 100_000;
@@ -65,7 +65,7 @@ impl Form for TableForm {
         &self.keys.columns
     }
 
-    fn configure(&mut self, profile: &Profile) {
+    fn configure(&mut self, profile: &ImportOptions) {
         self.reader = CellReader::new(profile);
     }
 
@@ -99,7 +99,7 @@ impl Form for TableForm {
         if errors.count() > known_errors {
             return;
         }
-        let mut row = WrittenRow { line: cells.line(), fields, currencies };
+        let mut row = ParsedRow { line: cells.line(), fields, currencies };
         if self.written.kind != Kind::Route {
             let key = row.fields["name"].as_str().and_then(|name| RowKey::of_id(self.written.kind, None, name));
             return self.add(key, row, errors);
@@ -126,12 +126,12 @@ impl Form for TableForm {
     }
 }
 
-impl TableForm {
-    fn into_list(self) -> WrittenRows {
+impl TableFormat {
+    fn into_list(self) -> ParsedRows {
         self.written
     }
 
-    fn add(&mut self, key: Option<RowKey>, row: WrittenRow, errors: &mut FileErrors) {
+    fn add(&mut self, key: Option<RowKey>, row: ParsedRow, errors: &mut FileErrors) {
         let Some(key) = key else { return errors.line(row.line, "the row has no name".into(), "fill it in".into()) };
         match self.written.rows.entry(key) {
             Entry::Vacant(place) => drop(place.insert(row)),
@@ -149,7 +149,7 @@ impl TableForm {
 /// The most entries that several lines may add to one list.
 const MAX_MERGED_ENTRIES: usize = 1_000;
 
-fn route_prefixes(text: &str) -> Read<Vec<schema::Prefix>> {
+fn route_prefixes(text: &str) -> CellResult<Vec<schema::Prefix>> {
     if text == "*" || text.eq_ignore_ascii_case("default") {
         return Ok(vec![schema::Prefix::EMPTY]);
     }
@@ -157,7 +157,7 @@ fn route_prefixes(text: &str) -> Read<Vec<schema::Prefix>> {
 }
 
 /// Sets a key. One such as `trunks.priority` applies to each item that the line has in that list.
-fn set(fields: &mut Value, key: &Key, value: Value) {
+fn set(fields: &mut Value, key: &ColumnKey, value: Value) {
     let mut path: Vec<&str> = key.path.split('.').collect();
     let Some(last) = path.pop() else { return };
     let above = path.into_iter().fold(fields, |table, name| &mut table[name]);

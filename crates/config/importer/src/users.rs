@@ -1,15 +1,15 @@
 //! Import of SIP users: one per row, with the keys of `[[user]]` as columns.
 
-use super::cells::{AlreadyReported, Cells};
+use super::cells::{Cells, ReportedError};
 use super::columns::{Column, Layout};
 use super::file_errors::FileErrors;
-use super::keyed::ByKey;
-use super::list::{List, Report, Sample, Summary, optional, spread};
-use super::phones::Phones;
-use super::sheet::{Form, Sheet, reader, reject_switches};
-use super::values::{Read, name, problem, whole};
+use super::keyed::RowsByKey;
+use super::list::{ImportList, Report, Sample, Summary, optional, spread};
+use super::phones::PhoneParser;
+use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
+use super::values::{CellResult, name, problem, whole};
 use primitives::secret::{Algorithm, Ha1};
-use schema::REALM;
+use schema::DEFAULT_REALM;
 use schema::change::Change;
 use schema::country::Country;
 use schema::error::{Error, SourceLine};
@@ -22,7 +22,7 @@ use std::sync::Arc;
 
 reader! {
     /// Reads a file of SIP users.
-    Users of UserForm => UserList
+    Users of UserFormat => UserList
 }
 
 /// Options for a SIP user import.
@@ -41,15 +41,16 @@ impl Users {
     #[must_use]
     pub fn new(file: &Path, options: UserOptions) -> Self {
         let UserOptions { replace, account, country } = options;
-        let (users, written, silent, report) = (ByKey::new(replace), BTreeMap::new(), Vec::new(), Report::default());
+        let (users, written, silent, report) =
+            (RowsByKey::new(replace), BTreeMap::new(), Vec::new(), Report::default());
         let list = UserList { users, file: file.into(), written, silent, report };
-        Self { sheet: Sheet::new(file, UserForm { list, phones: Phones::of(country), account }) }
+        Self { sheet: SheetReader::new(file, UserFormat { list, phones: PhoneParser::of(country), account }) }
     }
 }
 
 /// How a user appears in the file.
 #[derive(Clone, Copy, Debug)]
-struct Written {
+struct UserSource {
     line: u32,
     /// Whether the row has a password. If not, the user keeps its existing password.
     has_secret: bool,
@@ -58,15 +59,15 @@ struct Written {
 /// Imported SIP users, unique by name.
 #[derive(Debug)]
 pub struct UserList {
-    users: ByKey<User>,
+    users: RowsByKey<User>,
     file: Arc<Path>,
-    written: BTreeMap<Name, Written>,
+    written: BTreeMap<Name, UserSource>,
     /// Columns that the file does not have.
     silent: Vec<usize>,
     report: Report,
 }
 
-impl List for UserList {
+impl ImportList for UserList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         self.users.rows()
     }
@@ -89,8 +90,9 @@ impl List for UserList {
 
     /// Checks that every new user has a password.
     fn check(&self, tables: &Tables) -> Result<(), Vec<Error>> {
-        let is_new = |(name, written): &(&Name, &Written)| !written.has_secret && !tables.users().contains_key(*name);
-        let describe = |(name, written): (&Name, &Written)| Error::Written {
+        let is_new =
+            |(name, written): &(&Name, &UserSource)| !written.has_secret && !tables.users().contains_key(*name);
+        let describe = |(name, written): (&Name, &UserSource)| Error::Written {
             place: SourceLine { file: self.file.clone(), line: written.line },
             what: format!("{name} is new and has no password"),
             hint: "add one in a `password` column".into(),
@@ -155,9 +157,9 @@ impl List for UserList {
 }
 
 #[derive(Debug)]
-struct UserForm {
+struct UserFormat {
     list: UserList,
-    phones: Phones,
+    phones: PhoneParser,
     account: Option<Name>,
 }
 
@@ -170,9 +172,9 @@ const EXTENSION: usize = 5;
 const CHANNELS: usize = 6;
 
 /// Fields that keep their values if the file has no column for them.
-const KEPT: [usize; 5] = [ACCOUNT, CALLER, PLAN, EXTENSION, CHANNELS];
+const PRESERVED_FIELDS: [usize; 5] = [ACCOUNT, CALLER, PLAN, EXTENSION, CHANNELS];
 
-impl Form for UserForm {
+impl ImportFormat for UserFormat {
     const COLUMNS: &'static [Column] = &[
         Column::needed(
             "name",
@@ -200,7 +202,7 @@ impl Form for UserForm {
 
     fn check(&mut self, layout: &Layout, errors: &mut FileErrors) {
         reject_switches(layout, errors);
-        self.list.silent = layout.lacks(&KEPT);
+        self.list.silent = layout.lacks(&PRESERVED_FIELDS);
         self.list.silent.retain(|column| *column != ACCOUNT || self.account.is_none());
     }
 
@@ -213,7 +215,7 @@ impl Form for UserForm {
         if let Some(first) = self.list.written.get(&user.name) {
             return cells.twice(NAME, errors, &user.name, first.line);
         }
-        self.list.written.insert(user.name.clone(), Written { line: cells.line(), has_secret });
+        self.list.written.insert(user.name.clone(), UserSource { line: cells.line(), has_secret });
         self.list.users.rows.insert(user.name.clone(), user.into());
     }
 
@@ -227,13 +229,13 @@ impl Form for UserForm {
     }
 }
 
-impl UserForm {
+impl UserFormat {
     fn into_list(self) -> UserList {
         self.list
     }
 
     /// Returns the user and whether the row has a password.
-    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(User, bool), AlreadyReported> {
+    fn read(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(User, bool), ReportedError> {
         let user = cells.need(NAME, errors, |text| if is_domain_user(text) { Ok(text.into()) } else { name(text) });
         let password = cells.get(PASSWORD, errors, password);
         let account = cells.get(ACCOUNT, errors, name).map(|account| account.or_else(|| self.account.clone()));
@@ -243,7 +245,7 @@ impl UserForm {
         let channels = cells.get(CHANNELS, errors, channels);
         let (user, password) = (user?, password?);
         let (login, domain) = split_user(&user);
-        let ha1 = Ha1::of_password(login, domain.unwrap_or(REALM), password.as_deref().unwrap_or_default());
+        let ha1 = Ha1::of_password(login, domain.unwrap_or(DEFAULT_REALM), password.as_deref().unwrap_or_default());
         let user = User {
             voicemail: None,
             location: None,
@@ -256,7 +258,7 @@ impl UserForm {
             digest: Algorithm::default(),
             caller: caller?,
             plan: plan?,
-            channels: channels?.unwrap_or(User::CHANNELS),
+            channels: channels?.unwrap_or(User::DEFAULT_CHANNELS),
             srtp: Srtp::default(),
             extension: extension?,
             numbering: None,
@@ -271,7 +273,7 @@ impl UserForm {
 }
 
 /// Parses a password. Error messages never include it.
-fn password(text: &str) -> Read<String> {
+fn password(text: &str) -> CellResult<String> {
     match check_words(text) {
         // Some systems store `é` as two code points while phones send one, so authentication would always fail.
         Ok(()) if text.contains(|sign: char| matches!(sign, '\u{300}'..='\u{36f}')) => problem(
@@ -285,14 +287,14 @@ fn password(text: &str) -> Read<String> {
 }
 
 /// Parses an extension. A SIP user has a single one, never a range.
-fn extension(text: &str) -> Read<Extension> {
+fn extension(text: &str) -> CellResult<Extension> {
     match whole(text).parse::<Extension>() {
         Ok(extension) if !extension.as_str().contains('x') => Ok(extension),
         Ok(_) | Err(_) => problem(format!("{text:?} is not a valid extension"), "write 2 to 8 digits, for example 101"),
     }
 }
 
-fn channels(text: &str) -> Read<u32> {
+fn channels(text: &str) -> CellResult<u32> {
     whole(text).parse().or_else(|_| {
         problem(
             format!("{text:?} is not a valid number of channels"),

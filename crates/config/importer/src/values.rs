@@ -1,15 +1,15 @@
 //! Parses the text of one cell. An ambiguous value is an error.
 
 use super::preview::Answer;
-pub(super) use increment::{DAY, whole};
-use schema::import_options::{BadOption, increment};
+pub(super) use increment::{MAX_INCREMENT_SECONDS, whole};
+use schema::import_options::{ImportOptionError, increment};
 use schema::{Name, check_words, is_name};
 use std::borrow::Cow;
 use std::fmt::Display;
 
 /// An error in a cell, and its suggested fix.
 #[derive(Debug)]
-pub(super) struct Problem {
+pub(super) struct CellError {
     pub(super) what: String,
     pub(super) hint: String,
     /// The options that resolve the error.
@@ -17,36 +17,36 @@ pub(super) struct Problem {
 }
 
 /// The result of parsing a cell.
-pub(super) type Read<T> = Result<T, Problem>;
+pub(super) type CellResult<T> = Result<T, CellError>;
 
-/// Returns a [`Problem`] with this message and suggested fix.
-pub(super) fn problem<T>(what: impl Display, hint: impl Display) -> Read<T> {
+/// Returns a [`CellError`] with this message and suggested fix.
+pub(super) fn problem<T>(what: impl Display, hint: impl Display) -> CellResult<T> {
     question(what, hint, Vec::new())
 }
 
-/// Returns a [`Problem`] that an option resolves.
-pub(super) fn question<T>(what: impl Display, hint: impl Display, answers: Vec<Answer>) -> Read<T> {
-    Err(Problem { what: what.to_string(), hint: hint.to_string(), answers })
+/// Returns a [`CellError`] that an option resolves.
+pub(super) fn question<T>(what: impl Display, hint: impl Display, answers: Vec<Answer>) -> CellResult<T> {
+    Err(CellError { what: what.to_string(), hint: hint.to_string(), answers })
 }
 
-impl From<BadOption> for Problem {
-    fn from(BadOption { what, hint }: BadOption) -> Self {
+impl From<ImportOptionError> for CellError {
+    fn from(ImportOptionError { what, hint }: ImportOptionError) -> Self {
         Self { what, hint, answers: Vec::new() }
     }
 }
 
 /// Parses whole seconds from `least` to `most`.
-pub(super) fn seconds(text: &str, least: u32, most: u32) -> Read<u32> {
+pub(super) fn seconds(text: &str, least: u32, most: u32) -> CellResult<u32> {
     Ok(increment::seconds(text, least, most)?)
 }
 
 /// Parses the initial and subsequent billing increments, in seconds.
-pub(super) fn steps(text: &str) -> Read<(u32, u32)> {
+pub(super) fn steps(text: &str) -> CellResult<(u32, u32)> {
     Ok(increment::steps(&text.replace('_', " "))?)
 }
 
 /// Parses the name of a row.
-pub(super) fn name(text: &str) -> Read<Name> {
+pub(super) fn name(text: &str) -> CellResult<Name> {
     match is_name(text) {
         true => Ok(text.into()),
         false => problem(format!("{text:?} is not a valid name"), "use 1 to 64 letters, digits, `.`, `_`, `-` or `+`"),
@@ -63,7 +63,7 @@ pub(super) fn on_one_line(text: &str) -> Cow<'_, str> {
 }
 
 /// Parses a cell of free text.
-pub(super) fn words(text: &str) -> Read<String> {
+pub(super) fn words(text: &str) -> CellResult<String> {
     let text = &*on_one_line(text);
     match check_words(text) {
         Ok(()) if !text.contains('\u{fffd}') => Ok(text.into()),

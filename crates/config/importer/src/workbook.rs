@@ -3,33 +3,33 @@
 
 use super::columns::{Layout, Schema};
 use super::file_errors::{FileErrors, begin};
-use super::opening::{Opening, open};
-use super::record::{MAX_BYTES, Record, Records};
-use sheets::{Book, MAX_TEXT, Sheet, Unreadable};
+use super::header_search::{DetectedHeader, open};
+use super::record::{CsvParser, MAX_RECORD_BYTES, Record};
+use sheets::{MAX_TEXT_BYTES, ReadError, Sheet, Workbook};
 use std::borrow::Cow;
 use std::collections::HashMap;
 use std::path::Path;
 
 /// The most shared columns that a join compares.
-const MAX_KEYS: usize = 8;
+const MAX_JOIN_KEYS: usize = 8;
 
 /// The table to import.
-pub(super) struct Chosen<'b> {
+pub(super) struct SelectedSheet<'b> {
     pub(super) name: &'b str,
     pub(super) text: Cow<'b, str>,
     /// The other sheets, except complete tables that the operator did not choose. They may hold terms that apply to the
     /// rows.
-    pub(super) others: Vec<Other<'b>>,
+    pub(super) others: Vec<OtherSheet<'b>>,
 }
 
 /// A sheet whose text is not imported as rows.
-pub(super) struct Other<'b> {
+pub(super) struct OtherSheet<'b> {
     pub(super) sheet: &'b Sheet,
     /// The line of this sheet's header, if its table was joined to the imported sheet.
     joined_at: Option<u32>,
 }
 
-impl Other<'_> {
+impl OtherSheet<'_> {
     /// Visits the lines that are not part of a table, until `visit` returns false. Returns the number of a line that is
     /// too long.
     pub(super) fn each_note(&self, mut visit: impl FnMut(&Record) -> bool) -> Result<(), u32> {
@@ -41,9 +41,9 @@ impl Other<'_> {
 }
 
 /// A sheet whose header was found.
-struct Found<'b> {
+struct CandidateSheet<'b> {
     sheet: &'b Sheet,
-    opening: Opening,
+    opening: DetectedHeader,
     layout: Layout,
     /// The required fields for which the sheet has no column.
     lacks: Vec<usize>,
@@ -55,23 +55,24 @@ pub(super) fn choose<'b>(
     settle: fn(&mut Layout),
     given: &[usize],
     wanted: Option<&str>,
-    book: &'b Book,
-) -> Result<Chosen<'b>, Unreadable> {
+    book: &'b Workbook,
+) -> Result<SelectedSheet<'b>, ReadError> {
     let is_meant = |sheet: &Sheet| wanted.is_none_or(|wanted| wanted.to_lowercase() == sheet.name.to_lowercase());
     let Some(first) = book.sheets.iter().find(|sheet| is_meant(sheet)) else {
         let what = format!("the workbook has no sheet `{}`", wanted.unwrap_or_default());
-        return Err(Unreadable::new(what, format!("choose one of {}, or unhide it", names(book.sheets.iter()))));
+        return Err(ReadError::new(what, format!("choose one of {}, or unhide it", names(book.sheets.iter()))));
     };
-    let tables: Vec<Found<'b>> = book.sheets.iter().filter_map(|sheet| find(schema, settle, given, sheet)).collect();
-    let chosen = |sheet: &'b Sheet, text: Cow<'b, str>, joined: Option<&Found<'b>>| {
+    let tables: Vec<CandidateSheet<'b>> =
+        book.sheets.iter().filter_map(|sheet| find(schema, settle, given, sheet)).collect();
+    let chosen = |sheet: &'b Sheet, text: Cow<'b, str>, joined: Option<&CandidateSheet<'b>>| {
         let is_table =
             |other: &Sheet| tables.iter().any(|table| std::ptr::eq(table.sheet, other) && table.lacks.is_empty());
         let other = |sheet: &'b Sheet| {
             let joined = joined.filter(|joined| std::ptr::eq(joined.sheet, sheet));
-            Other { sheet, joined_at: joined.map(|joined| joined.opening.header.line) }
+            OtherSheet { sheet, joined_at: joined.map(|joined| joined.opening.header.line) }
         };
         let others = book.sheets.iter().filter(|other| !std::ptr::eq(*other, sheet) && !is_table(other));
-        Chosen { name: &sheet.name, text, others: others.map(other).collect() }
+        SelectedSheet { name: &sheet.name, text, others: others.map(other).collect() }
     };
     let meant = || tables.iter().filter(|table| is_meant(table.sheet));
     let complete: Vec<&'b Sheet> = meant().filter(|table| table.lacks.is_empty()).map(|table| table.sheet).collect();
@@ -80,11 +81,11 @@ pub(super) fn choose<'b>(
         [] => {}
         _ => {
             let what = format!("several sheets have a table to import: {}", names(complete.into_iter()));
-            return Err(Unreadable::new(what, "choose one with --sheet NAME"));
+            return Err(ReadError::new(what, "choose one with --sheet NAME"));
         }
     }
     for left in meant() {
-        if let Some(join) = tables.iter().find_map(|right| Join::of(left, right)) {
+        if let Some(join) = tables.iter().find_map(|right| SheetJoin::of(left, right)) {
             return Ok(chosen(left.sheet, Cow::Owned(join.text()?), Some(join.right)));
         }
     }
@@ -97,26 +98,26 @@ fn names<'s>(sheets: impl Iterator<Item = &'s Sheet>) -> String {
     sheets.map(|sheet| format!("`{}`", begin(&sheet.name))).collect::<Vec<_>>().join(", ")
 }
 
-fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'b Sheet) -> Option<Found<'b>> {
+fn find<'b>(schema: &Schema, settle: fn(&mut Layout), given: &[usize], sheet: &'b Sheet) -> Option<CandidateSheet<'b>> {
     let opening = open(schema, sheet.text.as_bytes()).ok()?;
     let layout = Layout::read(schema, &opening.header, settle, &[], &mut FileErrors::of(Path::new("")));
     let needed: Vec<usize> =
         (0..schema.columns.len()).filter(|at| schema.columns[*at].needed && !given.contains(at)).collect();
-    Some(Found { sheet, opening, lacks: layout.lacks(&needed), layout })
+    Some(CandidateSheet { sheet, opening, lacks: layout.lacks(&needed), layout })
 }
 
 /// A join of two sheets: the rows of `left`, extended by the other columns of the matching rows of `right`.
-struct Join<'j, 'b> {
-    left: &'j Found<'b>,
-    right: &'j Found<'b>,
+struct SheetJoin<'j, 'b> {
+    left: &'j CandidateSheet<'b>,
+    right: &'j CandidateSheet<'b>,
     /// The indices of the shared columns, left and right.
     keys: Vec<(usize, usize)>,
     /// The indices of the other columns of `right`.
     taken: Vec<usize>,
 }
 
-impl<'j, 'b> Join<'j, 'b> {
-    fn of(left: &'j Found<'b>, right: &'j Found<'b>) -> Option<Self> {
+impl<'j, 'b> SheetJoin<'j, 'b> {
+    fn of(left: &'j CandidateSheet<'b>, right: &'j CandidateSheet<'b>) -> Option<Self> {
         let [missing] = left.lacks[..] else { return None };
         right.layout.place(missing)?;
         let ours: Vec<String> = left.layout.headers.iter().map(|header| header.to_lowercase()).collect();
@@ -126,7 +127,7 @@ impl<'j, 'b> Join<'j, 'b> {
             if matches!(&*header, "" | "#" | "no" | "no." | "nr" | "nr.") {
                 continue;
             }
-            match ours.iter().position(|ours| *ours == header).filter(|_| keys.len() < MAX_KEYS) {
+            match ours.iter().position(|ours| *ours == header).filter(|_| keys.len() < MAX_JOIN_KEYS) {
                 Some(ours) => keys.push((ours, theirs)),
                 None => taken.push(theirs),
             }
@@ -134,9 +135,9 @@ impl<'j, 'b> Join<'j, 'b> {
         (!keys.is_empty()).then_some(Self { left, right, keys, taken })
     }
 
-    fn text(&self) -> Result<String, Unreadable> {
+    fn text(&self) -> Result<String, ReadError> {
         let too_large =
-            || Unreadable::new("the two sheets are too large to join", "put rates and prefixes on one sheet");
+            || ReadError::new("the two sheets are too large to join", "put rates and prefixes on one sheet");
         let values = self.values().ok_or_else(too_large)?;
         let (titles, rows) = self.left.sheet.text.split_at(self.left.opening.end);
         let mut text = titles.trim_end_matches('\n').to_owned();
@@ -145,9 +146,9 @@ impl<'j, 'b> Join<'j, 'b> {
             text.push_str(line);
             let found = values.get(&key(record, self.keys.iter().map(|(ours, _)| *ours)));
             extend(&mut text, (0..self.taken.len()).map(|at| found.map_or("", |cells| &cells[at])));
-            text.len() <= MAX_TEXT
+            text.len() <= MAX_TEXT_BYTES
         });
-        if result.is_ok() && text.len() <= MAX_TEXT { Ok(text) } else { Err(too_large()) }
+        if result.is_ok() && text.len() <= MAX_TEXT_BYTES { Ok(text) } else { Err(too_large()) }
     }
 
     /// The cells that the right sheet adds, indexed by the values of the shared columns. Different values of one key
@@ -162,14 +163,14 @@ impl<'j, 'b> Join<'j, 'b> {
                 });
             for (cell, place) in cells.iter_mut().zip(&self.taken) {
                 let value = record.field(*place).unwrap_or_default();
-                if !value.is_empty() && cell != value && cell.len() <= MAX_BYTES {
+                if !value.is_empty() && cell != value && cell.len() <= MAX_RECORD_BYTES {
                     cell.extend([if cell.is_empty() { "" } else { "; " }, value]);
                     bytes += value.len() + 2;
                 }
             }
-            bytes <= MAX_TEXT
+            bytes <= MAX_TEXT_BYTES
         });
-        (result.is_ok() && bytes <= MAX_TEXT).then_some(values)
+        (result.is_ok() && bytes <= MAX_TEXT_BYTES).then_some(values)
     }
 }
 
@@ -186,7 +187,7 @@ fn key(record: &Record, places: impl Iterator<Item = usize>) -> String {
 /// Visits each record of a sheet's text with its line, until `visit` returns false. Returns the number of a line that
 /// is too long.
 fn each(text: &str, first_line: u32, mut visit: impl FnMut(&Record, &str) -> bool) -> Result<(), u32> {
-    let mut records = Records::new(b',', first_line);
+    let mut records = CsvParser::new(b',', first_line);
     for line in text.split_inclusive('\n') {
         let number = records.line();
         if let Some(record) = records.next(&mut line.as_bytes()).map_err(|_| number)?

@@ -1,12 +1,12 @@
 //! Import of origin zones from a carrier's list of caller prefixes.
 
 use super::cells::Cells;
-use super::codes::codes;
 use super::columns::{Column, Layout};
 use super::file_errors::FileErrors;
-use super::list::{List, Report, Sample, Summary, spread};
-use super::sheet::{Form, Sheet, reader, reject_switches};
-use super::values::{Read, problem};
+use super::list::{ImportList, Report, Sample, Summary, spread};
+use super::prefix_cell::codes;
+use super::sheet::{ImportFormat, SheetReader, reader, reject_switches};
+use super::values::{CellResult, problem};
 use schema::digits::Prefix;
 use schema::qualifier::INVALID_ORIGIN;
 use schema::row::Row;
@@ -25,7 +25,7 @@ pub(super) fn name_of(deck: Option<&str>, label: &str) -> String {
 }
 
 /// Parses the prefixes of callers in a cell.
-pub(super) fn caller_prefixes(text: &str) -> Read<BTreeSet<Prefix>> {
+pub(super) fn caller_prefixes(text: &str) -> CellResult<BTreeSet<Prefix>> {
     let prefixes = codes(text, "")?;
     match prefixes.iter().find(|prefix| !prefix.symbols().all(|sign| sign.is_ascii_digit())) {
         Some(wrong) => problem(format!("no E.164 number begins with {wrong}"), "write only digits"),
@@ -35,29 +35,29 @@ pub(super) fn caller_prefixes(text: &str) -> Read<BTreeSet<Prefix>> {
 
 reader! {
     /// Reads a file of origin zones.
-    Zones of ZoneForm => ZoneList
+    Zones of ZoneFormat => ZoneList
 }
 
 impl Zones {
     /// Creates a reader. `file` is the path shown in error messages. With a `deck`, its name begins each zone's name.
     #[must_use]
     pub fn new(file: &Path, deck: Option<Name>) -> Self {
-        Self { sheet: Sheet::new(file, ZoneForm { deck, count: 0, list: ZoneList::default() }) }
+        Self { sheet: SheetReader::new(file, ZoneFormat { deck, count: 0, list: ZoneList::default() }) }
     }
 }
 
-struct ZoneForm {
+struct ZoneFormat {
     deck: Option<Name>,
     count: usize,
     list: ZoneList,
 }
 
-impl ZoneForm {
+impl ZoneFormat {
     fn into_list(self) -> ZoneList {
         self.list
     }
 
-    fn name(&self, label: &str) -> Read<Name> {
+    fn name(&self, label: &str) -> CellResult<Name> {
         let name = name_of(self.deck.as_deref(), label);
         match is_name(&name) && name != INVALID_ORIGIN && label.contains(char::is_alphanumeric) {
             true => Ok(name.into()),
@@ -66,7 +66,7 @@ impl ZoneForm {
     }
 }
 
-impl Form for ZoneForm {
+impl ImportFormat for ZoneFormat {
     const COLUMNS: &'static [Column] = &[
         Column::needed(
             "zone",
@@ -110,7 +110,7 @@ pub struct ZoneList {
     report: Report,
 }
 
-impl List for ZoneList {
+impl ImportList for ZoneList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         let zone = |(name, prefixes): (&Name, &BTreeSet<Prefix>)| Zone {
             name: name.clone(),

@@ -16,7 +16,7 @@ use std::sync::{PoisonError, RwLock};
 pub struct Breakout(u32);
 
 /// The names by index, starting at 1, and the reverse map.
-struct Known {
+struct NameInterner {
     texts: Vec<&'static str>,
     numbers: FxHashMap<&'static str, u32>,
 }
@@ -24,7 +24,8 @@ struct Known {
 /// The most destination names that a process interns, which take about 130 MB. Imports add no names beyond this limit.
 const MAX_NAMES: usize = 1_000_000;
 
-static KNOWN: RwLock<Known> = RwLock::new(Known { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });
+static INTERNED_NAMES: RwLock<NameInterner> =
+    RwLock::new(NameInterner { texts: Vec::new(), numbers: FxHashMap::with_hasher(FxBuildHasher) });
 
 impl Breakout {
     /// The value for a rate without a destination name.
@@ -43,10 +44,10 @@ impl Breakout {
         if text.is_empty() {
             return Self::default();
         }
-        if let Some(number) = KNOWN.read().unwrap_or_else(PoisonError::into_inner).numbers.get(text) {
+        if let Some(number) = INTERNED_NAMES.read().unwrap_or_else(PoisonError::into_inner).numbers.get(text) {
             return Self(*number);
         }
-        let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = INTERNED_NAMES.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(number) = known.numbers.get(text) {
             return Self(*number);
         }
@@ -60,7 +61,7 @@ impl Breakout {
     /// As [`Breakout::named`] for an uploaded file. Names are never freed, so there is a limit: `None` for a new name
     /// beyond it.
     pub fn imported(text: &str) -> Option<Self> {
-        let known = KNOWN.read().unwrap_or_else(PoisonError::into_inner);
+        let known = INTERNED_NAMES.read().unwrap_or_else(PoisonError::into_inner);
         let cut = text[..text.floor_char_boundary(Self::MAX_BYTES)].trim();
         if let Some(number) = known.numbers.get(cut) {
             return Some(Self(*number));
@@ -75,7 +76,13 @@ impl Breakout {
     #[inline]
     pub fn as_str(self) -> &'static str {
         let Some(place) = self.0.checked_sub(1) else { return "" };
-        KNOWN.read().unwrap_or_else(PoisonError::into_inner).texts.get(place as usize).copied().unwrap_or_default()
+        INTERNED_NAMES
+            .read()
+            .unwrap_or_else(PoisonError::into_inner)
+            .texts
+            .get(place as usize)
+            .copied()
+            .unwrap_or_default()
     }
 
     /// Whether there is no name.
@@ -122,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_name_has_one_number() {
+    fn equal_names_are_interned_once() {
         let ghana = Breakout::named("Ghana mobile");
         assert_eq!((ghana, ghana.as_str()), (Breakout::named(" Ghana mobile "), "Ghana mobile"));
         assert_ne!(ghana, Breakout::named("Ghana"));

@@ -6,7 +6,7 @@ mod lines;
 pub use diff::RowDiff;
 pub(crate) use diff::diff_named;
 
-use crate::document::{Document, Scope};
+use crate::document::{ApplyScope, Document};
 use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Deck, Webhook};
@@ -43,7 +43,7 @@ impl Tables {
     ///
     /// # Errors
     /// Returns each reason why the resulting tables would be invalid, with the row's file and line in the document.
-    pub fn plan_change(&self, document: &Document, scope: Scope) -> Result<Change, Vec<Error>> {
+    pub fn plan_change(&self, document: &Document, scope: ApplyScope) -> Result<Change, Vec<Error>> {
         let mut after = self.clone();
         self.unlisted(document, scope).iter().for_each(|key| after.delete(key));
         // Keys are in an order that has plans before routes and decks before rates.
@@ -73,8 +73,8 @@ impl Tables {
     }
 
     /// The rows to delete because the document does not list them.
-    fn unlisted(&self, document: &Document, scope: Scope) -> Vec<RowKey> {
-        let declared = Kind::all().filter(|kind| scope == Scope::Declare && document.names(*kind));
+    fn unlisted(&self, document: &Document, scope: ApplyScope) -> Vec<RowKey> {
+        let declared = Kind::all().filter(|kind| scope == ApplyScope::Declare && document.names(*kind));
         let rows = declared.flat_map(|kind| self.list((kind, None), None, (None, None)));
         let mut keys: Vec<RowKey> = rows.map(|row| row.key()).collect();
         let plans = self.plans().iter().filter(|(name, _)| document.lists(&RowKey::Plan((*name).clone())));

@@ -14,7 +14,7 @@ pub(crate) mod syntax;
 pub(crate) mod table;
 pub(crate) mod value;
 
-pub use json::WrongField;
+pub use json::JsonFieldError;
 
 /// The columns of a table, or of a table nested in a row.
 #[derive(Debug)]
@@ -58,7 +58,7 @@ pub struct Column {
     pub later_values: Vec<(&'static str, u32)>,
     /// What a customer may do with the column in its own rows.
     pub customer: CustomerAccess,
-    exported: Exported,
+    exported: ExportPolicy,
     /// The most items of a list, and the hint for a longer one.
     most: Option<(usize, &'static str)>,
 }
@@ -67,7 +67,7 @@ pub struct Column {
 #[derive(Clone, Copy, Debug)]
 pub struct ValueType {
     /// The JSON type.
-    pub kind: Type,
+    pub kind: JsonType,
     /// The lowest and highest whole number.
     pub range: (u32, u32),
     /// The only allowed strings; empty if there is no such list.
@@ -79,7 +79,7 @@ pub struct ValueType {
     /// The table whose rows the value names.
     pub table: Option<&'static str>,
     /// How the value names a row whose owner must be that of its own row.
-    pub refers: Option<Refers>,
+    pub refers: Option<ReferenceKind>,
     /// Whether the value may contain commas and spaces.
     pub is_free_text: bool,
     /// Whether the API never returns the value.
@@ -90,7 +90,7 @@ pub struct ValueType {
 
 /// How a value names another row.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Refers {
+pub enum ReferenceKind {
     /// It is the name of a row of this table.
     Table(&'static str),
     /// It is a destination. Anyone may call a `number:`, so that names no row.
@@ -103,7 +103,7 @@ pub enum Refers {
 
 /// The JSON type of a column, or of the items of a list.
 #[derive(Clone, Copy, Debug)]
-pub enum Type {
+pub enum JsonType {
     /// A string.
     Text,
     /// A whole number.
@@ -122,12 +122,12 @@ pub enum CustomerAccess {
     /// See it.
     Read,
     /// Change it, if its account has this right.
-    Change(Right),
+    Change(CustomerRight),
 }
 
 /// Something that the provider can let a customer do, with a key of `[account.self_service]`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Right {
+pub enum CustomerRight {
     /// Change where its DIDs lead.
     Forwarding,
     /// Change the IP addresses of its trunks.
@@ -154,7 +154,7 @@ pub enum Right {
 
 /// When a column appears in exported TOML.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Exported {
+enum ExportPolicy {
     UnlessDefault,
     Always,
     Never,
@@ -195,14 +195,14 @@ impl Section {
 impl Column {
     /// The JSON type of the value, or of its items.
     #[must_use]
-    pub const fn kind(&self) -> Type {
+    pub const fn kind(&self) -> JsonType {
         self.value.kind
     }
 
     /// The nested table, if the value is one or a list of them.
     #[must_use]
     pub const fn nested(&self) -> Option<&'static Section> {
-        if let Type::Object(section) = self.value.kind { Some(section) } else { None }
+        if let JsonType::Object(section) = self.value.kind { Some(section) } else { None }
     }
 
     /// Whether the API never returns the value.
@@ -213,7 +213,7 @@ impl Column {
 
     /// Whether exports have the key even at its default.
     pub(crate) fn is_always_exported(&self) -> bool {
-        self.exported == Exported::Always
+        self.exported == ExportPolicy::Always
     }
 
     /// The only values of a column that takes a keyword.
@@ -224,7 +224,7 @@ impl Column {
 }
 
 impl ValueType {
-    const fn new(kind: Type) -> Self {
+    const fn new(kind: JsonType) -> Self {
         Self {
             kind,
             range: (0, u32::MAX),

@@ -22,7 +22,7 @@ pub struct Country(u8);
 
 /// A country's numbering plan.
 #[derive(Clone, Copy, Debug)]
-struct Plan {
+struct NumberingPlan {
     letters: &'static str,
     /// The E.164 country code.
     code: &'static str,
@@ -44,17 +44,17 @@ const fn plan(
     trunk: &'static str,
     lengths: u16,
     ten: u16,
-) -> Plan {
-    Plan { letters, code, exits, trunk, lengths, ten }
+) -> NumberingPlan {
+    NumberingPlan { letters, code, exits, trunk, lengths, ten }
 }
 
 /// The text is not a country code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a country must be a two-letter ISO 3166 code in capitals, for example GB")]
-pub struct BadCountry;
+pub struct ParseCountryError;
 
 impl Country {
-    fn plan(self) -> &'static Plan {
+    fn plan(self) -> &'static NumberingPlan {
         // The index is valid, because it is only created from a position in the table.
         &PLANS[usize::from(self.0)]
     }
@@ -90,7 +90,7 @@ impl Country {
     /// Whether the trunk prefix is optional or absent, so that a national number may start with any digit.
     #[must_use]
     pub fn dials_openly(self) -> bool {
-        self.trunk_prefix().is_empty() || self.code() == AMERICA
+        self.trunk_prefix().is_empty() || self.code() == NANP_CODE
     }
 
     /// Whether a national number, without its trunk prefix, may have this many digits.
@@ -101,11 +101,11 @@ impl Country {
 }
 
 impl FromStr for Country {
-    type Err = BadCountry;
+    type Err = ParseCountryError;
 
-    fn from_str(text: &str) -> Result<Self, BadCountry> {
-        let place = PLANS.binary_search_by(|plan| plan.letters.cmp(text)).map_err(|_| BadCountry)?;
-        u8::try_from(place).map(Self).map_err(|_| BadCountry)
+    fn from_str(text: &str) -> Result<Self, ParseCountryError> {
+        let place = PLANS.binary_search_by(|plan| plan.letters.cmp(text)).map_err(|_| ParseCountryError)?;
+        u8::try_from(place).map(Self).map_err(|_| ParseCountryError)
     }
 }
 
@@ -124,24 +124,24 @@ impl fmt::Debug for Country {
 serde_by_text!(Country, "a country of two letters");
 
 /// The most digits of a country code.
-const LONGEST_CODE: usize = 3;
+const MAX_CODE_DIGITS: usize = 3;
 
 /// All country codes, sorted by digits. None is a prefix of another.
 #[must_use]
 pub fn codes() -> &'static [Prefix] {
-    static CODES: LazyLock<Vec<Prefix>> = LazyLock::new(|| {
+    static CALLING_CODES: LazyLock<Vec<Prefix>> = LazyLock::new(|| {
         let mut codes: Vec<Prefix> = PLANS.iter().map(|plan| Prefix::leading(plan.code)).collect();
         codes.sort_unstable();
         codes.dedup();
         codes
     });
-    &CODES
+    &CALLING_CODES
 }
 
 /// The country code of an international number; `None` for non-geographic codes, such as satellite networks.
 #[must_use]
 pub fn code_of(digits: Prefix) -> Option<Prefix> {
-    (1..=LONGEST_CODE).map(|length| digits.first(length)).find(|code| codes().binary_search(code).is_ok())
+    (1..=MAX_CODE_DIGITS).map(|length| digits.first(length)).find(|code| codes().binary_search(code).is_ok())
 }
 
 /// The national trunk prefix of the countries with this code; empty if there is none.
@@ -164,18 +164,20 @@ pub fn has_usual_length(number: E164) -> bool {
 #[must_use]
 pub fn is_valid_caller(digits: Prefix) -> bool {
     /// Satellite and international networks, which have no national numbering plan.
-    const NETWORKS: [&str; 4] = ["870", "881", "882", "883"];
+    const GLOBAL_NETWORK_CODES: [&str; 4] = ["870", "881", "882", "883"];
     const NETWORK_LENGTHS: u16 = 0b1_1111_1000_0000;
-    static LENGTHS: LazyLock<FxHashMap<Prefix, u16>> = LazyLock::new(|| {
-        let mut lengths = FxHashMap::from_iter(NETWORKS.map(|code| (Prefix::leading(code), NETWORK_LENGTHS)));
+    static LENGTHS_BY_CODE: LazyLock<FxHashMap<Prefix, u16>> = LazyLock::new(|| {
+        let mut lengths =
+            FxHashMap::from_iter(GLOBAL_NETWORK_CODES.map(|code| (Prefix::leading(code), NETWORK_LENGTHS)));
         PLANS.iter().for_each(|plan| *lengths.entry(Prefix::leading(plan.code)).or_default() |= plan.lengths);
         lengths
     });
     if digits.symbols().next() == Some(b'1') {
         return digits.len() == 11 && digits.symbols().skip(1).step_by(3).take(2).all(|first| first >= b'2');
     }
-    let fits = |code: usize| LENGTHS.get(&digits.first(code)).is_some_and(|set| set >> (digits.len() - code) & 1 == 1);
-    (1..=LONGEST_CODE.min(digits.len())).any(fits)
+    let fits =
+        |code: usize| LENGTHS_BY_CODE.get(&digits.first(code)).is_some_and(|set| set >> (digits.len() - code) & 1 == 1);
+    (1..=MAX_CODE_DIGITS.min(digits.len())).any(fits)
 }
 
 /// Whether text like `+442079460103-9` may mean a number block: the whole has an invalid length, but the part before
@@ -193,7 +195,7 @@ pub fn may_be_block(text: &str, number: E164) -> bool {
 }
 
 /// The country code of North America.
-const AMERICA: &str = "1";
+const NANP_CODE: &str = "1";
 
 /// Whether unprefixed digits can only be a North American national number: ten digits, such as 202 555 0199, that are
 /// not a valid number in the country whose code they start with (here Egypt).
@@ -201,7 +203,7 @@ const AMERICA: &str = "1";
 pub fn is_american_alone(digits: &str) -> bool {
     let bytes = digits.as_bytes();
     let dialled_there = bytes.len() == 10 && matches!((bytes[0], bytes[3]), (b'2'..=b'9', b'2'..=b'9'));
-    let fits = |plan: &Plan| {
+    let fits = |plan: &NumberingPlan| {
         let next = digits.strip_prefix(plan.code).and_then(|rest| rest.bytes().next());
         next.is_some_and(|next| next.is_ascii_digit() && plan.ten >> (next - b'0') & 1 == 1)
     };
@@ -217,14 +219,14 @@ mod tests {
     }
 
     #[test]
-    fn every_country_is_found_by_its_letters() {
+    fn every_country_is_found_by_its_iso_code() {
         for plan in &PLANS {
             let country = country(plan.letters);
             assert_eq!((country.as_str(), country.to_string()), (plan.letters, plan.letters.to_owned()));
             assert!(country.exits().all(|exit| !exit.is_empty()) && plan.lengths > 0, "{country}");
         }
         for text in ["", "gb", "UK", "GBR", "ZZ"] {
-            assert_eq!(text.parse::<Country>(), Err(BadCountry), "{text}");
+            assert_eq!(text.parse::<Country>(), Err(ParseCountryError), "{text}");
         }
     }
 
@@ -252,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn countries_dial_as_people_there_do() {
+    fn countries_have_their_national_dialling_rules() {
         for (letters, code, exit, trunk) in [
             ("GB", "44", "00", "0"),
             ("US", "1", "011", "1"),

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use std::sync::Arc;
 
 /// Maximum entries per chunk.
-const FULL: usize = 512;
+const MAX_CHUNK_ENTRIES: usize = 512;
 
 /// A map sorted by key, with cheap clones.
 #[derive(Clone, Debug)]
@@ -100,7 +100,7 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         };
         self.len += 1;
         // Ascending inserts, as when loading, fill every chunk completely.
-        if chunks.is_empty() || (at == FULL && index + 1 == chunks.len()) {
+        if chunks.is_empty() || (at == MAX_CHUNK_ENTRIES && index + 1 == chunks.len()) {
             chunks.push(Chunk { first: key.clone(), entries: Arc::new(vec![(key, value)]) });
             return None;
         }
@@ -110,11 +110,11 @@ impl<K: Ord + Clone, V: Clone> CowMap<K, V> {
         }
         let entries = Arc::make_mut(&mut chunk.entries);
         if entries.len() == entries.capacity() {
-            entries.reserve_exact(FULL / 16);
+            entries.reserve_exact(MAX_CHUNK_ENTRIES / 16);
         }
         entries.insert(at, (key, value));
-        if entries.len() > FULL {
-            let upper = entries.split_off(FULL / 2);
+        if entries.len() > MAX_CHUNK_ENTRIES {
+            let upper = entries.split_off(MAX_CHUNK_ENTRIES / 2);
             entries.shrink_to_fit();
             chunks.insert(index + 1, Chunk { first: upper[0].0.clone(), entries: Arc::new(upper) });
         }

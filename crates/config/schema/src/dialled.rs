@@ -4,27 +4,27 @@
 use crate::Dials;
 use crate::Numbering;
 use crate::country::{Country, is_american_alone, may_be_block};
-use crate::notation::SHORTEST_LOCAL;
+use crate::notation::MIN_NATIONAL_DIGITS;
 use crate::phone::{self, without_trunk_prefix};
 use crate::{E164, Notation, Prefix};
 use std::fmt;
 
 /// The fewest digits of an international number without `+` or `00`. Anything shorter is a short code or an emergency
 /// number.
-pub const MIN_INTERNATIONAL: usize = 7;
+pub const MIN_INTERNATIONAL_DIGITS: usize = 7;
 /// Most digits of an international number (E.164 §6.2.1).
-pub const MAX_INTERNATIONAL: usize = 15;
+pub const MAX_INTERNATIONAL_DIGITS: usize = 15;
 
 /// A parsed dialled number.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Read {
+pub struct DialledNumber {
     /// The number in the switch's internal format.
     pub number: String,
     /// The dialling rule that matched; `None` for a number with `+`, a short number or a name.
     pub way: Option<Dials>,
 }
 
-impl Read {
+impl DialledNumber {
     /// A number or name that needs no conversion.
     pub fn as_it_is(text: &str) -> Self {
         Self { number: text.to_owned(), way: None }
@@ -33,10 +33,10 @@ impl Read {
 
 /// Why dialled digits are not a valid number for the caller.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Unread {
+pub enum DiallingError {
     /// The digits match none of the peer's dialling rules.
     #[error("{0}")]
-    Rule(Rules),
+    Rule(DiallingRules),
     /// No country is configured, and the digits are a number only in North America.
     #[error("ten digits are a number in North America alone, and no `country` says that the caller stands there")]
     American,
@@ -47,10 +47,10 @@ pub enum Unread {
 
 /// A partner's dialling rules.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Rules(Notation);
+pub struct DiallingRules(Notation);
 
 /// Formats as in `no number in GB, where +, 00 and 0 are understood (dials = national, international)`.
-impl fmt::Display for Rules {
+impl fmt::Display for DiallingRules {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let ways: Vec<_> = self.0.ways().map(Dials::as_str).collect();
         let Some(country) = self.0.country else {
@@ -71,7 +71,7 @@ impl fmt::Display for Rules {
 ///
 /// # Errors
 /// The digits are not a number under these rules.
-pub fn read(text: &str, notation: &Notation) -> Result<Read, Unread> {
+pub fn read(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
     let mut found = by_rules(text, notation)?;
     while let Some(number) = without_trunk_prefix(&found.number) {
         found.number = number;
@@ -90,14 +90,14 @@ pub fn typed(text: &str, country: Option<Country>) -> Option<E164> {
     (!may_be_block(text, number)).then_some(number)
 }
 
-fn by_rules(text: &str, notation: &Notation) -> Result<Read, Unread> {
+fn by_rules(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
     let digits = text.strip_prefix('+').unwrap_or(text);
     // Names and codes such as *21 are left to the routing plan.
     if digits.is_empty() || !digits.bytes().all(|byte| byte.is_ascii_digit()) {
-        return Ok(Read::as_it_is(text));
+        return Ok(DialledNumber::as_it_is(text));
     }
     if digits.len() < text.len() {
-        return Ok(Read { number: marked(digits).unwrap_or_else(|| text.to_owned()), way: None });
+        return Ok(DialledNumber { number: marked(digits).unwrap_or_else(|| text.to_owned()), way: None });
     }
     let Some(country) = notation.country else { return anywhere(text, notation) };
     let found = international(text, country, notation)
@@ -107,77 +107,77 @@ fn by_rules(text: &str, notation: &Notation) -> Result<Read, Unread> {
         .or_else(|| nsn(text, country, notation).map(|number| (number, Dials::Nsn)))
         .or_else(|| e164(text, notation).map(|number| (number, Dials::E164)));
     match found {
-        Some((number, way)) => Ok(Read { number, way: Some(way) }),
-        None if text.len() < MIN_INTERNATIONAL => Ok(Read::as_it_is(text)),
-        None => Err(Unread::Rule(Rules(*notation))),
+        Some((number, way)) => Ok(DialledNumber { number, way: Some(way) }),
+        None if text.len() < MIN_INTERNATIONAL_DIGITS => Ok(DialledNumber::as_it_is(text)),
+        None => Err(DiallingError::Rule(DiallingRules(*notation))),
     }
 }
 
 /// The keypad symbols that are not digits.
-const SIGNS: [char; 2] = ['*', '#'];
+const KEYPAD_SYMBOLS: [char; 2] = ['*', '#'];
 /// Digits of a vertical service code that is directly followed by a number, as in `*67`.
-const CODE_DIGITS: usize = 2;
+const SERVICE_CODE_DIGITS: usize = 2;
 
 /// Removes the `#` with which callers end a number. In a service code such as `*21#` it is part of the code.
 pub fn without_terminator(text: &str) -> &str {
     let number = text.trim_end_matches('#');
-    if number.is_empty() || number.contains(SIGNS) { text } else { number }
+    if number.is_empty() || number.contains(KEYPAD_SYMBOLS) { text } else { number }
 }
 
 /// Whether a dial string consists of keypad symbols and has a `*` or `#`. One that begins with `+` claims to be a
 /// number.
 pub fn is_service_code(text: &str) -> bool {
-    text.contains(SIGNS)
+    text.contains(KEYPAD_SYMBOLS)
         && !text.starts_with('+')
         && text.bytes().all(|byte| byte.is_ascii_digit() || b"+*#".contains(&byte))
 }
 
 /// The digits after a leading service code such as `*67` or `#31#`, without surrounding symbols.
 pub fn behind_code(text: &str) -> Option<&str> {
-    let code = text.strip_prefix(SIGNS)?.trim_start_matches(SIGNS);
-    Some(code.get(CODE_DIGITS..)?.trim_matches(SIGNS))
+    let code = text.strip_prefix(KEYPAD_SYMBOLS)?.trim_start_matches(KEYPAD_SYMBOLS);
+    Some(code.get(SERVICE_CODE_DIGITS..)?.trim_matches(KEYPAD_SYMBOLS))
 }
 
 /// Normalises the number inside a service code, if there is one, so that it is screened and priced like any other.
 ///
 /// # Errors
 /// The digits are not a number under these rules.
-pub fn service_code(text: &str, notation: &Notation) -> Result<Read, Unread> {
-    let signs = text.len() - text.trim_start_matches(SIGNS).len();
-    let code_digits = text[signs..].bytes().take(CODE_DIGITS).take_while(u8::is_ascii_digit).count();
+pub fn service_code(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
+    let signs = text.len() - text.trim_start_matches(KEYPAD_SYMBOLS).len();
+    let code_digits = text[signs..].bytes().take(SERVICE_CODE_DIGITS).take_while(u8::is_ascii_digit).count();
     let (code, rest) = text.split_at(if signs > 0 { signs + code_digits } else { 0 });
     let (mut normalised, mut has_number) = (code.to_owned(), false);
-    for field in rest.split_inclusive(SIGNS) {
-        let digits = field.trim_end_matches(SIGNS);
-        if digits.len() < MIN_INTERNATIONAL && !digits.contains('+') {
+    for field in rest.split_inclusive(KEYPAD_SYMBOLS) {
+        let digits = field.trim_end_matches(KEYPAD_SYMBOLS);
+        if digits.len() < MIN_INTERNATIONAL_DIGITS && !digits.contains('+') {
             normalised.push_str(field);
             continue;
         }
-        let Read { number, way } = read(digits, notation)?;
+        let DialledNumber { number, way } = read(digits, notation)?;
         // After `*`, bare digits may be a second code and its number (`*82*6700…`) instead of a country code.
         let is_ambiguous = way == Some(Dials::E164) && normalised.ends_with('*');
         if is_ambiguous
             || std::mem::replace(&mut has_number, true)
             || number.strip_prefix('+').and_then(marked).is_none()
         {
-            return Err(Unread::ServiceCode);
+            return Err(DiallingError::ServiceCode);
         }
         normalised.extend([&number, &field[digits.len()..]]);
     }
-    Ok(Read { number: normalised, way: None })
+    Ok(DialledNumber { number: normalised, way: None })
 }
 
 /// Parses digits from a caller without a configured country, assuming that they include the country code.
-fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
+fn anywhere(text: &str, notation: &Notation) -> Result<DialledNumber, DiallingError> {
     if let Some(number) = text.strip_prefix("00").and_then(marked) {
-        return Ok(Read { number, way: Some(Dials::International) });
+        return Ok(DialledNumber { number, way: Some(Dials::International) });
     }
     if is_american_alone(text) && !notation.means_e164() {
-        return Err(Unread::American);
+        return Err(DiallingError::American);
     }
     let number = unmarked(text);
     let way = number.as_ref().map(|_| Dials::E164);
-    Ok(Read { number: number.unwrap_or_else(|| text.to_owned()), way })
+    Ok(DialledNumber { number: number.unwrap_or_else(|| text.to_owned()), way })
 }
 
 /// Converts a calling number to international format. It also accepts a national number without its prefix, as ISDN
@@ -185,7 +185,7 @@ fn anywhere(text: &str, notation: &Notation) -> Result<Read, Unread> {
 pub fn shown(text: &str, notation: &Notation) -> Option<String> {
     let read = read(text, notation).ok().filter(|read| read.number.starts_with('+'));
     // Anything shorter is an extension.
-    let country = notation.country.filter(|_| text.len() >= MIN_INTERNATIONAL);
+    let country = notation.country.filter(|_| text.len() >= MIN_INTERNATIONAL_DIGITS);
     let bare = || country.and_then(|country| of_country(text, country));
     read.map(|read| read.number).filter(|number| marked(&number[1..]).is_some()).or_else(bare)
 }
@@ -197,11 +197,11 @@ fn marked(digits: &str) -> Option<String> {
 }
 
 fn unmarked(digits: &str) -> Option<String> {
-    plausible(digits, MIN_INTERNATIONAL)
+    plausible(digits, MIN_INTERNATIONAL_DIGITS)
 }
 
 fn plausible(digits: &str, shortest: usize) -> Option<String> {
-    let good = (shortest..=MAX_INTERNATIONAL).contains(&digits.len())
+    let good = (shortest..=MAX_INTERNATIONAL_DIGITS).contains(&digits.len())
         && digits.bytes().all(|byte| byte.is_ascii_digit())
         && !digits.starts_with('0');
     good.then(|| ["+", digits].concat())
@@ -238,7 +238,7 @@ fn local(text: &str, country: Country, notation: &Notation) -> Option<String> {
     let good = notation.understands(Dials::Local)
         && !area.is_empty()
         && !text.starts_with(['0', '1'])
-        && area.len() + text.len() >= SHORTEST_LOCAL;
+        && area.len() + text.len() >= MIN_NATIONAL_DIGITS;
     good.then(|| format!("{area}{text}")).and_then(|nsn| of_country(&nsn, country))
 }
 

@@ -12,7 +12,7 @@ impl Row {
     #[must_use]
     #[allow(clippy::wildcard_enum_match_arm, reason = "any row can be hashed in its stored form")]
     pub fn digest(&self) -> u64 {
-        let mut mix = Mix(self.key().kind() as u64);
+        let mut mix = RowHasher(self.key().kind() as u64);
         match self {
             // Hash these directly, because there are millions of them.
             Self::Rate(rate) => mix.rate(rate),
@@ -66,9 +66,9 @@ impl Row {
 }
 
 /// A streaming hash in which each word affects every bit (SplitMix64).
-struct Mix(u64);
+struct RowHasher(u64);
 
-impl Mix {
+impl RowHasher {
     const fn word(&mut self, word: u64) {
         self.0 = primitives::splitmix::mix(self.0 ^ word);
     }

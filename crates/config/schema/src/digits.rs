@@ -16,7 +16,7 @@ pub struct Prefix(u64);
 
 /// Why text is not a valid prefix or number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadDigits {
+pub enum ParseDigitsError {
     /// A character that is not a digit.
     #[error("it contains `{0}`, which is not a digit")]
     Sign(char),
@@ -118,17 +118,17 @@ impl Prefix {
     ///
     /// # Errors
     /// Fails on any other character, or more than fifteen.
-    pub fn of_route(text: &str) -> Result<Self, BadDigits> {
+    pub fn of_route(text: &str) -> Result<Self, ParseDigitsError> {
         let letter = |byte: u8| char::from(byte).to_digit(16).filter(|digit| *digit >= 12).map(u64::from);
         Self::read(text, |byte| symbol(byte).or_else(|| letter(byte)))
     }
 
-    fn read(text: &str, symbol: impl Fn(u8) -> Option<u64>) -> Result<Self, BadDigits> {
+    fn read(text: &str, symbol: impl Fn(u8) -> Option<u64>) -> Result<Self, ParseDigitsError> {
         let mut prefix = Self::EMPTY;
         for sign in text.strip_prefix('+').unwrap_or(text).chars() {
-            let nibble = u8::try_from(sign).ok().and_then(&symbol).ok_or(BadDigits::Sign(sign))?;
+            let nibble = u8::try_from(sign).ok().and_then(&symbol).ok_or(ParseDigitsError::Sign(sign))?;
             if prefix.len() == MAX_DIGITS {
-                return Err(BadDigits::Long);
+                return Err(ParseDigitsError::Long);
             }
             prefix = prefix.with(nibble);
         }
@@ -166,10 +166,10 @@ const fn symbol(byte: u8) -> Option<u64> {
 }
 
 impl FromStr for Prefix {
-    type Err = BadDigits;
+    type Err = ParseDigitsError;
 
     /// Parses `44`, `*21` or the empty string. A leading `+` is ignored.
-    fn from_str(text: &str) -> Result<Self, BadDigits> {
+    fn from_str(text: &str) -> Result<Self, ParseDigitsError> {
         Self::read(text, symbol)
     }
 }
@@ -221,23 +221,23 @@ impl E164 {
         Self::of_digits(text.strip_prefix('+').unwrap_or(text)).ok()
     }
 
-    fn of_digits(text: &str) -> Result<Self, BadDigits> {
+    fn of_digits(text: &str) -> Result<Self, ParseDigitsError> {
         if let Some(sign) = text.chars().find(|sign| !sign.is_ascii_digit()) {
-            return Err(BadDigits::Sign(sign));
+            return Err(ParseDigitsError::Sign(sign));
         }
         match text.len() {
-            0..3 => Err(BadDigits::Short),
-            _ if text.starts_with('0') => Err(BadDigits::Local),
+            0..3 => Err(ParseDigitsError::Short),
+            _ if text.starts_with('0') => Err(ParseDigitsError::Local),
             _ => text.parse().map(Self),
         }
     }
 }
 
 impl FromStr for E164 {
-    type Err = BadDigits;
+    type Err = ParseDigitsError;
 
-    fn from_str(text: &str) -> Result<Self, BadDigits> {
-        Self::of_digits(text.strip_prefix('+').ok_or(BadDigits::Local)?)
+    fn from_str(text: &str) -> Result<Self, ParseDigitsError> {
+        Self::of_digits(text.strip_prefix('+').ok_or(ParseDigitsError::Local)?)
     }
 }
 
@@ -268,8 +268,8 @@ macro_rules! serde_by_text {
 
         impl<'de> Deserialize<'de> for $type {
             fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-                struct Text;
-                impl de::Visitor<'_> for Text {
+                struct DigitsVisitor;
+                impl de::Visitor<'_> for DigitsVisitor {
                     type Value = $type;
 
                     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -280,7 +280,7 @@ macro_rules! serde_by_text {
                         $parse(text).map_err(E::custom)
                     }
                 }
-                deserializer.deserialize_str(Text)
+                deserializer.deserialize_str(DigitsVisitor)
             }
         }
     };

@@ -3,38 +3,38 @@
 //! Parsing checks each row on its own and records its line. Consistency between rows is checked in `validate`.
 
 mod announcement;
+mod chunks;
 mod heading;
 pub(crate) mod json;
-mod pieces;
+mod located_rows;
 mod portable;
-mod preview;
+mod precheck;
 mod schedule;
 mod secrets;
 mod shapes;
 mod source;
 mod suggestions;
 mod syntax_hints;
-mod written;
 
-use crate::column::fields::{Fields, Reporter as _, WITHIN};
-use crate::column::table::Declared as _;
+use crate::column::fields::{ErrorReporter as _, FieldReader, NESTED_TABLES};
+use crate::column::table::DeclaredTable as _;
 use crate::column::value::kind_of;
 use crate::error::{Error, SourceLine};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Name, Rate, Route};
-use pieces::{Broken, Piece, Pieces};
-use source::{Found, Source};
+use chunks::{SplitError, TextChunk, TextChunks};
+use located_rows::LocatedRows;
+use source::{SourceErrors, SourceFile};
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
-use written::Rows;
 
 pub use crate::spelling::nearest;
 pub use announcement::embed_audio;
-pub use portable::Portable;
-pub use preview::{Preview, Wrong};
+pub use portable::PortableDocument;
+pub use precheck::{PrecheckError, StreamingValidator};
 pub use suggestions::meant;
 pub use syntax_hints::{SyntaxHint, slips};
 
@@ -43,7 +43,7 @@ pub use syntax_hints::{SyntaxHint, slips};
 /// In either scope, a listed plan gets exactly the document's routes, and a listed deck exactly its rates. Only a deck
 /// without any `rate` keeps its existing rates, because those are usually imported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Scope {
+pub enum ApplyScope {
     /// Each table that the document names is replaced by the document's rows; other tables are unchanged. `number = []`
     /// names a table and empties it.
     Declare,
@@ -54,16 +54,16 @@ pub enum Scope {
 /// The parsed contents of one or more files.
 #[derive(Clone, Debug, Default)]
 pub struct Document {
-    rows: Rows,
+    rows: LocatedRows,
     kinds: BTreeSet<Kind>,
     decks_kept: BTreeSet<Name>,
     /// The last deck and plan read, because the next chunk of a large file may continue one of them.
-    last: (Above, Above),
+    last: (ParentRow, ParentRow),
 }
 
 /// The deck or plan that a rate or route belongs to.
 #[derive(Clone, Debug, Default)]
-enum Above {
+enum ParentRow {
     #[default]
     Nothing,
     /// The deck or plan had an invalid name, which has already been reported.
@@ -71,7 +71,7 @@ enum Above {
     Named(Name),
 }
 
-impl Above {
+impl ParentRow {
     fn of(name: Option<&Name>) -> Self {
         name.map_or(Self::Nameless, |name| Self::Named(name.clone()))
     }
@@ -86,9 +86,9 @@ impl Document {
         let mut document = Self::default();
         let mut errors = Vec::new();
         for (path, text) in files {
-            let (file, mut found, mut left) = (Arc::<Path>::from(path.as_path()), Found::default(), None);
-            document.last = <(Above, Above)>::default();
-            let mut pieces = Pieces::of(text);
+            let (file, mut found, mut left) = (Arc::<Path>::from(path.as_path()), SourceErrors::default(), None);
+            document.last = <(ParentRow, ParentRow)>::default();
+            let mut pieces = TextChunks::of(text);
             while let Some(piece) = pieces.next() {
                 document.read_piece(&file, piece, &mut found);
                 if found.is_full() {
@@ -105,24 +105,24 @@ impl Document {
     /// Parses the first rows of a large file, with an error stating that the rest was not read. `None` for a small
     /// file, or if those rows are invalid themselves.
     pub(crate) fn begin(path: &Path, text: &str) -> Option<(Self, Error)> {
-        let (file, mut pieces) = (Arc::<Path>::from(path), Pieces::of(text));
+        let (file, mut pieces) = (Arc::<Path>::from(path), TextChunks::of(text));
         let piece = pieces.next()?;
         let line = pieces.left()?;
-        let (mut document, mut found) = (Self::default(), Found::default());
+        let (mut document, mut found) = (Self::default(), SourceErrors::default());
         document.read_piece(&file, piece, &mut found);
         let what = "the rest of the file was not read".to_owned();
         let left = Error::Written { place: SourceLine { file, line }, what, hint: "fix those first".into() };
         (found.is_empty() && document.rows.settle().is_empty()).then_some((document, left))
     }
 
-    fn read_piece(&mut self, file: &Arc<Path>, piece: Result<Piece<'_>, Broken>, found: &mut Found) {
+    fn read_piece(&mut self, file: &Arc<Path>, piece: Result<TextChunk<'_>, SplitError>, found: &mut SourceErrors) {
         let piece = match piece {
             Ok(piece) => piece,
-            Err(Broken { line, what, hint }) => {
+            Err(SplitError { line, what, hint }) => {
                 return found.push(Error::Written { place: SourceLine { file: Arc::clone(file), line }, what, hint });
             }
         };
-        let source = Source::new(file, piece.text, piece.line);
+        let source = SourceFile::new(file, piece.text, piece.line);
         let (tables, broken) = DeTable::parse_recoverable(piece.text);
         match piece.within {
             _ if !broken.is_empty() => {}
@@ -170,7 +170,7 @@ impl Document {
         self.rows.place(key, field).filter(|place| place.line > 0)
     }
 
-    fn read_tables(&mut self, source: &Source, tables: &DeTable<'_>) {
+    fn read_tables(&mut self, source: &SourceFile, tables: &DeTable<'_>) {
         for (key, value) in tables.iter() {
             let name: &str = key.get_ref();
             match name {
@@ -179,7 +179,7 @@ impl Document {
                     source.report(key.span(), what, "remove it; nodes are configured in their node.toml".into());
                 }
                 _ if DOCUMENT_KEYS.contains(&name) => self.read_rows(source, name, value),
-                _ => match WITHIN.iter().find(|(within, _)| *within == name) {
+                _ => match NESTED_TABLES.iter().find(|(within, _)| *within == name) {
                     Some((_, heading)) => {
                         let what = format!("`{name}` is outside any table");
                         source.report(key.span(), what, format!("write `{heading}` below the row that it belongs to"));
@@ -191,19 +191,21 @@ impl Document {
     }
 
     /// Reads more rates of the last deck, or more routes of the last plan.
-    fn read_on(&mut self, source: &Source, name: &'static str, tables: &DeTable<'_>) {
-        let Some(mut fields) = tables.get(name).and_then(|value| Fields::of_value(source, name, value)) else { return };
+    fn read_on(&mut self, source: &SourceFile, name: &'static str, tables: &DeTable<'_>) {
+        let Some(mut fields) = tables.get(name).and_then(|value| FieldReader::of_value(source, name, value)) else {
+            return;
+        };
         let above = if name == "deck" { &self.last.0 } else { &self.last.1 };
         let owner = match above {
-            Above::Nothing => {
+            ParentRow::Nothing => {
                 return fields.wrong(
                     "",
                     "it has no parent row above it",
                     &format!("write `[[{name}]]` with its `name` above"),
                 );
             }
-            Above::Nameless => None,
-            Above::Named(owner) => Some(owner.clone()),
+            ParentRow::Nameless => None,
+            ParentRow::Named(owner) => Some(owner.clone()),
         };
         if name == "deck" {
             if let Some(owner) = &owner {
@@ -216,7 +218,7 @@ impl Document {
         fields.finish();
     }
 
-    fn read_rows(&mut self, source: &Source, name: &str, rows: &Spanned<DeValue<'_>>) {
+    fn read_rows(&mut self, source: &SourceFile, name: &str, rows: &Spanned<DeValue<'_>>) {
         let Some(kind) = Kind::of_word(name) else { return };
         self.kinds.insert(kind);
         if let Some((child, keys)) = kind.child().zip(rows.get_ref().as_table())
@@ -232,13 +234,13 @@ impl Document {
             return;
         };
         for row in list.iter() {
-            if let Some(fields) = Fields::of_value(source, kind.as_str(), row) {
+            if let Some(fields) = FieldReader::of_value(source, kind.as_str(), row) {
                 self.read_row(source, kind, fields);
             }
         }
     }
 
-    fn read_row(&mut self, source: &Source, kind: Kind, mut fields: Fields<'_, '_>) {
+    fn read_row(&mut self, source: &SourceFile, kind: Kind, mut fields: FieldReader<'_, '_>) {
         if kind == Kind::Trunk && fields.has("profile") {
             fields.allow_partial();
         }
@@ -248,30 +250,30 @@ impl Document {
         let children = fields.tables(child.as_str());
         self.add(source, row, fields);
         if kind == Kind::Deck {
-            self.last.0 = Above::of(name.as_ref());
+            self.last.0 = ParentRow::of(name.as_ref());
             self.decks_kept.extend(name.clone().filter(|_| children.is_none()));
             self.read_rates(source, children, name.as_ref());
         } else {
-            self.last.1 = Above::of(name.as_ref());
+            self.last.1 = ParentRow::of(name.as_ref());
             self.read_routes(source, children, name.as_ref());
         }
     }
 
-    fn read_rates(&mut self, source: &Source, rates: Option<Vec<Fields<'_, '_>>>, deck: Option<&Name>) {
+    fn read_rates(&mut self, source: &SourceFile, rates: Option<Vec<FieldReader<'_, '_>>>, deck: Option<&Name>) {
         for mut fields in rates.into_iter().flatten() {
             let rate = Rate::read(&mut fields).zip(deck.cloned());
             self.add(source, rate.map(|(rate, deck)| Row::Rate(Rate { deck, ..rate }.into())), fields);
         }
     }
 
-    fn read_routes(&mut self, source: &Source, routes: Option<Vec<Fields<'_, '_>>>, plan: Option<&Name>) {
+    fn read_routes(&mut self, source: &SourceFile, routes: Option<Vec<FieldReader<'_, '_>>>, plan: Option<&Name>) {
         for mut fields in routes.into_iter().flatten() {
             let route = Route::read(&mut fields).zip(plan.cloned());
             self.add(source, route.map(|(route, plan)| Row::Route(Route { plan, ..route })), fields);
         }
     }
 
-    fn add(&mut self, source: &Source, row: Option<Row>, fields: Fields<'_, '_>) {
+    fn add(&mut self, source: &SourceFile, row: Option<Row>, fields: FieldReader<'_, '_>) {
         let place = source.place(fields.span().start);
         let marks = fields.finish();
         if let Some(row) = row {

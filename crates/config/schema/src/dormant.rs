@@ -4,7 +4,7 @@ use crate::document::Document;
 use crate::row::Row;
 
 /// A column, or some of its values, that is stored but has no effect yet.
-struct Dormant {
+struct DormantColumn {
     column: &'static str,
     is_used: fn(&Row) -> bool,
     /// The behaviour that applies regardless of the column's value.
@@ -12,7 +12,7 @@ struct Dormant {
 }
 
 /// The columns that have no effect yet. When implementing a column, remove it here and update its description.
-const DORMANT: &[Dormant] = &[Dormant {
+const DORMANT_COLUMNS: &[DormantColumn] = &[DormantColumn {
     column: "emergency_address",
     is_used: |row| matches!(row, Row::Number(number) if number.emergency_address.is_some()),
     meanwhile: "it is not sent with calls; write `location`",
@@ -22,10 +22,10 @@ impl Document {
     /// One note per column that the document sets but that has no effect yet, with its first location.
     #[must_use]
     pub fn not_in_force(&self) -> Vec<String> {
-        DORMANT.iter().filter_map(|column| self.use_of(column)).collect()
+        DORMANT_COLUMNS.iter().filter_map(|column| self.use_of(column)).collect()
     }
 
-    fn use_of(&self, Dormant { column, is_used, meanwhile }: &Dormant) -> Option<String> {
+    fn use_of(&self, DormantColumn { column, is_used, meanwhile }: &DormantColumn) -> Option<String> {
         let mut uses = self.rows().filter(|row| is_used(row));
         let first = uses.next()?.key();
         let place = self.place(&first, column).map_or_else(|| first.to_string(), |place| place.to_string());

@@ -1,6 +1,6 @@
 //! Exports the tables as TOML, in a stable order. Default values are omitted.
 
-use crate::column::output::{Entry, Output};
+use crate::column::output::{OutputEntry, RowOutput};
 use crate::row::Row;
 use crate::tables::Tables;
 use std::fmt::Write;
@@ -38,27 +38,27 @@ pub(crate) fn write_row(text: &mut String, row: &Row) {
 }
 
 /// The keys under one header. A row's first section has no name.
-pub(crate) struct Section {
+pub(crate) struct ExportSection {
     pub(crate) name: &'static str,
-    pub(crate) keys: Vec<Entry>,
+    pub(crate) keys: Vec<OutputEntry>,
 }
 
-impl Section {
-    pub(crate) fn get(&self, key: &str) -> Option<&Entry> {
+impl ExportSection {
+    pub(crate) fn get(&self, key: &str) -> Option<&OutputEntry> {
         self.keys.iter().find(|entry| entry.key == key)
     }
 }
 
 /// The TOML sections of a row. Tables that are nested more deeply stay inline.
-pub(crate) fn sections(row: &Row) -> Vec<Section> {
+pub(crate) fn sections(row: &Row) -> Vec<ExportSection> {
     split(row.output())
 }
 
-fn split(output: Output) -> Vec<Section> {
-    let mut sections = vec![Section { name: "", keys: Vec::new() }];
+fn split(output: RowOutput) -> Vec<ExportSection> {
+    let mut sections = vec![ExportSection { name: "", keys: Vec::new() }];
     for entry in output.entries {
         match entry.nested {
-            Some(keys) => sections.push(Section { name: entry.key, keys }),
+            Some(keys) => sections.push(ExportSection { name: entry.key, keys }),
             None => sections[0].keys.push(entry),
         }
     }

@@ -22,7 +22,7 @@ pub struct Holiday {
 
 /// Why text is not a holiday.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadHoliday {
+pub enum ParseHolidayError {
     /// It is not a date, or a range of two dates in the same form.
     #[error("a holiday is a date such as `2026-12-25`, `12-25` for every year, or a range such as `12-24..01-01`")]
     Form,
@@ -42,18 +42,18 @@ impl Holiday {
 }
 
 impl FromStr for Holiday {
-    type Err = BadHoliday;
+    type Err = ParseHolidayError;
 
-    fn from_str(text: &str) -> Result<Self, BadHoliday> {
+    fn from_str(text: &str) -> Result<Self, ParseHolidayError> {
         let (first, last) = text.split_once("..").unwrap_or((text, text));
         let is_yearly = first.trim().len() == "12-25".len();
         let date = |text: &str| {
             let full = if is_yearly { format!("{LEAP_YEAR}-{}", text.trim()) } else { text.trim().to_owned() };
             // The parser would also accept a time of day, and drop it.
-            full.parse::<Date>().ok().filter(|_| full.len() == "2026-12-25".len()).ok_or(BadHoliday::Form)
+            full.parse::<Date>().ok().filter(|_| full.len() == "2026-12-25".len()).ok_or(ParseHolidayError::Form)
         };
         let (first, last) = (date(first)?, date(last)?);
-        if is_yearly || first <= last { Ok(Self { first, last, is_yearly }) } else { Err(BadHoliday::Order) }
+        if is_yearly || first <= last { Ok(Self { first, last, is_yearly }) } else { Err(ParseHolidayError::Order) }
     }
 }
 
@@ -88,8 +88,8 @@ mod tests {
     #[test]
     fn ambiguous_and_impossible_dates_are_refused() {
         for text in ["", "25-12", "01/02", "2027-02-29", "12-24..2027-01-01", "2026-12-24..01-01", "2026-12-24T12:00"] {
-            assert_eq!(text.parse::<Holiday>(), Err(BadHoliday::Form), "{text}");
+            assert_eq!(text.parse::<Holiday>(), Err(ParseHolidayError::Form), "{text}");
         }
-        assert_eq!("2026-12-24..2026-01-01".parse::<Holiday>(), Err(BadHoliday::Order));
+        assert_eq!("2026-12-24..2026-01-01".parse::<Holiday>(), Err(ParseHolidayError::Order));
     }
 }

@@ -14,9 +14,9 @@ use std::ops::Range;
 use std::str::FromStr;
 use std::sync::Arc;
 
-const DAY: u16 = 24 * 60;
-const WEEK: u16 = 7 * DAY;
-const DAYS: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
+const DAY_MINUTES: u16 = 24 * 60;
+const WEEK_MINUTES: u16 = 7 * DAY_MINUTES;
+const WEEKDAY_NAMES: [&str; 7] = ["mon", "tue", "wed", "thu", "fri", "sat", "sun"];
 
 /// When a route is open.
 #[derive(Clone)]
@@ -29,7 +29,7 @@ pub struct Hours {
 
 /// Why text is not valid opening hours.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadHours {
+pub enum ParseHoursError {
     /// The text does not consist of days, times and a time zone.
     #[error("hours are days, times and a time zone, for example `Mon-Fri 08:00-18:00 Europe/Berlin`")]
     Form,
@@ -54,7 +54,7 @@ impl Hours {
         let Some(local) = self.local(at) else { return false };
         let day = u16::try_from(local.weekday().to_monday_zero_offset()).unwrap_or(0);
         let minute = u16::try_from(i16::from(local.hour()) * 60 + i16::from(local.minute())).unwrap_or(0);
-        let minute = day * DAY + minute;
+        let minute = day * DAY_MINUTES + minute;
         self.open.iter().any(|range| range.contains(&minute))
     }
 
@@ -101,29 +101,29 @@ impl Hours {
 }
 
 impl FromStr for Hours {
-    type Err = BadHours;
+    type Err = ParseHoursError;
 
-    fn from_str(text: &str) -> Result<Self, BadHours> {
+    fn from_str(text: &str) -> Result<Self, ParseHoursError> {
         let mut zone_name: Option<&str> = None;
         let mut open = Vec::new();
         for part in text.split(';') {
             let mut words = part.split_whitespace();
-            let (Some(days), Some(times)) = (words.next(), words.next()) else { return Err(BadHours::Form) };
+            let (Some(days), Some(times)) = (words.next(), words.next()) else { return Err(ParseHoursError::Form) };
             match (words.next(), zone_name) {
-                (Some(here), Some(before)) if here != before => return Err(BadHours::Zones),
+                (Some(here), Some(before)) if here != before => return Err(ParseHoursError::Zones),
                 (Some(here), _) => zone_name = Some(here),
                 (None, _) => {}
             }
             if words.next().is_some() {
-                return Err(BadHours::Form);
+                return Err(ParseHoursError::Form);
             }
             let (from, to) = parse_times(times)?;
             for day in parse_days(days)? {
                 add_range(&mut open, day, from, to);
             }
         }
-        let zone_name = zone_name.ok_or(BadHours::Form)?;
-        let zone = zone_of(zone_name).ok_or_else(|| BadHours::Zone(zone_name.to_owned()))?;
+        let zone_name = zone_name.ok_or(ParseHoursError::Form)?;
+        let zone = zone_of(zone_name).ok_or_else(|| ParseHoursError::Zone(zone_name.to_owned()))?;
         open.sort_by_key(|range| range.start);
         Ok(Self { text: text.into(), zone, open: open.into() })
     }
@@ -144,15 +144,15 @@ pub(crate) fn is_zone(name: &str) -> bool {
 /// Adds a time range on one day of the week to `open`. A range that passes midnight belongs to the day on which it
 /// begins; Sunday's runs on into Monday.
 fn add_range(open: &mut Vec<Range<u16>>, day: u16, from: u16, to: u16) {
-    let start = day * DAY + from;
-    let end = day * DAY + if to > from { to } else { to + DAY };
-    open.push(start..end.min(WEEK));
-    if end > WEEK {
-        open.push(0..end - WEEK);
+    let start = day * DAY_MINUTES + from;
+    let end = day * DAY_MINUTES + if to > from { to } else { to + DAY_MINUTES };
+    open.push(start..end.min(WEEK_MINUTES));
+    if end > WEEK_MINUTES {
+        open.push(0..end - WEEK_MINUTES);
     }
 }
 
-fn parse_days(text: &str) -> Result<Vec<u16>, BadHours> {
+fn parse_days(text: &str) -> Result<Vec<u16>, ParseHoursError> {
     if text.eq_ignore_ascii_case("daily") {
         return Ok((0..7).collect());
     }
@@ -172,29 +172,29 @@ fn parse_days(text: &str) -> Result<Vec<u16>, BadHours> {
     Ok(days)
 }
 
-fn parse_day(text: &str) -> Result<u16, BadHours> {
-    let found = DAYS.iter().position(|day| text.eq_ignore_ascii_case(day));
-    found.and_then(|at| u16::try_from(at).ok()).ok_or_else(|| BadHours::Day(text.to_owned()))
+fn parse_day(text: &str) -> Result<u16, ParseHoursError> {
+    let found = WEEKDAY_NAMES.iter().position(|day| text.eq_ignore_ascii_case(day));
+    found.and_then(|at| u16::try_from(at).ok()).ok_or_else(|| ParseHoursError::Day(text.to_owned()))
 }
 
-fn parse_times(text: &str) -> Result<(u16, u16), BadHours> {
-    let (from, to) = text.split_once('-').ok_or(BadHours::Form)?;
+fn parse_times(text: &str) -> Result<(u16, u16), ParseHoursError> {
+    let (from, to) = text.split_once('-').ok_or(ParseHoursError::Form)?;
     let (from_minute, to_minute) = (parse_time(from)?, parse_time(to)?);
-    if from_minute == DAY {
-        return Err(BadHours::Time(from.to_owned()));
+    if from_minute == DAY_MINUTES {
+        return Err(ParseHoursError::Time(from.to_owned()));
     }
     Ok((from_minute, to_minute))
 }
 
-fn parse_time(text: &str) -> Result<u16, BadHours> {
-    let bad = || BadHours::Time(text.to_owned());
+fn parse_time(text: &str) -> Result<u16, ParseHoursError> {
+    let bad = || ParseHoursError::Time(text.to_owned());
     let (hour, minute) = text.split_once(':').ok_or_else(bad)?;
     if hour.len() != 2 || minute.len() != 2 {
         return Err(bad());
     }
     let (hour, minute): (u16, u16) = (hour.parse().map_err(|_| bad())?, minute.parse().map_err(|_| bad())?);
     let total = hour * 60 + minute;
-    if minute < 60 && total <= DAY { Ok(total) } else { Err(bad()) }
+    if minute < 60 && total <= DAY_MINUTES { Ok(total) } else { Err(bad()) }
 }
 
 impl PartialEq for Hours {
@@ -256,9 +256,9 @@ mod tests {
 
     /// Countries change their time zone rules at short notice, so an upgrade of the system's tzdata must take effect.
     #[test]
-    fn the_zones_of_the_system_count_before_those_that_come_along() {
-        const HERE: &str = "TANDEM_TEST_OTHER_ZONES";
-        if std::env::var_os(HERE).is_some() {
+    fn system_time_zones_override_the_bundled_ones() {
+        const CHILD_PROCESS_ENV: &str = "TANDEM_TEST_OTHER_ZONES";
+        if std::env::var_os(CHILD_PROCESS_ENV).is_some() {
             assert!(open("Daily 08:00-18:00 Europe/Berlin", "2026-01-05T00:00:00Z"), "it is nine in Tokyo");
             return;
         }
@@ -271,8 +271,8 @@ mod tests {
         std::fs::copy(tokyo, zones.path().join("Europe/Berlin")).expect("a copy");
         // Rerun this test with a system database that has different rules for Berlin.
         let mut again = std::process::Command::new(std::env::current_exe().expect("it runs"));
-        again.args(["--exact", "hours::tests::the_zones_of_the_system_count_before_those_that_come_along"]);
-        let output = again.env(HERE, "1").env("TZDIR", zones.path()).output().expect("it starts");
+        again.args(["--exact", "hours::tests::system_time_zones_override_the_bundled_ones"]);
+        let output = again.env(CHILD_PROCESS_ENV, "1").env("TZDIR", zones.path()).output().expect("it starts");
         let stdout = String::from_utf8_lossy(&output.stdout);
         assert!(output.status.success() && stdout.contains("1 passed"), "{stdout}");
     }
@@ -303,6 +303,6 @@ mod tests {
     #[test]
     fn two_zones_are_refused() {
         let error = "Mon 08:00-09:00 UTC; Tue 08:00-09:00 Europe/Berlin".parse::<Hours>().unwrap_err();
-        assert_eq!(error, BadHours::Zones);
+        assert_eq!(error, ParseHoursError::Zones);
     }
 }

@@ -7,9 +7,9 @@ pub mod increment;
 
 use crate::country::code_of;
 use crate::digits::Prefix;
+use crate::keyword::{Name, is_name};
 use crate::qualifier::Qualifier;
 use crate::time::{date, in_zone};
-use crate::word::{Name, is_name};
 use increment::steps;
 use jiff::tz::{Offset, TimeZone};
 use primitives::clock::Wall;
@@ -19,16 +19,16 @@ use serde::{Deserialize, Serialize};
 const MAX_ENTRIES: usize = 256;
 
 /// The longest value of an option, in bytes.
-const MAX_VALUE: usize = 1_024;
+const MAX_VALUE_BYTES: usize = 1_024;
 
 /// Begins the field of a price column with conditions: `rate:band=peak`.
-const QUALIFIED: &str = "rate:";
+const QUALIFIED_RATE_PREFIX: &str = "rate:";
 
 /// Stands for an empty cell in `--remark`.
-pub const EMPTY: &str = "(empty)";
+pub const EMPTY_CELL_MARKER: &str = "(empty)";
 
 /// All options. The first two apply to one import only.
-const OPTIONS: &[&str] = &[
+const ALL_OPTIONS: &[&str] = &[
     "layout",
     "from",
     "sheet",
@@ -56,10 +56,10 @@ const OPTIONS: &[&str] = &[
 
 /// The status that a remark or flag gives to the prefixes in its row.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Status {
+pub enum PrefixStatus {
     /// The remark does not affect the rate.
     Open,
-    /// The carrier has withdrawn the prefix. [`Deleted`] decides whether it can still be called.
+    /// The carrier has withdrawn the prefix. [`DeletionPolicy`] decides whether it can still be called.
     Deleted,
     /// Calls are blocked.
     Closed,
@@ -67,7 +67,7 @@ pub enum Status {
 
 /// How to treat a prefix that a rate deck marks as deleted. Carriers use both meanings.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Deleted {
+pub enum DeletionPolicy {
     /// The prefix is blocked.
     #[default]
     Closed,
@@ -75,7 +75,7 @@ pub enum Deleted {
     Removed,
 }
 
-impl Deleted {
+impl DeletionPolicy {
     /// Parses the operator's keyword.
     #[must_use]
     pub fn of_word(word: &str) -> Option<Self> {
@@ -140,7 +140,7 @@ pub enum LayoutAnswer {
 
 /// The meaning of a dash between two runs of digits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Dash {
+pub enum DashMeaning {
     /// `20-22` is 20, 21 and 22.
     Range,
     /// `20-22` is 2022.
@@ -149,7 +149,7 @@ pub enum Dash {
 
 /// Which of two different rates for one prefix and date is imported.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Duplicates {
+pub enum DuplicatePolicy {
     /// The higher rate.
     Highest,
     /// The lower rate.
@@ -158,7 +158,7 @@ pub enum Duplicates {
 
 /// The unit of a price column, as the operator gives it.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Scale {
+pub struct PriceScale {
     /// Whether prices are in hundredths of the currency.
     pub is_cents: bool,
     /// The duration that a rate buys.
@@ -170,7 +170,7 @@ pub struct Scale {
 pub struct ImportProfile {
     /// The headers of the layout. If empty, the profile applies to every file that no other profile fits.
     pub headers: Vec<String>,
-    /// Each option's name and value, in the order of `Profile::STORED`.
+    /// Each option's name and value, in the order of `ImportOptions::STORED_OPTIONS`.
     pub options: Vec<(String, String)>,
 }
 
@@ -183,13 +183,13 @@ impl ImportProfile {
 ///
 /// The options for columns, time zone, date order and decimal sign do not depend on the kind of file.
 #[derive(Clone, Debug, Default)]
-pub struct Profile {
+pub struct ImportOptions {
     /// The options as they were given, for storing them.
     options: Vec<(&'static str, String)>,
     /// A header or column number, and its field; `None` if the column is ignored.
     pub columns: Vec<(String, Option<String>)>,
     /// Normalized remarks and their meaning.
-    remarks: Vec<(String, Status)>,
+    remarks: Vec<(String, PrefixStatus)>,
     /// Normalized parts of notes, or sheet names.
     ignored_notes: Vec<String>,
     /// The first words of the lines that are not read at all.
@@ -215,19 +215,19 @@ pub struct Profile {
     /// The same for time bands.
     pub bands: Vec<(String, Option<Name>)>,
     /// The meaning of a dash in a prefix.
-    pub dash: Option<Dash>,
+    pub dash: Option<DashMeaning>,
     /// The order of day and month.
     pub dates: Option<DateOrder>,
     /// The decimal separator.
     pub decimal: Option<DecimalSign>,
     /// How to treat deleted prefixes.
-    pub deleted: Option<Deleted>,
+    pub deleted: Option<DeletionPolicy>,
     /// Which of two conflicting rates to import.
-    pub duplicates: Option<Duplicates>,
+    pub duplicates: Option<DuplicatePolicy>,
     /// The unit of the rates.
-    pub rate_unit: Option<Scale>,
+    pub rate_unit: Option<PriceScale>,
     /// The unit of the connection fees.
-    pub fee_unit: Option<Scale>,
+    pub fee_unit: Option<PriceScale>,
     /// The sheet of a workbook.
     pub sheet: Option<String>,
     /// The answer to a changed layout.
@@ -240,10 +240,10 @@ pub struct Profile {
     pub is_for_any_layout: bool,
 }
 
-/// An option of a [`Profile`] with an invalid value.
+/// An option of a [`ImportOptions`] with an invalid value.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("{what}; {hint}")]
-pub struct BadOption {
+pub struct ImportOptionError {
     /// What is wrong.
     pub what: String,
     /// How to fix it.
@@ -268,13 +268,13 @@ impl ImportProfile {
     }
 }
 
-impl Profile {
+impl ImportOptions {
     /// The options that apply to every kind of file.
     pub const COLUMN_OPTIONS: &[&str] = &["column", "ignore_column"];
     /// The options that apply to rate sheets.
-    pub const RATE_OPTIONS: &[&str] = OPTIONS;
+    pub const RATE_OPTIONS: &[&str] = ALL_OPTIONS;
     /// The options that are stored with a deck: all but `layout` and `from`.
-    pub const STORED: &[&str] = OPTIONS.split_at(2).1;
+    pub const STORED_OPTIONS: &[&str] = ALL_OPTIONS.split_at(2).1;
 
     /// Whether an option takes several values.
     #[must_use]
@@ -286,24 +286,24 @@ impl Profile {
     /// Splits the value of an option such as `column` into its subject and its meaning. Both may contain `=`.
     #[must_use]
     pub fn split(value: &str) -> Option<(&str, &str)> {
-        let qualified = value.rfind(&format!("={QUALIFIED}")).map(|at| (&value[..at], &value[at + 1..]));
+        let qualified = value.rfind(&format!("={QUALIFIED_RATE_PREFIX}")).map(|at| (&value[..at], &value[at + 1..]));
         qualified.or_else(|| value.rsplit_once('='))
     }
 
-    /// Sets one of [`Profile::RATE_OPTIONS`].
+    /// Sets one of [`ImportOptions::RATE_OPTIONS`].
     ///
     /// # Errors
     /// Fails if the option is unknown or its value is malformed. Headers and fields are checked when the file is read.
-    pub fn set(&mut self, option: &str, value: &str) -> Result<(), BadOption> {
-        let bad = |what: String, hint: &str| BadOption { what, hint: hint.to_owned() };
-        let Some(&option) = OPTIONS.iter().find(|known| **known == option) else {
+    pub fn set(&mut self, option: &str, value: &str) -> Result<(), ImportOptionError> {
+        let bad = |what: String, hint: &str| ImportOptionError { what, hint: hint.to_owned() };
+        let Some(&option) = ALL_OPTIONS.iter().find(|known| **known == option) else {
             return Err(bad(format!("`{option}` is not an option"), "remove it"));
         };
         if self.options.iter().filter(|(name, _)| *name == option).count() >= MAX_ENTRIES {
             return Err(bad(format!("an import option is repeated more than {MAX_ENTRIES} times"), "give fewer"));
         }
-        if value.len() > MAX_VALUE {
-            return Err(bad(format!("the value of `{option}` is longer than {MAX_VALUE} bytes"), "shorten it"));
+        if value.len() > MAX_VALUE_BYTES {
+            return Err(bad(format!("the value of `{option}` is longer than {MAX_VALUE_BYTES} bytes"), "shorten it"));
         }
         let value = value.trim();
         match Self::is_repeatable(option) {
@@ -332,7 +332,7 @@ impl Profile {
         match option {
             "column" => {
                 let (header, field) = pair.ok_or("write HEADER=FIELD, for example \"Blocked=closed\"")?;
-                let Some(conditions) = written.and_then(|(_, field)| field.strip_prefix(QUALIFIED)) else {
+                let Some(conditions) = written.and_then(|(_, field)| field.strip_prefix(QUALIFIED_RATE_PREFIX)) else {
                     self.columns.push((header.to_owned(), Some(field)));
                     return Ok(());
                 };
@@ -348,7 +348,11 @@ impl Profile {
                 list.push((normalized(label), (name != "any").then(|| name.into())));
             }
             "remark" => {
-                let meanings = [("open", Status::Open), ("closed", Status::Closed), ("deleted", Status::Deleted)];
+                let meanings = [
+                    ("open", PrefixStatus::Open),
+                    ("closed", PrefixStatus::Closed),
+                    ("deleted", PrefixStatus::Deleted),
+                ];
                 let entry = pair.and_then(|(remark, word)| Some((normalized(remark), keyword(&word, meanings)?)));
                 self.remarks.push(entry.ok_or("write TEXT=open, TEXT=closed or TEXT=deleted")?);
             }
@@ -383,14 +387,14 @@ impl Profile {
                 self.prefix = Some(prefix.ok_or("write digits that start with a country code, for example 33")?);
             }
             "dash" => {
-                let words = [("range", Dash::Range), ("join", Dash::Join)];
+                let words = [("range", DashMeaning::Range), ("join", DashMeaning::Join)];
                 self.dash = Some(keyword(value, words).ok_or("write `range` or `join`")?);
             }
             "dates" => self.dates = Some(DateOrder::of_word(value).ok_or("write `day-first` or `month-first`")?),
             "decimal" => self.decimal = Some(DecimalSign::of_word(value).ok_or("write `comma` or `point`")?),
-            "deleted" => self.deleted = Some(Deleted::of_word(value).ok_or("write `closed` or `removed`")?),
+            "deleted" => self.deleted = Some(DeletionPolicy::of_word(value).ok_or("write `closed` or `removed`")?),
             "duplicates" => {
-                let words = [("highest", Duplicates::Highest), ("lowest", Duplicates::Lowest)];
+                let words = [("highest", DuplicatePolicy::Highest), ("lowest", DuplicatePolicy::Lowest)];
                 self.duplicates = Some(keyword(value, words).ok_or("write `highest` or `lowest`")?);
             }
             "rate_unit" => {
@@ -419,7 +423,8 @@ impl Profile {
     #[must_use]
     pub fn to_stored(&self, headers: Vec<String>) -> ImportProfile {
         let values = |option: &'static &'static str| self.options.iter().filter(move |(name, _)| name == option);
-        let options = Self::STORED.iter().flat_map(values).map(|(name, value)| ((*name).to_owned(), value.clone()));
+        let options =
+            Self::STORED_OPTIONS.iter().flat_map(values).map(|(name, value)| ((*name).to_owned(), value.clone()));
         ImportProfile { headers, options: options.collect() }
     }
 
@@ -472,13 +477,13 @@ impl Profile {
         if text.len() == 10 { in_zone(at, self.timezone.as_ref()) } else { Some(at) }
     }
 
-    /// Like [`Profile::date`], for the start of a day in UTC.
+    /// Like [`ImportOptions::date`], for the start of a day in UTC.
     pub fn start_of(&self, day: Wall) -> Option<Wall> {
         in_zone(day, self.timezone.as_ref())
     }
 
     /// The meaning that the operator gave to a remark, or to the same sentence with other amounts and dates.
-    pub fn remark(&self, text: &str) -> Option<Status> {
+    pub fn remark(&self, text: &str) -> Option<PrefixStatus> {
         self.exact_remark(text).or_else(|| {
             let wanted = (!self.remarks.is_empty()).then(|| without_figures(text)).flatten()?;
             let mut alike = self.remarks.iter().filter(|(remark, _)| without_figures(remark).as_ref() == Some(&wanted));
@@ -488,8 +493,9 @@ impl Profile {
     }
 
     /// The meaning that the operator gave to exactly this remark.
-    pub fn exact_remark(&self, text: &str) -> Option<Status> {
-        let text = (!self.remarks.is_empty()).then(|| normalized(if text.is_empty() { EMPTY } else { text }))?;
+    pub fn exact_remark(&self, text: &str) -> Option<PrefixStatus> {
+        let text =
+            (!self.remarks.is_empty()).then(|| normalized(if text.is_empty() { EMPTY_CELL_MARKER } else { text }))?;
         self.remarks.iter().rev().find(|(remark, _)| *remark == text).map(|(_, status)| *status)
     }
 
@@ -504,7 +510,9 @@ fn subject<'o>(option: &'o str, value: &str) -> (&'o str, String) {
     match option {
         "ignore_column" => ("column", normalized(value)),
         "ignore_note" | "skip_line" => (option, normalized(value)),
-        _ if Profile::is_repeatable(option) => (option, normalized(Profile::split(value).map_or(value, |pair| pair.0))),
+        _ if ImportOptions::is_repeatable(option) => {
+            (option, normalized(ImportOptions::split(value).map_or(value, |pair| pair.0)))
+        }
         _ => (option, String::new()),
     }
 }
@@ -522,10 +530,10 @@ fn keyword<T, const N: usize>(text: &str, words: [(&str, T); N]) -> Option<T> {
 }
 
 /// Parses `whole`, `cents` or `cents/30`.
-fn scale(text: &str) -> Option<Scale> {
+fn scale(text: &str) -> Option<PriceScale> {
     let (unit, seconds) = text.split_once('/').unwrap_or((text, "60"));
     let seconds = seconds.parse().ok().filter(|seconds| (1..=3_600).contains(seconds))?;
-    Some(Scale { is_cents: keyword(unit, [("whole", false), ("cents", true)])?, seconds })
+    Some(PriceScale { is_cents: keyword(unit, [("whole", false), ("cents", true)])?, seconds })
 }
 
 /// Converts to lower case and collapses whitespace.

@@ -5,7 +5,6 @@
 //!
 //! Pure: no file access, clock or randomness. Documents are passed in as text, and time as [`primitives::clock::Wall`].
 
-mod additions;
 pub mod block;
 mod breakout;
 pub mod change;
@@ -22,6 +21,7 @@ mod export;
 pub mod holiday;
 pub mod hours;
 pub mod import_options;
+mod keyword;
 pub mod notation;
 pub mod phone;
 mod porting;
@@ -32,28 +32,28 @@ pub mod revision;
 mod routing_number;
 pub mod row;
 mod rows;
-pub mod runs;
+pub mod sorted_array;
 mod spelling;
 pub mod tables;
 pub mod time;
 mod validate;
-mod word;
+mod version_gate;
 
-pub use additions::Withheld;
 pub use breakout::Breakout;
 pub use change::{Change, RowDiff};
-pub use column::Right;
+pub use column::CustomerRight;
 pub use country::Country;
 pub use cow_map::CowMap;
 pub use digits::{E164, Prefix};
-pub use document::{Document, Scope};
+pub use document::{ApplyScope, Document};
 pub use error::{Error, SourceLine};
 pub use notation::Notation;
 pub use qualifier::{CallClass, Conditions, Jurisdiction, Qualifier};
-pub use routing_number::{BadPortingPrefix, BadRoutingNumber, PortingPrefix, RoutingNumber};
+pub use routing_number::{ParsePortingPrefixError, ParseRoutingNumberError, PortingPrefix, RoutingNumber};
 pub use row::{Kind, Row, RowKey};
 pub use rows::*;
 pub use tables::{NumberFilter, Tables};
+pub use version_gate::VersionGate;
 
 /// The digest realm of trunks, and of SIP users whose names have no domain.
-pub const REALM: &str = "tandem";
+pub const DEFAULT_REALM: &str = "tandem";

@@ -6,7 +6,7 @@ use crate::digits::Prefix;
 use crate::rows::{Dials, Format, Identity, Numbering, Porting, RequestUri, Short};
 
 /// Minimum digits of a number including its area code. Shorter ones are service numbers.
-pub const SHORTEST_LOCAL: usize = 8;
+pub const MIN_NATIONAL_DIGITS: usize = 8;
 
 /// The effective number format of a peer. Without a country, only international numbers are accepted.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]

@@ -6,7 +6,7 @@
 mod catalogue;
 mod overrides;
 
-pub use catalogue::{Listed, Origin};
+pub use catalogue::{CatalogueEntry, Origin};
 
 use crate::change::Change;
 use crate::document::json::{self, JsonRowError};
@@ -14,12 +14,12 @@ use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Inheritance, Name, Trunk, TrunkProfile};
 use crate::tables::Tables;
-use crate::validate::{Fault, MAX_FAULTS};
+use crate::validate::{MAX_ERRORS, ValidationError};
 use serde_json::Value;
 use std::sync::{Arc, LazyLock};
 
 /// The dotted paths of the keys that a profile can set.
-static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| TrunkProfile::settings().paths());
+static PROFILE_KEY_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| TrunkProfile::settings().paths());
 
 impl Tables {
     /// Extends a change of stored rows, such as an undone revision, so that every trunk agrees with its profile.
@@ -39,7 +39,7 @@ impl Tables {
     }
 
     /// Merges the trunks that have changed since `before`, or whose profiles have.
-    pub(crate) fn follow_profiles(&mut self, before: &Self) -> Result<(), Vec<Fault>> {
+    pub(crate) fn follow_profiles(&mut self, before: &Self) -> Result<(), Vec<ValidationError>> {
         let is_changed = |name: &Name| before.profiles().get(name) != self.profiles().get(name);
         let changed: Vec<&Name> = before.profiles().keys().filter(|name| is_changed(name)).collect();
         let follows = |trunk: &&Arc<Trunk>| trunk.profile.as_ref().is_some_and(|it| changed.contains(&&it.name));
@@ -64,7 +64,7 @@ impl Tables {
                 Err(errors) => faults.extend(errors.into_iter().map(|error| fault(trunk, name, error))),
             }
         }
-        faults.truncate(MAX_FAULTS);
+        faults.truncate(MAX_ERRORS);
         if faults.is_empty() { Ok(()) } else { Err(faults) }
     }
 
@@ -81,7 +81,8 @@ impl Tables {
             return Err(vec![JsonRowError::new("unset", &what, "write a key with its tables, such as `egress.proxy`")]);
         }
         let mut keys = overrides::own_keys(trunk);
-        let overrides = PATHS.iter().filter(|path| !get(&keys, path).is_null()).map(|it| it.as_str().into()).collect();
+        let overrides =
+            PROFILE_KEY_PATHS.iter().filter(|path| !get(&keys, path).is_null()).map(|it| it.as_str().into()).collect();
         remove(&mut keys, "profile");
         remove(&mut keys, "unset");
         inherit(&mut keys, profile, unset);
@@ -97,7 +98,7 @@ impl Tables {
 /// Adds the profile's keys to a trunk's own.
 fn inherit(keys: &mut Value, profile: &TrunkProfile, unset: &[Name]) {
     let (has_ingress, has_egress) = (!keys["ingress"].is_null(), !keys["egress"].is_null());
-    for path in PATHS.iter().filter(|path| !is_unset(unset, path)) {
+    for path in PROFILE_KEY_PATHS.iter().filter(|path| !is_unset(unset, path)) {
         set_if_absent(keys, path, get(&profile.trunk, path));
     }
     // A carrier's addresses are shared by all its customers, so accepting calls from them must be the trunk's choice.
@@ -113,11 +114,11 @@ fn is_unset(unset: &[Name], path: &str) -> bool {
     unset.iter().filter_map(|it| path.strip_prefix(&**it)).any(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
-fn fault(trunk: &Trunk, profile: &str, JsonRowError { field, what, hint }: JsonRowError) -> Fault {
+fn fault(trunk: &Trunk, profile: &str, JsonRowError { field, what, hint }: JsonRowError) -> ValidationError {
     let column = Kind::Trunk.section().column(field.split('[').next().unwrap_or_default());
     let what = if field == "profile" { what } else { format!("with profile `{profile}`, {what}") };
     let field = column.map_or("profile", |column| column.key);
-    Fault { key: RowKey::Trunk(trunk.name.clone()), field, what, hint, other: None, absent: None }
+    ValidationError { key: RowKey::Trunk(trunk.name.clone()), field, what, hint, other: None, absent: None }
 }
 
 /// The value at a dotted path; `Null` if there is none.

@@ -1,7 +1,7 @@
 //! Rate qualifiers: the conditions besides the destination under which a rate applies, and how well a call meets them.
 
 use crate::breakout::Breakout;
-use crate::word::{is_name, words};
+use crate::keyword::{is_name, words};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use smallvec::SmallVec;
 use std::cmp::Ordering;
@@ -60,10 +60,10 @@ pub struct Conditions<'a> {
 }
 
 impl<'a> Conditions<'a> {
-    fn parse(text: &'a str) -> Result<Self, BadQualifier> {
+    fn parse(text: &'a str) -> Result<Self, QualifierError> {
         let mut conditions = Self::default();
         for part in text.split(',').filter(|part| !part.is_empty()) {
-            let bad = || BadQualifier::Form(part.to_owned());
+            let bad = || QualifierError::Form(part.to_owned());
             match part.split_once('=') {
                 Some(("origin", name)) => conditions.origin = Some(name),
                 Some(("band", name)) => conditions.band = Some(name),
@@ -93,9 +93,9 @@ impl<'a> Conditions<'a> {
 /// A million rates share a few qualifiers, so each is stored once per process and never freed. Qualifiers sort by their
 /// text, with [`Qualifier::NONE`] first.
 #[derive(Clone, Copy, Default)]
-pub struct Qualifier(Option<&'static Interned>);
+pub struct Qualifier(Option<&'static InternedQualifier>);
 
-struct Interned {
+struct InternedQualifier {
     text: String,
     origin: Option<Label>,
     jurisdiction: Option<Jurisdiction>,
@@ -106,11 +106,11 @@ struct Interned {
 /// The most qualifiers that a process interns from user input.
 const MAX_QUALIFIERS: usize = 100_000;
 
-static KNOWN: RwLock<BTreeMap<&'static str, &'static Interned>> = RwLock::new(BTreeMap::new());
+static INTERNED_QUALIFIERS: RwLock<BTreeMap<&'static str, &'static InternedQualifier>> = RwLock::new(BTreeMap::new());
 
 /// Why conditions are not a valid qualifier.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadQualifier {
+pub enum QualifierError {
     /// A part of the text form is unknown.
     #[error("`{0}` is not a qualifier; write origin=ZONE, jurisdiction=interstate, band=BAND or surcharge")]
     Form(String),
@@ -130,36 +130,37 @@ impl Qualifier {
     ///
     /// # Errors
     /// Fails for an invalid name, or if there are too many different qualifiers.
-    pub fn new(conditions: Conditions<'_>) -> Result<Self, BadQualifier> {
+    pub fn new(conditions: Conditions<'_>) -> Result<Self, QualifierError> {
         Self::intern(conditions, MAX_QUALIFIERS)
     }
 
     /// Parses a stored or replicated qualifier. It was accepted before, so no limit applies.
-    pub(crate) fn stored(text: &str) -> Result<Self, BadQualifier> {
+    pub(crate) fn stored(text: &str) -> Result<Self, QualifierError> {
         Self::intern(Conditions::parse(text)?, usize::MAX)
     }
 
-    fn intern(conditions: Conditions<'_>, limit: usize) -> Result<Self, BadQualifier> {
+    fn intern(conditions: Conditions<'_>, limit: usize) -> Result<Self, QualifierError> {
         if conditions == Conditions::default() {
             return Ok(Self::NONE);
         }
         let Conditions { origin, jurisdiction, band, surcharge } = conditions;
         if let Some(name) = origin.into_iter().chain(band).find(|name| !is_name(name)) {
-            return Err(BadQualifier::Name(name.to_owned()));
+            return Err(QualifierError::Name(name.to_owned()));
         }
         let text = conditions.text();
-        if let Some(found) = KNOWN.read().unwrap_or_else(PoisonError::into_inner).get(&*text) {
+        if let Some(found) = INTERNED_QUALIFIERS.read().unwrap_or_else(PoisonError::into_inner).get(&*text) {
             return Ok(Self(Some(*found)));
         }
-        let mut known = KNOWN.write().unwrap_or_else(PoisonError::into_inner);
+        let mut known = INTERNED_QUALIFIERS.write().unwrap_or_else(PoisonError::into_inner);
         if let Some(found) = known.get(&*text) {
             return Ok(Self(Some(*found)));
         }
         if known.len() >= limit {
-            return Err(BadQualifier::TooMany);
+            return Err(QualifierError::TooMany);
         }
         let (origin, band) = (origin.map(Label::of), band.map(Label::of));
-        let new: &'static Interned = Box::leak(Box::new(Interned { text, origin, jurisdiction, band, surcharge }));
+        let new: &'static InternedQualifier =
+            Box::leak(Box::new(InternedQualifier { text, origin, jurisdiction, band, surcharge }));
         known.insert(&new.text, new);
         Ok(Self(Some(new)))
     }
@@ -205,7 +206,7 @@ impl Qualifier {
         self.0.map_or("", |known| &known.text)
     }
 
-    fn address(self) -> *const Interned {
+    fn address(self) -> *const InternedQualifier {
         self.0.map_or(std::ptr::null(), std::ptr::from_ref)
     }
 }
@@ -237,9 +238,9 @@ impl PartialOrd for Qualifier {
 }
 
 impl FromStr for Qualifier {
-    type Err = BadQualifier;
+    type Err = QualifierError;
 
-    fn from_str(text: &str) -> Result<Self, BadQualifier> {
+    fn from_str(text: &str) -> Result<Self, QualifierError> {
         Self::new(Conditions::parse(text)?)
     }
 }
@@ -281,15 +282,15 @@ pub struct CallClass<'a> {
 
 /// How closely a qualifier fits a call. Among the rates of one prefix, the greatest wins.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
-pub struct Fit(u32);
+pub struct MatchRank(u32);
 
 impl CallClass<'_> {
     /// How closely a qualifier fits this call; `None` if it does not apply. The origin counts most, then the
     /// jurisdiction, then the band.
     #[must_use]
-    pub fn fit(&self, qualifier: Qualifier) -> Option<Fit> {
+    pub fn fit(&self, qualifier: Qualifier) -> Option<MatchRank> {
         const LIST_BITS: u32 = 15;
-        let Some(wanted) = qualifier.0 else { return Some(Fit::default()) };
+        let Some(wanted) = qualifier.0 else { return Some(MatchRank::default()) };
         let in_list = |list: &[Label], wanted: Option<Label>| match wanted {
             None => Some(0),
             Some(wanted) => {
@@ -305,6 +306,6 @@ impl CallClass<'_> {
             (Some(_), _) => return None,
         };
         let (origin, band) = (in_list(self.origins, wanted.origin)?, in_list(&self.bands, wanted.band)?);
-        Some(Fit((origin << 2 | jurisdiction) << LIST_BITS | band))
+        Some(MatchRank((origin << 2 | jurisdiction) << LIST_BITS | band))
     }
 }

@@ -6,27 +6,27 @@ mod address;
 mod customer;
 mod edit;
 mod gateways;
+mod json_row;
 mod ownership;
 mod patch;
 mod reference;
 mod rights;
-mod shown;
 mod sources;
 
-pub use customer::Nodes;
-pub use edit::{Action, Edit, Edited, Edits, MIN_PASSWORD};
-pub use ownership::{Audience, Permits};
-pub use shown::{INLINE_ROWS, Shown};
-pub use sources::Decision;
+pub use customer::ClusterContext;
+pub use edit::{Edit, EditAction, EditOutcome, Edits, MIN_PASSWORD_CHARS};
+pub use json_row::{JsonRow, MAX_INLINE_ROWS};
+pub use ownership::{Audience, EditPermissions};
+pub use sources::AddressVerdict;
 
 use serde::{Deserialize, Serialize};
 
 /// What a customer sees of a destination outside its account.
-pub const MASKED: &str = "other";
+pub const MASKED_DESTINATION: &str = "other";
 
 /// Why an edit is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Code {
+pub enum EditErrorCode {
     /// A field, type or reference is wrong.
     Invalid,
     /// The row does not exist, or belongs to another account.
@@ -51,9 +51,9 @@ pub enum Code {
 
 /// One reason for refusing an edit. Nothing has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Refusal {
+pub struct EditError {
     /// The kind of reason.
-    pub code: Code,
+    pub code: EditErrorCode,
     /// What is wrong.
     pub what: String,
     /// How to fix it.
@@ -67,10 +67,10 @@ pub struct Refusal {
     pub edit: Option<usize>,
 }
 
-impl Refusal {
+impl EditError {
     /// Creates a refusal without a location.
     #[must_use]
-    pub fn new(code: Code, what: impl Into<String>, hint: impl Into<String>) -> Self {
+    pub fn new(code: EditErrorCode, what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { code, what: what.into(), hint: hint.into(), row: None, field: None, edit: None }
     }
 
@@ -87,6 +87,6 @@ impl Refusal {
     /// The refusal for a row that does not exist or is not visible.
     #[must_use]
     pub fn not_found(key: &crate::RowKey) -> Self {
-        Self::new(Code::NotFound, format!("there is no {key}"), "check the key, or list the table").of_row(key)
+        Self::new(EditErrorCode::NotFound, format!("there is no {key}"), "check the key, or list the table").of_row(key)
     }
 }

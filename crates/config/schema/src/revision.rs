@@ -10,7 +10,7 @@ pub type Revision = u64;
 
 /// The author and reason of a change, stored with the revision.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Signature {
+pub struct Authorship {
     /// The person or program that made the change, as stated by the client.
     pub who: String,
     /// The name of the API token that authorised the change; empty if there was none.

@@ -2,14 +2,14 @@
 
 use crate::country::code_of;
 use crate::digits::{E164, MAX_DIGITS, Prefix, serde_by_text};
-use crate::word::Name;
+use crate::keyword::Name;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt::{self, Write as _};
 use std::ops::RangeInclusive;
 use std::str::FromStr;
 
 /// The length of a network code without its country code. Anything longer may be a phone number that lacks its `+`.
-const CODE_DIGITS: RangeInclusive<usize> = 3..=6;
+const NETWORK_CODE_DIGITS: RangeInclusive<usize> = 3..=6;
 
 /// A location routing number (LRN), which looks like a phone number and stands in for the dialled one, or a network
 /// code such as `+49D123`, `D123` or `10200`, which says nothing about the kind of destination.
@@ -21,7 +21,7 @@ pub struct RoutingNumber(u64);
 /// The text is not a routing number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("write an LRN such as \"+13035550100\", or a network code of 3 to 6 digits such as \"10200\" or \"D123\"")]
-pub struct BadRoutingNumber;
+pub struct ParseRoutingNumberError;
 
 impl RoutingNumber {
     /// The LRN; `None` for a network code.
@@ -55,9 +55,9 @@ impl From<E164> for RoutingNumber {
 }
 
 impl FromStr for RoutingNumber {
-    type Err = BadRoutingNumber;
+    type Err = ParseRoutingNumberError;
 
-    fn from_str(text: &str) -> Result<Self, BadRoutingNumber> {
+    fn from_str(text: &str) -> Result<Self, ParseRoutingNumberError> {
         if let Ok(lrn) = text.parse::<E164>() {
             return Ok(lrn.into());
         }
@@ -67,14 +67,14 @@ impl FromStr for RoutingNumber {
                 && code_of(Prefix::leading(text)).is_some_and(|code| code.len() + 1 < digits.len())
         } else {
             // A word such as "bad" consists of hexadecimal digits too.
-            CODE_DIGITS.contains(&digits.len()) && digits.contains(|sign: char| sign.is_ascii_digit())
+            NETWORK_CODE_DIGITS.contains(&digits.len()) && digits.contains(|sign: char| sign.is_ascii_digit())
         };
         if !is_code {
-            return Err(BadRoutingNumber);
+            return Err(ParseRoutingNumberError);
         }
         let mut word = 0;
         for (at, sign) in mark.chars().chain(digits.chars()).enumerate() {
-            word += (u64::from(sign.to_digit(16).ok_or(BadRoutingNumber)?) << (60 - 4 * at)) + 1;
+            word += (u64::from(sign.to_digit(16).ok_or(ParseRoutingNumberError)?) << (60 - 4 * at)) + 1;
         }
         Ok(Self(word))
     }
@@ -103,7 +103,7 @@ pub struct PortingPrefix(Name);
 /// The text is not a valid [`PortingPrefix`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("write 3 to 6 hexadecimal digits, with `x` for any digit after the first, for example \"10xxx\" or \"Dxxx\"")]
-pub struct BadPortingPrefix;
+pub struct ParsePortingPrefixError;
 
 impl PortingPrefix {
     /// Splits a national number that begins with such a code into the code and the rest.
@@ -116,12 +116,12 @@ impl PortingPrefix {
 }
 
 impl FromStr for PortingPrefix {
-    type Err = BadPortingPrefix;
+    type Err = ParsePortingPrefixError;
 
-    fn from_str(text: &str) -> Result<Self, BadPortingPrefix> {
+    fn from_str(text: &str) -> Result<Self, ParsePortingPrefixError> {
         let text = text.to_ascii_uppercase().replace('X', "x");
         let is_valid = !text.starts_with(['+', 'x']) && text.replace('x', "0").parse::<RoutingNumber>().is_ok();
-        if is_valid { Ok(Self(text.into())) } else { Err(BadPortingPrefix) }
+        if is_valid { Ok(Self(text.into())) } else { Err(ParsePortingPrefixError) }
     }
 }
 
@@ -136,7 +136,7 @@ serde_by_text!(PortingPrefix, "a porting prefix");
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Document, Ported, Row, RowKey, Withheld};
+    use crate::{Document, Ported, Row, RowKey, VersionGate};
 
     #[test]
     fn routing_numbers_keep_their_form() {
@@ -154,10 +154,10 @@ mod tests {
         }
         for bad in ["", "+", "+49", "+D123", "+049D1", "bad", "G123", "12*3", "3035550100", "+49D1234567890123", "1é2"]
         {
-            assert_eq!(bad.parse::<RoutingNumber>(), Err(BadRoutingNumber), "{bad}");
+            assert_eq!(bad.parse::<RoutingNumber>(), Err(ParseRoutingNumberError), "{bad}");
         }
         for bad in ["", "xxxx", "+49Dxxx", "Dx", "1xxxxxx", "Gxxx"] {
-            assert_eq!(bad.parse::<PortingPrefix>(), Err(BadPortingPrefix), "{bad}");
+            assert_eq!(bad.parse::<PortingPrefix>(), Err(ParsePortingPrefixError), "{bad}");
         }
     }
 
@@ -171,7 +171,7 @@ mod tests {
                  plan = [{{ name = 'p', route = [{{ prefix = '{prefix}', trunks = ['t'] }}] }}]"
             );
             let document = Document::parse(&[("tables.toml".into(), text)]).expect("it reads");
-            assert_eq!(Withheld::from_node("n", 17).check(document.rows(), None).is_err(), is_new, "{lrn} {prefix}");
+            assert_eq!(VersionGate::from_node("n", 17).check(document.rows(), None).is_err(), is_new, "{lrn} {prefix}");
             for row in document.rows() {
                 assert_eq!(serde_json::from_str::<Row>(&serde_json::to_string(row).unwrap()).unwrap(), *row);
                 let key = row.key();

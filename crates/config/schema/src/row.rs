@@ -1,8 +1,8 @@
 //! Table rows, the unit of storage and change, and their keys.
 
-use crate::column::fields::Fields;
-use crate::column::output::Output;
-use crate::column::table::Declared;
+use crate::column::fields::FieldReader;
+use crate::column::output::RowOutput;
+use crate::column::table::DeclaredTable;
 use crate::column::{Column, Section};
 use crate::digits::{E164, Prefix};
 use crate::qualifier::Qualifier;
@@ -43,13 +43,13 @@ macro_rules! kinds {
                 match self { $(Self::$kind => <$declared>::section(),)+ }
             }
 
-            pub(crate) fn read(self, fields: &mut Fields<'_, '_>) -> Option<Row> {
+            pub(crate) fn read(self, fields: &mut FieldReader<'_, '_>) -> Option<Row> {
                 Some(match self { $(Self::$kind => Row::$kind(<$declared>::read(fields)?.into()),)+ })
             }
         }
 
         impl Row {
-            fn write(&self, output: &mut Output) {
+            fn write(&self, output: &mut RowOutput) {
                 match self { $(Self::$kind(row) => row.write(output),)+ }
             }
         }
@@ -193,9 +193,9 @@ impl Kind {
 
 /// The columns of all tables, including nested ones.
 pub(crate) fn all_columns() -> &'static [&'static Column] {
-    static ALL: LazyLock<Vec<&Column>> =
+    static ALL_COLUMNS: LazyLock<Vec<&Column>> =
         LazyLock::new(|| Kind::all().flat_map(|kind| kind.section().all_columns()).collect());
-    &ALL
+    &ALL_COLUMNS
 }
 
 impl Row {
@@ -211,8 +211,8 @@ impl Row {
     }
 
     /// The row's keys as TOML, and the protocol versions that it needs.
-    pub(crate) fn output(&self) -> Output {
-        let (kind, mut output) = (self.key().kind(), Output::default());
+    pub(crate) fn output(&self) -> RowOutput {
+        let (kind, mut output) = (self.key().kind(), RowOutput::default());
         output.uses(kind.as_str(), kind.section().since, false);
         self.write(&mut output);
         kind.section().sort(&mut output);

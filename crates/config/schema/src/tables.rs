@@ -2,23 +2,23 @@
 //!
 //! A clone shares all data; a change copies only the affected parts.
 
-mod bodies;
 mod chain;
 mod deck;
 mod dno;
 mod indexed;
 mod named;
 mod number_filter;
+mod plan_routes;
 mod ported;
 mod push_gateways;
 
-pub use bodies::{Opening, PlanRows};
-pub use chain::{DeckChain, MAX_DECK_CHAIN, Matched, Selection};
+pub use chain::{DeckChain, MAX_DECK_CHAIN, MatchedRate, RateSelection};
 pub use deck::DeckRows;
 pub use deck::Rates;
 pub use dno::DnoRows;
-pub use indexed::{Indexed, Table, Term};
+pub use indexed::{IndexTerm, IndexedRow, IndexedTable};
 pub use number_filter::NumberFilter;
+pub use plan_routes::{PlanRows, RouteVariant};
 pub use ported::PortedRows;
 
 use crate::change::Change;
@@ -26,7 +26,7 @@ use crate::digits::E164;
 use crate::error::Error;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Account, Currency, Exchange, Name, Number, Ported, Price, Screen, Trunk, User};
-use named::{Named, SmallTables};
+use named::{NamedTable, SmallTables};
 use primitives::clock::Wall;
 use prompts::Sound;
 use rust_decimal::Decimal;
@@ -40,12 +40,12 @@ pub(crate) type ExchangeKey = (Currency, Currency, Option<Wall>);
 /// All rows of all configuration tables at one revision.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Tables {
-    accounts: Table<Name, Account>,
+    accounts: IndexedTable<Name, Account>,
     decks: BTreeMap<Name, Arc<DeckRows>>,
     plans: BTreeMap<Name, Arc<PlanRows>>,
-    trunks: Table<Name, Trunk>,
-    numbers: Table<E164, Number>,
-    users: Table<Name, User>,
+    trunks: IndexedTable<Name, Trunk>,
+    numbers: IndexedTable<E164, Number>,
+    users: IndexedTable<Name, User>,
     ported: Arc<PortedRows>,
     dno: Arc<DnoRows>,
     screens: Arc<BTreeMap<Name, Arc<Screen>>>,
@@ -57,7 +57,7 @@ pub struct Tables {
 impl Tables {
     /// The accounts by name.
     #[must_use]
-    pub const fn accounts(&self) -> &Table<Name, Account> {
+    pub const fn accounts(&self) -> &IndexedTable<Name, Account> {
         &self.accounts
     }
 
@@ -75,19 +75,19 @@ impl Tables {
 
     /// The trunks by name.
     #[must_use]
-    pub const fn trunks(&self) -> &Table<Name, Trunk> {
+    pub const fn trunks(&self) -> &IndexedTable<Name, Trunk> {
         &self.trunks
     }
 
     /// The DIDs.
     #[must_use]
-    pub const fn numbers(&self) -> &Table<E164, Number> {
+    pub const fn numbers(&self) -> &IndexedTable<E164, Number> {
         &self.numbers
     }
 
     /// The SIP users by name.
     #[must_use]
-    pub const fn users(&self) -> &Table<Name, User> {
+    pub const fn users(&self) -> &IndexedTable<Name, User> {
         &self.users
     }
 
@@ -108,7 +108,7 @@ impl Tables {
     pub fn block_around(&self, number: E164) -> Option<&Arc<Number>> {
         let digits = number.digits();
         let block = |len| self.numbers.get(&E164::of_word(digits.first(len).word())?).filter(|row| row.open_length);
-        (Number::SHORTEST_BLOCK..digits.len()).rev().find_map(block)
+        (Number::MIN_BLOCK_DIGITS..digits.len()).rev().find_map(block)
     }
 
     /// The do-not-originate list.
@@ -213,8 +213,8 @@ impl Tables {
     }
 
     /// The table, if its rows are keyed by name.
-    pub(crate) fn by_name(&self, kind: Kind) -> Option<&dyn Named> {
-        let table: &dyn Named = match kind {
+    pub(crate) fn by_name(&self, kind: Kind) -> Option<&dyn NamedTable> {
+        let table: &dyn NamedTable = match kind {
             Kind::Account => self.accounts(),
             Kind::Deck => self.decks(),
             Kind::Plan => self.plans(),

@@ -1,11 +1,11 @@
 //! Cross-row validation: references must resolve, and nothing may be ambiguous.
 
-mod ahead;
+mod affected_rows;
 mod announcements;
 mod decks;
 mod destructive;
 mod domains;
-mod focus;
+mod early_references;
 mod life_cycle;
 mod menus;
 mod numbering;
@@ -18,16 +18,16 @@ use crate::document::{Document, nearest};
 use crate::error::Error;
 use crate::row::{Kind, RowKey};
 use crate::rows::{Account, Name, Screen, Trunk, User, Webhook};
-use crate::tables::{Table, Tables};
-use focus::Focus;
+use crate::tables::{IndexedTable, Tables};
+use affected_rows::AffectedRows;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 /// Maximum number of names searched for a spelling suggestion.
-const LIKE: usize = 10_000;
+const MAX_SUGGESTION_CANDIDATES: usize = 10_000;
 
 /// Maximum number of errors reported.
-pub(crate) const MAX_FAULTS: usize = 100;
+pub(crate) const MAX_ERRORS: usize = 100;
 
 impl Tables {
     /// Checks that the rows are consistent: every reference resolves, and nothing is ambiguous.
@@ -50,16 +50,16 @@ impl Tables {
     }
 
     /// Collects up to a hundred inconsistencies.
-    pub(crate) fn faults(&self) -> Vec<Fault> {
+    pub(crate) fn faults(&self) -> Vec<ValidationError> {
         self.faults_in(None)
     }
 
-    pub(crate) fn faults_since(&self, before: &Self) -> Vec<Fault> {
-        self.faults_in(Focus::of(before, self).as_ref())
+    pub(crate) fn faults_since(&self, before: &Self) -> Vec<ValidationError> {
+        self.faults_in(AffectedRows::of(before, self).as_ref())
     }
 
-    fn faults_in(&self, focus: Option<&Focus>) -> Vec<Fault> {
-        let mut rules = Rules { tables: self, focus, faults: Vec::new() };
+    fn faults_in(&self, focus: Option<&AffectedRows>) -> Vec<ValidationError> {
+        let mut rules = Validator { tables: self, focus, faults: Vec::new() };
         rules.account_rows().for_each(|row| rules.account(row));
         rules.user_rows().for_each(|row| rules.user(row));
         self.screens().values().for_each(|row| rules.screen(row));
@@ -80,7 +80,7 @@ impl Tables {
         rules.port_orders();
         rules.caller_ids();
         rules.numberings();
-        rules.faults.truncate(MAX_FAULTS);
+        rules.faults.truncate(MAX_ERRORS);
         for fault in rules.faults.iter_mut().filter(|fault| fault.absent.is_none()) {
             if let RowKey::Trunk(name) = &fault.key
                 && let Some(profile) = self.trunks().get(name).and_then(|trunk| trunk.profile.as_ref())
@@ -93,7 +93,7 @@ impl Tables {
 }
 
 /// A row that is inconsistent with the others.
-pub(crate) struct Fault {
+pub(crate) struct ValidationError {
     pub(crate) key: RowKey,
     pub(crate) field: &'static str,
     pub(crate) what: String,
@@ -104,7 +104,7 @@ pub(crate) struct Fault {
     pub(crate) absent: Option<Name>,
 }
 
-impl Fault {
+impl ValidationError {
     /// Converts to an error, with the source location if the row came from `document`.
     pub(crate) fn into_error(self, document: Option<&Document>) -> Error {
         let Self { key, field, what, hint, other, absent: _ } = self;
@@ -124,78 +124,92 @@ impl Error {
     /// Creates an error for a row that is invalid on its own, with its line if it came from `document`.
     #[must_use]
     pub fn of_row(key: RowKey, what: String, hint: String, document: Option<&Document>) -> Self {
-        Fault { key, field: "", what, hint, other: None, absent: None }.into_error(document)
+        ValidationError { key, field: "", what, hint, other: None, absent: None }.into_error(document)
     }
 }
 
-struct Rules<'t> {
+struct Validator<'t> {
     tables: &'t Tables,
     /// The rows to check; `None` is all.
-    focus: Option<&'t Focus>,
-    faults: Vec<Fault>,
+    focus: Option<&'t AffectedRows>,
+    faults: Vec<ValidationError>,
 }
 
-type Rows<'t, R> = Box<dyn Iterator<Item = &'t Arc<R>> + 't>;
+type SharedRowIter<'t, R> = Box<dyn Iterator<Item = &'t Arc<R>> + 't>;
 
-impl<'t> Rules<'t> {
+impl<'t> Validator<'t> {
     /// The rows of a large table that need checking: those that the change may have made invalid, or all.
-    fn rows<K: Ord + Clone, R>(&self, table: &'t Table<K, R>, keys: fn(&Focus) -> &BTreeSet<K>) -> Rows<'t, R> {
+    fn rows<K: Ord + Clone, R>(
+        &self,
+        table: &'t IndexedTable<K, R>,
+        keys: fn(&AffectedRows) -> &BTreeSet<K>,
+    ) -> SharedRowIter<'t, R> {
         match self.focus {
             Some(focus) => Box::new(keys(focus).iter().filter_map(|key| table.get(key))),
             None => Box::new(table.values()),
         }
     }
 
-    fn account_rows(&self) -> Rows<'t, Account> {
+    fn account_rows(&self) -> SharedRowIter<'t, Account> {
         self.rows(self.tables.accounts(), |focus| &focus.accounts)
     }
 
-    fn user_rows(&self) -> Rows<'t, User> {
+    fn user_rows(&self) -> SharedRowIter<'t, User> {
         self.rows(self.tables.users(), |focus| &focus.users)
     }
 
-    fn trunk_rows(&self) -> Rows<'t, Trunk> {
+    fn trunk_rows(&self) -> SharedRowIter<'t, Trunk> {
         let is_in_focus = self.focus.is_none_or(|focus| focus.trunks);
         Box::new(self.tables.trunks().values().take_while(move |_| is_in_focus))
     }
 }
 
-impl Rules<'_> {
+impl Validator<'_> {
     fn fault(&mut self, key: RowKey, field: &'static str, what: String, hint: impl Into<String>) {
-        if self.faults.len() < MAX_FAULTS {
-            self.faults.push(Fault { key, field, what, hint: hint.into(), other: None, absent: None });
+        if self.faults.len() < MAX_ERRORS {
+            self.faults.push(ValidationError { key, field, what, hint: hint.into(), other: None, absent: None });
         }
     }
 
     /// Reports two conflicting fields; `here` is the one to fix.
     fn clash(&mut self, here: (RowKey, &'static str), there: (RowKey, &'static str), what: String, hint: &str) {
-        if self.faults.len() < MAX_FAULTS {
+        if self.faults.len() < MAX_ERRORS {
             let (key, field) = here;
-            self.faults.push(Fault { key, field, what, hint: hint.into(), other: Some(there), absent: None });
+            self.faults.push(ValidationError { key, field, what, hint: hint.into(), other: Some(there), absent: None });
         }
     }
 
     /// Checks that a referenced row exists.
     fn refer(&mut self, key: &RowKey, field: &'static str, kind: Kind, name: Option<&Name>) {
         let Some(name) = name else { return };
-        let is_built_in = kind == Kind::Announcement && prompts::BUILT_IN.contains(&&**name);
+        let is_built_in = kind == Kind::Announcement && prompts::BUILT_IN_NAMES.contains(&&**name);
         let there = is_built_in || self.tables.by_name(kind).is_some_and(|table| table.has(name));
         // Finding a suggestion is slow, and a list may have a million wrong names.
-        if !there && self.faults.len() < MAX_FAULTS {
+        if !there && self.faults.len() < MAX_ERRORS {
             let hint = match self.like(kind, name) {
                 Some(near) => format!("did you mean `{near}`? Else write [[{kind}]] with `name = \"{name}\"`"),
                 None => format!("write [[{kind}]] with `name = \"{name}\"`, or correct `{field}`"),
             };
             let what = format!("`{field}` names {kind} `{name}`, which does not exist");
-            self.faults.push(Fault { key: key.clone(), field, what, hint, other: None, absent: Some(name.clone()) });
+            self.faults.push(ValidationError {
+                key: key.clone(),
+                field,
+                what,
+                hint,
+                other: None,
+                absent: Some(name.clone()),
+            });
         }
     }
 
     /// Suggests a similar existing name.
     fn like(&self, kind: Kind, name: &str) -> Option<&str> {
         let names = self.tables.by_name(kind)?.names();
-        let near: Vec<&str> =
-            names.map(|known| &**known).filter(|known| known.len().abs_diff(name.len()) < 3).take(LIKE).collect();
+        let near: Vec<&str> = names
+            .map(|known| &**known)
+            .filter(|known| known.len().abs_diff(name.len()) < 3)
+            .take(MAX_SUGGESTION_CANDIDATES)
+            .collect();
         nearest(name, &near)
     }
 
@@ -222,7 +236,7 @@ impl Rules<'_> {
         self.refer(&key, "inbound_deck", Kind::Deck, row.inbound_deck.as_ref());
         self.refer(&key, "seller", Kind::Account, row.invoice.as_ref().and_then(|invoice| invoice.seller.as_ref()));
         for limit in row.fraud.iter().flat_map(|fraud| &fraud.limits) {
-            let zone = Some(&limit.group).filter(|group| !crate::FraudLimit::BUILT_IN.contains(&&***group));
+            let zone = Some(&limit.group).filter(|group| !crate::FraudLimit::BUILT_IN_GROUPS.contains(&&***group));
             self.refer(&key, "limits", Kind::Zone, zone);
         }
         self.refer(&key, "plan", Kind::Plan, row.plan.as_ref());
@@ -278,8 +292,8 @@ impl Rules<'_> {
             let what = "there is more than one storage row".into();
             self.fault(RowKey::Storage(name.clone()), "name", what, "change the existing one instead");
         }
-        if let Some(name) = self.tables.sinks().keys().nth(crate::CdrSink::MOST) {
-            let what = format!("there are more than {} sinks", crate::CdrSink::MOST);
+        if let Some(name) = self.tables.sinks().keys().nth(crate::CdrSink::MAX_ROWS) {
+            let what = format!("there are more than {} sinks", crate::CdrSink::MAX_ROWS);
             self.fault(RowKey::Sink(name.clone()), "name", what, "delete one");
         }
     }
@@ -292,8 +306,8 @@ impl Rules<'_> {
                 let hint = "write `secret`; generate one with `echo whsec_$(openssl rand -base64 32)`";
                 self.fault(key.clone(), "secret", "a new webhook needs a `secret`".into(), hint);
             }
-            if at == Webhook::MOST {
-                let what = format!("there are more than {} webhooks", Webhook::MOST);
+            if at == Webhook::MAX_ROWS {
+                let what = format!("there are more than {} webhooks", Webhook::MAX_ROWS);
                 self.fault(key, "name", what, "delete one, or let one receiver distribute the events");
             }
         }
@@ -305,15 +319,20 @@ impl Rules<'_> {
             row.trunks.iter().for_each(|name| self.refer(&key, "trunks", Kind::Trunk, Some(name)));
             row.accounts.iter().for_each(|name| self.refer(&key, "accounts", Kind::Account, Some(name)));
             row.routes.iter().for_each(|name| self.callable(&key, "routes", name));
-            if at == crate::Lookup::MOST {
-                self.fault(key, "name", format!("there are more than {} lookups", crate::Lookup::MOST), "delete one");
+            if at == crate::Lookup::MAX_ROWS {
+                self.fault(
+                    key,
+                    "name",
+                    format!("there are more than {} lookups", crate::Lookup::MAX_ROWS),
+                    "delete one",
+                );
             }
         }
     }
 
     fn schedules(&mut self) {
-        if let Some(name) = self.tables.schedules().keys().nth(crate::Schedule::MOST) {
-            let what = format!("there are more than {} schedules", crate::Schedule::MOST);
+        if let Some(name) = self.tables.schedules().keys().nth(crate::Schedule::MAX_ROWS) {
+            let what = format!("there are more than {} schedules", crate::Schedule::MAX_ROWS);
             self.fault(RowKey::Schedule(name.clone()), "name", what, "put changes of the same time into one schedule");
         }
     }

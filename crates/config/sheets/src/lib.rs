@@ -1,26 +1,26 @@
 //! Turns uploaded files into UTF-8 text, in bounded memory.
 //!
 //! Bytes are fed in chunks, and text is emitted as soon as it is decoded. All common encodings and line endings are
-//! supported, in plain, gzip or ZIP files. A workbook can only be parsed whole, so [`File::finish`] returns its bytes
-//! and [`Book::read`] converts its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no files.
+//! supported, in plain, gzip or ZIP files. A workbook can only be parsed whole, so [`FileDecoder::finish`] returns its bytes
+//! and [`Workbook::read`] converts its sheets to CSV (RFC 4180). This crate does not interpret rows and opens no files.
 
-mod book;
+mod buffered_file;
 mod text;
-mod whole;
+mod workbook;
 pub mod write;
 
-pub use book::{Book, MAX_TEXT, NOT_CALCULATED, STRUCK, Sheet};
+pub use workbook::{FORMULA_PLACEHOLDER, MAX_TEXT_BYTES, STRIKETHROUGH_MARKER, Sheet, Workbook};
 
+use buffered_file::BufferedFile;
 use flate2::write::MultiGzDecoder;
 use serde::{Deserialize, Serialize};
 use std::io::Write as _;
-use text::Text;
-use whole::Whole;
+use text::TextDecoder;
 
 /// Why a file cannot be read, and how to fix it.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error, Serialize, Deserialize)]
 #[error("{what}; {hint}")]
-pub struct Unreadable {
+pub struct ReadError {
     /// The problem.
     pub what: String,
     /// How to fix it.
@@ -28,92 +28,92 @@ pub struct Unreadable {
     pub hint: String,
 }
 
-impl Unreadable {
+impl ReadError {
     /// An error and its fix.
     pub fn new(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self { what: what.into(), hint: hint.into() }
     }
 }
 
-impl From<Unreadable> for String {
-    fn from(error: Unreadable) -> Self {
+impl From<ReadError> for String {
+    fn from(error: ReadError) -> Self {
         error.to_string()
     }
 }
 
 /// The detected kind of file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum End {
+pub enum DetectedFile {
     /// Text, all of which went to the sink.
     Text,
-    /// The bytes of a workbook, for [`Book::read`]. Nothing went to the sink.
+    /// The bytes of a workbook, for [`Workbook::read`]. Nothing went to the sink.
     Workbook(Vec<u8>),
 }
 
 /// Receives decoded text, a few megabytes at most at a time. An error stops decompression.
-pub type Sink<'s, E> = dyn FnMut(&str) -> Result<(), E> + 's;
+pub type TextSink<'s, E> = dyn FnMut(&str) -> Result<(), E> + 's;
 
 /// Bytes needed to recognize a file type.
-const SIGNATURE: usize = 512;
+const SIGNATURE_BYTES: usize = 512;
 
 /// The most levels of nested compression. Some archives contain themselves.
 const MAX_NESTING: u8 = 4;
 
 /// Compressed bytes inflated at a time. Deflate expands by a factor of 1,032 at most.
-const COMPRESSED_PIECE: usize = 1 << 10;
+const COMPRESSED_CHUNK_BYTES: usize = 1 << 10;
 
 /// Bytes of text decoded at a time.
-const TEXT_PIECE: usize = 1 << 20;
+const TEXT_CHUNK_BYTES: usize = 1 << 20;
 
 /// A file being read.
 #[derive(Debug)]
-pub struct File {
+pub struct FileDecoder {
     /// Bytes still allowed, counted after decompression.
     left: u64,
     /// Levels of compression still allowed.
     nesting: u8,
-    state: State,
+    state: DecoderState,
 }
 
 #[derive(Debug)]
-enum State {
+enum DecoderState {
     /// Too few bytes to recognize the file type.
     Begin(Vec<u8>),
-    Text(Text),
+    Text(TextDecoder),
     Gzip(Box<Gzip>),
-    Whole(Whole),
+    Whole(BufferedFile),
 }
 
 #[derive(Debug)]
 struct Gzip {
     outer: MultiGzDecoder<Vec<u8>>,
-    inner: File,
+    inner: FileDecoder,
 }
 
-impl File {
+impl FileDecoder {
     /// Creates a reader for an uploaded file. `most` is the size limit in bytes, after decompression.
     #[must_use]
     pub const fn new(most: u64) -> Self {
-        Self { left: most, nesting: MAX_NESTING, state: State::Begin(Vec::new()) }
+        Self { left: most, nesting: MAX_NESTING, state: DecoderState::Begin(Vec::new()) }
     }
 
     /// Creates a reader for the content of a compressed file.
-    fn within(left: u64, nesting: u8) -> Result<Self, Unreadable> {
+    fn within(left: u64, nesting: u8) -> Result<Self, ReadError> {
         let too_deep = || {
-            Unreadable::new("the file has too many nested layers of compression", "extract it and import its content")
+            ReadError::new("the file has too many nested layers of compression", "extract it and import its content")
         };
-        Ok(Self { left, nesting: nesting.checked_sub(1).ok_or_else(too_deep)?, state: State::Begin(Vec::new()) })
+        Ok(Self { left, nesting: nesting.checked_sub(1).ok_or_else(too_deep)?, state: DecoderState::Begin(Vec::new()) })
     }
 
     /// Takes the next bytes and passes their text to `sink`.
     ///
     /// # Errors
     /// Fails if the file is damaged, too large or of an unsupported type, or the sink failed.
-    pub fn feed<E: From<Unreadable>>(&mut self, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
+    pub fn feed<E: From<ReadError>>(&mut self, bytes: &[u8], sink: &mut TextSink<'_, E>) -> Result<(), E> {
         self.left = self.left.checked_sub(bytes.len() as u64).ok_or_else(too_large)?;
-        if let State::Begin(head) = &mut self.state {
+        if let DecoderState::Begin(head) = &mut self.state {
             head.extend_from_slice(bytes);
-            return if head.len() < SIGNATURE { Ok(()) } else { self.recognize(sink) };
+            return if head.len() < SIGNATURE_BYTES { Ok(()) } else { self.recognize(sink) };
         }
         self.state.feed(bytes, sink)
     }
@@ -121,49 +121,50 @@ impl File {
     /// Completes reading after the last bytes of the file, and returns its kind.
     ///
     /// # Errors
-    /// As [`File::feed`], or the file is truncated.
-    pub fn finish<E: From<Unreadable>>(mut self, sink: &mut Sink<'_, E>) -> Result<End, E> {
+    /// As [`FileDecoder::feed`], or the file is truncated.
+    pub fn finish<E: From<ReadError>>(mut self, sink: &mut TextSink<'_, E>) -> Result<DetectedFile, E> {
         self.recognize(sink)?;
         match self.state {
-            State::Begin(_) => Ok(End::Text),
-            State::Text(mut decoder) => {
+            DecoderState::Begin(_) => Ok(DetectedFile::Text),
+            DecoderState::Text(mut decoder) => {
                 let mut text = String::new();
                 decoder.finish(&mut text);
-                sink(&text).map(|()| End::Text)
+                sink(&text).map(|()| DetectedFile::Text)
             }
-            State::Gzip(mut gzip) => {
+            DecoderState::Gzip(mut gzip) => {
                 gzip.outer.try_finish().map_err(truncated)?;
                 gzip.pass(sink)?;
                 gzip.inner.finish(sink)
             }
-            State::Whole(whole) => whole.read(self.left, self.nesting, sink),
+            DecoderState::Whole(whole) => whole.read(self.left, self.nesting, sink),
         }
     }
 
     /// Chooses the decoder from the bytes collected so far, unless one is already chosen.
-    fn recognize<E: From<Unreadable>>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
-        let State::Begin(head) = &mut self.state else { return Ok(()) };
+    fn recognize<E: From<ReadError>>(&mut self, sink: &mut TextSink<'_, E>) -> Result<(), E> {
+        let DecoderState::Begin(head) = &mut self.state else { return Ok(()) };
         let head = std::mem::take(head);
         self.state = if head.starts_with(b"\x1f\x8b") {
             let inner = Self::within(self.left, self.nesting)?;
-            State::Gzip(Box::new(Gzip { outer: MultiGzDecoder::new(Vec::new()), inner }))
+            DecoderState::Gzip(Box::new(Gzip { outer: MultiGzDecoder::new(Vec::new()), inner }))
         } else {
-            Whole::begins(&head)?.map_or_else(|| State::Text(Text::begins(&head)), State::Whole)
+            BufferedFile::begins(&head)?
+                .map_or_else(|| DecoderState::Text(TextDecoder::begins(&head)), DecoderState::Whole)
         };
         self.state.feed(&head, sink)
     }
 }
 
-impl State {
-    fn feed<E: From<Unreadable>>(&mut self, bytes: &[u8], sink: &mut Sink<'_, E>) -> Result<(), E> {
+impl DecoderState {
+    fn feed<E: From<ReadError>>(&mut self, bytes: &[u8], sink: &mut TextSink<'_, E>) -> Result<(), E> {
         match self {
             Self::Begin(_) => Ok(()),
-            Self::Text(decoder) => bytes.chunks(TEXT_PIECE).try_for_each(|piece| {
+            Self::Text(decoder) => bytes.chunks(TEXT_CHUNK_BYTES).try_for_each(|piece| {
                 let mut text = String::new();
                 decoder.feed(piece, &mut text);
                 sink(&text)
             }),
-            Self::Gzip(gzip) => bytes.chunks(COMPRESSED_PIECE).try_for_each(|piece| {
+            Self::Gzip(gzip) => bytes.chunks(COMPRESSED_CHUNK_BYTES).try_for_each(|piece| {
                 gzip.outer.write_all(piece).map_err(truncated)?;
                 gzip.pass(sink)
             }),
@@ -174,18 +175,18 @@ impl State {
 
 impl Gzip {
     /// Passes the decompressed bytes to the inner reader.
-    fn pass<E: From<Unreadable>>(&mut self, sink: &mut Sink<'_, E>) -> Result<(), E> {
+    fn pass<E: From<ReadError>>(&mut self, sink: &mut TextSink<'_, E>) -> Result<(), E> {
         let bytes = std::mem::take(self.outer.get_mut());
         self.inner.feed(&bytes, sink)
     }
 }
 
-fn truncated(error: std::io::Error) -> Unreadable {
-    Unreadable::new(format!("the gzip file is damaged or truncated ({error})"), "get a new copy")
+fn truncated(error: std::io::Error) -> ReadError {
+    ReadError::new(format!("the gzip file is damaged or truncated ({error})"), "get a new copy")
 }
 
-fn too_large() -> Unreadable {
-    Unreadable::new("the file is too large", "split it into several files")
+fn too_large() -> ReadError {
+    ReadError::new("the file is too large", "split it into several files")
 }
 
 #[cfg(test)]
@@ -196,19 +197,24 @@ mod tests {
     use std::io::Cursor;
 
     /// Feeds a file in pieces of `size` bytes.
-    fn stream(bytes: &[u8], size: usize, most: u64, sink: &mut Sink<'_, Unreadable>) -> Result<End, Unreadable> {
-        let mut file = File::new(most);
+    fn stream(
+        bytes: &[u8],
+        size: usize,
+        most: u64,
+        sink: &mut TextSink<'_, ReadError>,
+    ) -> Result<DetectedFile, ReadError> {
+        let mut file = FileDecoder::new(most);
         bytes.chunks(size).try_for_each(|piece| file.feed(piece, sink))?;
         file.finish(sink)
     }
 
-    fn read(bytes: &[u8], size: usize) -> Result<String, Unreadable> {
+    fn read(bytes: &[u8], size: usize) -> Result<String, ReadError> {
         let mut text = String::new();
         let end = stream(bytes, size, 1 << 20, &mut |piece| {
             text.push_str(piece);
             Ok(())
         });
-        assert_eq!(end?, End::Text);
+        assert_eq!(end?, DetectedFile::Text);
         Ok(text)
     }
 
@@ -268,10 +274,10 @@ mod tests {
             let mut received = 0;
             let end = stream(&bomb, usize::MAX, u64::MAX, &mut |piece| {
                 received += piece.len();
-                if received > 0 { Err(Unreadable::new("enough", "")) } else { Ok(()) }
+                if received > 0 { Err(ReadError::new("enough", "")) } else { Ok(()) }
             });
             assert_eq!(end.expect_err("stopped").what, "enough");
-            assert!(received <= TEXT_PIECE, "{received}");
+            assert!(received <= TEXT_CHUNK_BYTES, "{received}");
         }
     }
 

@@ -5,14 +5,14 @@ use encoding_rs::{Decoder, Encoding, UTF_8, UTF_16BE, UTF_16LE};
 
 /// Decodes bytes to UTF-8 with LF or CRLF line endings.
 #[derive(Debug)]
-pub(crate) struct Text {
-    coding: Coding,
-    ends: Ends,
+pub(crate) struct TextDecoder {
+    coding: TextEncoding,
+    ends: LineEndings,
     /// A CR is held back until the next character shows whether it ends a line by itself.
     held: bool,
 }
 
-enum Coding {
+enum TextEncoding {
     /// Valid UTF-8 so far; `rest` may be the start of a character.
     Utf8 {
         has_letters: bool,
@@ -21,7 +21,7 @@ enum Coding {
     Other(Box<Decoder>),
 }
 
-impl std::fmt::Debug for Coding {
+impl std::fmt::Debug for TextEncoding {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Utf8 { .. } => f.write_str("Utf8"),
@@ -31,7 +31,7 @@ impl std::fmt::Debug for Coding {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Ends {
+enum LineEndings {
     /// No line has ended yet.
     Unknown,
     /// LF or CRLF.
@@ -40,18 +40,19 @@ enum Ends {
     Return,
 }
 
-impl Text {
+impl TextDecoder {
     /// Chooses a decoder from the file's first bytes.
     pub(crate) fn begins(head: &[u8]) -> Self {
-        let other = |encoding: &'static Encoding| Coding::Other(Box::new(encoding.new_decoder_with_bom_removal()));
+        let other =
+            |encoding: &'static Encoding| TextEncoding::Other(Box::new(encoding.new_decoder_with_bom_removal()));
         let coding = match (Encoding::for_bom(head), head) {
             (Some((encoding, _)), _) => other(encoding),
             // In UTF-16, every other byte of ASCII text is zero.
             (None, [first, 0, ..]) if *first != 0 => other(UTF_16LE),
             (None, [0, second, ..]) if *second != 0 => other(UTF_16BE),
-            (None, _) => Coding::Utf8 { has_letters: false, rest: Vec::new() },
+            (None, _) => TextEncoding::Utf8 { has_letters: false, rest: Vec::new() },
         };
-        Self { coding, ends: Ends::Unknown, held: false }
+        Self { coding, ends: LineEndings::Unknown, held: false }
     }
 
     pub(crate) fn feed(&mut self, bytes: &[u8], text: &mut String) {
@@ -68,8 +69,8 @@ impl Text {
 
     fn decode(&mut self, bytes: &[u8], is_last: bool, text: &mut String) {
         let (has_letters, rest) = match &mut self.coding {
-            Coding::Other(decoder) => return decode(decoder, bytes, is_last, text),
-            Coding::Utf8 { has_letters, rest } => (has_letters, rest),
+            TextEncoding::Other(decoder) => return decode(decoder, bytes, is_last, text),
+            TextEncoding::Utf8 { has_letters, rest } => (has_letters, rest),
         };
         rest.extend_from_slice(bytes);
         let (good, error) = match std::str::from_utf8(rest) {
@@ -89,7 +90,7 @@ impl Text {
         let rest = std::mem::take(rest);
         let mut decoder = encoding.new_decoder_without_bom_handling();
         decode(&mut decoder, &rest, is_last, text);
-        self.coding = Coding::Other(Box::new(decoder));
+        self.coding = TextEncoding::Other(Box::new(decoder));
     }
 
     /// Normalises the line endings in the text after `begin`.
@@ -97,7 +98,7 @@ impl Text {
         if std::mem::take(&mut self.held) {
             text.insert(begin, '\r');
         }
-        if self.ends == Ends::Unknown
+        if self.ends == LineEndings::Unknown
             && let Some(at) = text[begin..].find(['\r', '\n'])
         {
             self.ends = match text.as_bytes()[begin + at..] {
@@ -106,11 +107,11 @@ impl Text {
                     self.held = true;
                     return;
                 }
-                [b'\n', ..] | [b'\r', b'\r' | b'\n', ..] => Ends::Usual,
-                _ => Ends::Return,
+                [b'\n', ..] | [b'\r', b'\r' | b'\n', ..] => LineEndings::Usual,
+                _ => LineEndings::Return,
             };
         }
-        if self.ends == Ends::Return {
+        if self.ends == LineEndings::Return {
             let new = text[begin..].replace('\r', "\n");
             text.replace_range(begin.., &new);
         }

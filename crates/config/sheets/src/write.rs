@@ -3,7 +3,7 @@
 //! Text is written as inline strings in the text format, so a spreadsheet neither evaluates it as a formula nor turns a
 //! long prefix into a number.
 
-use crate::Unreadable;
+use crate::ReadError;
 use std::fmt::Write as _;
 use std::io::{self, BufWriter, Cursor, Write as _};
 use zip::ZipWriter;
@@ -15,14 +15,14 @@ const MAX_ROWS: usize = 1_048_575;
 /// The significant digits that a spreadsheet keeps of a number.
 const MAX_DIGITS: usize = 15;
 
-const MAIN: &str = "http://schemas.openxmlformats.org/spreadsheetml/2006/main";
-const PACKAGE: &str = "http://schemas.openxmlformats.org/package/2006";
-const RELATIONS: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
-const MEDIA: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml";
-const DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8" standalone="yes"?>"#;
+const MAIN_NAMESPACE: &str = "http://schemas.openxmlformats.org/spreadsheetml/2006/main";
+const PACKAGE_NAMESPACE: &str = "http://schemas.openxmlformats.org/package/2006";
+const RELATIONSHIPS_NAMESPACE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+const MEDIA_TYPE_PREFIX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml";
+const XML_DECLARATION: &str = r#"<?xml version="1.0" encoding="UTF-8" standalone="yes"?>"#;
 
 /// Cell styles by index: general, text, bold text, and an amount with four to ten decimals.
-const STYLES: &str = concat!(
+const STYLES_XML: &str = concat!(
     r#"<numFmts count="1"><numFmt numFmtId="164" formatCode="0.0000######"/></numFmts>"#,
     r#"<fonts count="2"><font><sz val="11"/><name val="Calibri"/></font>"#,
     r#"<font><b/><sz val="11"/><name val="Calibri"/></font></fonts>"#,
@@ -55,11 +55,11 @@ pub fn workbook(
     title: &'static str,
     columns: &[(&str, Content)],
     mut rows: impl Iterator<Item = Vec<String>>,
-) -> Result<Vec<u8>, Unreadable> {
+) -> Result<Vec<u8>, ReadError> {
     let bytes = package(title, columns, rows.by_ref().take(MAX_ROWS))
-        .map_err(|error| Unreadable::new(format!("failed to write the workbook: {error}"), "use CSV"))?;
+        .map_err(|error| ReadError::new(format!("failed to write the workbook: {error}"), "use CSV"))?;
     match rows.next() {
-        Some(_) => Err(Unreadable::new("a worksheet cannot have more than 1,048,575 rows", "use CSV")),
+        Some(_) => Err(ReadError::new("a worksheet cannot have more than 1,048,575 rows", "use CSV")),
         None => Ok(bytes),
     }
 }
@@ -68,13 +68,13 @@ fn package(title: &str, columns: &[(&str, Content)], rows: impl Iterator<Item = 
     let mut zip = ZipWriter::new(Cursor::new(Vec::new()));
     for (name, text) in fixed_parts(title) {
         zip.start_file(name, SimpleFileOptions::default())?;
-        write!(zip, "{DECLARATION}{text}")?;
+        write!(zip, "{XML_DECLARATION}{text}")?;
     }
     zip.start_file("xl/worksheets/sheet1.xml", SimpleFileOptions::default())?;
     let mut out = BufWriter::with_capacity(1 << 16, &mut zip);
     write!(
         out,
-        r#"{DECLARATION}<worksheet xmlns="{MAIN}"><sheetViews><sheetView workbookViewId="0"><pane ySplit="1" topLeftCell="A2" state="frozen"/></sheetView></sheetViews><cols><col min="1" max="{}" width="21" customWidth="1"/></cols><sheetData>"#,
+        r#"{XML_DECLARATION}<worksheet xmlns="{MAIN_NAMESPACE}"><sheetViews><sheetView workbookViewId="0"><pane ySplit="1" topLeftCell="A2" state="frozen"/></sheetView></sheetViews><cols><col min="1" max="{}" width="21" customWidth="1"/></cols><sheetData>"#,
         columns.len()
     )?;
     let header = columns.iter().map(|(name, _)| (*name).to_owned()).collect();
@@ -93,26 +93,33 @@ fn package(title: &str, columns: &[(&str, Content)], rows: impl Iterator<Item = 
 }
 
 fn fixed_parts(title: &str) -> [(&'static str, String); 5] {
-    let part =
-        |name: &str, kind: &str| format!(r#"<Override PartName="/xl/{name}.xml" ContentType="{MEDIA}.{kind}+xml"/>"#);
+    let part = |name: &str, kind: &str| {
+        format!(r#"<Override PartName="/xl/{name}.xml" ContentType="{MEDIA_TYPE_PREFIX}.{kind}+xml"/>"#)
+    };
     let parts = [part("workbook", "sheet.main"), part("worksheets/sheet1", "worksheet"), part("styles", "styles")];
     let default =
         r#"<Default Extension="rels" ContentType="application/vnd.openxmlformats-package.relationships+xml"/>"#;
-    let link = |kind: &str, to: &str| format!(r#"<Relationship Id="{kind}" Type="{RELATIONS}/{kind}" Target="{to}"/>"#);
-    let links = |all: String| format!(r#"<Relationships xmlns="{PACKAGE}/relationships">{all}</Relationships>"#);
+    let link = |kind: &str, to: &str| {
+        format!(r#"<Relationship Id="{kind}" Type="{RELATIONSHIPS_NAMESPACE}/{kind}" Target="{to}"/>"#)
+    };
+    let links =
+        |all: String| format!(r#"<Relationships xmlns="{PACKAGE_NAMESPACE}/relationships">{all}</Relationships>"#);
     let sheet = format!(r#"<sheets><sheet name="{title}" sheetId="1" r:id="worksheet"/></sheets>"#);
     [
         (
             "[Content_Types].xml",
-            format!(r#"<Types xmlns="{PACKAGE}/content-types">{default}{}</Types>"#, parts.concat()),
+            format!(r#"<Types xmlns="{PACKAGE_NAMESPACE}/content-types">{default}{}</Types>"#, parts.concat()),
         ),
         ("_rels/.rels", links(link("officeDocument", "xl/workbook.xml"))),
-        ("xl/workbook.xml", format!(r#"<workbook xmlns="{MAIN}" xmlns:r="{RELATIONS}">{sheet}</workbook>"#)),
+        (
+            "xl/workbook.xml",
+            format!(r#"<workbook xmlns="{MAIN_NAMESPACE}" xmlns:r="{RELATIONSHIPS_NAMESPACE}">{sheet}</workbook>"#),
+        ),
         (
             "xl/_rels/workbook.xml.rels",
             links(link("worksheet", "worksheets/sheet1.xml") + &link("styles", "styles.xml")),
         ),
-        ("xl/styles.xml", format!(r#"<styleSheet xmlns="{MAIN}">{STYLES}</styleSheet>"#)),
+        ("xl/styles.xml", format!(r#"<styleSheet xmlns="{MAIN_NAMESPACE}">{STYLES_XML}</styleSheet>"#)),
     ]
 }
 

@@ -1,6 +1,6 @@
 //! Bulk imports from CSV files.
 
-use schema::import_options::Profile;
+use schema::import_options::ImportOptions;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -103,7 +103,7 @@ impl ImportOption {
     /// The option in words, as an answer to a question.
     #[must_use]
     pub fn label(&self) -> String {
-        let (subject, meaning) = Profile::split(&self.value).unwrap_or(("", &self.value));
+        let (subject, meaning) = ImportOptions::split(&self.value).unwrap_or(("", &self.value));
         match (self.option.as_str(), meaning) {
             ("column", "") if subject.is_empty() => "Map another column".to_owned(),
             ("column", "") => "Read it as another field".to_owned(),
@@ -136,7 +136,7 @@ impl ImportOption {
 /// The column that an option is about.
 fn column((option, value): &(String, String)) -> Option<String> {
     match option.as_str() {
-        "column" => Profile::split(value).map(|(header, _)| header.trim().to_lowercase()),
+        "column" => ImportOptions::split(value).map(|(header, _)| header.trim().to_lowercase()),
         "ignore_column" => Some(value.trim().to_lowercase()),
         _ => None,
     }
@@ -172,7 +172,7 @@ impl ProposedMapping {
             for answer in question.answers.iter().filter(|answer| answer.proposed) {
                 let pair = (answer.option.clone(), answer.value.clone());
                 let overrides = |given: &(String, String)| match column(given) {
-                    None => given.0 == pair.0 && !Profile::is_repeatable(&pair.0),
+                    None => given.0 == pair.0 && !ImportOptions::is_repeatable(&pair.0),
                     subject => subject == column(&pair),
                 };
                 if options.contains(&pair) {

@@ -7,11 +7,11 @@ use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// Link type "raw IP": the version is in the packet.
-const RAW_IP: u32 = 101;
+const LINKTYPE_RAW: u32 = 101;
 const SNAP_LENGTH: u32 = 262_144;
 const UDP: u8 = 17;
 const TCP: u8 = 6;
-const HOPS: u8 = 64;
+const HOP_LIMIT: u8 = 64;
 /// The TCP data offset (five words) and the flags PSH and ACK.
 const TCP_FLAGS: [u8; 2] = [0x50, 0x18];
 
@@ -19,7 +19,7 @@ const TCP_FLAGS: [u8; 2] = [0x50, 0x18];
 #[must_use]
 pub fn write(steps: &[TraceStep]) -> (Vec<u8>, usize) {
     let mut out = Vec::new();
-    for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, SNAP_LENGTH, RAW_IP] {
+    for word in [0xa1b2_c3d4, 0x0004_0002, 0, 0, SNAP_LENGTH, LINKTYPE_RAW] {
         out.extend_from_slice(&u32::to_le_bytes(word));
     }
     let (mut streams, mut count) = (HashMap::new(), 0);
@@ -99,7 +99,7 @@ fn tcp(from: SocketAddr, to: SocketAddr, payload: &[u8], whole: usize, streams: 
 fn ip(from: IpAddr, to: IpAddr, protocol: u8, length: usize) -> Vec<u8> {
     if let (IpAddr::V4(from), IpAddr::V4(to)) = (from, to) {
         let total = u16::try_from(length + 20).unwrap_or(u16::MAX).to_be_bytes();
-        let mut out = vec![0x45, 0, total[0], total[1], 0, 0, 0x40, 0, HOPS, protocol, 0, 0];
+        let mut out = vec![0x45, 0, total[0], total[1], 0, 0, 0x40, 0, HOP_LIMIT, protocol, 0, 0];
         out.extend_from_slice(&from.octets());
         out.extend_from_slice(&to.octets());
         let sum = folded(words(&out));
@@ -107,7 +107,7 @@ fn ip(from: IpAddr, to: IpAddr, protocol: u8, length: usize) -> Vec<u8> {
         return out;
     }
     let length = u16::try_from(length).unwrap_or(u16::MAX).to_be_bytes();
-    let mut out = vec![0x60, 0, 0, 0, length[0], length[1], protocol, HOPS];
+    let mut out = vec![0x60, 0, 0, 0, length[0], length[1], protocol, HOP_LIMIT];
     out.extend_from_slice(&six(from));
     out.extend_from_slice(&six(to));
     out
@@ -158,8 +158,8 @@ mod tests {
         }
     }
 
-    const FOUR: [&str; 2] = ["192.0.2.1:5060", "192.0.2.2:5080"];
-    const SIX: [&str; 2] = ["[2001:db8::1]:5060", "[2001:db8::2]:5080"];
+    const IPV4_ADDRESSES: [&str; 2] = ["192.0.2.1:5060", "192.0.2.2:5080"];
+    const IPV6_ADDRESSES: [&str; 2] = ["[2001:db8::1]:5060", "[2001:db8::2]:5080"];
 
     /// The packets of a file, each with its whole length.
     fn packets(file: &[u8]) -> Vec<(Vec<u8>, u32)> {
@@ -175,7 +175,7 @@ mod tests {
 
     #[test]
     fn checksums_are_right_over_both_protocols_and_families() {
-        for (ends, header) in [(FOUR, 20), (SIX, 40)] {
+        for (ends, header) in [(IPV4_ADDRESSES, 20), (IPV6_ADDRESSES, 40)] {
             for transport in ["udp", "tcp"] {
                 let (file, count) = write(&[step("out", transport, ends, "odd")]);
                 let (packet, whole) = packets(&file).remove(0);
@@ -194,10 +194,10 @@ mod tests {
     #[test]
     fn segments_of_a_connection_follow_each_other_in_both_directions() {
         let steps = [
-            step("in", "tcp", FOUR, "12345"),
-            step("out", "tcp", FOUR, "123"),
-            step("in", "tcp", FOUR, "1"),
-            step("unsent", "tcp", FOUR, "1"),
+            step("in", "tcp", IPV4_ADDRESSES, "12345"),
+            step("out", "tcp", IPV4_ADDRESSES, "123"),
+            step("in", "tcp", IPV4_ADDRESSES, "1"),
+            step("unsent", "tcp", IPV4_ADDRESSES, "1"),
         ];
         let (file, count) = write(&steps);
         let number = |packet: &[u8], at: usize| u32::from_be_bytes(packet[at..at + 4].try_into().expect("four bytes"));
@@ -206,10 +206,10 @@ mod tests {
     }
 
     #[test]
-    fn what_is_cut_reports_how_long_it_was_and_what_has_no_text_is_left_out() {
-        let cut = TraceStep { length: 1_000, ..step("in", "udp", FOUR, "beginning") };
+    fn truncated_message_keeps_its_original_length_and_one_without_text_is_omitted() {
+        let cut = TraceStep { length: 1_000, ..step("in", "udp", IPV4_ADDRESSES, "beginning") };
         let note = TraceStep { way: "note".to_owned(), ..TraceStep::default() };
-        let bare = TraceStep { message: None, ..step("in", "udp", FOUR, "x") };
+        let bare = TraceStep { message: None, ..step("in", "udp", IPV4_ADDRESSES, "x") };
         let (file, count) = write(&[cut, note, bare]);
         let (packet, whole) = packets(&file).remove(0);
         assert_eq!((count, packet.len(), whole), (1, 20 + 8 + 9, 20 + 8 + 1_000));

@@ -193,8 +193,8 @@ impl Principal {
 
     /// The audit record of a change by this principal. `who` is the name that the client states.
     #[must_use]
-    pub fn sign(&self, who: String, comment: String) -> schema::revision::Signature {
-        schema::revision::Signature { who, token: self.token.clone(), comment }
+    pub fn sign(&self, who: String, comment: String) -> schema::revision::Authorship {
+        schema::revision::Authorship { who, token: self.token.clone(), comment }
     }
 }
 

@@ -4,7 +4,7 @@ use crate::Code;
 use axum::Json;
 use axum::http::{HeaderValue, StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use schema::resource::Refusal;
+use schema::resource::EditError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use std::num::NonZeroU32;
@@ -121,8 +121,8 @@ impl Problem {
 impl Problem {
     /// Converts the reasons for refusing an edit of rows.
     #[must_use]
-    pub fn of_refusals(refusals: &[Refusal]) -> Self {
-        use schema::resource::Code as Why;
+    pub fn of_refusals(refusals: &[EditError]) -> Self {
+        use schema::resource::EditErrorCode as Why;
         let mut problems = refusals.iter().map(|refusal| {
             let (status, code) = match refusal.code {
                 Why::Invalid => (422, Code::Invalid),
@@ -182,8 +182,8 @@ impl From<schema::revision::Error> for Problem {
     }
 }
 
-impl From<schema::column::WrongField> for Problem {
-    fn from(wrong: schema::column::WrongField) -> Self {
+impl From<schema::column::JsonFieldError> for Problem {
+    fn from(wrong: schema::column::JsonFieldError) -> Self {
         Self::new(422, wrong.what).field(wrong.field).hint(wrong.hint)
     }
 }

@@ -24,7 +24,7 @@ pub struct TestCall {
 
 impl TestCall {
     /// The default of `seconds`. It exceeds the usual RTCP interval of up to 7.5 s (RFC 3550 §6.2).
-    pub const SECONDS: u32 = 8;
+    pub const DEFAULT_SECONDS: u32 = 8;
     /// The default of `ring_seconds`.
     pub const RING_SECONDS: u32 = 30;
     /// The limit of both.

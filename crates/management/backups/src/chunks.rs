@@ -10,11 +10,11 @@ use std::collections::BTreeSet;
 use std::io::{self, BufReader, Cursor, Read, Write};
 
 /// The most uncompressed bytes of a chunk.
-const CHUNK: usize = 1 << 20;
+const MAX_CHUNK_BYTES: usize = 1 << 20;
 
 /// The names of a file's chunks, in order.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct File(pub(crate) Vec<String>);
+pub(crate) struct ChunkedFile(pub(crate) Vec<String>);
 
 pub(crate) fn checksum(bytes: &[u8]) -> String {
     format!("{:x}", Sha256::digest(bytes))
@@ -26,40 +26,40 @@ pub(crate) fn is_chunk(name: &str) -> bool {
 }
 
 /// A folder of chunks that is being written. Flushing it ends a chunk.
-pub(crate) struct Writer<'d> {
+pub(crate) struct ChunkWriter<'d> {
     destination: &'d Destination,
     folder: String,
     present: BTreeSet<String>,
-    file: File,
+    file: ChunkedFile,
     buffer: Vec<u8>,
     /// The compressed bytes of the new chunks.
     pub(crate) added_bytes: u64,
 }
 
-impl<'d> Writer<'d> {
+impl<'d> ChunkWriter<'d> {
     pub(crate) fn open(destination: &'d Destination, folder: String) -> io::Result<Self> {
         let present = destination.list(&folder)?.into_iter().collect();
-        Ok(Self { destination, folder, present, file: File::default(), buffer: Vec::new(), added_bytes: 0 })
+        Ok(Self { destination, folder, present, file: ChunkedFile::default(), buffer: Vec::new(), added_bytes: 0 })
     }
 
     /// Whether all chunks of a file exist.
-    pub(crate) fn has(&self, file: &File) -> bool {
+    pub(crate) fn has(&self, file: &ChunkedFile) -> bool {
         file.0.iter().all(|chunk| self.present.contains(chunk))
     }
 
     /// Ends the current file.
-    pub(crate) fn finish_file(&mut self) -> io::Result<File> {
+    pub(crate) fn finish_file(&mut self) -> io::Result<ChunkedFile> {
         self.flush()?;
         Ok(std::mem::take(&mut self.file))
     }
 }
 
-impl Write for Writer<'_> {
+impl Write for ChunkWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        if self.buffer.len() == CHUNK {
+        if self.buffer.len() == MAX_CHUNK_BYTES {
             self.flush()?;
         }
-        let count = bytes.len().min(CHUNK - self.buffer.len());
+        let count = bytes.len().min(MAX_CHUNK_BYTES - self.buffer.len());
         self.buffer.extend_from_slice(&bytes[..count]);
         Ok(count)
     }
@@ -84,21 +84,21 @@ impl Write for Writer<'_> {
 }
 
 /// Reads a file, and verifies each chunk before it returns any of its bytes.
-pub(crate) struct Reader<'d> {
+pub(crate) struct ChunkReader<'d> {
     destination: &'d Destination,
     folder: String,
     rest: std::vec::IntoIter<String>,
     chunk: Cursor<Vec<u8>>,
 }
 
-impl File {
-    pub(crate) fn open<'d>(&self, destination: &'d Destination, folder: &str) -> BufReader<Reader<'d>> {
+impl ChunkedFile {
+    pub(crate) fn open<'d>(&self, destination: &'d Destination, folder: &str) -> BufReader<ChunkReader<'d>> {
         let (folder, rest) = (folder.to_owned(), self.0.clone().into_iter());
-        BufReader::new(Reader { destination, folder, rest, chunk: Cursor::default() })
+        BufReader::new(ChunkReader { destination, folder, rest, chunk: Cursor::default() })
     }
 }
 
-impl Read for Reader<'_> {
+impl Read for ChunkReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         while self.chunk.position() == self.chunk.get_ref().len() as u64 {
             let Some(name) = self.rest.next() else { return Ok(0) };
@@ -107,7 +107,7 @@ impl Read for Reader<'_> {
             }
             let (key, mut content) = (format!("{}/{name}", self.folder), Vec::new());
             let compressed = self.destination.read(&key)?;
-            let read = GzDecoder::new(&compressed[..]).take(CHUNK as u64 + 1).read_to_end(&mut content);
+            let read = GzDecoder::new(&compressed[..]).take(MAX_CHUNK_BYTES as u64 + 1).read_to_end(&mut content);
             if read.is_err() || checksum(&content) != name {
                 return Err(self.destination.error(&key, "is damaged; delete it, and make a new backup"));
             }

@@ -2,26 +2,26 @@
 //!
 //! What the cluster has lost before it expired is carried forward, so that pruning never deletes its last copy.
 
-use crate::chunks::Writer;
+use crate::chunks::ChunkWriter;
 use crate::destination::Destination;
-use crate::manifest::{Day, FORMAT, Index, Manifest, Recording, VoicemailEntry, parse_id};
+use crate::manifest::{Day, DayIndex, FORMAT_VERSION, Manifest, Recording, VoicemailEntry, parse_id};
 use bytes::Bytes;
 use cdr::{Cdr, Column, Filter, Period, Position, Store, TotalsQuery};
 use primitives::clock::Wall;
-use recordings::{Name, Object};
+use recordings::{Object, ObjectName};
 use std::collections::{BTreeMap, BTreeSet};
 use std::error::Error;
 use std::io::{self, Read, Write};
 use std::sync::Arc;
 
 /// For this long after a day's end, the last audio of its calls may still arrive.
-const SETTLING_MS: u64 = 600_000;
+const LATE_AUDIO_MS: u64 = 600_000;
 /// A day is read again after this time, so that masked and erased numbers also leave the backups.
 const REFRESH_MS: u64 = 30 * 86_400_000;
 /// How far ahead CDRs are looked for, since a node's clock may have been wrong.
-const AHEAD_MS: u64 = 3650 * 86_400_000;
+const CDR_LOOKAHEAD_MS: u64 = 3650 * 86_400_000;
 /// After so many failures in a row, no more recordings are tried: each may take a timeout.
-const FAILURES: u32 = 100;
+const MAX_CONSECUTIVE_FAILURES: u32 = 100;
 
 /// The cluster that is backed up. An error fails the backup, unless it concerns a recording.
 pub trait Source {
@@ -32,24 +32,24 @@ pub trait Source {
     fn access(&self) -> Vec<u8>;
 
     /// The stored calls. It is called after [`Self::tables`], so that they include every call in the balances.
-    fn calls(&self) -> Calls<'_>;
+    fn calls(&self) -> CallArchive<'_>;
 
     /// Reports the day that is being read.
     fn progress(&self, _day: &Day) {}
 }
 
 /// Finds a call's recording.
-type Locate<'s> = Box<dyn Fn(&str) -> io::Result<Option<Located<'s>>> + 's>;
+type RecordingLocator<'s> = Box<dyn Fn(&str) -> io::Result<Option<LocatedRecording<'s>>> + 's>;
 
 /// What a cluster stores of its calls.
 #[derive(Default)]
-pub struct Calls<'s> {
+pub struct CallArchive<'s> {
     /// The CDRs, if there is a store.
     pub cdrs: Option<Arc<dyn Store>>,
     /// The time before which CDRs have expired.
     pub cdrs_since: Wall,
     /// Finds the recording of a call among the CDRs.
-    pub recording: Option<Locate<'s>>,
+    pub recording: Option<RecordingLocator<'s>>,
     /// The time before which recordings have expired.
     pub recordings_since: Wall,
     /// All messages and greetings.
@@ -67,9 +67,9 @@ pub struct Voicemail<'s> {
 }
 
 /// A recording in the cluster.
-pub struct Located<'s> {
+pub struct LocatedRecording<'s> {
     /// Its objects.
-    pub names: Vec<Name>,
+    pub names: Vec<ObjectName>,
     /// Whether every node has listed its objects.
     pub is_certain: bool,
     /// Their contents in the same order, read on demand; `None` for one that cannot be read.
@@ -84,19 +84,22 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
     let last = Manifest::ids(destination, Some(series))?.pop().unwrap_or_default();
     let previous = Manifest::load(destination, &last).unwrap_or_default();
     let number = parse_id(&last).map_or(1, |(_, number)| number + 1);
-    let mut manifest = Manifest { format: FORMAT, series: series.to_owned(), number, ..Manifest::default() };
+    let mut manifest = Manifest { format: FORMAT_VERSION, series: series.to_owned(), number, ..Manifest::default() };
 
-    let mut writer = Writer::open(destination, manifest.folder())?;
+    let mut writer = ChunkWriter::open(destination, manifest.folder())?;
     (manifest.cluster, manifest.made) = source.tables(&mut writer)?;
     manifest.tables = writer.finish_file()?;
     writer.write_all(&source.access())?;
     manifest.access = writer.finish_file()?;
     manifest.added_bytes = writer.added_bytes;
 
-    let query =
-        TotalsQuery { until: Wall(manifest.made.0 + AHEAD_MS), period: Some(Period::Day), ..TotalsQuery::default() };
+    let query = TotalsQuery {
+        until: Wall(manifest.made.0 + CDR_LOOKAHEAD_MS),
+        period: Some(Period::Day),
+        ..TotalsQuery::default()
+    };
     let calls = source.calls();
-    let mut run = Run { destination, calls: &calls, manifest, failures: 0 };
+    let mut run = BackupRun { destination, calls: &calls, manifest, failures: 0 };
     run.voicemail(&previous)?;
     if let Some(store) = calls.cdrs.clone() {
         let since = calls.cdrs_since;
@@ -116,20 +119,20 @@ pub fn create(destination: &Destination, series: &str, source: &dyn Source) -> i
     Ok(run.manifest)
 }
 
-struct Run<'a, 's> {
+struct BackupRun<'a, 's> {
     destination: &'a Destination,
-    calls: &'a Calls<'s>,
+    calls: &'a CallArchive<'s>,
     manifest: Manifest,
     failures: u32,
 }
 
-impl Run<'_, '_> {
+impl BackupRun<'_, '_> {
     /// Lists all voicemail, and stores the audio that the `previous` backup lacks.
     fn voicemail(&mut self, previous: &Manifest) -> io::Result<()> {
         if self.calls.voicemail.is_empty() {
             return Ok(());
         }
-        let mut writer = Writer::open(self.destination, self.manifest.voicemail_folder())?;
+        let mut writer = ChunkWriter::open(self.destination, self.manifest.voicemail_folder())?;
         let old = previous.load_voicemail(self.destination).unwrap_or_default().into_iter();
         let mut old: BTreeMap<_, _> = old.map(|it| ((it.message.id, it.message.duration_ms), it.audio)).collect();
         let (mut entries, mut failures) = (Vec::new(), 0);
@@ -137,7 +140,7 @@ impl Run<'_, '_> {
             let stored = old.remove(&(message.id.clone(), message.duration_ms)).filter(|it| writer.has(&it.file));
             let audio = if let Some(audio) = stored {
                 audio
-            } else if let Some(Ok(objects)) = (failures < FAILURES).then(read) {
+            } else if let Some(Ok(objects)) = (failures < MAX_CONSECUTIVE_FAILURES).then(read) {
                 failures = 0;
                 objects.iter().try_for_each(|object| write_object(&mut writer, &object.name, &object.content))?;
                 Recording { objects: objects.len(), file: writer.finish_file()? }
@@ -158,7 +161,7 @@ impl Run<'_, '_> {
 
     fn day(&mut self, store: &dyn Store, mut day: Day, earlier: Option<&Day>) -> io::Result<Day> {
         let (now, series) = (self.manifest.made, &self.manifest.series);
-        let mut writer = Writer::open(self.destination, day.folder(series))?;
+        let mut writer = ChunkWriter::open(self.destination, day.folder(series))?;
         let old = earlier.and_then(|earlier| earlier.load_index(self.destination, series).ok());
         let has_recordings = day.end() > self.calls.recordings_since;
         if let Some((earlier, old)) = earlier.zip(old.as_ref())
@@ -173,8 +176,8 @@ impl Run<'_, '_> {
         let old_cdrs = Some(old.cdrs).filter(|file| writer.has(file)).unwrap_or_default();
         let old_cdrs = old_cdrs.open(self.destination, &day.folder(series));
         let calls = write_cdrs(store, old_cdrs, &mut day, &mut writer).map_err(io::Error::other)?;
-        let mut index = Index { cdrs: writer.finish_file()?, ..Index::default() };
-        let mut is_settled = now.0 > day.end().0 + SETTLING_MS;
+        let mut index = DayIndex { cdrs: writer.finish_file()?, ..DayIndex::default() };
+        let mut is_settled = now.0 > day.end().0 + LATE_AUDIO_MS;
         for call in calls.into_iter().filter(|_| has_recordings) {
             let mut recording = old.recordings.remove(&call).filter(|old| writer.has(&old.file));
             is_settled &= self.update_recording(&call, &mut recording, &mut writer)?;
@@ -191,16 +194,16 @@ impl Run<'_, '_> {
         &mut self,
         call: &str,
         stored: &mut Option<Recording>,
-        writer: &mut Writer<'_>,
+        writer: &mut ChunkWriter<'_>,
     ) -> io::Result<bool> {
         let Some(locate) = &self.calls.recording else { return Ok(true) };
-        let Some(Ok(found)) = (self.failures < FAILURES).then(|| locate(call)) else {
+        let Some(Ok(found)) = (self.failures < MAX_CONSECUTIVE_FAILURES).then(|| locate(call)) else {
             self.failures += 1;
             self.manifest.unread_recordings += u64::from(stored.is_none());
             return Ok(false);
         };
         self.failures = 0;
-        let Some(Located { names, is_certain, contents }) = found else {
+        let Some(LocatedRecording { names, is_certain, contents }) = found else {
             return Ok(true);
         };
         let (known, mut objects) = (stored.as_ref().map_or(0, |it| it.objects), 0);
@@ -220,12 +223,12 @@ impl Run<'_, '_> {
     }
 }
 
-fn write_object(writer: &mut Writer<'_>, name: &Name, content: &[u8]) -> io::Result<()> {
+fn write_object(writer: &mut ChunkWriter<'_>, name: &ObjectName, content: &[u8]) -> io::Result<()> {
     writeln!(writer, "{name} {}", content.len())?;
     writer.write_all(content)
 }
 
-type Failure = Box<dyn Error + Send + Sync>;
+type BoxError = Box<dyn Error + Send + Sync>;
 
 /// Writes and counts the union of a day's stored CDRs and those of the previous backup, which are in the same order.
 /// Returns the calls whose recordings are wanted.
@@ -234,7 +237,7 @@ fn write_cdrs(
     old: impl Read,
     day: &mut Day,
     output: impl Write,
-) -> Result<BTreeSet<String>, Failure> {
+) -> Result<BTreeSet<String>, BoxError> {
     let (mut csv, mut old) = (csv::Writer::from_writer(output), csv::Reader::from_reader(old));
     csv.write_record(cdr::COLUMNS)?;
     old.headers()?;
@@ -250,9 +253,9 @@ fn write_cdrs(
         } else if !row.get(Column::Recording).is_empty() {
             recorded.insert(row.get(Column::CallId).to_owned());
         }
-        csv.write_record(row.values()).map_err(Failure::from)
+        csv.write_record(row.values()).map_err(BoxError::from)
     };
-    cdr::scan::<Failure>(store, filter, |row| {
+    cdr::scan::<BoxError>(store, filter, |row| {
         let position = Position::of(row);
         while let Some(earlier) =
             old.next_if(|it| !it.as_ref().is_ok_and(|it| Position::of(it) > position)).transpose()?

@@ -15,7 +15,7 @@ mod read;
 mod tests;
 
 pub use config::Config;
-pub use create::{Calls, Located, Source, Voicemail, create};
+pub use create::{CallArchive, LocatedRecording, Source, Voicemail, create};
 pub use destination::Destination;
 pub use manifest::{Day, Manifest, series};
 pub use prune::prune;

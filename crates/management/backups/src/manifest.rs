@@ -1,14 +1,14 @@
 //! What a backup consists of. This is a stored format: see `docs/internals/formats.md`.
 
-use crate::chunks::{File, checksum};
+use crate::chunks::{ChunkedFile, checksum};
 use crate::destination::Destination;
 use primitives::clock::{DAY_MS, Wall};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::io;
 
-pub(crate) const FORMAT: u32 = 1;
-pub(crate) const FOLDER: &str = "manifests";
+pub(crate) const FORMAT_VERSION: u32 = 1;
+pub(crate) const MANIFEST_DIR: &str = "manifests";
 
 /// The list of a backup's files.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -21,11 +21,11 @@ pub struct Manifest {
     pub cluster: String,
     /// The time of the tables and the ledger.
     pub made: Wall,
-    pub(crate) tables: File,
-    pub(crate) access: File,
+    pub(crate) tables: ChunkedFile,
+    pub(crate) access: ChunkedFile,
     /// A list of [`VoicemailEntry`] as JSON; empty without any.
     #[serde(default)]
-    pub(crate) voicemail: File,
+    pub(crate) voicemail: ChunkedFile,
     /// The days with CDRs, oldest first.
     pub days: Vec<Day>,
     /// The recordings that could not be read completely.
@@ -47,15 +47,15 @@ pub struct Day {
     pub recordings: u64,
     /// When the day was read from the cluster; `None` if the next backup must read it again.
     pub(crate) read: Option<Wall>,
-    /// An [`Index`] as JSON.
-    pub(crate) index: File,
+    /// An [`DayIndex`] as JSON.
+    pub(crate) index: ChunkedFile,
 }
 
 /// The files of a day.
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct Index {
+pub(crate) struct DayIndex {
     /// CSV with a header line.
-    pub(crate) cdrs: File,
+    pub(crate) cdrs: ChunkedFile,
     /// By call ID.
     pub(crate) recordings: BTreeMap<String, Recording>,
 }
@@ -64,7 +64,7 @@ pub(crate) struct Index {
 pub(crate) struct Recording {
     pub(crate) objects: usize,
     /// For each object, a line with its name and length, and then its content.
-    pub(crate) file: File,
+    pub(crate) file: ChunkedFile,
 }
 
 /// A message or greeting.
@@ -97,7 +97,7 @@ impl Manifest {
     /// # Errors
     /// The destination cannot be read.
     pub fn ids(destination: &Destination, series: Option<&str>) -> io::Result<Vec<String>> {
-        let mut ids = destination.list(FOLDER)?;
+        let mut ids = destination.list(MANIFEST_DIR)?;
         ids.retain(|id| parse_id(id).is_some_and(|(of, _)| series.is_none_or(|series| series == of)));
         ids.sort_by(|one, other| parse_id(one).cmp(&parse_id(other)));
         Ok(ids)
@@ -109,11 +109,11 @@ impl Manifest {
     /// It is missing, damaged or from a later release.
     pub fn load(destination: &Destination, id: &str) -> io::Result<Self> {
         parse_id(id).ok_or_else(|| io::Error::other(format!("{id:?} is not the ID of a backup")))?;
-        let key = format!("{FOLDER}/{id}");
+        let key = format!("{MANIFEST_DIR}/{id}");
         let text = String::from_utf8(destination.read(&key)?).unwrap_or_default();
         let json = text.split_once('\n').filter(|(sum, json)| *sum == checksum(json.as_bytes()));
         let (_, json) = json.ok_or_else(|| destination.error(&key, "is damaged; use another backup"))?;
-        match serde_json::from_str::<Self>(json).ok().filter(|manifest| manifest.format == FORMAT) {
+        match serde_json::from_str::<Self>(json).ok().filter(|manifest| manifest.format == FORMAT_VERSION) {
             Some(manifest) if manifest.id() == id => Ok(manifest),
             Some(manifest) => Err(destination.error(&key, format!("was renamed; name it {:?}", manifest.id()))),
             None => Err(destination.error(&key, "is from a later release of Tandem; upgrade")),
@@ -122,8 +122,10 @@ impl Manifest {
 
     pub(crate) fn save(&self, destination: &Destination) -> io::Result<()> {
         let json = serde_json::to_string(self)? + "\n";
-        destination
-            .write(&format!("{FOLDER}/{}", self.id()), format!("{}\n{json}", checksum(json.as_bytes())).as_bytes())
+        destination.write(
+            &format!("{MANIFEST_DIR}/{}", self.id()),
+            format!("{}\n{json}", checksum(json.as_bytes())).as_bytes(),
+        )
     }
 
     /// The backup's ID, such as `3f9a01c2-fra-1-000042`.
@@ -180,13 +182,13 @@ impl Day {
         format!("{series}/{}", self.date())
     }
 
-    pub(crate) fn load_index(&self, destination: &Destination, series: &str) -> io::Result<Index> {
+    pub(crate) fn load_index(&self, destination: &Destination, series: &str) -> io::Result<DayIndex> {
         Ok(serde_json::from_reader(self.index.open(destination, &self.folder(series)))?)
     }
 }
 
-impl Index {
-    pub(crate) fn files(&self) -> impl Iterator<Item = &File> {
+impl DayIndex {
+    pub(crate) fn files(&self) -> impl Iterator<Item = &ChunkedFile> {
         self.recordings.values().map(|recording| &recording.file).chain([&self.cdrs])
     }
 }

@@ -2,8 +2,8 @@
 
 use crate::chunks::is_chunk;
 use crate::destination::Destination;
-use crate::manifest::{Day, FOLDER, Manifest, parse_id};
-use recordings::Removal;
+use crate::manifest::{Day, MANIFEST_DIR, Manifest, parse_id};
+use recordings::RemovalOutcome;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
@@ -30,11 +30,11 @@ pub fn prune(destination: &Destination, series: &str, keep: usize) -> io::Result
     }
     let is_dropped = |id: &str| parse_id(id).is_some_and(|(of, number)| of == series && number < kept[0].number);
     // A manifest is written after its chunks, so its lock ends last.
-    if destination.hidden(FOLDER)?.iter().any(|key| key.rsplit('/').next().is_some_and(is_dropped)) {
+    if destination.hidden(MANIFEST_DIR)?.iter().any(|key| key.rsplit('/').next().is_some_and(is_dropped)) {
         changed.extend(destination.hidden(series)?.iter().filter_map(|key| Some(key.rsplit_once('/')?.0.to_owned())));
         changed.retain(|folder| is_day(&folder[series.len()..]));
     }
-    let mut removal = destination.remove(FOLDER, is_dropped)?;
+    let mut removal = destination.remove(MANIFEST_DIR, is_dropped)?;
     for folder in changed {
         let mut needed = BTreeSet::new();
         for day in days.values().filter(|day| day.folder(series) == folder) {
@@ -58,6 +58,6 @@ fn is_day(folder: &str) -> bool {
     folder.trim_start_matches('/').parse::<jiff::civil::Date>().is_ok()
 }
 
-fn sweep(destination: &Destination, folder: &str, needed: &BTreeSet<String>) -> io::Result<Removal> {
+fn sweep(destination: &Destination, folder: &str, needed: &BTreeSet<String>) -> io::Result<RemovalOutcome> {
     destination.remove(folder, |name| is_chunk(name.trim_end_matches(".part")) && !needed.contains(name))
 }

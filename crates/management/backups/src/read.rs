@@ -4,12 +4,12 @@ use crate::destination::Destination;
 use crate::manifest::{Day, Manifest, VoicemailEntry};
 use cdr::Cdr;
 use mailboxes::{Envelope, Message};
-use recordings::{Name, Object};
+use recordings::{Object, ObjectName};
 use std::io::{self, BufRead, Read as _};
 
 /// How many CDRs, and how many objects of a recording, are passed on at once.
-const ROWS: usize = 2_000;
-const OBJECTS: usize = 16;
+const CDR_BATCH_ROWS: usize = 2_000;
+const OBJECT_BATCH_SIZE: usize = 16;
 
 /// One backup in its destination.
 pub struct Backup<'d> {
@@ -56,7 +56,7 @@ impl<'d> Backup<'d> {
         csv.headers()?;
         for record in csv.records() {
             rows.push(Cdr::from_values(&record?));
-            if rows.len() == ROWS {
+            if rows.len() == CDR_BATCH_ROWS {
                 take(&std::mem::take(&mut rows))?;
             }
         }
@@ -70,7 +70,7 @@ impl<'d> Backup<'d> {
             let mut file = recording.file.open(self.destination, &folder);
             for _ in 0..recording.objects {
                 objects.push(self.object(&mut file, &folder, &call)?);
-                if objects.len() == OBJECTS {
+                if objects.len() == OBJECT_BATCH_SIZE {
                     take(std::mem::take(&mut objects))?;
                 }
             }
@@ -93,7 +93,8 @@ impl<'d> Backup<'d> {
     fn object(&self, file: &mut impl BufRead, folder: &str, call: &str) -> io::Result<Object> {
         let (mut line, mut content) = (String::new(), Vec::new());
         file.read_line(&mut line)?;
-        let head = line.trim_end().split_once(' ').and_then(|(name, size)| Name::parse(name).zip(size.parse().ok()));
+        let head =
+            line.trim_end().split_once(' ').and_then(|(name, size)| ObjectName::parse(name).zip(size.parse().ok()));
         let (name, size) = head.ok_or_else(|| self.destination.error(folder, "has a recording of a later release"))?;
         file.by_ref().take(size).read_to_end(&mut content)?;
         Ok(Object { call: call.to_owned(), name, content: content.into() })

@@ -3,7 +3,7 @@
 use super::*;
 use cdr::{Cdr, Column, MemoryStore, Sink as _};
 use primitives::clock::Wall;
-use recordings::Name;
+use recordings::ObjectName;
 use std::cell::Cell;
 use std::io::{self, Write};
 use std::sync::Arc;
@@ -41,8 +41,8 @@ impl Source for Cluster {
         b"logins".to_vec()
     }
 
-    fn calls(&self) -> Calls<'_> {
-        Calls {
+    fn calls(&self) -> CallArchive<'_> {
+        CallArchive {
             cdrs: Some(Arc::new(self.store.clone())),
             cdrs_since: self.since,
             recording: Some(Box::new(move |call| self.recording(call))),
@@ -53,10 +53,10 @@ impl Source for Cluster {
 }
 
 impl Cluster {
-    fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>> {
+    fn recording(&self, call: &str) -> io::Result<Option<LocatedRecording<'_>>> {
         self.lookups.set(self.lookups.get() + 1);
         let contents = Box::new([Some(call.to_owned().into())].into_iter());
-        let found = Located { names: vec![Name::Audio(NOW, 1)], is_certain: true, contents };
+        let found = LocatedRecording { names: vec![ObjectName::Audio(NOW, 1)], is_certain: true, contents };
         if self.is_bucket_down { Err(io::ErrorKind::TimedOut.into()) } else { Ok(Some(found)) }
     }
 }

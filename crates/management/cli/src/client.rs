@@ -6,10 +6,9 @@ mod arguments;
 pub(crate) mod backup;
 pub(crate) mod backup_jobs;
 pub(crate) mod bans;
-mod bar;
 pub(crate) mod cdr;
+mod cdr_files;
 pub(crate) mod cluster;
-mod collected;
 mod confirm;
 mod connect_error;
 mod csv_table;
@@ -25,13 +24,14 @@ pub(crate) mod ladder;
 pub(crate) mod lists;
 pub(crate) mod logins;
 pub(crate) mod mail;
+mod progress_bar;
 
 /// Prints the warnings in the headers of a response, but not again for each page of a list.
 fn print_warnings(response: &ureq::http::Response<ureq::Body>) {
-    static PRINTED: std::sync::Mutex<std::collections::BTreeSet<String>> =
+    static PRINTED_WARNINGS: std::sync::Mutex<std::collections::BTreeSet<String>> =
         std::sync::Mutex::new(std::collections::BTreeSet::new());
     for warning in response.headers().get_all("x-tandem-warning").iter().filter_map(|value| value.to_str().ok()) {
-        if PRINTED.lock().is_ok_and(|mut printed| printed.insert(warning.to_owned())) {
+        if PRINTED_WARNINGS.lock().is_ok_and(|mut printed| printed.insert(warning.to_owned())) {
             crate::output::remark(&format!("warning: {warning}"));
         }
     }
@@ -39,7 +39,6 @@ fn print_warnings(response: &ureq::http::Response<ureq::Body>) {
 
 #[cfg(test)]
 pub(crate) mod mock;
-mod moment;
 pub(crate) mod numbers;
 pub(crate) mod operations;
 pub(crate) mod ports;
@@ -56,22 +55,23 @@ mod states;
 pub(crate) mod tables;
 mod test_call;
 mod text_table;
+mod time_input;
 pub(crate) mod tokens;
 
 use anyhow::{Context as _, bail};
 pub use arguments::{ClientArgs, ClientConfig};
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use serde_json::Value;
 use std::time::Duration;
 
 /// Upload timeout, matching the node's limit for imports.
-const UPLOAD: Duration = Duration::from_secs(920);
+const UPLOAD_TIMEOUT: Duration = Duration::from_secs(920);
 
 /// Body size from which `Expect: 100-continue` is sent.
-const LARGE: usize = 1 << 20;
+const EXPECT_CONTINUE_BYTES: usize = 1 << 20;
 
 /// How long a command runs before it checks whether it is waiting for its node to start.
-const SLOW_START: Duration = Duration::from_secs(5);
+const STARTUP_CHECK_DELAY: Duration = Duration::from_secs(5);
 
 /// An API client for one node, with the output format.
 #[derive(Clone)]
@@ -91,7 +91,7 @@ impl Client {
     /// A client for the node at `base`, such as `http://127.0.0.1:8060`. With `https://`, the certificate must be
     /// signed by one of these CAs, or else by a system CA.
     #[must_use]
-    pub fn new(base: &str, authorities: Option<&Authorities>, token: Option<&str>, json: bool) -> Self {
+    pub fn new(base: &str, authorities: Option<&CaCertificates>, token: Option<&str>, json: bool) -> Self {
         // A token from a file or secret may have a trailing newline.
         let token = token.map(|token| token.trim().to_owned());
         Self { token, json, ..Self::reach(base, authorities, Duration::from_secs(600)) }
@@ -103,7 +103,7 @@ impl Client {
         Self::reach(base, None, timeout)
     }
 
-    fn reach(base: &str, authorities: Option<&Authorities>, timeout: Duration) -> Self {
+    fn reach(base: &str, authorities: Option<&CaCertificates>, timeout: Duration) -> Self {
         // A reverse proxy may redirect, also from HTTP to HTTPS. The token is not sent to the new location.
         let config = net::http::config(timeout)
             .user_agent(api::CLI_USER_AGENT)
@@ -124,7 +124,7 @@ impl Client {
     fn explain_slow_start(&self) {
         let Self { agent, base, .. } = self.clone();
         std::thread::spawn(move || {
-            std::thread::sleep(SLOW_START);
+            std::thread::sleep(STARTUP_CHECK_DELAY);
             let readiness = agent.get(format!("{base}/readyz")).call().and_then(|it| it.into_body().read_to_string());
             if readiness.is_ok_and(|text| text.contains("the node is starting")) {
                 crate::output::remark(&format!(
@@ -191,13 +191,13 @@ impl Client {
         }
         let text = body.to_string();
         let mut request = request.header("content-type", "application/json");
-        if text.len() >= LARGE {
+        if text.len() >= EXPECT_CONTINUE_BYTES {
             // Avoid sending a body that the node rejects by its length alone.
             request = request.header("expect", "100-continue");
             // For a large body, do not time out before the node does.
-            request = request.config().timeout_global(Some(UPLOAD)).build();
+            request = request.config().timeout_global(Some(UPLOAD_TIMEOUT)).build();
         }
-        let response = bar::while_waiting(|| request.send(text));
+        let response = progress_bar::while_waiting(|| request.send(text));
         response.iter().for_each(print_warnings);
         self.read(response)
     }
@@ -225,7 +225,7 @@ impl Client {
         if let Some(token) = &self.token {
             request = request.header("authorization", format!("Bearer {token}"));
         }
-        let request = request.config().timeout_global(Some(UPLOAD)).build();
+        let request = request.config().timeout_global(Some(UPLOAD_TIMEOUT)).build();
         let mut response = request.call().map_err(|error| self.silent(&error))?;
         if !response.status().is_success() {
             let text = response.body_mut().with_config().limit(1 << 20).read_to_string()?;
@@ -244,7 +244,7 @@ impl Client {
             Some(token) => request.header("authorization", format!("Bearer {token}")),
             None => request,
         };
-        let request = request.config().timeout_global(Some(UPLOAD)).build();
+        let request = request.config().timeout_global(Some(UPLOAD_TIMEOUT)).build();
         self.read(request.send(ureq::SendBody::from_reader(&mut file)))
     }
 
@@ -254,7 +254,7 @@ impl Client {
 
     fn silent(&self, error: &ureq::Error) -> anyhow::Error {
         let why = connect_error::why(&self.base, error);
-        Unreachable(self.doubt.iter().fold(why, |why, doubt| format!("{why}. {doubt}"))).into()
+        UnreachableError(self.doubt.iter().fold(why, |why, doubt| format!("{why}. {doubt}"))).into()
     }
 
     fn read(&self, sent: Result<ureq::http::Response<ureq::Body>, ureq::Error>) -> anyhow::Result<Value> {
@@ -271,54 +271,54 @@ impl Client {
 
 /// An error response from a node, one line per problem.
 #[derive(Debug)]
-struct Refused {
+struct ResponseError {
     status: u16,
     text: String,
     /// The response, if it is JSON.
     body: Option<Value>,
 }
 
-impl std::fmt::Display for Refused {
+impl std::fmt::Display for ResponseError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.text)
     }
 }
 
-impl std::error::Error for Refused {}
+impl std::error::Error for ResponseError {}
 
 /// Whether the error is a 5xx, such as no quorum, rather than invalid input.
 pub fn is_fault_of_node(error: &anyhow::Error) -> bool {
-    error.chain().filter_map(|cause| cause.downcast_ref::<Refused>()).any(|refused| refused.status >= 500)
+    error.chain().filter_map(|cause| cause.downcast_ref::<ResponseError>()).any(|refused| refused.status >= 500)
 }
 
 /// The error as a JSON object in the API's format: the node's response, or else one made from the message.
 #[must_use]
 pub fn error_as_json(error: &anyhow::Error) -> Value {
-    let response = error.chain().find_map(|cause| cause.downcast_ref::<Refused>()?.body.clone());
+    let response = error.chain().find_map(|cause| cause.downcast_ref::<ResponseError>()?.body.clone());
     let code = if is_unreachable(error) { api::Code::Unavailable } else { api::Code::BadRequest };
     response.unwrap_or_else(|| serde_json::json!({ "code": code, "error": format!("{error:#}") }))
 }
 
 /// A request that got no complete response.
 #[derive(Debug)]
-struct Unreachable(String);
+struct UnreachableError(String);
 
-impl std::fmt::Display for Unreachable {
+impl std::fmt::Display for UnreachableError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.write_str(&self.0)
     }
 }
 
-impl std::error::Error for Unreachable {}
+impl std::error::Error for UnreachableError {}
 
 /// Whether the node sent no complete response.
 pub fn is_unreachable(error: &anyhow::Error) -> bool {
-    error.is::<Unreachable>()
+    error.is::<UnreachableError>()
 }
 
 /// Whether the error is a 422: the node has read the request and rejects its content.
 fn is_invalid(error: &anyhow::Error) -> bool {
-    error.downcast_ref::<Refused>().is_some_and(|refused| refused.status == 422)
+    error.downcast_ref::<ResponseError>().is_some_and(|refused| refused.status == 422)
 }
 
 /// Builds an error from the `error`, `where` and `hint` fields of a JSON response.
@@ -333,7 +333,7 @@ pub fn refusal(status: u16, text: &str) -> anyhow::Error {
     };
     // The node's message is worded for API clients, so add a CLI hint.
     let text = if status == 401 { format!("{text}; pass a token with --token or TANDEM_TOKEN") } else { text };
-    Refused { status, text, body }.into()
+    ResponseError { status, text, body }.into()
 }
 
 fn problem(value: &Value) -> String {
@@ -401,7 +401,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_node_cannot_do_is_distinguished_from_wrong_input() {
+    fn node_failure_is_distinguished_from_invalid_input() {
         let text = r#"{"error":"no quorum answers","mend":"try again","more":[{"error":"x","where":"a.toml:3"}]}"#;
         let error = refusal(503, text);
         assert_eq!(error.to_string(), "no quorum answers; try again\na.toml:3: x");

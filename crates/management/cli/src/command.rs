@@ -22,20 +22,20 @@ pub enum Command {
         reach: ClientArgs,
     },
     /// Roll the tables back to a revision, or undo a single revision.
-    Rollback(client::tables::Rollback),
+    Rollback(client::tables::RollbackArguments),
     /// List, add or cancel changes that take effect at a set time.
     Schedule {
         #[command(flatten)]
-        arguments: client::schedule::Arguments,
+        arguments: client::schedule::ScheduleArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// Show how a call would be routed and priced.
-    Route(client::route::Arguments),
+    Route(client::route::RouteArguments),
     /// List, inspect or hang up active calls.
     Calls {
         #[command(subcommand)]
-        which: Option<Calls>,
+        which: Option<CallsCommand>,
         #[command(flatten)]
         list: client::lists::CallFilter,
         #[command(flatten)]
@@ -54,7 +54,7 @@ pub enum Command {
     /// List the trunk profiles for carriers and PBXs, or print one.
     Profiles {
         #[command(flatten)]
-        arguments: client::profiles::Arguments,
+        arguments: client::profiles::ProfilesArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -68,21 +68,21 @@ pub enum Command {
     /// List, issue and print invoices and credit notes.
     Invoices {
         #[command(flatten)]
-        arguments: client::invoices::Arguments,
+        arguments: client::invoices::InvoicesArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// Send CDRs to a sink again.
     Sinks {
         #[command(subcommand)]
-        action: client::sinks::Action,
+        action: client::sinks::SinksCommand,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List, send and retry mail to customers.
     Mail {
         #[command(flatten)]
-        arguments: client::mail::Arguments,
+        arguments: client::mail::MailArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -96,44 +96,44 @@ pub enum Command {
     /// List, derive, export and compare rate decks, and write rate notices.
     Decks {
         #[command(subcommand)]
-        action: Option<client::decks::Action>,
+        action: Option<client::decks::DecksCommand>,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List, stock, reserve, assign and release DIDs.
     Numbers {
         #[command(flatten)]
-        arguments: Box<client::numbers::Arguments>,
+        arguments: Box<client::numbers::NumbersArguments>,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List and handle orders that port numbers in or out.
     Ports {
         #[command(flatten)]
-        arguments: client::ports::Arguments,
+        arguments: client::ports::PortsArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List or delete the registrations of phones and PBXs.
     Registrations {
         #[command(subcommand)]
-        action: Option<Registrations>,
+        action: Option<RegistrationsCommand>,
         #[command(flatten)]
-        page: client::lists::Page,
+        page: client::lists::PageArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List, create, reset or delete the logins of the web console.
     Logins {
         #[command(flatten)]
-        arguments: client::logins::Arguments,
+        arguments: client::logins::LoginsArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List, create or revoke API tokens.
     Tokens {
         #[command(flatten)]
-        arguments: client::tokens::Arguments,
+        arguments: client::tokens::TokensArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -148,28 +148,28 @@ pub enum Command {
     /// List recent webhook requests and their results.
     Deliveries {
         #[command(flatten)]
-        arguments: client::deliveries::Arguments,
+        arguments: client::deliveries::DeliveriesArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List fraud incidents, or stop or undo one.
     Fraud {
         #[command(flatten)]
-        arguments: client::fraud::Arguments,
+        arguments: client::fraud::FraudArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List banned addresses and users, or lift a ban.
     Bans {
         #[command(flatten)]
-        arguments: client::bans::Arguments,
+        arguments: client::bans::BansArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// List the sources that failed authentication, such as a customer with a new address or a wrong password.
     Rejections {
         #[command(flatten)]
-        arguments: client::rejections::Arguments,
+        arguments: client::rejections::RejectionsArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
@@ -183,44 +183,44 @@ pub enum Command {
         reach: ClientArgs,
     },
     /// Show a live view of nodes, trunks and calls.
-    Top(top::Arguments),
+    Top(top::TopArguments),
     /// Show cluster status and manage nodes.
     Cluster {
         #[command(subcommand)]
-        what: Cluster,
+        what: ClusterCommand,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// Make, list, verify or restore complete backups, or write the tables and balances to a file.
     Backup {
         #[command(flatten)]
-        what: client::backup_jobs::Arguments,
+        what: client::backup_jobs::BackupArguments,
         #[command(flatten)]
         reach: ClientArgs,
     },
     /// Validate a backup and restore it as one atomic revision.
-    Restore(client::backup::Restore),
+    Restore(client::backup::RestoreArguments),
     /// Import a CSV file or workbook as one atomic revision.
     #[command(subcommand)]
-    Import(client::imports::Import),
+    Import(client::imports::ImportCommand),
     /// Search and export call detail records (CDRs).
-    Cdr(Box<client::cdr::Arguments>),
+    Cdr(Box<client::cdr::CdrArguments>),
     /// Report traffic, spend, profit, availability, missed calls or channels.
-    Report(client::report::Arguments),
+    Report(client::report::ReportArguments),
     /// Compare a customer's or a carrier's CDR file with ours.
-    Reconcile(client::reconcile::Arguments),
+    Reconcile(client::reconcile::ReconcileArguments),
 }
 
 #[derive(Subcommand)]
-pub(crate) enum Calls {
+pub(crate) enum CallsCommand {
     /// Show the SIP trace of an active or recently ended call.
-    Show(client::ladder::Show),
+    Show(client::ladder::ShowCallArguments),
     /// Hang up one call, or the calls of a trunk, an account or a prefix.
-    Hangup(client::operations::Ended),
+    Hangup(client::operations::HangupArguments),
 }
 
 #[derive(Subcommand)]
-pub(crate) enum Registrations {
+pub(crate) enum RegistrationsCommand {
     /// Remove all contacts of a SIP user or trunk. The device can register again.
     Delete {
         /// The SIP user or trunk.
@@ -229,7 +229,7 @@ pub(crate) enum Registrations {
 }
 
 #[derive(Subcommand)]
-pub(crate) enum Cluster {
+pub(crate) enum ClusterCommand {
     /// Show the Raft leader and each node's state and shards.
     Status,
     /// Print a token with which further hosts can join.
@@ -239,7 +239,7 @@ pub(crate) enum Cluster {
         expires: String,
     },
     /// Create a CA and a certificate for each node.
-    Certs(client::cluster::Certs),
+    Certs(client::cluster::CertsArguments),
     /// Move a node's calls and shards to other nodes, and wait until it can be stopped.
     Drain {
         /// The node's name.
@@ -296,8 +296,8 @@ impl Command {
             Self::Route(arguments) => client::route::run(&arguments.reach.client()?, &arguments),
             Self::Calls { which, list, reach } => match which {
                 None => client::lists::calls(&reach.client()?, &list),
-                Some(Calls::Show(show)) => client::ladder::show(&reach.client()?, &show),
-                Some(Calls::Hangup(which)) => client::operations::hangup(&reach.client()?, &which),
+                Some(CallsCommand::Show(show)) => client::ladder::show(&reach.client()?, &show),
+                Some(CallsCommand::Hangup(which)) => client::operations::hangup(&reach.client()?, &which),
             },
             Self::Trunks { action: Some(action), reach, .. } => client::operations::on_trunk(&reach.client()?, &action),
             Self::Trunks { account, reach, .. } => client::lists::trunks(&reach.client()?, account.as_deref()),
@@ -316,7 +316,7 @@ impl Command {
             Self::Ports { arguments, reach } => client::ports::run(&reach.client()?, arguments),
             Self::Registrations { action, page, reach } => match action {
                 None => client::lists::registrations(&reach.client()?, &page),
-                Some(Registrations::Delete { name }) => client::lists::unregister(&reach.client()?, &name),
+                Some(RegistrationsCommand::Delete { name }) => client::lists::unregister(&reach.client()?, &name),
             },
             Self::Logins { arguments, reach } => client::logins::run(&reach.client()?, &arguments),
             Self::Prometheus { directory, reach } => client::prometheus::run(&reach.client()?, &directory),
@@ -329,18 +329,18 @@ impl Command {
             Self::Actors { name, reach } => client::actors::run(&reach.client()?, name.as_deref()),
             Self::Nodes(reach) => client::lists::nodes(&reach.client()?),
             Self::Cluster { what, reach } => match what {
-                Cluster::Status => client::cluster::status(&reach.client()?),
-                Cluster::Token { expires } => client::tokens::for_joining(&reach.client()?, &expires),
-                Cluster::Certs(certs) => client::cluster::certs(&certs, reach.json),
-                Cluster::Drain { name, timeout_seconds, until_unused, until_copied } => {
+                ClusterCommand::Status => client::cluster::status(&reach.client()?),
+                ClusterCommand::Token { expires } => client::tokens::for_joining(&reach.client()?, &expires),
+                ClusterCommand::Certs(certs) => client::cluster::certs(&certs, reach.json),
+                ClusterCommand::Drain { name, timeout_seconds, until_unused, until_copied } => {
                     let timeout = std::time::Duration::from_secs(timeout_seconds);
                     client::drain::drain(&reach.client()?, &name, timeout, until_unused, until_copied)
                 }
-                Cluster::Undrain { name } => client::drain::undrain(&reach.client()?, &name),
-                Cluster::Remove { name, force, timeout } => {
+                ClusterCommand::Undrain { name } => client::drain::undrain(&reach.client()?, &name),
+                ClusterCommand::Remove { name, force, timeout } => {
                     client::cluster::remove(&reach.client()?, &name, force, std::time::Duration::from_secs(timeout))
                 }
-                Cluster::Rescue { lost } => client::cluster::rescue(&reach.client()?, &lost),
+                ClusterCommand::Rescue { lost } => client::cluster::rescue(&reach.client()?, &lost),
             },
             Self::Backup { what, reach } => client::backup_jobs::run(&reach.client()?, what),
             Self::Restore(arguments) => client::backup::restore(&arguments),
@@ -366,7 +366,8 @@ mod tests {
     #[test]
     fn the_removed_node_is_separate_from_the_queried_node() {
         let words = ["tandem", "cluster", "remove", "ams-1", "--node", "http://127.0.2.1:8060"];
-        let Command::Cluster { what: Cluster::Remove { name, .. }, reach } = Cli::parse_from(words).command else {
+        let Command::Cluster { what: ClusterCommand::Remove { name, .. }, reach } = Cli::parse_from(words).command
+        else {
             panic!("it is cluster remove");
         };
         assert_eq!((name.as_str(), reach.node.as_deref()), ("ams-1", Some("http://127.0.2.1:8060")));

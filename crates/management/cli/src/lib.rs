@@ -2,8 +2,8 @@
 
 mod client;
 mod command;
+mod os_errors;
 pub mod output;
-mod system;
 pub mod toml_input;
 mod top;
 

@@ -1,27 +1,27 @@
 //! Command output and error messages, with control characters escaped.
 
-use crate::system::why;
+use crate::os_errors::why;
 use std::time::{Duration, Instant};
 
 /// Timeout for writing a command's final message.
-const LAST_WORD: Duration = Duration::from_secs(5);
+const FINAL_MESSAGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Prints an error to standard error. A stalled reader cannot keep the process from exiting.
 pub fn complain(error: &anyhow::Error) {
     let lines: String = chain(error).lines().map(|line| format!("tandem: {}\n", printable(line))).collect();
-    within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), lines.as_bytes())));
+    within(FINAL_MESSAGE_TIMEOUT, move || drop(std::io::Write::write_all(&mut std::io::stderr(), lines.as_bytes())));
 }
 
 /// Like [`complain`], as one line of JSON.
 pub fn complain_as_json(error: &serde_json::Value) {
     let line = format!("{}\n", printable(&error.to_string()));
-    within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
+    within(FINAL_MESSAGE_TIMEOUT, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
 }
 
 /// Prints a note to standard error.
 pub fn remark(line: &str) {
     let line = format!("tandem: {}\n", printable(line));
-    within(LAST_WORD, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
+    within(FINAL_MESSAGE_TIMEOUT, move || drop(std::io::Write::write_all(&mut std::io::stderr(), line.as_bytes())));
 }
 
 /// Formats an error with its causes, outermost first, skipping causes that a message already includes.

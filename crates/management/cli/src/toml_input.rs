@@ -1,13 +1,13 @@
 //! Reads TOML files in any common encoding and with any line endings. Files are streamed, so that naming a wrong file
 //! is cheap.
 
-use crate::system::why;
-use sheets::End;
+use crate::os_errors::why;
+use sheets::DetectedFile;
 use std::io::Read as _;
 use std::path::Path;
 
 /// Read buffer size in bytes.
-const PIECE: usize = 64 << 10;
+const READ_BUFFER_BYTES: usize = 64 << 10;
 
 /// Reads the text of a file of at most `most` bytes.
 ///
@@ -33,7 +33,7 @@ pub fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<(), Str
     }
     let unreadable = |error: std::io::Error| why(&error);
     let mut from = std::fs::File::open(path).map_err(unreadable)?;
-    let (mut file, mut piece) = (sheets::File::new(most), vec![0; PIECE]);
+    let (mut file, mut piece) = (sheets::FileDecoder::new(most), vec![0; READ_BUFFER_BYTES]);
     loop {
         let count = from.read(&mut piece).map_err(unreadable)?;
         if count == 0 {
@@ -42,8 +42,8 @@ pub fn each(path: &Path, most: u64, mut take: impl FnMut(&str) -> Result<(), Str
         file.feed(&piece[..count], &mut take)?;
     }
     match file.finish(&mut take)? {
-        End::Text => Ok(()),
-        End::Workbook(_) => {
+        DetectedFile::Text => Ok(()),
+        DetectedFile::Workbook(_) => {
             Err("it is a workbook, but this command needs TOML; use `tandem import` for workbooks".to_owned())
         }
     }
@@ -54,7 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_the_same_however_an_editor_saved_it() {
+    fn encodings_and_line_endings_are_normalised() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("node.toml");
         let read = |bytes: &[u8]| {

@@ -4,19 +4,19 @@
 //! It queries one node, which queries the others. [`view`] derives the state from responses and keys, and [`draw`]
 //! renders it. Neither depends on the terminal or HTTP.
 
-mod ask;
 mod draw;
 mod ladder;
+mod poller;
 mod rates;
 mod screen;
-mod trouble;
+mod trunk_issues;
 mod view;
 
 use crate::client::ClientArgs;
 use crate::output::print_line;
 use anyhow::bail;
-use ask::Poller;
 use clap::Args;
+use poller::Poller;
 use ratatui::buffer::Buffer;
 use ratatui::crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use ratatui::layout::Rect;
@@ -27,7 +27,7 @@ use view::{Key, View};
 
 /// `tandem top`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct TopArguments {
     /// Print one screen as text and exit.
     #[arg(long)]
     once: bool,
@@ -39,21 +39,21 @@ pub(crate) struct Arguments {
 }
 
 /// Polling interval for keys and responses.
-const LOOK: Duration = Duration::from_millis(100);
+const INPUT_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Interval between the two samples from which `--once` computes rates.
-const BETWEEN: Duration = Duration::from_secs(1);
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Runs until `q` is pressed.
 ///
 /// # Errors
 /// Fails if the first query fails, or standard output is not a terminal.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &TopArguments) -> anyhow::Result<ExitCode> {
     let client = arguments.reach.quiet_client()?;
     let mut view = View::default();
-    view.hear(Instant::now(), Ok(ask::look(&client, &view.wanted())?));
+    view.hear(Instant::now(), Ok(poller::look(&client, &view.wanted())?));
     if arguments.once {
-        std::thread::sleep(BETWEEN);
-        view.hear(Instant::now(), Ok(ask::look(&client, &view.wanted())?));
+        std::thread::sleep(SAMPLE_INTERVAL);
+        view.hear(Instant::now(), Ok(poller::look(&client, &view.wanted())?));
         frame(&view, arguments.columns).iter().for_each(|line| print_line(line));
         return Ok(ExitCode::SUCCESS);
     }
@@ -73,7 +73,7 @@ fn live(terminal: &mut ratatui::DefaultTerminal, view: &mut View, asker: Poller)
             view.fit(columns, rows);
             draw::draw(view, Instant::now(), frame.area(), frame.buffer_mut());
         })?;
-        if event::poll(LOOK)?
+        if event::poll(INPUT_POLL_INTERVAL)?
             && let Event::Key(pressed) = event::read()?
             && let Some(key) = key(pressed)
             && view.press(key).is_break()

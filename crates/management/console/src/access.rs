@@ -2,7 +2,7 @@
 
 use crate::icon::Icon;
 use api::{Principal, Scope};
-use schema::Right;
+use schema::CustomerRight;
 
 /// The users of a page.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -29,7 +29,7 @@ impl Access {
 
 /// A group of the menu.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Menu {
+pub(crate) enum MenuGroup {
     Monitor,
     Business,
     Configuration,
@@ -39,7 +39,7 @@ pub(crate) enum Menu {
     Portal,
 }
 
-impl Menu {
+impl MenuGroup {
     /// The groups in order, with their headings.
     pub(crate) const ALL: [(Self, &str); 7] = [
         (Self::Monitor, "Monitor"),
@@ -55,10 +55,10 @@ impl Menu {
 /// A link in the menu.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MenuEntry {
-    pub(crate) menu: Menu,
+    pub(crate) menu: MenuGroup,
     pub(crate) label: &'static str,
     pub(crate) icon: Icon,
     pub(crate) path: &'static str,
     pub(crate) access: Access,
-    pub(crate) right: Option<Right>,
+    pub(crate) right: Option<CustomerRight>,
 }

@@ -3,19 +3,19 @@
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Menu, Page, Reply, icon, segment};
+use crate::{Cx, MenuGroup, Page, Reply, icon, segment};
 use api::{Invitation, LoginPolicy, NewLogin, Problem, Role, Scope};
 use control::logins::{listed, policy, with_portal_url};
 use maud::{Markup, html};
 
 pub(crate) fn pages() -> Vec<Page> {
     let pages = [
-        Page::get("/logins", list).menu(Menu::Administration, "Logins", icon::KEY),
+        Page::get("/logins", list).menu(MenuGroup::Administration, "Logins", icon::KEY),
         Page::post("/logins", create),
         Page::get("/logins/{name}", show),
         Page::post("/logins/{name}", change),
         Page::post("/login-policy", set_policy),
-        Page::get("/audit", audit).menu(Menu::Administration, "Audit log", icon::LIST),
+        Page::get("/audit", audit).menu(MenuGroup::Administration, "Audit log", icon::LIST),
     ];
     pages.map(|page| page.scope(Scope::Tokens)).into()
 }
@@ -188,12 +188,12 @@ async fn change(cx: Cx) -> Reply {
     response
 }
 
-fn audit_list(cx: &Cx, by: Option<&str>) -> Result<Markup, crate::Halt> {
+fn audit_list(cx: &Cx, by: Option<&str>) -> Result<Markup, crate::EarlyReturn> {
     let store = cx.tables().logins();
     let entries = store.audit.values().rev().map(|(_, entry)| entry).filter(|entry| by.is_none_or(|by| entry.by == by));
-    let entries: Vec<access::logins::Entry> = entries.cloned().collect();
+    let entries: Vec<access::logins::AuditEntry> = entries.cloned().collect();
     drop(store);
-    let row = |entry: access::logins::Entry| {
+    let row = |entry: access::logins::AuditEntry| {
         vec![Cell::time(entry.at), Cell::text(entry.by), Cell::text(entry.action), Cell::mono(entry.address)]
     };
     List::new(

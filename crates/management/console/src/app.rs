@@ -2,7 +2,7 @@
 
 use crate::access::MenuEntry;
 use crate::form::Uploads;
-use crate::oidc::{OidcOptions, Provider};
+use crate::oidc::{IdentityProvider, OidcOptions};
 use crate::throttle::Throttle;
 use control::{ControlPlane, Imports};
 use parking_lot::Mutex;
@@ -41,11 +41,11 @@ pub(crate) struct App {
     /// The CSRF token of local users who need no login.
     pub(crate) local_csrf: String,
     /// The sessions that were started without a quorum.
-    pub(crate) local_logins: Mutex<access::logins::Store>,
+    pub(crate) local_logins: Mutex<access::logins::LoginStore>,
     pub(crate) throttle: Mutex<Throttle>,
     /// For the portal's own listener, whose clients must not be able to lock staff out.
     pub(crate) portal_throttle: Mutex<Throttle>,
     /// Counts the requests for a new password, which must not keep anybody from signing in.
     pub(crate) reset_throttle: Mutex<Throttle>,
-    pub(crate) provider: Option<Provider>,
+    pub(crate) provider: Option<IdentityProvider>,
 }

@@ -6,7 +6,7 @@ use axum::routing::get;
 use std::hash::{DefaultHasher, Hasher as _};
 use std::sync::LazyLock;
 
-const STYLE: &str = concat!(
+const STYLESHEET: &str = concat!(
     include_str!("../assets/console.css"),
     include_str!("../assets/charts.css"),
     include_str!("../assets/operations.css"),
@@ -16,16 +16,16 @@ const STYLE: &str = concat!(
 
 /// Name, media type and content.
 const ASSETS: [(&str, &str, &str); 3] = [
-    ("console.css", "text/css; charset=utf-8", STYLE),
+    ("console.css", "text/css; charset=utf-8", STYLESHEET),
     ("console.js", "text/javascript; charset=utf-8", include_str!("../assets/console.js")),
     ("icon.svg", "image/svg+xml", include_str!("../assets/icon.svg")),
 ];
 
 /// The URL of an asset. It changes with the content, so browsers may cache it.
 pub(crate) fn url(name: &str) -> String {
-    static VERSION: LazyLock<String> =
+    static ASSET_VERSION: LazyLock<String> =
         LazyLock::new(|| access::tokens::hash(ASSETS.map(|(_, _, content)| content).concat().as_bytes()));
-    format!("/assets/{name}?v={}", &VERSION[..12])
+    format!("/assets/{name}?v={}", &ASSET_VERSION[..12])
 }
 
 /// The URL of the provider's logo, which also changes with its content.

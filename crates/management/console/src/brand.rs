@@ -4,7 +4,7 @@ use crate::access::Access;
 use crate::change::Change;
 use crate::commercial::form_card;
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Menu, Page, Reply, assets, icon, segment};
+use crate::{Cx, MenuGroup, Page, Reply, assets, icon, segment};
 use api::{Problem, Scope};
 use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::IntoResponse as _;
@@ -12,14 +12,14 @@ use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use control::self_service::{mail_origin, provider_name};
 use maud::html;
-use schema::column::{Column, Type};
+use schema::column::{Column, JsonType};
 use schema::{Brand, Kind, RowKey};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/brand", form).scope(Scope::Tables).menu(Menu::Administration, "Portal brand", icon::TAG),
+        Page::get("/brand", form).scope(Scope::Tables).menu(MenuGroup::Administration, "Portal brand", icon::TAG),
         Page::post("/brand", save),
         Page::get("/logo", logo).access(Access::Public),
         Page::get("/customers/{name}/self-service", rights_form).scope(Scope::Tables),
@@ -28,7 +28,7 @@ pub(crate) fn pages() -> Vec<Page> {
 }
 
 /// The keys of the text fields, with their labels and hints.
-const TEXTS: [(&str, &str, &str); 4] = [
+const TEXT_FIELDS: [(&str, &str, &str); 4] = [
     ("title", "Name", "Shown in the portal, on its sign-in page and in its mail."),
     ("support", "Support contact", "A phone number or mail address."),
     ("portal_url", "Portal address", "Such as https://portal.example.com. Links in mail begin with it."),
@@ -45,7 +45,7 @@ async fn form(cx: Cx) -> Reply {
     let fields = html! {
         @if let Some(shown) = &shown { (ui::etag(&cx, &shown.key)) }
         div.fields {
-            @for (key, label, hint) in TEXTS {
+            @for (key, label, hint) in TEXT_FIELDS {
                 @let value = shown.as_ref().and_then(|shown| shown.row[key].as_str()).unwrap_or_default();
                 @let default = if key == "title" { provider_name(view.tables()) } else { "" };
                 (Field::text(&cx, key, label).value(value).placeholder(default).hint(hint))
@@ -81,10 +81,10 @@ fn is_elsewhere(problem: &Problem) -> bool {
 }
 
 async fn save(cx: Cx) -> Reply {
-    let mut row: Value = TEXTS.into_iter().map(|(key, ..)| (key, json!(cx.value(key)))).collect();
+    let mut row: Value = TEXT_FIELDS.into_iter().map(|(key, ..)| (key, json!(cx.value(key)))).collect();
     if cx.value("logo").is_some() {
         let file = cx.file("logo")?;
-        if file.bytes.len() > Brand::LOGO_MAX {
+        if file.bytes.len() > Brand::MAX_LOGO_BYTES {
             return Err(Problem::new(422, "the logo is larger than 128 KiB")
                 .field("logo")
                 .hint("scale it down")
@@ -118,7 +118,7 @@ async fn logo(cx: Cx) -> Reply {
 /// The columns of `[account.self_service]` that are either on or off, each with its path.
 fn rights() -> impl Iterator<Item = (String, &'static Column)> {
     let section = Kind::Account.section().column("self_service").and_then(Column::nested);
-    let is_flag = |column: &&Column| matches!(column.kind(), Type::Boolean) && column.key != "recordings";
+    let is_flag = |column: &&Column| matches!(column.kind(), JsonType::Boolean) && column.key != "recordings";
     section
         .into_iter()
         .flat_map(|it| &it.columns)

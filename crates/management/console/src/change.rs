@@ -3,25 +3,25 @@
 //! The node keeps no state between the steps. The preview posts the form's fields again, with a digest of what it showed.
 
 mod diff;
-mod later;
+mod scheduling;
 
 pub(crate) use diff::new_values;
-pub(crate) use later::{scheduled_time, time_field};
+pub(crate) use scheduling::{scheduled_time, time_field};
 
-use crate::context::{Cx, Halt};
+use crate::context::{Cx, EarlyReturn};
 use crate::ui::{self, Field, Tone};
 use api::{Code, Problem};
-use control::advice::Advice;
+use control::advice::ChangeAdvice;
 use control::logins::random_secret;
 use maud::{Markup, Render, html};
-use raft_store::{EditRequest, Signature};
-use routing::{Touched, View};
-use schema::resource::{Action, Edit, Edits, Permits};
+use raft_store::{Authorship, EditRequest};
+use routing::{RebuildScope, View};
+use schema::resource::{Edit, EditAction, EditPermissions, Edits};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
 /// How many recently changed rows are searched for the author of a conflicting change.
-const ROWS_SEARCHED: u64 = 1000;
+const MAX_SEARCHED_ROWS: u64 = 1000;
 
 impl Cx {
     /// Whether this request is the confirmation of a preview.
@@ -87,7 +87,7 @@ impl Review {
     ///
     /// # Errors
     /// Halts with the preview until then.
-    pub(crate) fn confirm(self, cx: &Cx) -> Result<Signature, Halt> {
+    pub(crate) fn confirm(self, cx: &Cx) -> Result<Authorship, EarlyReturn> {
         let digest = access::tokens::hash(self.lines.join("\n").as_bytes());
         if cx.value("_reviewed") == Some(&digest) {
             cx.audit(format!("{}: {}", self.title, self.lines.join("; ")).trim_end_matches([':', ' ']));
@@ -108,7 +108,7 @@ impl Review {
                 @if self.has_comment {
                     (Field::text(cx, "_comment", "Comment").placeholder(&self.title).hint("Recorded with your name."))
                 }
-                @if self.is_schedulable { (time_field(cx, later::AT).hint("Leave it empty to make the change now.")) }
+                @if self.is_schedulable { (time_field(cx, scheduling::TIME_FIELD).hint("Leave it empty to make the change now.")) }
                 div.row.submit {
                     button.primary { (self.button) }
                     button name="_back" value="true" data-back[!cx.has_form_page] { "Back" }
@@ -123,13 +123,17 @@ impl Review {
 pub(crate) struct Change {
     review: Review,
     edits: Vec<Edit>,
-    permits: Permits,
+    permits: EditPermissions,
 }
 
 impl Change {
     pub(crate) fn new(title: impl Into<String>) -> Self {
         // The preview shows the limits and prices that are removed.
-        Self { review: Review::new(title), edits: Vec::new(), permits: Permits { losses: true, ..Permits::default() } }
+        Self {
+            review: Review::new(title),
+            edits: Vec::new(),
+            permits: EditPermissions { losses: true, ..EditPermissions::default() },
+        }
     }
 
     pub(crate) fn edit(mut self, edit: Edit) -> Self {
@@ -139,23 +143,23 @@ impl Change {
 
     /// `parent` is the deck of a rate or the plan of a route.
     pub(crate) fn create(self, kind: Kind, parent: Option<&str>, row: Value) -> Self {
-        self.edit(Edit { action: Action::Create { kind, parent: parent.map(Into::into), row }, if_match: None })
+        self.edit(Edit { action: EditAction::Create { kind, parent: parent.map(Into::into), row }, if_match: None })
     }
 
     /// Applies a JSON Merge Patch (RFC 7396), unless the row no longer has the [`ui::etag`].
     pub(crate) fn patch(self, key: RowKey, patch: Value, etag: Option<&str>) -> Self {
-        self.edit(Edit { action: Action::Patch(key, patch), if_match: etag.map(str::to_owned) })
+        self.edit(Edit { action: EditAction::Patch(key, patch), if_match: etag.map(str::to_owned) })
     }
 
     /// Deletes a row. The preview lists the trunks, users and DIDs that are deleted with an account.
     pub(crate) fn delete(self, key: RowKey, etag: Option<&str>) -> Self {
         let cascade = key.kind() == Kind::Account;
-        self.edit(Edit { action: Action::Delete { key, cascade }, if_match: etag.map(str::to_owned) })
+        self.edit(Edit { action: EditAction::Delete { key, cascade }, if_match: etag.map(str::to_owned) })
     }
 
     /// Allows rows to move between accounts, and to refer to the numbers of another account. Only for staff.
     pub(crate) fn across_accounts(self, is_allowed: bool) -> Self {
-        Self { permits: Permits { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }
+        Self { permits: EditPermissions { moves: is_allowed, foreign: is_allowed, ..self.permits }, ..self }
     }
 
     pub(crate) fn effect(self, effect: impl Render) -> Self {
@@ -178,23 +182,23 @@ impl Change {
     pub(crate) fn view_after(&self, cx: &Cx) -> Result<View, Problem> {
         let view = cx.view();
         let edited = self.edits(cx).apply(view.tables()).map_err(|refusals| Problem::of_refusals(&refusals))?;
-        Ok(View::rebuild(&view, &edited.after, &Touched::by(&edited.change), view.revision))
+        Ok(View::rebuild(&view, &edited.after, &RebuildScope::by(&edited.change), view.revision))
     }
 
     /// Makes the change and returns its revision.
     ///
     /// # Errors
     /// Halts with the preview until the user has confirmed it, or with the reasons why the change is refused.
-    pub(crate) async fn commit(self, cx: &Cx) -> Result<u64, Halt> {
+    pub(crate) async fn commit(self, cx: &Cx) -> Result<u64, EarlyReturn> {
         self.submit(cx, true).await
     }
 
     /// Like [`Change::commit`], with a preview only if there is a warning. For changes that affect no calls yet.
-    pub(crate) async fn apply(self, cx: &Cx) -> Result<u64, Halt> {
+    pub(crate) async fn apply(self, cx: &Cx) -> Result<u64, EarlyReturn> {
         self.submit(cx, false).await
     }
 
-    async fn submit(mut self, cx: &Cx, is_previewed: bool) -> Result<u64, Halt> {
+    async fn submit(mut self, cx: &Cx, is_previewed: bool) -> Result<u64, EarlyReturn> {
         let edits = self.edits(cx);
         let submit =
             async |dry_run, by| match cx.tables().edit(EditRequest { edits: edits.clone(), dry_run, by }, None).await {
@@ -207,13 +211,13 @@ impl Change {
                 .hint("the values are already as you entered them")
                 .into());
         }
-        let Advice { warnings, ambiguous, .. } = Advice::on_edits(cx.tables(), &edits).await;
+        let ChangeAdvice { warnings, ambiguous, .. } = ChangeAdvice::on_edits(cx.tables(), &edits).await;
         // Existing files and programs may write such amounts, but a person can simply be asked.
         if let Some(problem) = ambiguous {
             return Err(problem.into());
         }
         let title = self.review.title.clone();
-        let later = self.review.is_schedulable.then(|| later::changes(&edits)).flatten();
+        let later = self.review.is_schedulable.then(|| scheduling::changes(&edits)).flatten();
         self.review.is_schedulable = later.is_some();
         let is_risky = !preview.losses.is_empty() || edits.permits.foreign;
         let lines = diff::lines(cx.view().tables(), &edits, &preview);
@@ -228,9 +232,9 @@ impl Change {
             true => self.review.lines(lines).warnings(warnings).confirm(cx)?,
             false => cx.sign(&title),
         };
-        if let Some(at) = scheduled_time(cx, later::AT)? {
+        if let Some(at) = scheduled_time(cx, scheduling::TIME_FIELD)? {
             let changes = later.ok_or_else(|| Problem::new(422, "this change cannot be scheduled"))?;
-            return Err(later::schedule(cx, &title, changes, is_risky, at, by).await.into());
+            return Err(scheduling::schedule(cx, &title, changes, is_risky, at, by).await.into());
         }
         let revision = submit(false, by).await?.revision;
         cx.audit(format!("{title}: revision {revision}"));
@@ -242,7 +246,7 @@ impl Change {
 async fn name_other_editor(cx: &Cx, problem: Problem) -> Problem {
     let Some(row) = problem.place.clone().filter(|_| problem.code == Code::PreconditionFailed) else { return problem };
     let mut error = format!("{row} was changed while you were editing it");
-    let searched = if cx.principal().account.is_none() { ROWS_SEARCHED } else { 0 };
+    let searched = if cx.principal().account.is_none() { MAX_SEARCHED_ROWS } else { 0 };
     for (info, lines) in cx.tables().recent_diffs(searched).await.unwrap_or_default() {
         let head = format!("~ {row}: ");
         if let Some(line) = lines.iter().find(|line| line.starts_with(&head)) {

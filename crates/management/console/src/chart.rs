@@ -11,7 +11,7 @@ use maud::{Markup, html};
 use std::fmt::Write as _;
 
 /// The most labels on the horizontal axis, which is what fits a phone.
-const LABELS: usize = 5;
+const MAX_AXIS_LABELS: usize = 5;
 
 /// The colour of a series.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -162,7 +162,7 @@ impl Chart {
         if self.series.iter().flat_map(|series| &series.values).all(Option::is_none) {
             return html! { p.chart-empty { "No data in this period" } };
         }
-        let step = count.div_ceil(LABELS);
+        let step = count.div_ceil(MAX_AXIS_LABELS);
         html! {
             figure.chart {
                 svg.plot role="img" aria-label=(self.description()) {

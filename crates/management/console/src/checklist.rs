@@ -5,10 +5,10 @@ use crate::{Cx, ui, url};
 use api::Scope;
 use control::setup;
 use maud::{Markup, html};
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{NumberStatus, Tables};
 
-struct Step {
+struct ChecklistStep {
     title: &'static str,
     is_done: bool,
     /// What the step needs, or its result.
@@ -17,7 +17,7 @@ struct Step {
     url: String,
 }
 
-impl Step {
+impl ChecklistStep {
     fn new(title: &'static str, text: &str, button: &'static str, url: &str) -> Self {
         Self { title, is_done: false, text: text.to_owned(), button, url: url.to_owned() }
     }
@@ -30,21 +30,26 @@ impl Step {
     }
 }
 
-fn steps(tables: &Tables, has_call: bool) -> [Step; 5] {
+fn steps(tables: &Tables, has_call: bool) -> [ChecklistStep; 5] {
     let company = setup::company(tables).and_then(|account| account.invoice.as_ref());
     let carrier = setup::carriers(tables).min_by_key(|(_, deck)| deck.is_empty());
     let buying = match carrier {
         Some((trunk, deck)) if deck.is_empty() => {
             let url = url("/rates/import", &[("deck", &*deck.head.name), ("setup", "true")]);
-            Step::new("A carrier", &format!("{} has no rates yet.", trunk.name), "Upload its rate sheet", &url)
+            ChecklistStep::new("A carrier", &format!("{} has no rates yet.", trunk.name), "Upload its rate sheet", &url)
         }
-        _ => Step::new("A carrier", "Its address or credentials, and its rate sheet.", "Add a carrier", "/new/carrier")
-            .done(carrier.map(|(trunk, _)| format!("You buy calls from {}.", trunk.name)), "Add another carrier"),
+        _ => ChecklistStep::new(
+            "A carrier",
+            "Its address or credentials, and its rate sheet.",
+            "Add a carrier",
+            "/new/carrier",
+        )
+        .done(carrier.map(|(trunk, _)| format!("You buy calls from {}.", trunk.name)), "Add another carrier"),
     };
     let prices = setup::standard_prices(tables).or_else(|| setup::price_lists(tables).first().copied());
     let test = crate::test_call::link(carrier.map_or("", |(trunk, _)| &*trunk.name));
     [
-        Step::new(
+        ChecklistStep::new(
             "Your company",
             "The name, address and tax on your invoices.",
             "Enter your company",
@@ -52,16 +57,16 @@ fn steps(tables: &Tables, has_call: bool) -> [Step; 5] {
         )
         .done(company.map(|it| format!("{} issues your invoices.", it.name)), "Edit your company"),
         buying,
-        Step::new("Your prices", "A markup on the carrier's rates.", "Set your prices", "/setup/prices")
+        ChecklistStep::new("Your prices", "A markup on the carrier's rates.", "Set your prices", "/setup/prices")
             .done(prices.map(|deck| format!("You sell by the price list {}.", deck.head.name)), "Add a price list"),
-        Step::new(
+        ChecklistStep::new(
             "A customer",
             "Its country, its limit and its PBX or phone.",
             "Add a customer",
             "/new/customer?setup=true",
         )
         .done(setup::has_customer(tables).then(|| "A customer can connect.".to_owned()), "Add another customer"),
-        Step::new("A test call", "Tandem calls a number through the carrier.", "Make a test call", &test)
+        ChecklistStep::new("A test call", "Tandem calls a number through the carrier.", "Make a test call", &test)
             .done(has_call.then(|| "A call has been answered.".to_owned()), "Make a test call"),
     ]
 }
@@ -91,6 +96,6 @@ pub(crate) fn checklist(cx: &Cx, has_call: bool) -> Markup {
 /// The checklist, while nobody can make or receive a call.
 pub(crate) fn while_unused(cx: &Cx) -> Markup {
     let view = cx.view();
-    let dids = view.tables().numbers().count(Term::Status(NumberStatus::Active));
+    let dids = view.tables().numbers().count(IndexTerm::Status(NumberStatus::Active));
     html! { @if dids == 0 && !setup::has_customer(view.tables()) { (checklist(cx, false)) } }
 }

@@ -8,28 +8,28 @@ use crate::change::Change;
 use crate::list::{Cell, Column, List};
 use crate::row_form::{RowForm, is_editable};
 use crate::ui::{self, Field, Tone, table_title};
-use crate::{Cx, Halt, Menu, Page, Reply, history, icon, row_url, url};
+use crate::{Cx, EarlyReturn, MenuGroup, Page, Reply, history, icon, row_url, url};
 use api::{Code, Problem, Scope};
 use control::logins::random_secret;
 use maud::{Markup, html};
-use schema::column::{Section, Type};
-use schema::resource::{Audience, Refusal};
+use schema::column::{JsonType, Section};
+use schema::resource::{Audience, EditError};
 use schema::{Kind, Row, RowKey, Tables};
 use serde_json::{Value, json};
 
 /// The most columns of a list, and the rows that are read to choose them.
-const COLUMNS: usize = 7;
-const SAMPLE: usize = 200;
+const MAX_LIST_COLUMNS: usize = 7;
+const SAMPLE_ROWS: usize = 200;
 /// The number of rows from which the index does not count any further.
-const COUNTED: usize = 10_000;
+const MAX_COUNTED_ROWS: usize = 10_000;
 
 pub(crate) fn pages() -> Vec<Page> {
     let shortcut = |path, kind, label, icon| {
-        Page::get(path, move |cx| list(cx, Some(kind))).menu(Menu::Configuration, label, icon)
+        Page::get(path, move |cx| list(cx, Some(kind))).menu(MenuGroup::Configuration, label, icon)
     };
     let reading = [
         shortcut("/config/plan", Kind::Plan, "Routing plans", icon::ROUTE),
-        Page::get("/config", index).menu(Menu::Configuration, "All tables", icon::TABLE),
+        Page::get("/config", index).menu(MenuGroup::Configuration, "All tables", icon::TABLE),
         Page::get("/config/{kind}", |cx| list(cx, None)),
         Page::get("/config/{kind}/{id}", show),
     ];
@@ -66,7 +66,7 @@ impl<'p> Table<'p> {
         let (id, view) = (cx.param("id"), cx.view());
         let key = RowKey::of_id(self.kind, self.parent, id);
         let key = key.ok_or_else(|| Problem::new(404, format!("there is no {} {id}", self.kind)))?;
-        let row = view.tables().get(&key).ok_or_else(|| Problem::of_refusals(&[Refusal::not_found(&key)]))?;
+        let row = view.tables().get(&key).ok_or_else(|| Problem::of_refusals(&[EditError::not_found(&key)]))?;
         Ok((key, view.tables().to_json(&row, &Audience::Provider)))
     }
 
@@ -94,16 +94,16 @@ impl<'p> Table<'p> {
     }
 
     /// Lists the rows, with the columns that the first of them use.
-    fn list(self, cx: &Cx) -> Result<Markup, Halt> {
+    fn list(self, cx: &Cx) -> Result<Markup, EarlyReturn> {
         let (view, account) = (cx.view(), cx.value("account"));
         let json = |row: &Row| view.tables().to_json(row, &Audience::Provider);
-        let sample: Vec<Value> = self.rows(view.tables(), account).take(SAMPLE).map(|row| json(&row)).collect();
+        let sample: Vec<Value> = self.rows(view.tables(), account).take(SAMPLE_ROWS).map(|row| json(&row)).collect();
         let is_export = cx.value("export").is_some();
         let is_used = |key: &str| is_export || sample.iter().any(|row| !row[key].is_null());
         let shown = self.section.columns.iter().enumerate().filter(|(at, column)| *at == 0 || is_used(column.key));
         let shown =
             shown.map(|(_, column)| column).filter(|column| is_editable(self.kind, column) && !column.is_secret());
-        let shown: Vec<_> = shown.take(if is_export { usize::MAX } else { COLUMNS }).collect();
+        let shown: Vec<_> = shown.take(if is_export { usize::MAX } else { MAX_LIST_COLUMNS }).collect();
         let columns = shown.iter().enumerate().map(|(at, column)| {
             let title = ui::words(column.key);
             let column = if at > 0 && values::is_number(column) { Column::number(title) } else { Column::text(title) };
@@ -128,11 +128,11 @@ async fn index(cx: Cx) -> Reply {
     let body = html! {
         div.tiles {
             @for table in tables {
-                @let count = table.rows(view.tables(), None).take(COUNTED).count();
+                @let count = table.rows(view.tables(), None).take(MAX_COUNTED_ROWS).count();
                 a.card.tile href=(table.url()) {
                     div.card-head {
                         h2 { (table_title(table.kind)) }
-                        span.badge.neutral { (ui::count(count as u64)) @if count == COUNTED { "+" } }
+                        span.badge.neutral { (ui::count(count as u64)) @if count == MAX_COUNTED_ROWS { "+" } }
                     }
                     p.muted { (ui::prose(&table.section.summary())) }
                 }
@@ -193,7 +193,7 @@ async fn show(cx: Cx) -> Reply {
         (ui::columns(html! {
             (ui::card("Settings", values::facts(table.section, table.kind.as_str(), &row, false)))
             @for column in nested {
-                @if let Type::Object(inner) = column.kind() {
+                @if let JsonType::Object(inner) = column.kind() {
                     (ui::card(ui::label(column.key), values::facts(inner, column.key, &row[column.key], true)))
                 }
             }

@@ -1,7 +1,7 @@
 //! The context of one request: the node, the user and the submitted values.
 
 use crate::app::App;
-use crate::form::{Pairs, Upload, Uploads};
+use crate::form::{FormPairs, Upload, Uploads};
 use crate::links::{segment, url};
 use crate::session::{User, cookie};
 use api::{Principal, Problem, Scope};
@@ -28,32 +28,32 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 /// The cookie that carries a notice across a redirect.
 pub(crate) const NOTICE_COOKIE: &str = "tandem_notice";
 /// The most characters of a notice, so that its cookie stays within the browsers' limit.
-const NOTICE_MAX: usize = 300;
+const MAX_NOTICE_CHARS: usize = 300;
 
 /// The result of a page's handler.
-pub(crate) type Reply = Result<Response, Halt>;
+pub(crate) type Reply = Result<Response, EarlyReturn>;
 
 /// Why a handler returns early.
-pub(crate) enum Halt {
+pub(crate) enum EarlyReturn {
     /// The request has failed.
     Problem(Box<Problem>),
     /// A component has the response already, such as an export or a preview.
     Response(Box<Response>),
 }
 
-impl From<Problem> for Halt {
+impl From<Problem> for EarlyReturn {
     fn from(problem: Problem) -> Self {
         Self::Problem(Box::new(problem))
     }
 }
 
-impl From<raft_store::Error> for Halt {
+impl From<raft_store::Error> for EarlyReturn {
     fn from(error: raft_store::Error) -> Self {
         Problem::from(error).into()
     }
 }
 
-impl From<Reply> for Halt {
+impl From<Reply> for EarlyReturn {
     fn from(reply: Reply) -> Self {
         reply.map_or_else(|halt| halt, |response| Self::Response(Box::new(response)))
     }
@@ -68,10 +68,10 @@ pub(crate) struct Cx {
     /// Without scopes on a public page.
     pub(crate) user: User,
     pub(crate) path: String,
-    pub(crate) params: Pairs,
-    pub(crate) query: Pairs,
+    pub(crate) params: FormPairs,
+    pub(crate) query: FormPairs,
     /// The posted fields, also while their form is shown again.
-    pub(crate) form: Pairs,
+    pub(crate) form: FormPairs,
     /// Whether a page with this path shows the form.
     pub(crate) has_form_page: bool,
     /// Why the posted form is shown again.
@@ -81,7 +81,7 @@ pub(crate) struct Cx {
     pub(crate) audited: Arc<Mutex<Option<String>>>,
     /// The number of element IDs that were made for this page.
     pub(crate) ids: Arc<AtomicUsize>,
-    pub(crate) drawn: Arc<Mutex<Drawn>>,
+    pub(crate) drawn: Arc<Mutex<FieldCache>>,
 }
 
 /// The identifiers that a picker offers; `None` if there are too many.
@@ -89,9 +89,9 @@ type Choices = Option<Arc<[String]>>;
 
 /// What the fields of a page have in common.
 #[derive(Default)]
-pub(crate) struct Drawn {
+pub(crate) struct FieldCache {
     /// Their names and labels, for the page's error message.
-    pub(crate) labels: Pairs,
+    pub(crate) labels: FormPairs,
     /// The choices by table and account.
     pub(crate) choices: BTreeMap<(schema::Kind, Option<String>), Choices>,
 }
@@ -116,7 +116,7 @@ impl Cx {
 
     /// Whether every node can store an account's `kind`, which came with `pass_headers`.
     pub(crate) fn supports_account_kinds(&self) -> bool {
-        !schema::Withheld::from(&self.tables().cluster()).has("pass_headers")
+        !schema::VersionGate::from(&self.tables().cluster()).has("pass_headers")
     }
 
     pub(crate) fn imports(&self) -> &Imports {
@@ -138,7 +138,7 @@ impl Cx {
     }
 
     /// Whether the user is staff, or a customer with this right.
-    pub(crate) fn has(&self, right: schema::Right) -> bool {
+    pub(crate) fn has(&self, right: schema::CustomerRight) -> bool {
         self.audience().has(self.view().tables(), right)
     }
 
@@ -152,7 +152,7 @@ impl Cx {
     }
 
     /// The author and comment of a change by this user.
-    pub(crate) fn sign(&self, comment: &str) -> raft_store::Signature {
+    pub(crate) fn sign(&self, comment: &str) -> raft_store::Authorship {
         let who = if self.principal().token.is_empty() { "console" } else { "" };
         self.principal().sign(who.to_owned(), comment.to_owned())
     }
@@ -316,7 +316,12 @@ impl Cx {
         let mut response = (StatusCode::SEE_OTHER, [(LOCATION, to.as_ref())]).into_response();
         if !notice.is_empty() {
             self.audited.lock().get_or_insert_with(|| notice.to_owned());
-            self.set_cookie(&mut response, NOTICE_COOKIE, &notice.chars().take(NOTICE_MAX).collect::<String>(), 30);
+            self.set_cookie(
+                &mut response,
+                NOTICE_COOKIE,
+                &notice.chars().take(MAX_NOTICE_CHARS).collect::<String>(),
+                30,
+            );
         }
         Ok(response)
     }

@@ -5,9 +5,9 @@ mod forms;
 
 use crate::commercial::account::{self, currency};
 use crate::commercial::{amount, customer_url, invoices};
-use crate::pbx::{self, Registered};
+use crate::pbx::{self, RegisteredNames};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Page, Reply, segment, service_state, url};
+use crate::{Cx, EarlyReturn, Page, Reply, segment, service_state, url};
 use api::{IncidentFilter, Scope};
 use maud::{Markup, html};
 use schema::{Account, Kind};
@@ -86,8 +86,8 @@ fn incidents(cx: &Cx, account: &str) -> Markup {
     }
 }
 
-async fn service(cx: &Cx, account: &Account, is_customer: bool) -> Result<Markup, Halt> {
-    let registered = Registered::of(cx, Some(&account.name)).await;
+async fn service(cx: &Cx, account: &Account, is_customer: bool) -> Result<Markup, EarlyReturn> {
+    let registered = RegisteredNames::of(cx, Some(&account.name)).await;
     Ok(html! {
         div.columns.wide {
             (cards::terms(cx, account, is_customer))

@@ -13,14 +13,14 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The size limit for the form of a user who may import files, and of any other client, in bytes.
-pub(crate) const UPLOAD_MAX: usize = 64 << 20;
-pub(crate) const FORM_MAX: usize = 256 << 10;
+pub(crate) const MAX_UPLOAD_BYTES: usize = 64 << 20;
+pub(crate) const MAX_FORM_BYTES: usize = 256 << 10;
 /// The total size of the kept files, in bytes, and their number. The oldest are dropped first.
-const KEPT_MAX: (usize, usize) = (2 * UPLOAD_MAX, 64);
-const KEPT_FOR: Duration = Duration::from_secs(30 * 60);
+const UPLOAD_CACHE_LIMITS: (usize, usize) = (2 * MAX_UPLOAD_BYTES, 64);
+const UPLOAD_CACHE_TTL: Duration = Duration::from_secs(30 * 60);
 
 /// Names and values, in the order of the form or query.
-pub(crate) type Pairs = Vec<(String, String)>;
+pub(crate) type FormPairs = Vec<(String, String)>;
 
 /// An uploaded file.
 pub(crate) struct Upload {
@@ -28,7 +28,7 @@ pub(crate) struct Upload {
     pub(crate) bytes: Bytes,
 }
 
-struct Kept {
+struct CachedUpload {
     ticket: String,
     owner: String,
     since: Instant,
@@ -38,7 +38,7 @@ struct Kept {
 /// Recently uploaded files, in this node's memory.
 #[derive(Default)]
 pub(crate) struct Uploads {
-    kept: Arc<Mutex<VecDeque<Kept>>>,
+    kept: Arc<Mutex<VecDeque<CachedUpload>>>,
     is_for_customers: bool,
 }
 
@@ -52,19 +52,21 @@ impl Uploads {
     fn keep(&self, owner: &str, upload: Upload) -> String {
         let (ticket, mut kept) = (random_secret(), self.kept.lock());
         kept.retain(|kept| !self.is_for_customers || kept.owner != owner);
-        kept.push_back(Kept {
+        kept.push_back(CachedUpload {
             ticket: ticket.clone(),
             owner: owner.to_owned(),
             since: Instant::now(),
             upload: upload.into(),
         });
-        while kept.iter().map(|kept| kept.upload.bytes.len()).sum::<usize>() > KEPT_MAX.0 || kept.len() > KEPT_MAX.1 {
+        while kept.iter().map(|kept| kept.upload.bytes.len()).sum::<usize>() > UPLOAD_CACHE_LIMITS.0
+            || kept.len() > UPLOAD_CACHE_LIMITS.1
+        {
             kept.pop_front();
         }
         let all = Arc::clone(&self.kept);
         tokio::spawn(async move {
-            tokio::time::sleep(KEPT_FOR).await;
-            all.lock().retain(|kept| kept.since.elapsed() < KEPT_FOR);
+            tokio::time::sleep(UPLOAD_CACHE_TTL).await;
+            all.lock().retain(|kept| kept.since.elapsed() < UPLOAD_CACHE_TTL);
         });
         ticket
     }
@@ -75,7 +77,7 @@ impl Uploads {
     }
 }
 
-pub(crate) fn decode(encoded: &[u8]) -> Pairs {
+pub(crate) fn decode(encoded: &[u8]) -> FormPairs {
     form_urlencoded::parse(encoded).into_owned().collect()
 }
 
@@ -84,13 +86,13 @@ pub(crate) async fn read(
     headers: &HeaderMap,
     body: Body,
     uploader: Option<(&Uploads, &str)>,
-) -> Result<Pairs, Problem> {
+) -> Result<FormPairs, Problem> {
     let kind = headers.get(CONTENT_TYPE).and_then(|kind| kind.to_str().ok()).unwrap_or_default();
     let boundary = multer::parse_boundary(kind).ok();
     let (most, most_text) = match uploader {
-        Some((uploads, _)) if !uploads.is_for_customers => (UPLOAD_MAX, UPLOAD_MAX),
-        Some(_) if boundary.is_some() => (MAX_CUSTOMER_BYTES, FORM_MAX),
-        Some(_) | None => (FORM_MAX, FORM_MAX),
+        Some((uploads, _)) if !uploads.is_for_customers => (MAX_UPLOAD_BYTES, MAX_UPLOAD_BYTES),
+        Some(_) if boundary.is_some() => (MAX_CUSTOMER_BYTES, MAX_FORM_BYTES),
+        Some(_) | None => (MAX_FORM_BYTES, MAX_FORM_BYTES),
     };
     let too_large = |most: usize| {
         Problem::new(413, format!("the form is incomplete, or larger than {} KiB", most >> 10))
@@ -100,7 +102,7 @@ pub(crate) async fn read(
     let Some(boundary) = boundary else { return Ok(decode(&bytes)) };
     let malformed = |error: multer::Error| Problem::new(400, format!("the form is malformed: {error}"));
     let mut parts = multer::Multipart::new(futures_util::stream::iter([Ok::<_, Infallible>(bytes)]), boundary);
-    let (mut pairs, mut text) = (Pairs::new(), 0);
+    let (mut pairs, mut text) = (FormPairs::new(), 0);
     while let Some(part) = parts.next_field().await.map_err(malformed)? {
         let (field, file) = (part.name().unwrap_or_default().to_owned(), part.file_name().map(str::to_owned));
         let bytes = part.bytes().await.map_err(malformed)?;

@@ -3,7 +3,7 @@
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Menu, Page, Reply, icon};
+use crate::{Cx, EarlyReturn, MenuGroup, Page, Reply, icon};
 use api::{Problem, Scope};
 use maud::{Markup, html};
 use raft_store::RevisionInfo;
@@ -11,15 +11,15 @@ use schema::RowKey;
 use std::time::Duration;
 
 /// A revision may have a million rows.
-const TIMEOUT: Duration = Duration::from_secs(120);
+const HISTORY_TIMEOUT: Duration = Duration::from_secs(120);
 /// How many changed rows of the latest revisions are read for a list.
-const DETAILED: u64 = 1000;
+const MAX_DETAILED_ROWS: u64 = 1000;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/history", list).menu(Menu::Configuration, "History", icon::CLOCK),
-        Page::get("/history/{revision}", show).timeout(TIMEOUT),
-        Page::post("/history/{revision}", undo).timeout(TIMEOUT),
+        Page::get("/history", list).menu(MenuGroup::Configuration, "History", icon::CLOCK),
+        Page::get("/history/{revision}", show).timeout(HISTORY_TIMEOUT),
+        Page::post("/history/{revision}", undo).timeout(HISTORY_TIMEOUT),
     ]
 }
 
@@ -52,7 +52,7 @@ fn table() -> List {
 }
 
 async fn list(cx: Cx) -> Reply {
-    let recent = cx.tables().recent_diffs(DETAILED).await?;
+    let recent = cx.tables().recent_diffs(MAX_DETAILED_ROWS).await?;
     let oldest = recent.last().map_or(u64::MAX, |(info, _)| info.revision);
     let older = cx.tables().history().into_iter().rev().filter(|info| info.revision < oldest);
     let revisions = recent.into_iter().chain(older.map(|info| (info, Vec::new())));
@@ -63,14 +63,14 @@ async fn list(cx: Cx) -> Reply {
 }
 
 /// The recent changes of one row, and of the rates or routes in it.
-pub(crate) async fn of_row(cx: &Cx, key: &RowKey) -> Result<Markup, Halt> {
+pub(crate) async fn of_row(cx: &Cx, key: &RowKey) -> Result<Markup, EarlyReturn> {
     let (own, nested) = (key.to_string(), key.kind().child().map(|child| format!("{child} {} ", key.id())));
     let names = |line: &String| {
         let row = line.get(2..).unwrap_or_default();
         row.strip_prefix(&own).is_some_and(|rest| rest.is_empty() || rest.starts_with(": "))
             || nested.as_ref().is_some_and(|nested| row.starts_with(nested))
     };
-    let mut revisions = cx.tables().recent_diffs(DETAILED).await?;
+    let mut revisions = cx.tables().recent_diffs(MAX_DETAILED_ROWS).await?;
     revisions.retain_mut(|(_, lines)| {
         lines.retain(names);
         !lines.is_empty()
@@ -87,7 +87,7 @@ fn requested(cx: &Cx) -> Result<RevisionInfo, Problem> {
 
 async fn show(cx: Cx) -> Reply {
     let info = requested(&cx)?;
-    let changes = match info.added + info.changed + info.deleted <= DETAILED || cx.value("rows").is_some() {
+    let changes = match info.added + info.changed + info.deleted <= MAX_DETAILED_ROWS || cx.value("rows").is_some() {
         true => ui::diff(&labelled(&cx.tables().show(info.revision).await?)),
         false => html! {
             p.muted { "This revision is large, and may take some seconds to read." }
@@ -131,7 +131,7 @@ async fn undo(cx: Cx) -> Reply {
         ),
         false => (format!("Undo revision {revision}"), Vec::new()),
     };
-    warnings.extend(control::advice::Advice::on_rollback(tables, revision, !is_rollback).await.warnings);
+    warnings.extend(control::advice::ChangeAdvice::on_rollback(tables, revision, !is_rollback).await.warnings);
     let by = Review::new(&title).lines(labelled(&lines)).warnings(warnings).confirm(&cx)?;
     let made = run(by, false).await.map_err(reworded)?.revision;
     cx.audit(format!("{title}: revision {made}"));

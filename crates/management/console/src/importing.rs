@@ -3,29 +3,29 @@
 use crate::context::Cx;
 use api::{Imported, Problem};
 use control::logins::random_secret;
-use control::{Import, ImportOf, Upload};
-use importer::Profile;
-use raft_store::Signature;
+use control::{Import, ImportTarget, Upload};
+use importer::ImportOptions;
+use raft_store::Authorship;
 
 /// The importer yields to calls between chunks of this many bytes.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// Imports the file in the name of `by`. Without that, it only reports what would change.
 pub(crate) async fn run(
     cx: &Cx,
-    what: ImportOf,
-    profile: Profile,
+    what: ImportTarget,
+    profile: ImportOptions,
     replace: bool,
-    by: Option<Signature>,
+    by: Option<Authorship>,
 ) -> Result<Imported, Problem> {
     let (file, dry_run, by) = (cx.file("file")?, by.is_none(), by.unwrap_or_else(|| cx.sign("")));
     let running = cx.imports().begin(&random_secret(), &what, &file.name, &by)?;
     let ((chunks, upload), progress) = (Upload::channel(), running.progress());
     progress.received(file.bytes.len());
     let feed = async {
-        let starts = (0..file.bytes.len()).step_by(CHUNK);
+        let starts = (0..file.bytes.len()).step_by(CHUNK_BYTES);
         for chunk in
-            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK)))).chain([None])
+            starts.map(|start| Some(file.bytes.slice(start..file.bytes.len().min(start + CHUNK_BYTES)))).chain([None])
         {
             // The importer stops reading a hopeless file.
             let _ = chunks.send(chunk).await;

@@ -1,6 +1,6 @@
 //! The frame of every page: menu, search, title and notices.
 
-use crate::access::{Menu, MenuEntry};
+use crate::access::{MenuEntry, MenuGroup};
 use crate::context::{Cx, NOTICE_COOKIE, Reply};
 use crate::ui::{self, Tone};
 use crate::{assets, demo, icon, service_state};
@@ -20,7 +20,7 @@ impl Cx {
     pub(crate) fn page_with(&self, title: impl AsRef<str>, actions: Markup, body: Markup) -> Reply {
         // A refresh in the background must not consume the notice of another tab.
         let notice = self.cookie(NOTICE_COOKIE).filter(|_| !self.headers.contains_key("x-refresh"));
-        let (view, identity) = (self.view(), Identity::of(self));
+        let (view, identity) = (self.view(), Branding::of(self));
         let account = self.principal().account.as_deref().filter(|_| !self.user.lacks_second_factor);
         let main = html! {
             main #main tabindex="-1" {
@@ -65,14 +65,14 @@ impl Cx {
 }
 
 /// The name and logo of a page: Tandem's for staff, and the provider's for customers and visitors.
-struct Identity {
+struct Branding {
     name: String,
     /// The URL of the provider's logo.
     logo: Option<String>,
     support: Option<schema::Name>,
 }
 
-impl Identity {
+impl Branding {
     fn of(cx: &Cx) -> Self {
         if cx.principal().role.is_some() && cx.principal().account.is_none() {
             return Self { name: "Tandem".to_owned(), logo: None, support: None };
@@ -87,7 +87,7 @@ impl Identity {
     }
 }
 
-fn head(title: &str, identity: &Identity) -> Markup {
+fn head(title: &str, identity: &Branding) -> Markup {
     html! {
         head {
             meta charset="utf-8";
@@ -101,12 +101,12 @@ fn head(title: &str, identity: &Identity) -> Markup {
     }
 }
 
-fn brand(identity: &Identity) -> Markup {
+fn brand(identity: &Branding) -> Markup {
     let logo = identity.logo.clone().unwrap_or_else(|| assets::url("icon.svg"));
     html! { a.brand href="/" { img src=(logo) alt="" height="28"; span { (identity.name) } } }
 }
 
-fn menu(cx: &Cx, identity: &Identity) -> Markup {
+fn menu(cx: &Cx, identity: &Branding) -> Markup {
     let is_shown =
         |entry: &&MenuEntry| entry.access.admits(cx.principal()) && entry.right.is_none_or(|right| cx.has(right));
     let entries: Vec<&MenuEntry> = cx.app.menu.iter().filter(is_shown).collect();
@@ -118,7 +118,7 @@ fn menu(cx: &Cx, identity: &Identity) -> Markup {
     html! {
         nav #menu aria-label="Main" {
             (brand(identity))
-            @for (menu, heading) in Menu::ALL {
+            @for (menu, heading) in MenuGroup::ALL {
                 @if entries.iter().any(|entry| entry.menu == menu) {
                     p.group aria-hidden="true" { (heading) }
                     ul aria-label=(heading) {

@@ -49,8 +49,8 @@ pub use app::Options;
 pub use demo::kill_file;
 pub use oidc::OidcOptions;
 
-use access::Menu;
-use context::{Cx, Halt, Reply};
+use access::MenuGroup;
+use context::{Cx, EarlyReturn, Reply};
 use links::{row_url, segment, url};
 use page::Page;
 

@@ -4,11 +4,11 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use schema::RowKey;
 
 /// What is escaped in a path segment (RFC 3986 §3.3).
-const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'+').remove(b'@');
+const PATH_ESCAPE_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'+').remove(b'@');
 
 /// Percent-encodes one segment of a path.
 pub(crate) fn segment(text: &str) -> String {
-    utf8_percent_encode(text, ESCAPED).to_string()
+    utf8_percent_encode(text, PATH_ESCAPE_SET).to_string()
 }
 
 /// A path with query parameters. Empty ones are omitted.

@@ -6,7 +6,7 @@ mod cell;
 
 pub(crate) use cell::Cell;
 
-use crate::context::{Cx, Halt};
+use crate::context::{Cx, EarlyReturn};
 use crate::icon;
 use crate::ui::{self, Tone};
 use api::Problem;
@@ -17,9 +17,9 @@ use maud::{Markup, Render, html};
 pub(crate) const ROWS_MAX: usize = 100_000;
 
 /// How many rows of a paged source are loaded to sort or filter them.
-const SEARCHED: usize = 2000;
+const MAX_SEARCHED_ROWS: usize = 2000;
 /// The parameter with the cursor of a paged source.
-const CURSOR: &str = "after";
+const CURSOR_PARAMETER: &str = "after";
 
 type Row = Vec<Cell>;
 
@@ -27,7 +27,7 @@ type Row = Vec<Cell>;
 pub(crate) fn batch(cx: &Cx, list: &str, usual: usize) -> usize {
     match cx.value("export") == Some(list) {
         true => api::LIMIT_MAX,
-        false if is_rearranged(cx, list) => usual.max(SEARCHED),
+        false if is_rearranged(cx, list) => usual.max(MAX_SEARCHED_ROWS),
         false => usual,
     }
 }
@@ -81,7 +81,7 @@ pub(crate) struct List {
 }
 
 /// The rows that match the filter, in order.
-struct Selection {
+struct FilteredRows {
     rows: Vec<Row>,
     /// Whether the source has rows that were not read.
     is_partial: bool,
@@ -113,7 +113,7 @@ impl List {
 
     /// Sorts and filters only the first rows, for a large table that has an indexed search elsewhere.
     pub(crate) fn searched_briefly(self) -> Self {
-        Self { searched: SEARCHED, ..self }
+        Self { searched: MAX_SEARCHED_ROWS, ..self }
     }
 
     /// Refreshes the rows every two seconds.
@@ -130,7 +130,7 @@ impl List {
     ///
     /// # Errors
     /// Halts with the CSV file if the request asks for this list's export.
-    pub(crate) fn render(self, cx: &Cx, rows: impl IntoIterator<Item = Row>) -> Result<Markup, Halt> {
+    pub(crate) fn render(self, cx: &Cx, rows: impl IntoIterator<Item = Row>) -> Result<Markup, EarlyReturn> {
         self.render_rows(cx, &mut rows.into_iter())
     }
 
@@ -140,7 +140,7 @@ impl List {
         cx: &Cx,
         items: impl Iterator<Item = T>,
         cells: impl Fn(T) -> Row,
-    ) -> Result<Markup, Halt> {
+    ) -> Result<Markup, EarlyReturn> {
         let needed = if self.needs_all(cx) { usize::MAX } else { self.page(cx).saturating_mul(self.page_size) };
         self.render(cx, items.enumerate().map(|(at, item)| if at < needed { cells(item) } else { Row::new() }))
     }
@@ -153,7 +153,7 @@ impl List {
         self.sort.is_some() || is_rearranged(cx, &self.id) || cx.value("export") == Some(&self.id)
     }
 
-    fn render_rows(self, cx: &Cx, rows: &mut dyn Iterator<Item = Row>) -> Result<Markup, Halt> {
+    fn render_rows(self, cx: &Cx, rows: &mut dyn Iterator<Item = Row>) -> Result<Markup, EarlyReturn> {
         // Not for the whole handler, because a thread that it starts would inherit the low priority.
         let _low = raft_store::LowPriority::begin();
         let (filter, sort) =
@@ -202,7 +202,7 @@ impl List {
         most: usize,
         filter: Option<&str>,
         sort: Option<&str>,
-    ) -> Selection {
+    ) -> FilteredRows {
         let words: Vec<String> = filter.unwrap_or_default().split_whitespace().map(str::to_lowercase).collect();
         let matches =
             |row: &Row| words.iter().all(|word| row.iter().any(|cell| cell.text.to_lowercase().contains(word)));
@@ -219,11 +219,11 @@ impl List {
             });
             rows = keyed.into_iter().map(|(_, row)| row).collect();
         }
-        Selection { rows, is_partial: self.more.is_some() || source.next().is_some(), read }
+        FilteredRows { rows, is_partial: self.more.is_some() || source.next().is_some(), read }
     }
 
     /// A column with units is followed by a column that holds them, so that its values stay numbers.
-    fn csv(&self, Selection { rows, is_partial, read }: &Selection) -> Result<Vec<u8>, Problem> {
+    fn csv(&self, FilteredRows { rows, is_partial, read }: &FilteredRows) -> Result<Vec<u8>, Problem> {
         if *is_partial {
             let what =
                 format!("the export would be incomplete, because there are over {} rows", ui::count(*read as u64));
@@ -254,7 +254,7 @@ impl List {
         let (name, page) = (self.parameter("q"), self.parameter("page"));
         html! {
             form.list-tools action=(cx.path()) data-filter=(self.parameter("rows")) {
-                @for (other, value) in cx.query.iter().filter(|(other, _)| *other != name && *other != page && other != CURSOR) {
+                @for (other, value) in cx.query.iter().filter(|(other, _)| *other != name && *other != page && other != CURSOR_PARAMETER) {
                     (ui::hidden(other, value))
                 }
                 input type="search" name=(name) value=[filter] placeholder="Filter" aria-label={ "Filter " (self.id) };
@@ -276,7 +276,8 @@ impl List {
                 Some(sort) if sort == down => (Some("descending"), up),
                 _ => (None, if column.is_number { down } else { up }),
             };
-            let url = cx.url_with(&[(&self.parameter("sort"), next), (&self.parameter("page"), ""), (CURSOR, "")]);
+            let url =
+                cx.url_with(&[(&self.parameter("sort"), next), (&self.parameter("page"), ""), (CURSOR_PARAMETER, "")]);
             html! {
                 th.num[column.is_number].wide-only[column.is_wide_only] scope="col" aria-sort=[order] {
                     @if up.is_empty() { span.unseen { "Actions" } } @else { a href=(url) { (up) } }
@@ -301,10 +302,10 @@ impl List {
         }
     }
 
-    fn footer(&self, cx: &Cx, Selection { rows, is_partial, .. }: &Selection, page: usize) -> Markup {
+    fn footer(&self, cx: &Cx, FilteredRows { rows, is_partial, .. }: &FilteredRows, page: usize) -> Markup {
         let (total, last) = (rows.len(), rows.len().min(page * self.page_size));
         let to_page = |page: usize| cx.url_with(&[(&self.parameter("page"), &page.to_string())]);
-        let to_batch = |cursor: &str| cx.url_with(&[(CURSOR, cursor), (&self.parameter("page"), "")]);
+        let to_batch = |cursor: &str| cx.url_with(&[(CURSOR_PARAMETER, cursor), (&self.parameter("page"), "")]);
         let next = if last < total { Some(to_page(page + 1)) } else { self.more.as_deref().map(to_batch) };
         html! {
             @if page > 1 || next.is_some() {

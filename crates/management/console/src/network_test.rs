@@ -1,6 +1,6 @@
 //! How a customer tests its network, and the reports of its calls to the echo test.
 
-use crate::{Cx, Menu, Page, Reply, icon, test_call, ui};
+use crate::{Cx, MenuGroup, Page, Reply, icon, test_call, ui};
 use api::{EchoTest, Scope};
 use maud::{Markup, html};
 use schema::Trunk;
@@ -8,7 +8,7 @@ use schema::Trunk;
 pub(crate) fn pages() -> Vec<Page> {
     vec![
         Page::get("/network-test", page).scope(Scope::Records),
-        Page::get("/portal/network-test", page).for_customers().menu(Menu::Service, "Network test", icon::PULSE),
+        Page::get("/portal/network-test", page).for_customers().menu(MenuGroup::Service, "Network test", icon::PULSE),
     ]
 }
 
@@ -19,7 +19,7 @@ async fn page(cx: Cx) -> Reply {
     let server = server.map_or_else(|| "SERVER".to_owned(), |it| it.address);
     let by_phone = html! {
         p { "Dial " strong { (latest.number) } " from one of your phones. You hear yourself, and the keys that you press." }
-        p { "Talk for 20 seconds and hang up. The call is free, and ends after " (Trunk::ECHO_SECONDS) " seconds." }
+        p { "Talk for 20 seconds and hang up. The call is free, and ends after " (Trunk::MAX_ECHO_SECONDS) " seconds." }
     };
     let by_command = html! {
         p { "To test several calls at once, the NAT timeout and SIP ALG, run this on a Linux computer at your site:" }

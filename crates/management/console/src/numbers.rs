@@ -7,7 +7,7 @@ mod ports;
 
 pub(crate) use bulk::search;
 
-use crate::{Cx, Menu, Page, icon, ui};
+use crate::{Cx, MenuGroup, Page, icon, ui};
 use api::Scope;
 use maud::{Markup, html};
 use schema::NumberStatus;
@@ -17,17 +17,17 @@ const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/numbers", list::show).menu(Menu::Configuration, "Numbers", icon::HASH),
+        Page::get("/numbers", list::show).menu(MenuGroup::Configuration, "Numbers", icon::HASH),
         Page::get("/numbers/change", bulk::form).scope(Scope::Tables),
         Page::post("/numbers/change", bulk::submit),
         Page::get("/numbers/import", import::form).scope(Scope::Tables),
         Page::post("/numbers/import", import::submit).timeout(IMPORT_TIMEOUT),
-        Page::get("/ports", ports::list).menu(Menu::Configuration, "Port orders", icon::CLOCK),
+        Page::get("/ports", ports::list).menu(MenuGroup::Configuration, "Port orders", icon::CLOCK),
         Page::get("/new/port", ports::form).scope(Scope::Tables),
         Page::post("/new/port", ports::create),
         Page::get("/ports/{name}", ports::show),
         Page::post("/ports/{name}", ports::advance),
-        Page::get("/portal/ports", ports::list).for_customers().menu(Menu::Service, "Number porting", icon::CLOCK),
+        Page::get("/portal/ports", ports::list).for_customers().menu(MenuGroup::Service, "Number porting", icon::CLOCK),
         Page::get("/portal/ports/{name}", ports::show).for_customers(),
     ]
 }

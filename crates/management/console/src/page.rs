@@ -1,24 +1,24 @@
 //! The declaration of one page: its path, handler, users and menu entry.
 
-use crate::access::{Access, Menu, MenuEntry};
+use crate::access::{Access, MenuEntry, MenuGroup};
 use crate::context::{Cx, Reply};
 use crate::icon::Icon;
 use api::Scope;
 use futures_util::future::LocalBoxFuture;
-use schema::Right;
+use schema::CustomerRight;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(30);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A page, or the target of a form. Its handler runs on a blocking thread, so that rendering never delays a call.
 pub(crate) struct Page {
     pub(crate) is_post: bool,
     pub(crate) path: &'static str,
     pub(crate) access: Access,
-    pub(crate) right: Option<Right>,
+    pub(crate) right: Option<CustomerRight>,
     pub(crate) timeout: Duration,
     pub(crate) handler: Box<dyn Fn(Cx) -> LocalBoxFuture<'static, Reply> + Send + Sync>,
-    menu: Option<(Menu, &'static str, Icon)>,
+    menu: Option<(MenuGroup, &'static str, Icon)>,
 }
 
 impl Page {
@@ -33,7 +33,7 @@ impl Page {
             path,
             access: Access::Staff(Scope::Read),
             right: None,
-            timeout: TIMEOUT,
+            timeout: DEFAULT_TIMEOUT,
             handler,
             menu: None,
         }
@@ -63,7 +63,7 @@ impl Page {
     }
 
     /// Customers without this right get neither the page nor its menu entry.
-    pub(crate) fn right(self, right: Right) -> Self {
+    pub(crate) fn right(self, right: CustomerRight) -> Self {
         Self { right: Some(right), ..self }
     }
 
@@ -71,7 +71,7 @@ impl Page {
         Self { timeout, ..self }
     }
 
-    pub(crate) fn menu(self, menu: Menu, label: &'static str, icon: Icon) -> Self {
+    pub(crate) fn menu(self, menu: MenuGroup, label: &'static str, icon: Icon) -> Self {
         Self { menu: Some((menu, label, icon)), ..self }
     }
 

@@ -12,13 +12,13 @@ mod owner;
 mod provisioning;
 pub(crate) mod voicemail;
 
-pub(crate) use lists::{Registered, card, list};
+pub(crate) use lists::{RegisteredNames, card, list};
 pub(crate) use owner::staff_url;
 
 use crate::Page;
 use api::Scope;
-use control::announcements::TIMEOUT;
-use schema::{Kind, Right};
+use control::announcements::UPLOAD_TIMEOUT;
+use schema::{CustomerRight, Kind};
 
 /// The path of a page for staff, and in the portal.
 macro_rules! paths {
@@ -30,7 +30,7 @@ macro_rules! paths {
 /// All pages but the portal's lists, which are in its menu.
 pub(crate) fn pages() -> Vec<Page> {
     let row = |kind, path| {
-        let post = Page::post(path, move |cx| editor::submit(cx, kind)).timeout(TIMEOUT);
+        let post = Page::post(path, move |cx| editor::submit(cx, kind)).timeout(UPLOAD_TIMEOUT);
         vec![Page::get(path, move |cx| editor::page(cx, kind)).scope(Scope::Records), post]
     };
     let opening = |kind, path| {
@@ -78,6 +78,6 @@ pub(crate) fn pages() -> Vec<Page> {
 
 fn twice(kind: Kind, [staff, portal]: [&'static str; 2], make: impl Fn(Kind, &'static str) -> Vec<Page>) -> Vec<Page> {
     // A customer who may not add phones may still change their passwords.
-    let limited = |page: Page| if kind == Kind::User { page } else { page.right(Right::CallFlows) };
+    let limited = |page: Page| if kind == Kind::User { page } else { page.right(CustomerRight::CallFlows) };
     make(kind, staff).into_iter().chain(make(kind, portal).into_iter().map(Page::for_customers).map(limited)).collect()
 }

@@ -11,90 +11,91 @@ mod messages;
 mod numbers;
 mod settings;
 
-use crate::commercial::{TIMEOUT_BULK, account, invoice_files, invoices, rates};
+use crate::commercial::{BULK_TIMEOUT, account, invoice_files, invoices, rates};
 use crate::operations::recording;
 use crate::ui;
-use crate::{Cx, Menu, Page, Reply, icon, pbx, url};
+use crate::{Cx, MenuGroup, Page, Reply, icon, pbx, url};
 use api::Problem;
 use control::invoice_files::Format;
 use maud::{Markup, html};
-use schema::resource::Shown;
-use schema::{Kind, Right, Row, RowKey};
+use schema::resource::JsonRow;
+use schema::{CustomerRight, Kind, Row, RowKey};
 
 pub(crate) fn pages() -> Vec<Page> {
+    use MenuGroup::{Calls, Portal, Service};
     let call_flows = |path, kind: Kind, label, icon| {
-        Page::get(path, move |cx| pbx::list(cx, kind)).right(Right::CallFlows).menu(Menu::Service, label, icon)
+        Page::get(path, move |cx| pbx::list(cx, kind)).right(CustomerRight::CallFlows).menu(Service, label, icon)
     };
     let pages = [
-        Page::get("/portal", overview).menu(Menu::Calls, "Overview", icon::HOME),
-        Page::get("/portal/live", calls::live).menu(Menu::Calls, "Live calls", icon::PULSE),
-        Page::get("/portal/dial", call_control::dial_form).right(Right::CallControl).menu(
-            Menu::Calls,
+        Page::get("/portal", overview).menu(Calls, "Overview", icon::HOME),
+        Page::get("/portal/live", calls::live).menu(Calls, "Live calls", icon::PULSE),
+        Page::get("/portal/dial", call_control::dial_form).right(CustomerRight::CallControl).menu(
+            Calls,
             "Place a call",
             icon::ROUTE,
         ),
-        Page::post("/portal/dial", call_control::dial).right(Right::CallControl),
-        Page::get("/portal/live/{id}", call_control::show).right(Right::CallControl),
-        Page::post("/portal/live/{id}", call_control::act).right(Right::CallControl),
-        Page::get("/portal/calls", calls::history).menu(Menu::Calls, "Call history", icon::PHONE),
-        Page::get("/portal/messages", messages::show).menu(Menu::Calls, "Presence and texts", icon::USERS),
+        Page::post("/portal/dial", call_control::dial).right(CustomerRight::CallControl),
+        Page::get("/portal/live/{id}", call_control::show).right(CustomerRight::CallControl),
+        Page::post("/portal/live/{id}", call_control::act).right(CustomerRight::CallControl),
+        Page::get("/portal/calls", calls::history).menu(Calls, "Call history", icon::PHONE),
+        Page::get("/portal/messages", messages::show).menu(Calls, "Presence and texts", icon::USERS),
         Page::post("/portal/messages", messages::change),
-        Page::get("/portal/voicemail", pbx::voicemail::list).menu(Menu::Calls, "Voicemail", icon::MAIL),
-        Page::get("/portal/reports", crate::reports::page).menu(Menu::Calls, "Reports", icon::CHART),
+        Page::get("/portal/voicemail", pbx::voicemail::list).menu(Calls, "Voicemail", icon::MAIL),
+        Page::get("/portal/reports", crate::reports::page).menu(Calls, "Reports", icon::CHART),
         Page::get("/portal/calls/{id}", calls::show),
         Page::get("/portal/calls/{id}/pcap", calls::pcap),
-        Page::get("/portal/calls/{id}/recording", recording::audio).right(Right::Recordings),
-        Page::get("/portal/recordings", calls::recorded).right(Right::Recordings).menu(
-            Menu::Calls,
+        Page::get("/portal/calls/{id}/recording", recording::audio).right(CustomerRight::Recordings),
+        Page::get("/portal/recordings", calls::recorded).right(CustomerRight::Recordings).menu(
+            Calls,
             "Recordings",
             icon::DOWNLOAD,
         ),
-        Page::get("/portal/numbers", numbers::list).menu(Menu::Service, "Numbers", icon::HASH),
-        Page::get("/portal/numbers/{number}", numbers::form).right(Right::Forwarding),
+        Page::get("/portal/numbers", numbers::list).menu(Service, "Numbers", icon::HASH),
+        Page::get("/portal/numbers/{number}", numbers::form).right(CustomerRight::Forwarding),
         Page::post("/portal/numbers/{number}", numbers::forward),
-        Page::get("/portal/phones", |cx| pbx::list(cx, Kind::User)).menu(Menu::Service, "Phones", icon::PHONE),
+        Page::get("/portal/phones", |cx| pbx::list(cx, Kind::User)).menu(Service, "Phones", icon::PHONE),
         call_flows("/portal/groups", Kind::Group, "Ring groups", icon::USERS),
         call_flows("/portal/menus", Kind::Menu, "Voice menus", icon::ROUTE),
         call_flows("/portal/queues", Kind::Queue, "Queues", icon::CLOCK),
         call_flows("/portal/rooms", Kind::Room, "Conference rooms", icon::USERS),
         call_flows("/portal/announcements", Kind::Announcement, "Announcements", icon::LIST),
-        Page::get("/portal/equipment", equipment::list).menu(Menu::Service, "Trunks and devices", icon::TRUNK),
+        Page::get("/portal/equipment", equipment::list).menu(Service, "Trunks and devices", icon::TRUNK),
         Page::get("/portal/equipment/trunks/{name}", equipment::trunk_form),
         Page::post("/portal/equipment/trunks/{name}", equipment::change_trunk),
         Page::get("/portal/equipment/users/{name}", equipment::moved_user),
-        Page::get("/portal/countries", settings::countries).right(Right::Countries).menu(
-            Menu::Service,
+        Page::get("/portal/countries", settings::countries).right(CustomerRight::Countries).menu(
+            Service,
             "Allowed countries",
             icon::SHIELD,
         ),
         Page::post("/portal/countries", settings::change_countries),
-        Page::get("/portal/rates", prices).menu(Menu::Portal, "Prices", icon::TAG),
-        Page::get("/portal/rates/{deck}/export", rates::export).timeout(TIMEOUT_BULK),
-        Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(TIMEOUT_BULK),
-        Page::get("/portal/invoices", billing).menu(Menu::Portal, "Billing", icon::FILE),
+        Page::get("/portal/rates", prices).menu(Portal, "Prices", icon::TAG),
+        Page::get("/portal/rates/{deck}/export", rates::export).timeout(BULK_TIMEOUT),
+        Page::get("/portal/rates/{deck}/notice", rates::notice).timeout(BULK_TIMEOUT),
+        Page::get("/portal/invoices", billing).menu(Portal, "Billing", icon::FILE),
         Page::get("/portal/invoices/{number}", invoices::show),
         Page::get("/portal/invoices/{number}/html", |cx| invoice_files::invoice(cx, Format::Html)),
         Page::get("/portal/invoices/{number}/pdf", |cx| invoice_files::invoice(cx, Format::Pdf)),
         Page::get("/portal/invoices/{number}/xml", |cx| invoice_files::invoice(cx, Format::Xml)),
         Page::get("/portal/invoices/{number}/calls", invoices::calls),
-        Page::get("/portal/notifications", settings::notifications).right(Right::Notifications).menu(
-            Menu::Portal,
+        Page::get("/portal/notifications", settings::notifications).right(CustomerRight::Notifications).menu(
+            Portal,
             "Notifications",
             icon::MAIL,
         ),
         Page::post("/portal/notifications", settings::change_notifications),
-        Page::get("/portal/colleagues", colleagues::list).right(Right::Colleagues).menu(
-            Menu::Portal,
+        Page::get("/portal/colleagues", colleagues::list).right(CustomerRight::Colleagues).menu(
+            Portal,
             "Colleagues",
             icon::USERS,
         ),
-        Page::post("/portal/colleagues", colleagues::change).right(Right::Colleagues),
+        Page::post("/portal/colleagues", colleagues::change).right(CustomerRight::Colleagues),
     ];
     pages.into_iter().map(Page::for_customers).collect()
 }
 
 /// One of the customer's rows. Another account's row gets the same answer as one that does not exist.
-fn own_row(cx: &Cx, kind: Kind, id: &str) -> Result<Shown, Problem> {
+fn own_row(cx: &Cx, kind: Kind, id: &str) -> Result<JsonRow, Problem> {
     let shown = RowKey::of_id(kind, None, id).and_then(|key| cx.view().tables().show(&key, &cx.audience()));
     shown.ok_or_else(|| Problem::new(404, format!("there is no {kind} {id}")))
 }

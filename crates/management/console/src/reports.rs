@@ -6,21 +6,21 @@ mod availability;
 use crate::chart::{self, Chart, Colour};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Menu, Page, Reply, dates, icon};
+use crate::{Cx, EarlyReturn, MenuGroup, Page, Reply, dates, icon};
 use api::{Problem, Report, ReportQuery, ReportRow, Scope};
-use control::reports::Kind;
+use control::reports::ReportKind;
 use maud::{Markup, html};
 
-const OF_ONE: &[(&str, &str)] = &[
+const CUSTOMER_REPORTS: &[(&str, &str)] = &[
     ("numbers", "Calls by number"),
     ("phones", "Calls by phone"),
     ("channels", "Channels"),
     ("outages", "Availability"),
 ];
-const OF_ALL: &[(&str, &str)] = &[("trunks", "Trunks"), ("customers", "Customers")];
+const PROVIDER_REPORTS: &[(&str, &str)] = &[("trunks", "Trunks"), ("customers", "Customers")];
 
 pub(crate) fn pages() -> Vec<Page> {
-    vec![Page::get("/reports", page).scope(Scope::Records).menu(Menu::Business, "Reports", icon::CLOCK)]
+    vec![Page::get("/reports", page).scope(Scope::Records).menu(MenuGroup::Business, "Reports", icon::CLOCK)]
 }
 
 pub(crate) async fn page(cx: Cx) -> Reply {
@@ -35,10 +35,10 @@ pub(crate) async fn page(cx: Cx) -> Reply {
     };
     // The controls stay, so that a range with too many calls can be shortened.
     let figures = match figures {
-        Err(Halt::Problem(problem)) if problem.status == 400 => ui::problem(&problem),
+        Err(EarlyReturn::Problem(problem)) if problem.status == 400 => ui::problem(&problem),
         other => other?,
     };
-    let choices = if account.is_some() { OF_ONE } else { OF_ALL };
+    let choices = if account.is_some() { CUSTOMER_REPORTS } else { PROVIDER_REPORTS };
     let body = html! {
         div.controls { (ui::tabs(&cx, "report", choices)) (dates::tabs(&cx)) }
         (dates::form(&cx, range, &["report", "account"]))
@@ -48,7 +48,7 @@ pub(crate) async fn page(cx: Cx) -> Reply {
     cx.page(named.map_or_else(|| "Reports".to_owned(), |name| format!("Reports of {name}")), body)
 }
 
-async fn report(cx: &Cx, kind: Kind, query: ReportQuery, by: Option<&str>) -> Result<Report, Problem> {
+async fn report(cx: &Cx, kind: ReportKind, query: ReportQuery, by: Option<&str>) -> Result<Report, Problem> {
     let query = ReportQuery { by: by.map(str::to_owned), ..query };
     control::reports::report(cx.control(), cx.tables(), cx.principal(), kind, query).await
 }
@@ -62,9 +62,9 @@ fn losses(label: &str, value: Option<u64>, note: &str) -> Markup {
     ui::stat(label, ui::count(value.unwrap_or(0)), note, if value > Some(0) { Tone::Warn } else { Tone::Good })
 }
 
-async fn incoming(cx: &Cx, query: ReportQuery, by_user: bool) -> Result<Markup, Halt> {
+async fn incoming(cx: &Cx, query: ReportQuery, by_user: bool) -> Result<Markup, EarlyReturn> {
     let (by, label) = if by_user { ("user", "Phone") } else { ("did", "Number") };
-    let report = report(cx, Kind::Incoming, query, Some(by)).await?;
+    let report = report(cx, ReportKind::Incoming, query, Some(by)).await?;
     let total = report.totals.first().cloned().unwrap_or_default();
     let row = |row: &ReportRow| {
         let name = row.did.as_deref().or(row.user.as_deref()).filter(|name| !name.is_empty());
@@ -107,10 +107,10 @@ fn time_of_day(time: Option<&str>) -> Option<&str> {
     time?.get(11..16)
 }
 
-async fn channels(cx: &Cx, query: ReportQuery, unit: &str) -> Result<Markup, Halt> {
+async fn channels(cx: &Cx, query: ReportQuery, unit: &str) -> Result<Markup, EarlyReturn> {
     let view = cx.view();
     let limit = query.account.as_deref().and_then(|name| view.account(name)).map_or(0, |it| u64::from(it.channels));
-    let report = report(cx, Kind::Channels, query, Some(unit)).await?;
+    let report = report(cx, ReportKind::Channels, query, Some(unit)).await?;
     let Some(total) = report.totals.first().filter(|_| !report.rows.is_empty()) else {
         let empty = ui::empty("No calls in this period", "A call appears a few seconds after it ends.");
         return Ok(html! { (dates::incomplete(cx, &report)) (empty) });

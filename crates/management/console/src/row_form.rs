@@ -12,7 +12,7 @@ use crate::change::Change;
 use crate::{Cx, ui};
 use api::Problem;
 use maud::{Markup, html};
-use schema::resource::Refusal;
+use schema::resource::EditError;
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
@@ -39,7 +39,7 @@ impl RowForm {
     pub(crate) fn edit(cx: &Cx, key: &RowKey) -> Result<Self, Problem> {
         let (view, audience) = (cx.view(), cx.audience());
         let row = view.tables().get(key).filter(|row| audience.sees(view.tables(), row));
-        let row = row.ok_or_else(|| Problem::of_refusals(&[Refusal::not_found(key)]))?;
+        let row = row.ok_or_else(|| Problem::of_refusals(&[EditError::not_found(key)]))?;
         let posted = cx.posted("original").and_then(|text| serde_json::from_str(text).ok());
         let original = posted.unwrap_or_else(|| view.tables().to_json(&row, &audience));
         Ok(Self { key: Some(key.clone()), original, ..Self::new(key.kind()) })
@@ -69,9 +69,9 @@ impl RowForm {
         cx.principal().account.as_deref().or(self.account.as_deref())
     }
 
-    fn layout(&self, cx: &Cx) -> layout::Layout<'_> {
+    fn layout(&self, cx: &Cx) -> layout::FormLayout<'_> {
         let rights = |name: &str| cx.view().account(name).map(|account| account.rights()).unwrap_or_default();
-        layout::Layout {
+        layout::FormLayout {
             kind: self.kind,
             only: self.only.as_deref(),
             is_new: self.key.is_none(),
@@ -82,7 +82,7 @@ impl RowForm {
 
     pub(crate) fn fields(&self, cx: &Cx) -> Markup {
         let owner = self.original[if self.kind == Kind::Account { "name" } else { "account" }].as_str();
-        let fields = fields::Fields { cx, layout: self.layout(cx), account: self.fixed_account(cx).or(owner) };
+        let fields = fields::FieldRenderer { cx, layout: self.layout(cx), account: self.fixed_account(cx).or(owner) };
         html! {
             @if let Some(key) = &self.key { (ui::etag(cx, key)) (ui::hidden("original", self.original.to_string())) }
             (fields.all(&self.original))
@@ -93,7 +93,7 @@ impl RowForm {
     pub(crate) fn value(&self, cx: &Cx) -> Result<Value, Problem> {
         let posted = cx.form.iter().rev().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         let country = cx.country().or_else(|| cx.view().account(self.original["account"].as_str()?)?.country());
-        let (reader, section) = (reader::Reader { country, layout: self.layout(cx), posted }, self.kind.section());
+        let (reader, section) = (reader::FormReader { country, layout: self.layout(cx), posted }, self.kind.section());
         let mut value = Value::Object(reader.changes(section, &self.original, "")?);
         if self.key.is_none() {
             value = reader::merged(&self.original, value);

@@ -3,7 +3,7 @@
 use crate::change::{Change, new_values, scheduled_time, time_field};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Menu, Page, Reply, icon, segment};
+use crate::{Cx, MenuGroup, Page, Reply, icon, segment};
 use api::{Problem, Scope};
 use maud::html;
 use schema::{Kind, RowAction, RowKey, Schedule, ScheduledChange};
@@ -12,7 +12,11 @@ use std::sync::Arc;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get("/schedules", list).scope(Scope::Records).menu(Menu::Configuration, "Scheduled changes", icon::CLOCK),
+        Page::get("/schedules", list).scope(Scope::Records).menu(
+            MenuGroup::Configuration,
+            "Scheduled changes",
+            icon::CLOCK,
+        ),
         Page::get("/schedules/{name}", show).scope(Scope::Records),
         Page::post("/schedules/{name}", change),
     ]

@@ -10,16 +10,16 @@ use schema::{Account, Cidr, Kind, NumberFilter, Row, RowKey, Tables, Trunk};
 use std::net::{IpAddr, SocketAddr};
 
 /// The most rows of one table that are compared with the text. A complete key is always found, and so is a DID.
-const SCANNED: usize = 100_000;
+const MAX_SCANNED_ROWS: usize = 100_000;
 /// The most results per table.
-const SHOWN: usize = 12;
+const MAX_RESULTS_PER_TABLE: usize = 12;
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![Page::get("/search", search).access(Access::Users)]
 }
 
 /// Links with their labels, under a heading.
-type Group = (String, Vec<(String, String)>);
+type ResultGroup = (String, Vec<(String, String)>);
 
 /// The text without the punctuation of a phone number, if it is one.
 fn as_number(text: &str) -> Option<String> {
@@ -63,9 +63,9 @@ fn candidates<'t>(tables: &'t Tables, kind: Kind, text: &str, is_number: bool) -
     let filter = prefix.map(|prefix| NumberFilter { prefix, ..NumberFilter::default() });
     let beginning = filter.into_iter().flat_map(move |filter| tables.find_numbers(&filter, None));
     let part = prefix.filter(|_| !text.starts_with('+'));
-    let containing = part.into_iter().flat_map(move |digits| tables.numbers_containing(digits, SHOWN));
+    let containing = part.into_iter().flat_map(move |digits| tables.numbers_containing(digits, MAX_RESULTS_PER_TABLE));
     let is_skipped = matches!(kind, Kind::Ported | Kind::Dno | Kind::Number);
-    let scanned = tables.list((kind, None), None, (None, None)).take(if is_skipped { 0 } else { SCANNED });
+    let scanned = tables.list((kind, None), None, (None, None)).take(if is_skipped { 0 } else { MAX_SCANNED_ROWS });
     exact.into_iter().chain(beginning.chain(containing).cloned().map(Row::Number)).chain(scanned)
 }
 
@@ -102,7 +102,7 @@ fn rows(tables: &Tables, kind: Kind, text: &str, with_details: bool) -> Vec<(Str
         if !links.contains(&link) {
             links.push(link);
         }
-        if links.len() == SHOWN {
+        if links.len() == MAX_RESULTS_PER_TABLE {
             break;
         }
     }
@@ -116,14 +116,15 @@ async fn calls_by_id(cx: &Cx, text: &str) -> Result<Vec<(String, String)>, api::
     if !cx.may(Scope::Records) || id.is_empty() || id.contains(' ') {
         return Ok(Vec::new());
     }
-    let filter = CallFilter { call_id: Some(id.to_owned()), limit: Some(SHOWN), ..CallFilter::default() };
+    let filter =
+        CallFilter { call_id: Some(id.to_owned()), limit: Some(MAX_RESULTS_PER_TABLE), ..CallFilter::default() };
     let link = |call: api::Call| {
         (format!("/calls/{}", segment(&call.id)), format!("{} to {}, {}", call.caller, call.called, call.state))
     };
     let live: Vec<_> = cx.control().calls(filter).await?.calls.into_iter().map(link).collect();
     let Some(store) = cx.control().cdr_store().filter(|_| live.is_empty()) else { return Ok(live) };
     let query = CdrSearch { call_id: Some(id.to_owned()), ..CdrSearch::default() };
-    let page = cx.blocking(|| control::cdr_search::page(&*store, &query, SHOWN, None))?;
+    let page = cx.blocking(|| control::cdr_search::page(&*store, &query, MAX_RESULTS_PER_TABLE, None))?;
     let link = |row: Cdr| {
         let ended = cx.local(row.ended()).strftime("%-d %b %H:%M").to_string();
         let label = format!("{} to {}, {ended}", row.get(Column::CallerIn), row.get(Column::CalledIn));
@@ -134,7 +135,7 @@ async fn calls_by_id(cx: &Cx, text: &str) -> Result<Vec<(String, String)>, api::
     Ok(links)
 }
 
-fn groups(cx: &Cx, text: &str) -> Vec<Group> {
+fn groups(cx: &Cx, text: &str) -> Vec<ResultGroup> {
     let (view, number) = (cx.view(), as_number(text));
     let mut calls = Vec::new();
     if let Some(number) = &number {

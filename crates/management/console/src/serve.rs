@@ -2,9 +2,9 @@
 
 use crate::access::Access;
 use crate::app::{App, Options};
-use crate::context::{Cx, Halt, Reply};
+use crate::context::{Cx, EarlyReturn, Reply};
 use crate::form::{self, Uploads};
-use crate::oidc::Provider;
+use crate::oidc::IdentityProvider;
 use crate::page::Page;
 use crate::session;
 use crate::{assets, links, ui};
@@ -17,7 +17,7 @@ use axum::http::{HeaderMap, HeaderValue, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::any;
 use control::logins::random_secret;
-use http_server::{Peer, Share};
+use http_server::{Peer, QuotaPermit};
 use jiff::tz::TimeZone;
 use maud::html;
 use parking_lot::Mutex;
@@ -29,7 +29,7 @@ use tokio::runtime::Handle;
 use tokio::time::timeout;
 
 /// Limits the threads that render pages. Further requests wait.
-static RENDERING: LazyLock<Slots> = LazyLock::new(|| Slots::new(16, 16, 4));
+static RENDER_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(16, 16, 4));
 /// How long a client may take to send a form, and a form with a file.
 const FORM_TIMEOUT: Duration = Duration::from_secs(15);
 const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
@@ -37,7 +37,7 @@ const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 /// How long a response waits for its entry in the audit log, which takes longer only without a quorum.
 const AUDIT_WAIT: Duration = Duration::from_secs(1);
 
-const HEADERS: [(HeaderName, &str); 4] = [
+const SECURITY_HEADERS: [(HeaderName, &str); 4] = [
     (
         header::CONTENT_SECURITY_POLICY,
         "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
@@ -58,7 +58,7 @@ struct Endpoint {
 pub(crate) fn router(options: Options, pages: Vec<Page>) -> Router {
     let menu = pages.iter().filter_map(Page::menu_entry).collect();
     let app = Arc::new(App {
-        provider: options.oidc.clone().map(Provider::new),
+        provider: options.oidc.clone().map(IdentityProvider::new),
         options,
         menu,
         uploads: Uploads::default(),
@@ -113,7 +113,7 @@ async fn serve(app: Arc<App>, endpoint: Arc<Endpoint>, request: Request) -> Resp
         Err(halt) => Err(halt),
     };
     let mut response = respond(&cx, reply);
-    for (name, value) in HEADERS {
+    for (name, value) in SECURITY_HEADERS {
         response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
     response
@@ -124,12 +124,12 @@ async fn admit(
     cx: &mut Cx,
     endpoint: &Endpoint,
     method: &Method,
-    share: Option<&Share>,
+    share: Option<&QuotaPermit>,
     body: Body,
-) -> Result<(), Halt> {
+) -> Result<(), EarlyReturn> {
     if let Some(Err(problem)) = share.map(|share| share.charge(cx.principal(), &cx.view())) {
         let page = ([(header::RETRY_AFTER, "1")], respond(cx, Err(problem.into())));
-        return Err(Halt::Response(Box::new(page.into_response())));
+        return Err(EarlyReturn::Response(Box::new(page.into_response())));
     }
     let page = match *method {
         Method::GET | Method::HEAD => endpoint.get.as_ref(),
@@ -156,7 +156,7 @@ async fn admit(
         });
     }
     if let Some(right) = page.right {
-        control::visible::require(&cx.view(), cx.principal(), right)?;
+        control::visibility::require(&cx.view(), cx.principal(), right)?;
     }
     if !page.is_post {
         return Ok(());
@@ -166,7 +166,7 @@ async fn admit(
         return Err(forged().into());
     }
     let may_upload = match cx.principal().account {
-        Some(_) => page.right == Some(schema::Right::CallFlows),
+        Some(_) => page.right == Some(schema::CustomerRight::CallFlows),
         None => cx.may(Scope::Tables),
     };
     let uploader = may_upload.then_some((cx.uploads(), cx.user.principal.token.as_str()));
@@ -194,7 +194,7 @@ fn is_same_origin(headers: &HeaderMap) -> bool {
 
 /// Runs the handler on a blocking thread.
 async fn run(cx: Cx, endpoint: Arc<Endpoint>, is_post: bool) -> Reply {
-    let (permit, runtime) = (RENDERING.acquire(cx.principal().account.as_deref()).await, Handle::current());
+    let (permit, runtime) = (RENDER_SLOTS.acquire(cx.principal().account.as_deref()).await, Handle::current());
     let job = supervise::blocking(move || {
         let _permit = permit;
         // This thread continues if the client disconnects, so no action escapes the audit log.
@@ -220,17 +220,17 @@ async fn handle(mut cx: Cx, endpoint: &Endpoint, is_post: bool) -> Reply {
     let goes_back = cx.value("_back").is_some();
     if let Some(post) = endpoint.post.as_ref().filter(|_| is_post && !goes_back) {
         let reply = call(post, &cx).await;
-        if let (Err(Halt::Problem(problem)), Some(action)) = (&reply, cx.audited.lock().as_mut()) {
+        if let (Err(EarlyReturn::Problem(problem)), Some(action)) = (&reply, cx.audited.lock().as_mut()) {
             *action = format!("Failed ({}): {action}", problem.status);
         }
         match reply {
-            Err(Halt::Problem(problem)) if get.is_some() => cx.problem = Some(*problem),
+            Err(EarlyReturn::Problem(problem)) if get.is_some() => cx.problem = Some(*problem),
             reply => return reply,
         }
     }
     let Some(get) = get else { return cx.redirect("/", "") };
     match (call(get, &cx).await, cx.problem) {
-        (Err(Halt::Problem(_)), Some(first)) => Err(first.into()),
+        (Err(EarlyReturn::Problem(_)), Some(first)) => Err(first.into()),
         (reply, _) => reply,
     }
 }
@@ -248,8 +248,8 @@ async fn call(page: &Page, cx: &Cx) -> Reply {
 fn respond(cx: &Cx, reply: Reply) -> Response {
     let problem = match reply {
         Ok(response) => return response,
-        Err(Halt::Response(response)) => return *response,
-        Err(Halt::Problem(problem)) => *problem,
+        Err(EarlyReturn::Response(response)) => return *response,
+        Err(EarlyReturn::Problem(problem)) => *problem,
     };
     let title = match problem.status {
         403 => "Not permitted",

@@ -3,7 +3,7 @@
 use crate::context::Cx;
 use crate::ui::{self, Tone};
 use maud::{Markup, html};
-use schema::resource::MASKED;
+use schema::resource::MASKED_DESTINATION;
 use schema::{Account, RowKey};
 
 /// Where the calls to all the account's DIDs go instead, as far as the user may know.
@@ -11,7 +11,11 @@ pub(crate) fn diversion(cx: &Cx, account: &Account) -> Option<String> {
     account.divert.as_ref()?;
     let shown = cx.view().tables().show(&RowKey::Account(account.name.clone()), &cx.audience())?;
     let to = shown.row["divert"].as_str()?;
-    Some(if to == MASKED { "a destination that your provider has set".to_owned() } else { ui::destination(to) })
+    Some(if to == MASKED_DESTINATION {
+        "a destination that your provider has set".to_owned()
+    } else {
+        ui::destination(to)
+    })
 }
 
 /// Nothing for an account in normal service.

@@ -5,8 +5,8 @@ mod company;
 mod prices;
 
 use crate::checklist::{checklist, next_step};
-use crate::commercial::TIMEOUT_BULK;
-use crate::{Cx, Menu, Page, Reply, icon, ui};
+use crate::commercial::BULK_TIMEOUT;
+use crate::{Cx, MenuGroup, Page, Reply, icon, ui};
 use api::Scope;
 use maud::{Markup, html};
 use primitives::clock::{DAY_MS, Wall};
@@ -16,14 +16,14 @@ const TESTED_DAYS: u64 = 7;
 
 pub(crate) fn pages() -> Vec<Page> {
     let pages = [
-        Page::get("/setup", page).menu(Menu::Configuration, "Set-up", icon::LIST),
+        Page::get("/setup", page).menu(MenuGroup::Configuration, "Set-up", icon::LIST),
         Page::get("/setup/next", |cx: Cx| async move { proceed(&cx, "") }),
         Page::get("/setup/company", company::form),
         Page::post("/setup/company", company::save),
         Page::get("/new/carrier", carrier::form),
         Page::post("/new/carrier", carrier::create),
         Page::get("/setup/prices", prices::form),
-        Page::post("/setup/prices", prices::create).timeout(TIMEOUT_BULK),
+        Page::post("/setup/prices", prices::create).timeout(BULK_TIMEOUT),
     ];
     pages.into_iter().map(|page| page.scope(Scope::Tables)).collect()
 }

@@ -6,10 +6,10 @@ mod recovery;
 mod single_sign_on;
 
 use crate::access::Access;
-use crate::session::{SESSION, SESSION_COOKIE, find_login};
+use crate::session::{SESSION_COOKIE, SESSION_LIFETIME, find_login};
 use crate::ui::{self, Field};
 use crate::{Cx, Page, Reply, url};
-use access::logins::{Change, Entry, Login, Operation, Ticket};
+use access::logins::{AuditEntry, ExpiringSecret, Login, LoginChange, LoginOperation};
 use api::{Code, Problem};
 use control::logins::ticket;
 use control::self_service::{claim, sign_in_name};
@@ -19,8 +19,8 @@ pub(crate) fn pages() -> Vec<Page> {
     let public = [
         Page::get("/login", form),
         Page::post("/login", sign_in),
-        Page::get(single_sign_on::START, single_sign_on::start),
-        Page::get(single_sign_on::CALLBACK, single_sign_on::finish),
+        Page::get(single_sign_on::START_PATH, single_sign_on::start),
+        Page::get(single_sign_on::CALLBACK_PATH, single_sign_on::finish),
         Page::get("/welcome", welcome),
         Page::post("/welcome", accept),
         Page::get("/forgot", recovery::request_form),
@@ -65,7 +65,7 @@ async fn form(cx: Cx) -> Reply {
     let body = html! {
         @if has_provider {
             // A link, because the content security policy lets no form lead to another site.
-            (ui::link_button(url(single_sign_on::START, &[("next", next(&cx))]), "Continue with single sign-on"))
+            (ui::link_button(url(single_sign_on::START_PATH, &[("next", next(&cx))]), "Continue with single sign-on"))
             p.muted { "Or use a password:" }
         }
         (ui::form(&cx, "", "Sign in", fields))
@@ -76,10 +76,10 @@ async fn form(cx: Cx) -> Reply {
 
 async fn sign_in(cx: Cx) -> Reply {
     let name: String =
-        cx.required("name")?.chars().take(access::tokens::NAME_MAX + 1).collect::<String>().to_lowercase();
+        cx.required("name")?.chars().take(access::tokens::MAX_NAME_BYTES + 1).collect::<String>().to_lowercase();
     let (login, step) = credentials::verify(&cx, &name, true).await?;
-    let (secret, session) = ticket(SESSION);
-    let operation = Operation::StartSession { version: login.version, step, session };
+    let (secret, session) = ticket(SESSION_LIFETIME);
+    let operation = LoginOperation::StartSession { version: login.version, step, session };
     let notice = start_session(&cx, &name, Some(login), operation, "Signed in").await?;
     with_session(&cx, (&name, &secret), next(&cx), notice)
 }
@@ -90,7 +90,7 @@ async fn start_session(
     cx: &Cx,
     name: &str,
     known: Option<Login>,
-    operation: Operation,
+    operation: LoginOperation,
     action: &str,
 ) -> Result<&'static str, Problem> {
     let Err(problem) = cx.auditor_as(name).change(name, operation.clone(), action).await else { return Ok("") };
@@ -102,28 +102,34 @@ async fn start_session(
 }
 
 /// Starts a session in this node's memory only.
-fn start_locally(cx: &Cx, login: Login, operation: Operation) -> bool {
+fn start_locally(cx: &Cx, login: Login, operation: LoginOperation) -> bool {
     let (mut local, name) = (cx.app.local_logins.lock(), login.name.clone());
     if local.logins.get(&name).is_none_or(|known| known.version != login.version) {
         // The replicated sessions are left out, so that ending one of them has effect here too.
         local.logins.insert(name.clone(), Login { sessions: Vec::new(), ..login });
     }
-    let entry = Entry { at: api::now(), by: name.clone(), address: String::new(), action: String::new() };
-    let (outcome, _) = local.apply(&Change { id: 0, entry, login: Some((name, operation)), policy: None }, |_| true);
+    let entry = AuditEntry { at: api::now(), by: name.clone(), address: String::new(), action: String::new() };
+    let (outcome, _) =
+        local.apply(&LoginChange { id: 0, entry, login: Some((name, operation)), policy: None }, |_| true);
     local.audit.clear();
-    outcome == access::logins::Outcome::Done
+    outcome == access::logins::LoginOutcome::Done
 }
 
 fn with_session(cx: &Cx, (name, secret): (&str, &str), to: &str, notice: &str) -> Reply {
     let mut response = cx.redirect(to, notice)?;
     cx.skip_audit();
-    cx.set_cookie(&mut response, SESSION_COOKIE, &format!("{name}:{secret}"), SESSION.as_secs());
+    cx.set_cookie(&mut response, SESSION_COOKIE, &format!("{name}:{secret}"), SESSION_LIFETIME.as_secs());
     Ok(response)
 }
 
 /// Changes the credentials of a login, which ends all its sessions, and continues in a new one.
-async fn renew(cx: &Cx, name: &str, operation: impl FnOnce(Ticket) -> Operation, (to, done): (&str, &str)) -> Reply {
-    let (secret, session) = ticket(SESSION);
+async fn renew(
+    cx: &Cx,
+    name: &str,
+    operation: impl FnOnce(ExpiringSecret) -> LoginOperation,
+    (to, done): (&str, &str),
+) -> Reply {
+    let (secret, session) = ticket(SESSION_LIFETIME);
     cx.auditor_as(name).change(name, operation(session), done.trim_end_matches('.')).await?;
     with_session(cx, (name, &secret), to, done)
 }
@@ -134,7 +140,7 @@ async fn sign_out(cx: Cx) -> Reply {
         if let Some(local) = cx.app.local_logins.lock().logins.get_mut(name) {
             local.sessions.retain(|session| session.hash != hash);
         }
-        if let Err(problem) = cx.auditor().change(name, Operation::EndSession { hash }, "Signed out").await {
+        if let Err(problem) = cx.auditor().change(name, LoginOperation::EndSession { hash }, "Signed out").await {
             notice = format!("This browser is signed out, but the session could not be revoked: {}.", problem.error);
         }
     }
@@ -157,7 +163,7 @@ fn invited(cx: &Cx) -> Result<Login, Problem> {
 }
 
 fn new_password_fields(cx: &Cx) -> Markup {
-    let hint = format!("At least {} characters. Several words make a good password.", credentials::PASSWORD_MIN);
+    let hint = format!("At least {} characters. Several words make a good password.", credentials::MIN_PASSWORD_CHARS);
     html! {
         (Field::password(cx, "new_password", "New password").hint(hint).required())
         (Field::password(cx, "repeated", "New password again").required())
@@ -180,7 +186,8 @@ async fn accept(cx: Cx) -> Reply {
     let password = credentials::new_password(&cx).await?;
     let auditor = cx.auditor_as(sign_in_name(&login.name));
     let Login { name, version, .. } = claim(&auditor, login).await?;
-    renew(&cx, &name, |session| Operation::SetPassword { version, password, session }, ("/", "Password set.")).await
+    renew(&cx, &name, |session| LoginOperation::SetPassword { version, password, session }, ("/", "Password set."))
+        .await
 }
 
 #[cfg(test)]

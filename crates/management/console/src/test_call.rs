@@ -1,7 +1,7 @@
 //! The page that tests a trunk, and the display of a test's checks.
 
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Menu, Page, Reply, icon, segment, url};
+use crate::{Cx, MenuGroup, Page, Reply, icon, segment, url};
 use api::{Scope, TestCall, TestCheck, TestVerdict};
 use maud::{Markup, html};
 use std::time::Duration;
@@ -10,7 +10,7 @@ const PATH: &str = "/test-call";
 
 pub(crate) fn pages() -> Vec<Page> {
     vec![
-        Page::get(PATH, page).scope(Scope::Tables).menu(Menu::Monitor, "Test call", icon::PHONE),
+        Page::get(PATH, page).scope(Scope::Tables).menu(MenuGroup::Monitor, "Test call", icon::PHONE),
         Page::post(PATH, place).timeout(Duration::from_secs(TestCall::TOTAL_SECONDS + 20)),
     ]
 }

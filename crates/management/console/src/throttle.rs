@@ -5,18 +5,18 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::time::{Duration, Instant};
 
 /// The number of counters from which those that have drained are dropped.
-const SWEEP_FROM: usize = 4096;
+const SWEEP_THRESHOLD: usize = 4096;
 
 /// What failures are counted against.
 #[derive(PartialEq, Eq, Hash)]
-enum Key {
+enum ThrottleKey {
     /// The strictest limit, so that a stranger does not easily lock a user out.
     Both(String, IpAddr),
     Address(IpAddr),
     Name(String),
 }
 
-impl Key {
+impl ThrottleKey {
     fn all(name: &str, address: IpAddr) -> [Self; 3] {
         let address = match address.to_canonical() {
             // A host usually has a whole /64.
@@ -38,23 +38,23 @@ impl Key {
 
 /// Leaky buckets of failed attempts, each stored as the time at which it is empty.
 #[derive(Default)]
-pub(crate) struct Throttle(HashMap<Key, Instant>);
+pub(crate) struct Throttle(HashMap<ThrottleKey, Instant>);
 
 impl Throttle {
     /// How long this client must wait before its next attempt; zero if it need not.
     pub(crate) fn wait(&self, name: &str, address: IpAddr, now: Instant) -> Duration {
-        let wait = |key: &Key| {
+        let wait = |key: &ThrottleKey| {
             let (burst, interval) = key.limit();
             Some(self.0.get(key)?.saturating_duration_since(now).saturating_sub(interval * (burst - 1)))
         };
-        Key::all(name, address).iter().filter_map(wait).max().unwrap_or_default()
+        ThrottleKey::all(name, address).iter().filter_map(wait).max().unwrap_or_default()
     }
 
     pub(crate) fn count_failure(&mut self, name: &str, address: IpAddr, now: Instant) {
-        if self.0.len() >= SWEEP_FROM {
+        if self.0.len() >= SWEEP_THRESHOLD {
             self.0.retain(|_, empty| *empty > now);
         }
-        for key in Key::all(name, address) {
+        for key in ThrottleKey::all(name, address) {
             let (_, interval) = key.limit();
             let empty = self.0.entry(key).or_insert(now);
             *empty = now.max(*empty) + interval;

@@ -3,18 +3,18 @@
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Menu, Page, Reply, icon, url};
+use crate::{Cx, MenuGroup, Page, Reply, icon, url};
 use api::{NewToken, Problem, Role, Scope};
 use control::tokens;
 use maud::{Markup, html};
-use schema::{Kind, Right};
+use schema::{CustomerRight, Kind};
 
 pub(crate) fn pages() -> Vec<Page> {
-    let for_customers = |page: Page| page.for_customers().right(Right::ApiKeys);
+    let for_customers = |page: Page| page.for_customers().right(CustomerRight::ApiKeys);
     vec![
-        Page::get("/tokens", list).scope(Scope::Tokens).menu(Menu::Administration, "API keys", icon::KEY),
+        Page::get("/tokens", list).scope(Scope::Tokens).menu(MenuGroup::Administration, "API keys", icon::KEY),
         Page::post("/tokens", change).scope(Scope::Tokens),
-        for_customers(Page::get("/portal/tokens", list)).menu(Menu::Portal, "API keys", icon::KEY),
+        for_customers(Page::get("/portal/tokens", list)).menu(MenuGroup::Portal, "API keys", icon::KEY),
         for_customers(Page::post("/portal/tokens", change)),
     ]
 }

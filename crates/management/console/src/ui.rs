@@ -12,7 +12,7 @@ pub(crate) use field::{
 };
 pub(crate) use format::{ago, capitalised, count, duration, grouped, input_time, shortened, simulated, time};
 pub(crate) use labels::{destination, label, words};
-pub(crate) use message::Wording;
+pub(crate) use message::MessageContext;
 pub(crate) use qr::qr_code;
 pub(crate) use revision::revision_line;
 
@@ -82,10 +82,10 @@ pub(crate) fn problem(problem: &Problem) -> Markup {
 
 /// Like [`problem`], on a page that has fields with these names and labels.
 pub(crate) fn form_problem(problem: &Problem, fields: &[(String, String)]) -> Markup {
-    const SHOWN: usize = 20;
+    const MAX_SHOWN_PROBLEMS: usize = 20;
     html! {
         div.notice.bad role="alert" {
-            @for one in std::iter::once(problem).chain(&problem.more).take(SHOWN) {
+            @for one in std::iter::once(problem).chain(&problem.more).take(MAX_SHOWN_PROBLEMS) {
                 p {
                     @let wording = wording(fields, one);
                     strong { (sentence(&wording.statement(&one.error))) }
@@ -94,18 +94,18 @@ pub(crate) fn form_problem(problem: &Problem, fields: &[(String, String)]) -> Ma
                     @if let Some(place) = one.place.as_ref().filter(|_| one.place != one.field) { " (" (place) ")" }
                 }
             }
-            @if problem.more.len() >= SHOWN { p { "And " (problem.more.len() + 1 - SHOWN) " more." } }
+            @if problem.more.len() >= MAX_SHOWN_PROBLEMS { p { "And " (problem.more.len() + 1 - MAX_SHOWN_PROBLEMS) " more." } }
         }
     }
 }
 
-fn wording<'f>(fields: &'f [(String, String)], problem: &'f Problem) -> Wording<'f> {
-    Wording { fields, field: problem.field.as_deref().unwrap_or_default() }
+fn wording<'f>(fields: &'f [(String, String)], problem: &'f Problem) -> MessageContext<'f> {
+    MessageContext { fields, field: problem.field.as_deref().unwrap_or_default() }
 }
 
 /// A warning of a lower crate.
 pub(crate) fn warning(message: &str) -> Markup {
-    notice(Tone::Warn, sentence(&Wording::default().statement(message)))
+    notice(Tone::Warn, sentence(&MessageContext::default().statement(message)))
 }
 
 /// Formats a message of a lower crate as a sentence.
@@ -197,7 +197,7 @@ pub(crate) fn table_title(kind: Kind) -> String {
 
 /// The lines of a diff, coloured by their first character.
 pub(crate) fn diff(lines: &[String]) -> Markup {
-    const SHOWN: usize = 500;
+    const MAX_SHOWN_LINES: usize = 500;
     let class = |line: &str| match line.get(..2) {
         Some("+ ") => "good",
         Some("- ") => "bad",
@@ -206,8 +206,8 @@ pub(crate) fn diff(lines: &[String]) -> Markup {
     };
     html! {
         ul.diff {
-            @for line in lines.iter().take(SHOWN) { li.(class(line)) { (line.replace(" -> ", " → ")) } }
-            @if lines.len() > SHOWN { li { "and " (count((lines.len() - SHOWN) as u64)) " more" } }
+            @for line in lines.iter().take(MAX_SHOWN_LINES) { li.(class(line)) { (line.replace(" -> ", " → ")) } }
+            @if lines.len() > MAX_SHOWN_LINES { li { "and " (count((lines.len() - MAX_SHOWN_LINES) as u64)) " more" } }
         }
     }
 }

@@ -9,7 +9,7 @@ use ledger::{Ledger, Payment, shown as amount, vendor};
 use primitives::clock::Wall;
 use rating::exchange;
 use schema::document::nearest;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{Account, Billing, Currency, Name, Tables};
 use std::collections::BTreeSet;
 
@@ -31,7 +31,7 @@ pub fn all(tables: &Tables, ledger: &Ledger, now: Wall, selects: impl Fn(&str) -
     all.extend(removed.into_iter().map(|name| api::Account {
         name: name.to_owned(),
         billing: "removed".to_owned(),
-        balance: amount(books.book(name).map_or(Money::ZERO, ledger::credit::Book::balance), None),
+        balance: amount(books.book(name).map_or(Money::ZERO, ledger::credit::AccountBook::balance), None),
         reserved: amount(books.lent(name), None),
         spent_today: amount(Money::ZERO, None),
         vendor: ledger.vendor_book(name).map(|book| api::VendorBalance {
@@ -66,7 +66,7 @@ pub async fn add_running_costs(
 fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
     let (books, currency) = (ledger.books(), Some(account.currency));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
-    let balance = books.book(&account.name).map_or(opening, ledger::credit::Book::balance);
+    let balance = books.book(&account.name).map_or(opening, ledger::credit::AccountBook::balance);
     let today = Calendar::of(account.timezone.as_deref()).day(now);
     let spent = books.book(&account.name).map_or(Money::ZERO, |book| book.spent_on(today));
     let written = |limit: Option<_>| limit.map(|limit| amount(Money::of_charge(limit), currency));
@@ -92,7 +92,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         credit_limit: written(account.credit_limit),
         daily_spend_limit: written(account.daily_spend_limit),
         monthly_fees: ledger.subscription(&account.name).map(|fees| amount(fees.per_month(), currency)),
-        bundle_usage: crate::entries::bundle_usage(account, ledger, today),
+        bundle_usage: crate::ledger_entries::bundle_usage(account, ledger, today),
         vendor: vendor_balance(account, ledger, today),
     }
 }
@@ -101,7 +101,7 @@ fn vendor_balance(account: &Account, ledger: &Ledger, today: Day) -> Option<api:
     let (book, credit) = (ledger.vendor_book(&account.name), ledger.vendor_credit(account));
     let shown = |money: Money| amount(money, Some(account.currency));
     (book.is_some() || credit.is_some()).then(|| api::VendorBalance {
-        balance: shown(book.map_or(Money::ZERO, ledger::credit::Book::balance)),
+        balance: shown(book.map_or(Money::ZERO, ledger::credit::AccountBook::balance)),
         cost_today: shown(book.map_or(Money::ZERO, |book| book.charged_on(today))),
         credit_limit: account.vendor_credit_limit.map(|limit| shown(Money::of_charge(limit))),
         exhausted: credit.is_some_and(|credit| credit <= Money::ZERO),
@@ -114,7 +114,7 @@ pub(crate) fn left(account: &Account, ledger: &Ledger, now: Wall) -> Option<Mone
     let (terms, book) = (ledger.terms(account, &account.name), ledger.books().book(&account.name));
     let opening = account.balance.map_or(Money::ZERO, Money::of_charge);
     let today = Calendar::of(account.timezone.as_deref()).day(now);
-    let balance = terms.credit.map(|credit| book.map_or(opening, ledger::credit::Book::balance) + credit);
+    let balance = terms.credit.map(|credit| book.map_or(opening, ledger::credit::AccountBook::balance) + credit);
     let of_day = terms.daily.map(|daily| daily - book.map_or(Money::ZERO, |book| book.spent_on(today)));
     balance.into_iter().chain(of_day).min()
 }
@@ -163,14 +163,14 @@ pub fn unknown(tables: &Tables, name: &str) -> Problem {
 
 /// The effects of a configuration change on ledger balances.
 #[derive(Debug, Default, PartialEq)]
-pub struct Advice {
+pub struct BalanceAdvice {
     /// Removed accounts that still have a balance.
     pub losses: Vec<String>,
     /// Warnings about changes that do not have their apparent effect.
     pub warnings: Vec<String>,
 }
 
-impl Advice {
+impl BalanceAdvice {
     /// Compares the tables before and after a change.
     pub fn on(before: &Tables, after: &Tables, ledger: &Ledger, now: Wall) -> Self {
         let mut advice = Self::default();
@@ -185,7 +185,7 @@ impl Advice {
                 .accounts()
                 .get(name)
                 .is_some_and(|row| row.vendor_balance.is_some() && row.vendor_balance != was.vendor_balance)
-                && ledger.vendor_book(name).is_some_and(ledger::credit::Book::has_opening)
+                && ledger.vendor_book(name).is_some_and(ledger::credit::AccountBook::has_opening)
             {
                 advice.warnings.push(format!(
                     "account {name}: the opening vendor balance is already posted; use `tandem accounts pay --vendor`"
@@ -242,7 +242,7 @@ fn is_unfunded(account: &Account, ledger: &Ledger) -> bool {
 /// A warning if one of the account's decks is in a currency that cannot be converted to the account's.
 fn without_exchange_rate(tables: &Tables, account: &Account, now: Wall) -> Option<String> {
     let mut decks = vec![("sold", account.sell_deck.as_ref()), ("sold", account.inbound_deck.as_ref())];
-    for trunk in tables.trunks().find(Term::Account(&account.name)) {
+    for trunk in tables.trunks().find(IndexTerm::Account(&account.name)) {
         decks.push(("sold", trunk.sell_deck()));
         decks.push(("bought", trunk.ingress.as_ref().and_then(|ingress| ingress.buy_deck.as_ref())));
         decks.push(("bought", trunk.egress.as_ref().and_then(|egress| egress.buy_deck.as_ref())));
@@ -260,7 +260,7 @@ fn without_exchange_rate(tables: &Tables, account: &Account, now: Wall) -> Optio
 
 /// A warning if only the account's trunks have sell decks, so that its DIDs can forward calls without a price.
 fn forwards_for_free(tables: &Tables, account: &Account) -> Option<String> {
-    let own = Term::Account(&account.name);
+    let own = IndexTerm::Account(&account.name);
     let is_free = account.sell_deck.is_none()
         && tables.trunks().find(own).any(|trunk| trunk.sell_deck().is_some())
         && tables.numbers().find(own).next().is_some();
@@ -287,7 +287,7 @@ fn without_channels(tables: &Tables, account: &Account) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::credit::Entry;
+    use ledger::credit::BalanceOperation;
     use ledger::{ApplyContext, Change};
     use placement::Cluster;
     use schema::Document;
@@ -304,10 +304,15 @@ mod tests {
     fn prepaid_account_without_a_balance_gets_a_warning_until_it_is_paid() {
         let (after, mut ledger) =
             (tables("[[account]]\nname = 'a'\ncurrency = 'EUR'\nbilling = 'prepaid'"), Ledger::default());
-        let warnings = |ledger: &Ledger| Advice::on(&Tables::default(), &after, ledger, Wall(0)).warnings.concat();
+        let warnings =
+            |ledger: &Ledger| BalanceAdvice::on(&Tables::default(), &after, ledger, Wall(0)).warnings.concat();
         assert!(warnings(&ledger).contains("its credit is unlimited"));
         let around = ApplyContext { tables: &after, cluster: &Cluster::default() };
-        ledger.apply(&Change::Enter(vec![Entry::Pay { account: "a".into(), amount: Money(1) }]), around, &[]);
+        ledger.apply(
+            &Change::Enter(vec![BalanceOperation::Pay { account: "a".into(), amount: Money(1) }]),
+            around,
+            &[],
+        );
         assert_eq!(warnings(&ledger), "");
     }
 
@@ -316,9 +321,9 @@ mod tests {
         let acme = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250\"\n";
         let (before, mut ledger) = (tables(acme), Ledger::default());
         let around = ApplyContext { tables: &before, cluster: &Cluster::default() };
-        ledger.apply(&Change::Enter(vec![Entry::Open { account: "acme".into() }]), around, &[]);
-        let on = |after: &str| Advice::on(&before, &tables(after), &ledger, Wall(0));
-        assert_eq!(on(acme), Advice::default());
+        ledger.apply(&Change::Enter(vec![BalanceOperation::Open { account: "acme".into() }]), around, &[]);
+        let on = |after: &str| BalanceAdvice::on(&before, &tables(after), &ledger, Wall(0));
+        assert_eq!(on(acme), BalanceAdvice::default());
         let gone = on(&acme.replace("acme", "other")).losses;
         assert!(
             gone.len() == 1 && gone[0].contains("account acme is deleted with a balance of 250.00 EUR"),
@@ -347,7 +352,7 @@ mod tests {
                  [[trunk]]\nname = \"t\"\naccount = \"a\"\ningress = {{ from = [\"::1\"], {ingress} = \"d\" }}\n\
                  [[number]]\nnumber = \"+4420123456\"\naccount = \"a\"\nto = \"number:+4420123457\"\n"
             );
-            Advice::on(&Tables::default(), &tables(&text), &Ledger::default(), Wall(0)).warnings
+            BalanceAdvice::on(&Tables::default(), &tables(&text), &Ledger::default(), Wall(0)).warnings
         };
         assert!(matches!(&warnings("buy_deck")[..], [one] if one.contains("bought in USD")));
         let sold = warnings("sell_deck");
@@ -355,7 +360,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_left_is_the_least_of_what_an_account_is_held_to() {
+    fn remaining_credit_is_the_minimum_over_all_limits() {
         let left = |keys: &str| {
             let tables = tables(&format!("[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n{keys}"));
             let ledger = Ledger::default();

@@ -3,9 +3,9 @@
 //! A join token is stored as an API token whose role has no scope, so it expires, is listed and is revoked like one.
 
 use crate::logins::{Auditor, random_secret};
-use access::tokens::{Change, Outcome, Stamp, Token};
+use access::tokens::{ChangeStamp, Token, TokenChange, TokenOutcome};
 use api::{CreatedJoinToken, Enrolment, EnrolmentRequest, NewJoinToken, Problem, now, show_time};
-use enrolment::{Authority, JoinToken};
+use enrolment::{JoinToken, SigningCa};
 use placement::{Cluster, Liveness};
 use primitives::clock::Wall;
 use raft_store::Handle;
@@ -14,11 +14,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::net::TcpStream;
 
-const ROLE: &str = "join";
+const JOIN_ROLE: &str = "join";
 /// The longest life of a join token: a week.
 const LIFETIME_MAX_MS: u64 = 7 * 86_400_000;
 /// The timeout for resolving a new host's name and connecting to it.
-const CONNECT: Duration = Duration::from_secs(4);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// What a node needs to admit others.
 #[derive(Clone, Debug)]
@@ -52,17 +52,17 @@ impl Admission {
         })?;
         let ((authority, _), secret, at) = (self.keys().await?, random_secret(), now());
         let hash = access::tokens::hash(secret.as_bytes());
-        let (name, expires) = (format!("{ROLE}-{}", &hash[..8]), Wall(at.0 + lifetime));
+        let (name, expires) = (format!("{JOIN_ROLE}-{}", &hash[..8]), Wall(at.0 + lifetime));
         let stored = Token {
             name: name.clone(),
-            role: ROLE.to_owned(),
+            role: JOIN_ROLE.to_owned(),
             account: None,
             hash,
-            created: Stamp { at, by },
+            created: ChangeStamp { at, by },
             expires: Some(expires),
             revoked: None,
         };
-        if tables.change_tokens(Change::Create(stored)).await? != Outcome::Done {
+        if tables.change_tokens(TokenChange::Create(stored)).await? != TokenOutcome::Done {
             return Err(Problem::new(409, "the token cannot be stored").hint("revoke tokens that are no longer used"));
         }
         // The host will present it to this node, perhaps at once.
@@ -100,7 +100,7 @@ impl Admission {
 
     /// A node that the others cannot reach would become a member that never gets the tables.
     async fn check_reachable(&self, address: &str) -> Result<(), Problem> {
-        let why = match tokio::time::timeout(CONNECT, TcpStream::connect(address)).await {
+        let why = match tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await {
             Ok(Ok(_)) => return Ok(()),
             Ok(Err(error)) => error.to_string(),
             Err(_) => "timed out".to_owned(),
@@ -110,11 +110,11 @@ impl Admission {
     }
 
     /// The CA and the key file as they are now, since an operator may have replaced either.
-    async fn keys(&self) -> Result<(Authority, Option<String>), Problem> {
+    async fn keys(&self) -> Result<(SigningCa, Option<String>), Problem> {
         let Self { ca, ca_key, key_file, .. } = self.clone();
         let read = move || -> Result<_, String> {
             let secrets = key_file.map(std::fs::read_to_string).transpose().map_err(|error| error.to_string())?;
-            Ok((Authority::load(&ca, &ca_key).map_err(|error| error.to_string())?, secrets))
+            Ok((SigningCa::load(&ca, &ca_key).map_err(|error| error.to_string())?, secrets))
         };
         supervise::blocking(read)
             .await
@@ -124,7 +124,7 @@ impl Admission {
 
 fn token_name(tables: &Handle, secret: &str) -> Result<String, Problem> {
     let tokens = tables.tokens();
-    let state = match tokens.find(secret.as_bytes()).filter(|token| token.role == ROLE) {
+    let state = match tokens.find(secret.as_bytes()).filter(|token| token.role == JOIN_ROLE) {
         Some(token) if token.is_active(now()) => return Ok(token.name.clone()),
         Some(token) if token.revoked.is_some() => "was revoked",
         Some(_) => "has expired",

@@ -5,31 +5,31 @@
 //! customers examined. For other changes, the work depends on the changed rows.
 
 use crate::essential_calls::findings;
-use crate::forecast::{self, Forecast, QUICK_LOOKUPS};
+use crate::forecast::{self, Forecast, MAX_QUICK_LOOKUPS};
 
 use api::Problem;
-use ledger::BadPayment;
+use ledger::PaymentError;
 use primitives::clock::Wall;
 use raft_store::{EditReply, EditRequest, Handle, IdempotencyKey, LowPriority, give_way};
 use routing::plan::essential::{ChangedRows, Defect, DefectiveCall, new_defects};
-use routing::plan::{Affected, Warning, repriced};
-use routing::{Touched, View};
-use schema::resource::{Audience, Edits, Permits};
-use schema::tables::Term;
-use schema::{Account, Document, Kind, Name, Row, RowDiff, RowKey, Scope, Tables, Trunk};
+use routing::plan::{AdviceScope, Warning, repriced};
+use routing::{RebuildScope, View};
+use schema::resource::{Audience, EditPermissions, Edits};
+use schema::tables::IndexTerm;
+use schema::{Account, ApplyScope, Document, Kind, Name, Row, RowDiff, RowKey, Tables, Trunk};
 use sell_decks::Decimal;
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The most changed rows per table that are examined one by one, unless they come from a document.
-const EXAMINED: usize = 10_000;
+const MAX_EXAMINED_ROWS: usize = 10_000;
 /// The most new schedules whose changes are examined.
-const SCHEDULES: usize = 10;
+const MAX_EXAMINED_SCHEDULES: usize = 10;
 
 /// What the operator should know about a valid change.
 #[derive(Default)]
-pub struct Advice {
+pub struct ChangeAdvice {
     /// The columns of a document that have no effect yet.
     pub notes: Vec<String>,
     /// Settings that are probably unintended, and calls that would lose money.
@@ -42,7 +42,7 @@ pub struct Advice {
     pub after: Option<Arc<View>>,
 }
 
-impl Advice {
+impl ChangeAdvice {
     /// The advice on applying a document. Blocks.
     ///
     /// # Errors
@@ -54,8 +54,10 @@ impl Advice {
         prune: bool,
     ) -> Result<Self, Vec<schema::Error>> {
         let mut after = view.tables().clone();
-        after.apply_unchecked(&view.tables().plan_change(document, if prune { Scope::Declare } else { Scope::Merge })?);
-        let difference = Difference::between(view, &after);
+        after.apply_unchecked(
+            &view.tables().plan_change(document, if prune { ApplyScope::Declare } else { ApplyScope::Merge })?,
+        );
+        let difference = TablesDiff::between(view, &after);
         let advice = difference.advice(handle, Some(document), None);
         let losses = [view.tables().losses(&after), advice.losses, revoked_tokens(handle, &after)].concat();
         Ok(Self { notes: document.not_in_force(), losses, after: Some(Arc::clone(difference.view())), ..advice })
@@ -82,7 +84,7 @@ impl Advice {
         let job = move || {
             let (_low, view) = (LowPriority::begin(), handle.view());
             let Some(after) = result(&handle, &view) else { return Self::default() };
-            Difference::between(&view, &after).advice_for(&handle, &audience)
+            TablesDiff::between(&view, &after).advice_for(&handle, &audience)
         };
         supervise::blocking(job).await
     }
@@ -110,8 +112,8 @@ pub async fn edit(
         // Edits fail here if the node had not yet received a change that they depend on.
         let applied = if is_built { None } else { edits.apply(before.tables()).ok() };
         let difference = match &applied {
-            Some(edited) => Difference::between(&before, &edited.after),
-            None => Difference { view: Arc::clone(&latest).into(), ..Difference::between(&before, latest.tables()) },
+            Some(edited) => TablesDiff::between(&before, &edited.after),
+            None => TablesDiff { view: Arc::clone(&latest).into(), ..TablesDiff::between(&before, latest.tables()) },
         };
         difference.advice_for(&handle, &edits.audience).warnings
     };
@@ -119,12 +121,12 @@ pub async fn edit(
 }
 
 /// The tables before and after a change.
-pub(crate) struct Difference<'v> {
+pub(crate) struct TablesDiff<'v> {
     before: &'v View,
     after: &'v Tables,
     /// The view of `after`, once it is needed.
     view: OnceCell<Arc<View>>,
-    touched: Touched,
+    touched: RebuildScope,
     changed: ChangedRows,
     /// The first rows that are added or changed.
     rows: Document,
@@ -136,9 +138,9 @@ pub(crate) struct Difference<'v> {
     is_scheduled: bool,
 }
 
-impl<'v> Difference<'v> {
+impl<'v> TablesDiff<'v> {
     pub(crate) fn between(before: &'v View, after: &'v Tables) -> Self {
-        let (mut touched, mut counts, now) = (Touched::default(), BTreeMap::<Kind, usize>::new(), api::now());
+        let (mut touched, mut counts, now) = (RebuildScope::default(), BTreeMap::<Kind, usize>::new(), api::now());
         let (mut rows, mut commercial, mut repriced) = (Vec::<Row>::new(), Vec::new(), BTreeMap::<Name, Wall>::new());
         let mut changed = ChangedRows::default();
         before.tables().steps(after, |step| {
@@ -152,10 +154,10 @@ impl<'v> Difference<'v> {
             changed.add(&key, is_added);
             let count = counts.entry(key.kind()).or_default();
             *count += 1;
-            if *count <= EXAMINED {
+            if *count <= MAX_EXAMINED_ROWS {
                 rows.extend(row);
                 let table = key.kind().parent().unwrap_or(key.kind());
-                commercial.extend(Affected::TABLES.contains(&table).then(|| key.clone()));
+                commercial.extend(AdviceScope::PRICING_TABLES.contains(&table).then(|| key.clone()));
             }
             if let RowKey::Rate { deck, from, .. } = key {
                 let then = repriced.entry(deck).or_insert(now);
@@ -173,9 +175,14 @@ impl<'v> Difference<'v> {
 
     /// Examines the rows of the `document`, or else the changed ones. `reported` are the losses by changed rates, if the
     /// caller has forecast and reports them itself. Blocks.
-    pub(crate) fn advice(&self, handle: &Handle, document: Option<&Document>, reported: Option<&[Warning]>) -> Advice {
+    pub(crate) fn advice(
+        &self,
+        handle: &Handle,
+        document: Option<&Document>,
+        reported: Option<&[Warning]>,
+    ) -> ChangeAdvice {
         let (before, after, listed) = (self.before.tables(), self.after, document.unwrap_or(&self.rows));
-        let money = crate::accounts::Advice::on(before, after, &handle.ledger(), api::now());
+        let money = crate::accounts::BalanceAdvice::on(before, after, &handle.ledger(), api::now());
         let ambiguous = ambiguous_amount(before, after);
         let mut warnings = Vec::from_iter(ambiguous.as_ref().map(|problem| problem.error.clone()));
         warnings.extend(after.doubts(listed));
@@ -186,7 +193,9 @@ impl<'v> Difference<'v> {
         warnings.extend(after.doubts(&owners));
         if self.rows.rows().any(|row| row.account().is_some() || matches!(row, Row::User(_) | Row::Trunk(_))) {
             // Rows may move between accounts, but a mistyped name or number does so too.
-            let moves = before.check_ownership(after, Permits { foreign: true, ..Permits::default() }, false).err();
+            let moves = before
+                .check_ownership(after, EditPermissions { foreign: true, ..EditPermissions::default() }, false)
+                .err();
             warnings
                 .extend(moves.into_iter().flatten().map(|moved| format!("{}, and moves to another one", moved.what)));
         }
@@ -206,11 +215,11 @@ impl<'v> Difference<'v> {
         {
             warnings.extend(revoked_tokens(handle, after));
         }
-        Advice { warnings, losses: money.losses, ambiguous, ..Advice::default() }
+        ChangeAdvice { warnings, losses: money.losses, ambiguous, ..ChangeAdvice::default() }
     }
 
     /// A customer must not learn of costs or other accounts, so it is warned only about where its calls go. Blocks.
-    fn advice_for(&self, handle: &Handle, audience: &Audience) -> Advice {
+    fn advice_for(&self, handle: &Handle, audience: &Audience) -> ChangeAdvice {
         let Audience::Customer(account) = audience else { return self.advice(handle, None, None) };
         let mut warnings = Vec::new();
         for row in self.rows.rows().filter(|row| row.account() == Some(account)) {
@@ -232,7 +241,7 @@ impl<'v> Difference<'v> {
         };
         warnings.extend(findings(&Vec::from_iter(own.map(discreet))).into_iter().map(|finding| finding.what));
         warnings.dedup();
-        Advice { warnings, ..Advice::default() }
+        ChangeAdvice { warnings, ..ChangeAdvice::default() }
     }
 
     /// The defects that the change gives to essential calls, at once or when its last rates begin.
@@ -267,10 +276,10 @@ impl<'v> Difference<'v> {
         reported: Option<&[Warning]>,
     ) -> Vec<String> {
         let (before, after, now) = (self.before, &**self.view(), api::now());
-        let mut changed = Affected::by_rows(before, after, &self.commercial, now);
+        let mut changed = AdviceScope::by_rows(before, after, &self.commercial, now);
         let (mut losses, mut unchecked) = (Vec::<Warning>::new(), Vec::new());
         for (deck, then) in self.repriced.iter().filter(|_| reported.is_none()) {
-            let repricing = repriced(before, after, deck, *then, QUICK_LOOKUPS);
+            let repricing = repriced(before, after, deck, *then, MAX_QUICK_LOOKUPS);
             losses.extend(Forecast::new(before, after, deck, *then).losses(&repricing, false));
             if repricing.coverage.is_some() {
                 losses
@@ -282,7 +291,7 @@ impl<'v> Difference<'v> {
         // One short prefix can use up all lookups, so these customers get a sample of their whole deck.
         let mut known: BTreeSet<_> = changed.buyers.iter().map(|it| (it.plan.clone(), it.deck.clone())).collect();
         changed.buyers.extend(unchecked.into_iter().filter(|it| known.insert((it.plan.clone(), it.deck.clone()))));
-        let mut affected = document.and_then(|document| Affected::by_document(after, document)).unwrap_or(changed);
+        let mut affected = document.and_then(|document| AdviceScope::by_document(after, document)).unwrap_or(changed);
         affected.accounts.extend(customers);
         let mut warnings = Vec::<Warning>::new();
         for warning in routing::plan::advice(after, &affected, now).into_iter().chain(losses) {
@@ -301,7 +310,7 @@ impl<'v> Difference<'v> {
         });
         self.before.tables().accounts().differences(self.after.accounts(), |name, was, is| {
             let Some((was, is)) = was.zip(is) else { return };
-            let is_carrier = || self.after.trunks().find(Term::Account(name)).any(|trunk| trunk.egress.is_some());
+            let is_carrier = || self.after.trunks().find(IndexTerm::Account(name)).any(|trunk| trunk.egress.is_some());
             has_outage |= !was.suspended && is.suspended && is_carrier();
             if was.divert != is.divert {
                 warnings.extend(idle_diversion(self.view(), name));
@@ -339,13 +348,13 @@ impl<'v> Difference<'v> {
         let of_row = |row: &Row| {
             let Row::Schedule(schedule) = row else { return None };
             let then = self.after.edits_of(schedule).ok()?.apply(self.after).ok()?.after;
-            let difference = Difference { is_scheduled: true, ..Difference::between(self.view(), &then) };
+            let difference = TablesDiff { is_scheduled: true, ..TablesDiff::between(self.view(), &then) };
             let warnings = difference.advice(handle, None, None).warnings;
             Some(warnings.iter().map(|warning| format!("schedule {}: {warning}", schedule.name)).collect::<Vec<_>>())
         };
         let broken = self.after.schedules_broken_since(self.before.tables()).into_iter();
         let broken = broken.map(|(name, why)| format!("schedule {name} would now fail: {why}"));
-        broken.chain(self.rows.rows().filter_map(of_row).take(SCHEDULES).flatten()).collect()
+        broken.chain(self.rows.rows().filter_map(of_row).take(MAX_EXAMINED_SCHEDULES).flatten()).collect()
     }
 }
 
@@ -357,7 +366,7 @@ fn ambiguous_amount(before: &Tables, after: &Tables) -> Option<Problem> {
         let old = was.map(|was| amounts(was)).unwrap_or_default();
         let is_ambiguous = |amount: Decimal| {
             let read = ledger::amount(&amount.to_string(), Some(now.currency), false);
-            (Decimal::ONE..Decimal::ONE_THOUSAND).contains(&amount) && matches!(read, Err(BadPayment::DecimalPlaces { places: 3, .. }))
+            (Decimal::ONE..Decimal::ONE_THOUSAND).contains(&amount) && matches!(read, Err(PaymentError::DecimalPlaces { places: 3, .. }))
         };
         found = amounts(now).into_iter().find(|new| !old.contains(new) && is_ambiguous(new.1.abs())).map(|(field, amount)| {
             let thousands = amount.to_string().replace('.', "");
@@ -420,7 +429,7 @@ pub(crate) fn dead_routes(view: &View) -> Vec<String> {
 /// A warning if a diverted account has no DID to divert.
 pub(crate) fn idle_diversion(view: &View, account: &str) -> Option<String> {
     let target = view.account(account)?.divert.as_ref()?;
-    let mut owned = view.tables().numbers().find(Term::Account(account));
+    let mut owned = view.tables().numbers().find(IndexTerm::Account(account));
     let has_did = owned.any(|row| row.in_service() && schema::Destination::Number(row.number) != *target);
     (!has_did).then(|| format!("no DID has `account = \"{account}\"`"))
 }

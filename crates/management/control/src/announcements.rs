@@ -1,7 +1,7 @@
 //! The upload and download of an announcement's audio.
 
 use api::Problem;
-use schema::resource::{Audience, Refusal};
+use schema::resource::{Audience, EditError};
 use schema::{Row, RowKey, Tables};
 use std::sync::LazyLock;
 use std::time::Duration;
@@ -12,17 +12,17 @@ pub use prompts::MAX_FILE_BYTES;
 /// The largest file that a customer may upload, in bytes.
 pub const MAX_CUSTOMER_BYTES: usize = 16 << 20;
 /// How long an upload may take, including the wait for the decoder.
-pub const TIMEOUT: Duration = Duration::from_secs(300);
+pub const UPLOAD_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// One decoder at a time for the provider, and one for all customers.
-static DECODING: LazyLock<Slots> = LazyLock::new(|| Slots::new(1, 1, 1));
+static DECODER_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(1, 1, 1));
 
 /// Converts an audio file to the value of the column `audio`. `customer` is the account of the sender, if it has one.
 ///
 /// # Errors
 /// 422 if the file cannot be used, and 503 if the decoder cannot be started.
 pub async fn convert(file: impl AsRef<[u8]> + Send + 'static, customer: Option<&str>) -> Result<String, Problem> {
-    let slot = DECODING.acquire(customer).await;
+    let slot = DECODER_SLOTS.acquire(customer).await;
     let job = move || {
         let _slot = slot;
         audio_file::decode(file.as_ref()).map(|sound| schema::audio_text(&sound))
@@ -40,7 +40,7 @@ pub async fn convert(file: impl AsRef<[u8]> + Send + 'static, customer: Option<&
 pub fn wav(tables: &Tables, audience: &Audience, name: &str) -> Result<Vec<u8>, Problem> {
     let key = RowKey::Announcement(name.into());
     let Some(Row::Announcement(row)) = tables.get(&key).filter(|row| audience.sees(tables, row)) else {
-        return Err(Problem::of_refusals(&[Refusal::not_found(&key)]));
+        return Err(Problem::of_refusals(&[EditError::not_found(&key)]));
     };
     Ok(row.audio.to_wav())
 }

@@ -3,17 +3,17 @@
 use api::{BackupJob, NewBackupJob, Problem};
 use backups::{Destination, Manifest};
 use parking_lot::Mutex;
-use raft_store::Signature;
+use raft_store::Authorship;
 use std::collections::VecDeque;
 
 /// The most jobs that are remembered, and the most among them that wait.
-const REMEMBERED: usize = 20;
-const QUEUED: usize = 4;
+const MAX_RETAINED_JOBS: usize = 20;
+const MAX_QUEUED_JOBS: usize = 4;
 
 /// The destination of a node's backups, and its jobs.
 pub struct BackupJobs {
     pub(crate) destination: Destination,
-    jobs: Mutex<VecDeque<(BackupJob, NewBackupJob, Signature)>>,
+    jobs: Mutex<VecDeque<(BackupJob, NewBackupJob, Authorship)>>,
 }
 
 impl BackupJobs {
@@ -48,15 +48,15 @@ impl BackupJobs {
     ///
     /// # Errors
     /// Too many are waiting.
-    pub fn submit(&self, request: NewBackupJob, by: Signature) -> Result<BackupJob, Problem> {
+    pub fn submit(&self, request: NewBackupJob, by: Authorship) -> Result<BackupJob, Problem> {
         let mut jobs = self.jobs.lock();
-        if jobs.iter().filter(|(job, ..)| job.status == "queued").count() >= QUEUED {
+        if jobs.iter().filter(|(job, ..)| job.status == "queued").count() >= MAX_QUEUED_JOBS {
             return Err(Problem::new(503, "too many backup jobs are waiting").hint("try again when they have finished"));
         }
         let (id, status, progress) = (rand::random(), "queued".to_owned(), String::new());
         let job =
             BackupJob { id, action: request.action, status, progress, backup: None, warnings: Vec::new(), error: None };
-        if jobs.len() == REMEMBERED {
+        if jobs.len() == MAX_RETAINED_JOBS {
             jobs.pop_front();
         }
         jobs.push_back((job.clone(), request, by));
@@ -64,7 +64,7 @@ impl BackupJobs {
     }
 
     /// Marks the next job as running.
-    pub(crate) fn start_next(&self) -> Option<(NewBackupJob, Signature)> {
+    pub(crate) fn start_next(&self) -> Option<(NewBackupJob, Authorship)> {
         // A job is still running only if it has panicked.
         self.finish(Err("internal error; see the node's log".to_owned()));
         let mut jobs = self.jobs.lock();

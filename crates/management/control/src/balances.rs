@@ -2,11 +2,11 @@
 
 use crate::Sample;
 use crate::live::Control;
-use crate::sample::{MEASURED, units};
+use crate::sample::{MAX_SAMPLED_ACCOUNTS, units};
 use api::show_time;
 use events::Event;
 use futures_util::{StreamExt as _, stream};
-use ledger::credit::{Book, Calendar, Money};
+use ledger::credit::{AccountBook, Calendar, Money};
 use ledger::{Change, shown};
 use raft_store::Handle;
 use schema::{Account, EventType, Name};
@@ -17,22 +17,22 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval for checking whether new accounts need their opening balance posted.
-const EVERY: Duration = Duration::from_secs(1);
+const OPENING_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Interval of the low-balance check, which queries all nodes.
-const LOOK: Duration = Duration::from_secs(5);
+const BALANCE_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// How long an account must stay above its threshold to count as recovered, since a just-ended call's cost is briefly
 /// counted nowhere.
-const SURE: Duration = Duration::from_secs(15);
+const RECOVERY_HOLD_TIME: Duration = Duration::from_secs(15);
 /// Timeout of a request to `warn_url`.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const ALERT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most such requests at a time. Each occupies a thread.
-const CONCURRENT: usize = 32;
+const MAX_CONCURRENT_ALERTS: usize = 32;
 /// The delay before a failed low-balance alert is sent again.
-const AGAIN: Duration = Duration::from_secs(60);
+const ALERT_RETRY_DELAY: Duration = Duration::from_secs(60);
 
 /// Posts the opening balances of new accounts while this node leads.
 pub(crate) async fn open(tables: &Handle) {
-    let mut ticks = tokio::time::interval(EVERY);
+    let mut ticks = tokio::time::interval(OPENING_CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         if is_ours(tables)
@@ -45,14 +45,14 @@ pub(crate) async fn open(tables: &Handle) {
 
 /// Sends low-balance alerts while this node leads.
 pub(crate) async fn warn(tables: &Handle, control: &Control) {
-    let mut ticks = tokio::time::interval(LOOK);
-    let mut warnings = Warnings::default();
+    let mut ticks = tokio::time::interval(BALANCE_CHECK_INTERVAL);
+    let mut warnings = BalanceAlertState::default();
     loop {
         ticks.tick().await;
         match is_ours(tables) {
             true => warnings.send(tables, control).await,
             // Drop this state, which would be stale by the time the node leads again.
-            false => warnings = Warnings::default(),
+            false => warnings = BalanceAlertState::default(),
         }
     }
 }
@@ -63,7 +63,7 @@ fn is_ours(tables: &Handle) -> bool {
 }
 
 /// An account with a low-balance alert configured or active.
-struct Watched {
+struct WatchedAccount {
     account: Arc<Account>,
     /// The posted balance, less the tax reserve.
     balance: Money,
@@ -75,7 +75,7 @@ struct Watched {
 }
 
 /// An account that has fallen below a threshold, or has recovered.
-struct Alert {
+struct BalanceAlert {
     account: Arc<Account>,
     below: Option<Money>,
     /// The unsigned request for `warn_url`, once the event is stored.
@@ -84,10 +84,10 @@ struct Alert {
     result: Result<(), String>,
 }
 
-impl Alert {
+impl BalanceAlert {
     async fn post(mut self) -> Self {
         if let Some((url, payload)) = self.account.warn_url.as_ref().zip(self.payload.take()) {
-            let posted = tokio::time::timeout(TIMEOUT, events::Client::new(url).post(payload.to_string())).await;
+            let posted = tokio::time::timeout(ALERT_TIMEOUT, events::Client::new(url).post(payload.to_string())).await;
             self.result = self.result.and(posted.unwrap_or_else(|error| Err(error.to_string())));
         }
         self
@@ -96,7 +96,7 @@ impl Alert {
 
 /// The state of low-balance alerts.
 #[derive(Default)]
-struct Warnings {
+struct BalanceAlertState {
     failed: BTreeMap<Name, Instant>,
     /// The accounts whose `balance.low` event is stored, but whose alert is not yet recorded in the ledger. Each has
     /// the occurrence of its first attempt, so that a retry queues no second mail.
@@ -105,7 +105,7 @@ struct Warnings {
     risen: BTreeMap<Name, Instant>,
 }
 
-impl Warnings {
+impl BalanceAlertState {
     /// Alerts once per account when it falls below its threshold. If this node fails before the ledger records the
     /// alert, the next leader sends it again.
     async fn send(&mut self, tables: &Handle, control: &Control) {
@@ -116,9 +116,9 @@ impl Warnings {
         let names: Vec<Name> = watched.iter().map(|one| one.account.name.clone()).collect();
         // Read after the ledger, so that a call ending in between is missed rather than counted twice.
         let unbilled = control.unbilled(&names).await.costs;
-        self.failed.retain(|_, at| at.elapsed() < AGAIN);
+        self.failed.retain(|_, at| at.elapsed() < ALERT_RETRY_DELAY);
         let mut due = Vec::new();
-        for Watched { account, balance, paid, threshold, alerted: warning } in watched {
+        for WatchedAccount { account, balance, paid, threshold, alerted: warning } in watched {
             let left = balance - unbilled.get(&account.name).copied().unwrap_or_default();
             let below = threshold.filter(|threshold| left < *threshold);
             if below.is_none() {
@@ -129,21 +129,21 @@ impl Warnings {
             }
             // Without a payment or a table change, an account cannot fall below its threshold a second time.
             let occurrence = format!("{} {}", paid.0, tables.revision());
-            let mut alert = Alert { account, below, payload: None, result: Ok(()) };
+            let mut alert = BalanceAlert { account, below, payload: None, result: Ok(()) };
             if let Some(below) = below {
                 let data = low(&alert.account, left, below);
                 alert.result = self.publish(tables, control, &mut alert, &occurrence, data).await;
             }
             due.push(alert);
         }
-        let mut posted = stream::iter(due).map(Alert::post).buffer_unordered(CONCURRENT);
+        let mut posted = stream::iter(due).map(BalanceAlert::post).buffer_unordered(MAX_CONCURRENT_ALERTS);
         while let Some(alert) = posted.next().await {
             self.record(tables, alert).await;
         }
     }
 
     /// Records a delivered alert or a recovery in the ledger. Anything else is retried later.
-    async fn record(&mut self, tables: &Handle, Alert { account, below, result, .. }: Alert) {
+    async fn record(&mut self, tables: &Handle, BalanceAlert { account, below, result, .. }: BalanceAlert) {
         if let Err(error) = result {
             tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
         } else if let Err(error) = tables.change_ledger(Change::Warned { account: account.name.clone(), below }).await {
@@ -161,7 +161,7 @@ impl Warnings {
         &mut self,
         tables: &Handle,
         control: &Control,
-        Alert { account, payload, .. }: &mut Alert,
+        BalanceAlert { account, payload, .. }: &mut BalanceAlert,
         occurrence: &str,
         mut data: Value,
     ) -> Result<(), String> {
@@ -191,7 +191,7 @@ impl Warnings {
             self.risen.remove(account);
             return below != alerted;
         }
-        now.duration_since(*self.risen.entry(account.clone()).or_insert(now)) >= SURE
+        now.duration_since(*self.risen.entry(account.clone()).or_insert(now)) >= RECOVERY_HOLD_TIME
     }
 }
 
@@ -200,14 +200,14 @@ fn low(account: &Account, balance: Money, below: Money) -> Value {
     json!({ "account": account.name, "currency": account.currency.to_string(), "balance": balance, "below": below })
 }
 
-fn watched(tables: &Handle) -> Vec<Watched> {
+fn watched(tables: &Handle) -> Vec<WatchedAccount> {
     let (view, ledger) = (tables.view(), tables.ledger());
     let watched = |account: &Arc<Account>| {
         let threshold = account.warn_below.map(Money::of_charge);
         let alerted = ledger.warned(&account.name);
         let book = ledger.books().book(&account.name)?;
         let (balance, paid) = (book.balance() - ledger.tax_reserve(&account.name), book.balance() + book.charged());
-        threshold.or(alerted).is_some().then(|| Watched {
+        threshold.or(alerted).is_some().then(|| WatchedAccount {
             account: Arc::clone(account),
             balance,
             paid,
@@ -230,8 +230,8 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         view.tables().accounts().values().partition(|account| !books.terms(account).is_none());
     let sample = |account: &Arc<Account>| {
         let (labels, book) = ([("account", &*account.name)], books.book(&account.name));
-        let of = |amount: fn(&Book) -> Money| book.map_or(Money::ZERO, amount);
-        let (balance, terms) = (of(Book::balance), ledger.terms(account, &account.name));
+        let of = |amount: fn(&AccountBook) -> Money| book.map_or(Money::ZERO, amount);
+        let (balance, terms) = (of(AccountBook::balance), ledger.terms(account, &account.name));
         let left = terms.credit.map(|credit| Sample::new("tandem_account_left", &labels, units(balance + credit)));
         let of_day = terms.daily.map(|daily| {
             let today = Calendar::of(account.timezone.as_deref()).day(now);
@@ -240,11 +240,11 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         });
         let known = [
             Sample::new("tandem_account_balance", &labels, units(balance)),
-            Sample::new("tandem_account_charged_total", &labels, units(of(Book::charged))),
+            Sample::new("tandem_account_charged_total", &labels, units(of(AccountBook::charged))),
         ];
         known.into_iter().chain(left).chain(of_day)
     };
-    let of_customers = held.into_iter().chain(free).take(MEASURED).flat_map(sample);
+    let of_customers = held.into_iter().chain(free).take(MAX_SAMPLED_ACCOUNTS).flat_map(sample);
     of_customers.chain(crate::vendors::samples(view.tables(), &ledger)).collect()
 }
 
@@ -254,7 +254,7 @@ mod tests {
 
     #[test]
     fn an_account_is_alerted_once_although_recent_calls_are_not_posted() {
-        let (mut warnings, name, began) = (Warnings::default(), Name::from("acme"), Instant::now());
+        let (mut warnings, name, began) = (BalanceAlertState::default(), Name::from("acme"), Instant::now());
         let five = Some(Money(5));
         let mut is_due =
             |seconds, below, alerted| warnings.is_due(&name, below, alerted, began + Duration::from_secs(seconds));

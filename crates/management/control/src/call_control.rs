@@ -2,15 +2,15 @@
 //! parties is checked by the call itself. The caller checks the scope `calls`.
 
 use crate::logins::Auditor;
-use crate::{ControlPlane, visible};
+use crate::{ControlPlane, visibility};
 use api::{CallActionKind as Kind, CallActions, CallParty, NewCall, NewCallAction};
 use api::{Principal, Problem, Scope};
 use proto::{ActionKind, CallAction, CallControlReply, ControlCallRequest, PlaceCallRequest};
 use routing::View;
-use schema::{Destination, Right};
+use schema::{CustomerRight, Destination};
 
 /// The longest number or name, in bytes.
-const MAX_TARGET: usize = 128;
+const MAX_TARGET_BYTES: usize = 128;
 
 /// Places a call.
 ///
@@ -22,7 +22,7 @@ pub async fn place(
     (by, auditor): (&Principal, Auditor),
     call: &NewCall,
 ) -> Result<CallActions, Problem> {
-    visible::require(view, by, Right::CallControl)?;
+    visibility::require(view, by, CustomerRight::CallControl)?;
     let (source, is_user) = source(view, by, &call.from)?;
     if call.actions.len() > call::MAX_ACTIONS {
         return Err(invalid(
@@ -73,9 +73,9 @@ pub async fn actions(plane: &dyn ControlPlane, view: &View, by: &Principal, id: 
 
 async fn require_call(plane: &dyn ControlPlane, view: &View, by: &Principal, id: &str) -> Result<(), Problem> {
     if by.account.is_some() {
-        visible::call(plane, view, by, id, false).await?;
+        visibility::call(plane, view, by, id, false).await?;
     }
-    visible::require(view, by, Right::CallControl)
+    visibility::require(view, by, CustomerRight::CallControl)
 }
 
 async fn exchange(
@@ -135,7 +135,7 @@ fn require_dialled(to: &str) -> Result<(), Problem> {
 fn target(field: &str, text: &str) -> Result<String, Problem> {
     let target = text.replace(' ', "");
     let is_allowed = |sign: char| sign.is_ascii_alphanumeric() || "+*#-_.:@()".contains(sign);
-    if !(1..=MAX_TARGET).contains(&target.len())
+    if !(1..=MAX_TARGET_BYTES).contains(&target.len())
         || !target.chars().all(is_allowed)
         || target.ends_with(':')
         || target.matches(':').count() > 1
@@ -176,14 +176,14 @@ async fn checked(
     if let Some(name) = &asked.announcement {
         let owner = view.tables().announcements().get(name.as_str()).and_then(|row| row.account.as_deref());
         // A name with a colon would be one of the phrases that the switch composes for itself.
-        let is_name = name.len() <= MAX_TARGET && !name.contains(':');
+        let is_name = name.len() <= MAX_TARGET_BYTES && !name.contains(':');
         if !is_name || view.tables().sound(name).is_none() || (owner.is_some() && !by.sees(owner)) {
             return Err(invalid("announcement", format!("there is no announcement `{name}`"), "upload it first"));
         }
     }
     if let Some(id) = &asked.call {
         by.require(Scope::Recordings)?;
-        let call = visible::call(plane, view, by, id, false).await.map_err(|problem| problem.field("call"))?;
+        let call = visibility::call(plane, view, by, id, false).await.map_err(|problem| problem.field("call"))?;
         if call.ended.is_some() {
             return Err(invalid("call", format!("call `{id}` has ended"), "name a live call"));
         }

@@ -97,7 +97,7 @@ fn count_to_erase(store: &dyn Store, number: &str) -> Result<u64, Problem> {
     loop {
         let page = page_of(store, &search)?;
         count += page.rows.len() as u64;
-        let numbers = page.rows.iter().flat_map(|row| cdr::NUMBERS.map(|column| row.get(column)));
+        let numbers = page.rows.iter().flat_map(|row| cdr::NUMBER_COLUMNS.map(|column| row.get(column)));
         international.extend(numbers.filter(|it| it.starts_with('+') && it.ends_with(&digits)).map(str::to_owned));
         if international.len() > 1 && !number.trim_start().starts_with('+') {
             let found = international.into_iter().take(5).collect::<Vec<_>>().join(", ");

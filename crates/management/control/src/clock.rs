@@ -4,16 +4,16 @@ use parking_lot::Mutex;
 use primitives::clock::{Instant, Now, Wall};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use switch::Parts;
+use switch::Components;
 use switch::cluster::majority_time;
 
 const HOUR_MS: u64 = 3_600_000;
 /// How far the saved times may lag, so that an idle node seldom writes.
-const SAVE_MS: u64 = HOUR_MS / 6;
+const SAVE_INTERVAL_MS: u64 = HOUR_MS / 6;
 
 /// A kind of work that must not run by a wrong clock.
 #[derive(Clone, Copy)]
-pub(crate) enum Purpose {
+pub(crate) enum ClockPurpose {
     /// Deleting and masking data.
     Deletion,
     /// Scheduled changes, and closing a month.
@@ -22,27 +22,27 @@ pub(crate) enum Purpose {
     Fees,
 }
 
-/// The largest jump that a single node accepts, by [`Purpose`]. It cannot distinguish a jump from downtime, so each
+/// The largest jump that a single node accepts, by [`ClockPurpose`]. It cannot distinguish a jump from downtime, so each
 /// weighs the harm of acting early against that of waiting: an early fee would have become due anyway.
 const TOLERANCES_MS: [u64; 3] = [12 * HOUR_MS, 7 * 24 * HOUR_MS, 62 * 24 * HOUR_MS];
 
 /// One node's view of the cluster's time.
 pub(crate) struct Clock {
-    parts: Arc<Parts>,
+    parts: Arc<Components>,
     file: PathBuf,
-    expected: Mutex<Expected>,
+    expected: Mutex<ExpectedTime>,
     /// What this process last wrote to the file.
     saved: Mutex<Option<[Wall; 3]>>,
     last_for_deletion: Mutex<Wall>,
 }
 
-/// What the wall clock should show at a monotonic time, by [`Purpose`].
-struct Expected {
+/// What the wall clock should show at a monotonic time, by [`ClockPurpose`].
+struct ExpectedTime {
     times: [Wall; 3],
     at: Instant,
 }
 
-impl Expected {
+impl ExpectedTime {
     const fn trusting(now: Now) -> Self {
         Self { times: [now.wall; 3], at: now.mono }
     }
@@ -61,9 +61,9 @@ impl Expected {
 }
 
 impl Clock {
-    pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path) -> Self {
+    pub(crate) fn new(parts: Arc<Components>, data_dir: &Path) -> Self {
         let (file, now) = (data_dir.join("clock"), supervise::now());
-        let expected = Expected { times: state_file::load(&file).unwrap_or([now.wall; 3]), at: now.mono };
+        let expected = ExpectedTime { times: state_file::load(&file).unwrap_or([now.wall; 3]), at: now.mono };
         Self {
             parts,
             file,
@@ -74,7 +74,7 @@ impl Clock {
     }
 
     /// The confirmed time; `None` while the work must wait.
-    pub(crate) fn now(&self, purpose: Purpose) -> Option<Wall> {
+    pub(crate) fn now(&self, purpose: ClockPurpose) -> Option<Wall> {
         let (mut times, mut expected) = (self.parts.cluster.other_clocks()?, self.expected.lock());
         let now = supervise::now();
         if times.is_empty() {
@@ -82,20 +82,21 @@ impl Clock {
         }
         times.push(now.wall);
         let wall = majority_time(times)?;
-        *expected = Expected::trusting(Now { wall, ..now });
+        *expected = ExpectedTime::trusting(Now { wall, ..now });
         Some(wall)
     }
 
     /// The time used for expiry: the last confirmed time, or the Unix epoch if none has been confirmed.
     pub(crate) fn for_deletion(&self) -> Wall {
-        let (now, mut last) = (self.now(Purpose::Deletion), self.last_for_deletion.lock());
+        let (now, mut last) = (self.now(ClockPurpose::Deletion), self.last_for_deletion.lock());
         *last = now.unwrap_or(*last);
         *last
     }
 
     /// Why the time is unconfirmed although there is a quorum, and how to fix that.
     pub(crate) fn warning(&self) -> Option<api::StorageWarning> {
-        let is_alone = self.parts.cluster.other_clocks().filter(|_| self.now(Purpose::Deletion).is_none())?.is_empty();
+        let is_alone =
+            self.parts.cluster.other_clocks().filter(|_| self.now(ClockPurpose::Deletion).is_none())?.is_empty();
         let (what, fix) = if is_alone {
             let fix = format!("correct the clock; if it is right, delete {}", self.file.display());
             ("the clock has jumped, or the node was off for long, so nothing expires and billing may wait", fix)
@@ -111,12 +112,13 @@ impl Clock {
     /// Saves the expected times, and accepts the clock if the operator has deleted the file. It blocks.
     pub(crate) fn save(&self) {
         let mut saved = self.saved.lock();
-        if self.now(Purpose::Deletion).is_none() && saved.is_some() && matches!(self.file.try_exists(), Ok(false)) {
-            (*self.expected.lock(), *saved) = (Expected::trusting(supervise::now()), None);
+        if self.now(ClockPurpose::Deletion).is_none() && saved.is_some() && matches!(self.file.try_exists(), Ok(false))
+        {
+            (*self.expected.lock(), *saved) = (ExpectedTime::trusting(supervise::now()), None);
         }
         let times = self.expected.lock().times;
-        let is_due =
-            saved.is_none_or(|saved| saved.iter().zip(times).any(|(old, new)| old.0.abs_diff(new.0) > SAVE_MS));
+        let is_due = saved
+            .is_none_or(|saved| saved.iter().zip(times).any(|(old, new)| old.0.abs_diff(new.0) > SAVE_INTERVAL_MS));
         // The CDR log reports a failing disk.
         if is_due && state_file::save(&self.file, &times).is_ok() {
             *saved = Some(times);
@@ -144,7 +146,7 @@ mod tests {
 
     #[test]
     fn single_node_waits_until_a_jump_is_undone_or_has_lasted() {
-        let mut expected = Expected::trusting(at(0, 1000));
+        let mut expected = ExpectedTime::trusting(at(0, 1000));
         assert_eq!(expected.check(at(1, 1100)), [false; 3]);
         assert_eq!(expected.check(at(2, 0)), [false; 3]);
         assert_eq!(expected.check(at(3, 1003)), [true; 3]);

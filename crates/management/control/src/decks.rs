@@ -6,7 +6,7 @@ mod sheet;
 pub use sheet::Download;
 
 use crate::ControlPlane;
-use crate::advice::Difference;
+use crate::advice::TablesDiff;
 use crate::imports::failure;
 use api::{Principal, Problem, SheetFormat, show_time};
 use primitives::clock::{DAY_MS, Wall};
@@ -14,7 +14,7 @@ use raft_store::{Handle, give_way};
 use routing::View;
 use schema::resource::Audience;
 use schema::tables::DeckRows;
-use schema::{Breakout, Name, Prefix, Price, Row, RowKey, Tables, Withheld};
+use schema::{Breakout, Name, Prefix, Price, Row, RowKey, Tables, VersionGate};
 use sell_decks::ChangeKind;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
@@ -22,24 +22,25 @@ use std::time::Duration;
 use supervise::Slots;
 
 /// The most concurrent jobs for the provider's tokens, and for accounts' tokens. Each may hold millions of rates.
-const JOBS: usize = 2;
+const MAX_CONCURRENT_JOBS: usize = 2;
 /// How long a request waits for a running job to finish.
-const WAIT: Duration = Duration::from_secs(10);
+const JOB_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The number of changes that the result of a derivation lists.
-const PREVIEW: usize = 20;
+const PREVIEW_CHANGES: usize = 20;
 /// Rows per batch when a derived deck is written.
-const BATCH: usize = 1_000;
+const BATCH_ROWS: usize = 1_000;
 /// The least number of days for which ended rates are kept, for rate notices.
 const HISTORY_DAYS: u32 = 90;
 
-static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2));
+static JOB_SLOTS: LazyLock<Slots> =
+    LazyLock::new(|| Slots::new(MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS / 2));
 
 /// Runs a job on a blocking thread at low priority, once a slot is free.
 pub(crate) async fn run<T: Send + 'static>(
     principal: &Principal,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let Ok(slot) = tokio::time::timeout(WAIT, SLOTS.acquire(principal.account.as_deref())).await else {
+    let Ok(slot) = tokio::time::timeout(JOB_SLOT_TIMEOUT, JOB_SLOTS.acquire(principal.account.as_deref())).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "decks").increment(1);
         return Err(Problem::new(503, "this node is busy with other requests for rate decks or invoices")
             .hint("try again later"));
@@ -97,19 +98,19 @@ pub async fn derive(
     if let Some(expected) = request.expect.filter(|expected| *expected != revision) {
         return Err(raft_store::Error::Moved { expected, found: revision }.into());
     }
-    let has_names = !Withheld::from(&tables.cluster()).has("destination");
+    let has_names = !VersionGate::from(&tables.cluster()).has("destination");
     let handle = tables.clone();
     let sources = sources(view.tables(), request.vendors.iter().map(String::as_str));
     let (rates, mut answer) = run(principal, move || {
         // Whole seconds, because customers read these times.
         let now = Wall(api::now().0 / 1000 * 1000);
-        let sell_decks::Derived { mut rates, omitted } =
+        let sell_decks::DerivedDeck { mut rates, omitted } =
             sell_decks::derive(view.tables(), &deck.head.name, &recipe, now, give_way).map_err(refused)?;
         if !has_names {
             rates.iter_mut().for_each(|rate| rate.destination = Breakout::NONE);
         }
         let answer = preview(&handle, &view, &deck, &rates, now)?;
-        let omitted_prefixes = omitted.iter().take(PREVIEW).map(ToString::to_string).collect();
+        let omitted_prefixes = omitted.iter().take(PREVIEW_CHANGES).map(ToString::to_string).collect();
         let (notice_ends, omitted) = (show_time(recipe.notice_end(now)), omitted.len() as u64);
         Ok((rates, api::DerivedDeck { notice_ends, omitted, omitted_prefixes, ..answer }))
     })
@@ -123,7 +124,7 @@ pub async fn derive(
             sources,
             permits: None,
         });
-        let import = raft_store::Import { replace, delete: Vec::new(), by, expect: Some(revision), rebase };
+        let import = raft_store::ImportOptions { replace, delete: Vec::new(), by, expect: Some(revision), rebase };
         answer.revision =
             tables.import(batches(rates, name), import, |_| {}).await.map_err(|error| failure(tables, error))?;
     }
@@ -137,9 +138,9 @@ pub fn sources<'d>(tables: &Tables, decks: impl IntoIterator<Item = &'d str>) ->
 }
 
 fn batches(rates: Vec<Price>, deck: Name) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
-    (0..rates.len())
-        .step_by(BATCH)
-        .map(move |start| rates[start..].iter().take(BATCH).map(|rate| Row::Rate(rate.of_deck(&deck).into())).collect())
+    (0..rates.len()).step_by(BATCH_ROWS).map(move |start| {
+        rates[start..].iter().take(BATCH_ROWS).map(|rate| Row::Rate(rate.of_deck(&deck).into())).collect()
+    })
 }
 
 /// Commits `rows`, which create the deck `to`, as one revision with a copy of the rates that [`export`] gives for `from`.
@@ -151,10 +152,10 @@ pub async fn copy(
     principal: &Principal,
     (from, to): (Option<Name>, Name),
     rows: Vec<Row>,
-    import: raft_store::Import,
+    import: raft_store::ImportOptions,
 ) -> Result<u64, Problem> {
     principal.require_staff("copying a deck")?;
-    let (view, period) = (tables.view(), sell_decks::Period::From(api::now()));
+    let (view, period) = (tables.view(), sell_decks::ExportPeriod::From(api::now()));
     let export = move |from: Name| sell_decks::export(view.tables(), &from, period, give_way).map_err(refused);
     let rates = run(principal, move || from.map_or(Ok(Vec::new()), export)).await?;
     let rows = std::iter::once(rows).chain(batches(rates, to));
@@ -176,8 +177,8 @@ fn preview(
     Ok(api::DerivedDeck {
         changed: **derived != *deck,
         rates: rates.iter().filter(|rate| rate.to.is_none_or(|to| to > now)).count() as u64,
-        notice: rate_notice(&after, derived, now, PREVIEW)?,
-        warnings: Difference::between(view, &after).advice(handle, None, None).warnings,
+        notice: rate_notice(&after, derived, now, PREVIEW_CHANGES)?,
+        warnings: TablesDiff::between(view, &after).advice(handle, None, None).warnings,
         ..api::DerivedDeck::default()
     })
 }
@@ -215,7 +216,7 @@ pub async fn export(
 ) -> Result<Download, Problem> {
     let (deck, at) = (visible(view.tables(), principal, name)?, request::time("at", query.at.as_deref())?);
     run(principal, move || {
-        let period = at.map_or_else(|| sell_decks::Period::From(api::now()), sell_decks::Period::At);
+        let period = at.map_or_else(|| sell_decks::ExportPeriod::From(api::now()), sell_decks::ExportPeriod::At);
         let rates = sell_decks::export(view.tables(), &deck.head.name, period, give_way).map_err(refused)?;
         sheet::rates(view.tables(), &deck.head, &rates, query.format.unwrap_or_default())
     })
@@ -262,7 +263,8 @@ pub fn browse(
         excerpt.clear_rates(&level.head.name);
         excerpt.put_rates(&level.head.name, rates);
     }
-    let rates = sell_decks::export(&excerpt, &deck.head.name, sell_decks::Period::From(now), || {}).map_err(refused)?;
+    let rates =
+        sell_decks::export(&excerpt, &deck.head.name, sell_decks::ExportPeriod::From(now), || {}).map_err(refused)?;
     let rates = sheet::exported(tables, &deck.head, &rates).collect();
     let shown = api::ExportedDeck { deck: name.to_owned(), currency: deck.head.currency.to_string(), rates };
     Ok((shown, prefixes.len() > most))

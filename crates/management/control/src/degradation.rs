@@ -16,18 +16,18 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The length of a quarter of an hour, in milliseconds.
 pub const QUARTER_MS: u64 = 900_000;
 /// The quarters of a survey. The last one is still running.
-pub const QUARTERS: usize = 12;
+pub const SURVEY_QUARTERS: usize = 12;
 /// The index of the first quarter of the last hour. Earlier ones show what is usual.
-pub const RECENT: usize = QUARTERS - 5;
+pub const FIRST_RECENT_QUARTER: usize = SURVEY_QUARTERS - 5;
 /// The most subjects whose CDRs one survey reads, and the most CDRs of each.
-const EXAMINED: usize = 12;
-const CDRS: usize = 200;
+const MAX_EXAMINED_SUBJECTS: usize = 12;
+const MAX_CDRS_PER_SUBJECT: usize = 200;
 /// The fewest calls that a steady customer must have left out to count as quiet.
 const MISSED_CALLS: u64 = 15;
 
 /// What a subject is.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Kind {
+pub enum SubjectKind {
     /// A paying account.
     Account,
     /// An ingress trunk.
@@ -42,7 +42,7 @@ pub enum Kind {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Subject {
     /// What it is.
-    pub kind: Kind,
+    pub kind: SubjectKind,
     /// Its name.
     pub name: String,
 }
@@ -51,27 +51,27 @@ impl Subject {
     /// The ratios of these sums: by attempt for a carrier, and by call otherwise.
     #[must_use]
     pub fn figures(&self, sums: Measures) -> Figures {
-        Figures { side: if self.kind == Kind::EgressTrunk { Side::Vendor } else { Side::Customer }, sums }
+        Figures { side: if self.kind == SubjectKind::EgressTrunk { Side::Vendor } else { Side::Customer }, sums }
     }
 
     fn filter(&self) -> Filter {
         let (name, calls) = (Some(self.name.clone()), Filter { outcome: Some(Outcome::Final), ..Filter::default() });
         match self.kind {
-            Kind::Account => Filter { payer: name, ..calls },
-            Kind::IngressTrunk => Filter { ingress_trunk: name, ..calls },
-            Kind::EgressTrunk => Filter { egress_trunk: name, ..Filter::default() },
-            Kind::Destination => Filter { destination: name, ..calls },
+            SubjectKind::Account => Filter { payer: name, ..calls },
+            SubjectKind::IngressTrunk => Filter { ingress_trunk: name, ..calls },
+            SubjectKind::EgressTrunk => Filter { egress_trunk: name, ..Filter::default() },
+            SubjectKind::Destination => Filter { destination: name, ..calls },
         }
     }
 }
 
 /// The sums of each quarter of a survey, oldest first.
-pub type Trend = [Measures; QUARTERS];
+pub type Trend = [Measures; SURVEY_QUARTERS];
 
 /// The sums of the last hour of a trend.
 #[must_use]
 pub fn recent(trend: &Trend) -> Measures {
-    sum(&trend[RECENT..])
+    sum(&trend[FIRST_RECENT_QUARTER..])
 }
 
 fn sum(quarters: &[Measures]) -> Measures {
@@ -106,7 +106,7 @@ pub struct Degradation {
 }
 
 /// A degradation with the evidence by which it is related to others.
-struct Verdict {
+struct DegradationEvidence {
     found: Degradation,
     /// The subjects that most of its bad calls belong to.
     sharing: Vec<Subject>,
@@ -116,7 +116,7 @@ struct Verdict {
     weight: f64,
 }
 
-impl Verdict {
+impl DegradationEvidence {
     /// Whether `other` has most of this one's bad calls, and is either worse off or a much larger trouble.
     fn is_explained_by(&self, other: &Self) -> bool {
         let (own, its) = (&self.found, &other.found);
@@ -127,10 +127,10 @@ impl Verdict {
 }
 
 /// Sets `due_to`, but only to a subject that nothing else explains. Each trouble therefore has an entry without it.
-fn related(verdicts: &[Verdict]) -> Vec<Degradation> {
-    let is_cause = |one: &&Verdict| !verdicts.iter().any(|other| one.is_explained_by(other));
-    let causes: Vec<&Verdict> = verdicts.iter().filter(is_cause).collect();
-    let relate = |one: &Verdict| {
+fn related(verdicts: &[DegradationEvidence]) -> Vec<Degradation> {
+    let is_cause = |one: &&DegradationEvidence| !verdicts.iter().any(|other| one.is_explained_by(other));
+    let causes: Vec<&DegradationEvidence> = verdicts.iter().filter(is_cause).collect();
+    let relate = |one: &DegradationEvidence| {
         let cause = causes.iter().find(|cause| one.is_explained_by(cause));
         Degradation { due_to: cause.map(|cause| cause.found.subject.clone()), ..one.found.clone() }
     };
@@ -164,18 +164,19 @@ impl Survey {
     /// # Errors
     /// The store is unavailable.
     pub fn take(store: &dyn Store, now: Wall, previous: Option<&Self>) -> Result<Self, Error> {
-        let start = Wall((now.0 / QUARTER_MS + 1).saturating_sub(QUARTERS as u64) * QUARTER_MS);
+        let start = Wall((now.0 / QUARTER_MS + 1).saturating_sub(SURVEY_QUARTERS as u64) * QUARTER_MS);
         let (mut survey, first) = match previous.filter(|previous| previous.start == start) {
-            Some(previous) => (previous.clone(), QUARTERS - 2),
+            Some(previous) => (previous.clone(), SURVEY_QUARTERS - 2),
             None => (Self { start, ..Self::default() }, 0),
         };
-        (first..QUARTERS).try_for_each(|index| survey.read_quarter(store, index))?;
+        (first..SURVEY_QUARTERS).try_for_each(|index| survey.read_quarter(store, index))?;
         let mut suspects: Vec<_> =
             survey.trends.iter().filter_map(|(it, trend)| survey.suspect(it, trend, now)).collect();
         suspects.sort_by(|one, other| other.suspicion.total_cmp(&one.suspicion));
         let mut found = Vec::new();
         for (rank, suspect) in suspects.iter().enumerate() {
-            let newest = if rank < EXAMINED { suspect.newest_calls(store)? } else { Newest::none(now) };
+            let newest =
+                if rank < MAX_EXAMINED_SUBJECTS { suspect.newest_calls(store)? } else { RecentCdrs::none(now) };
             found.extend(suspect.verdict(&newest));
         }
         let mut all = related(&found);
@@ -199,34 +200,37 @@ impl Survey {
             if !key.payer.is_empty() {
                 self.paid_for.insert(key.ingress_trunk.clone());
             }
-            add(Kind::IngressTrunk, key.ingress_trunk, measures);
-            add(Kind::Account, key.payer, measures);
+            add(SubjectKind::IngressTrunk, key.ingress_trunk, measures);
+            add(SubjectKind::Account, key.payer, measures);
         }
-        for (kind, by) in [(Kind::EgressTrunk, Dimension::EgressTrunk), (Kind::Destination, Dimension::Destination)] {
+        for (kind, by) in
+            [(SubjectKind::EgressTrunk, Dimension::EgressTrunk), (SubjectKind::Destination, Dimension::Destination)]
+        {
             groups(&[by])?.into_iter().for_each(|group| add(kind, group.key.get(by).to_owned(), group.measures));
         }
         Ok(())
     }
 
     fn suspect<'s>(&'s self, subject: &'s Subject, trend: &'s Trend, now: Wall) -> Option<Suspect<'s>> {
-        if subject.kind == Kind::IngressTrunk && self.paid_for.contains(&subject.name) {
+        if subject.kind == SubjectKind::IngressTrunk && self.paid_for.contains(&subject.name) {
             return None;
         }
         let mut suspect = Suspect { survey: self, subject, trend, now, suspicion: 0.0 };
-        let spans = || trend[RECENT..].iter().copied().chain([recent(trend)]).map(|sums| subject.figures(sums));
+        let spans =
+            || trend[FIRST_RECENT_QUARTER..].iter().copied().chain([recent(trend)]).map(|sums| subject.figures(sums));
         let deviations = suspect.yardsticks().flat_map(|by| spans().map(move |figures| by.deviation_of(&figures)));
         suspect.suspicion = deviations.fold(0.0, f64::max);
-        (suspect.suspicion >= episode::SUSPICIOUS || suspect.quiet(&[]).is_some()).then_some(suspect)
+        (suspect.suspicion >= episode::SUSPECT_Z_SCORE || suspect.quiet(&[]).is_some()).then_some(suspect)
     }
 }
 
 /// All CDRs of a subject that ended after `cut`, oldest first.
-struct Newest {
+struct RecentCdrs {
     cut: Wall,
     rows: Vec<Cdr>,
 }
 
-impl Newest {
+impl RecentCdrs {
     const fn none(now: Wall) -> Self {
         Self { cut: now, rows: Vec::new() }
     }
@@ -243,20 +247,20 @@ struct Suspect<'s> {
 
 impl Suspect<'_> {
     fn yardsticks(&self) -> impl Iterator<Item = Baseline> + use<> {
-        let earlier = self.subject.figures(sum(&self.trend[..RECENT]));
+        let earlier = self.subject.figures(sum(&self.trend[..FIRST_RECENT_QUARTER]));
         Symptom::MEASURED.into_iter().filter_map(move |symptom| Baseline::new(symptom, &earlier))
     }
 
-    fn newest_calls(&self, store: &dyn Store) -> Result<Newest, Error> {
-        let since = self.survey.quarter(RECENT);
+    fn newest_calls(&self, store: &dyn Store) -> Result<RecentCdrs, Error> {
+        let since = self.survey.quarter(FIRST_RECENT_QUARTER);
         let filter = Filter { since: Some(since), until: Some(self.now), ..self.subject.filter() };
-        let mut page = store.search(&Search { filter, limit: CDRS, ..Search::default() })?;
+        let mut page = store.search(&Search { filter, limit: MAX_CDRS_PER_SUBJECT, ..Search::default() })?;
         page.rows.reverse();
-        Ok(Newest { cut: page.next.map_or(since, |next| next.ended), rows: page.rows })
+        Ok(RecentCdrs { cut: page.next.map_or(since, |next| next.ended), rows: page.rows })
     }
 
     /// The quarters up to the cut, and single calls after it.
-    fn bins(&self, symptom: Symptom, Newest { cut, rows }: &Newest) -> Vec<Bin> {
+    fn bins(&self, symptom: Symptom, RecentCdrs { cut, rows }: &RecentCdrs) -> Vec<Bin> {
         let bin = |start, end, sums| Bin::new(start, end, symptom, &self.subject.figures(sums));
         let call = |row: &Cdr| Bin::new(row.ended(), row.ended(), symptom, &self.figures_of(row));
         let calls: Vec<Bin> = rows.iter().filter_map(call).collect();
@@ -269,7 +273,7 @@ impl Suspect<'_> {
     }
 
     /// The most serious symptom, preferring one that lasts.
-    fn verdict(&self, newest: &Newest) -> Option<Verdict> {
+    fn verdict(&self, newest: &RecentCdrs) -> Option<DegradationEvidence> {
         let judge = |baseline: Baseline| {
             let episode = baseline.last_episode(&self.bins(baseline.symptom, newest))?;
             let span = episode.since..=episode.until.unwrap_or(self.now);
@@ -289,15 +293,19 @@ impl Suspect<'_> {
                 cause: commonest_cause(&bad),
                 due_to: None,
             };
-            (*span.end() > self.survey.quarter(RECENT)).then(|| Verdict {
+            (*span.end() > self.survey.quarter(FIRST_RECENT_QUARTER)).then(|| DegradationEvidence {
                 found,
                 sharing: shared_by_most(&bad),
                 depth,
                 weight,
             })
         };
-        let quiet =
-            self.quiet(&newest.rows).map(|found| Verdict { found, sharing: Vec::new(), depth: 0.0, weight: 0.0 });
+        let quiet = self.quiet(&newest.rows).map(|found| DegradationEvidence {
+            found,
+            sharing: Vec::new(),
+            depth: 0.0,
+            weight: 0.0,
+        });
         self.yardsticks()
             .filter_map(judge)
             .chain(quiet)
@@ -310,11 +318,11 @@ impl Suspect<'_> {
 
     /// A customer that called steadily, and then stopped.
     fn quiet(&self, newest: &[Cdr]) -> Option<Degradation> {
-        let last = self.trend.iter().rposition(|sums| sums.calls > 0).filter(|last| *last >= RECENT)?;
+        let last = self.trend.iter().rposition(|sums| sums.calls > 0).filter(|last| *last >= FIRST_RECENT_QUARTER)?;
         let usual = self.trend[last - 3..last].iter().map(|sums| sums.calls).min()?;
         let silent_from = self.survey.quarter(last + 1);
         let calls = usual * self.now.0.saturating_sub(silent_from.0) / QUARTER_MS;
-        let is_customer = matches!(self.subject.kind, Kind::Account | Kind::IngressTrunk);
+        let is_customer = matches!(self.subject.kind, SubjectKind::Account | SubjectKind::IngressTrunk);
         (is_customer && calls >= MISSED_CALLS).then(|| Degradation {
             subject: self.subject.clone(),
             symptom: Symptom::Quiet,
@@ -345,17 +353,20 @@ fn commonest_cause(rows: &[&Cdr]) -> Option<(u64, String)> {
 
 /// The subjects that at least two thirds of these rows belong to.
 fn shared_by_most(rows: &[&Cdr]) -> Vec<Subject> {
-    let shared = |kind: Kind| {
+    let shared = |kind: SubjectKind| {
         let names = rows.iter().map(|row| match kind {
-            Kind::Account => row.customer(),
-            Kind::IngressTrunk => row.get(Column::IngressTrunk),
-            Kind::EgressTrunk => row.get(Column::EgressTrunk),
-            Kind::Destination => row.get(Column::Destination),
+            SubjectKind::Account => row.customer(),
+            SubjectKind::IngressTrunk => row.get(Column::IngressTrunk),
+            SubjectKind::EgressTrunk => row.get(Column::EgressTrunk),
+            SubjectKind::Destination => row.get(Column::Destination),
         });
         let (name, _) = commonest(names).filter(|(_, count)| count * 3 >= rows.len() * 2)?;
         Some(Subject { kind, name: name.to_owned() })
     };
-    [Kind::Account, Kind::IngressTrunk, Kind::EgressTrunk, Kind::Destination].into_iter().filter_map(shared).collect()
+    [SubjectKind::Account, SubjectKind::IngressTrunk, SubjectKind::EgressTrunk, SubjectKind::Destination]
+        .into_iter()
+        .filter_map(shared)
+        .collect()
 }
 
 #[cfg(test)]

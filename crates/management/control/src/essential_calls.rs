@@ -15,7 +15,7 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(15);
 const MAX_AGE_MS: u64 = 300_000;
 /// The pause after a check, which keeps its share of a core small: a millisecond for so many DIDs and SIP users.
 const ROWS_PER_MS_OF_PAUSE: usize = 5;
-const KINDS: [(CallKind, &str); 4] = [
+const CALL_KINDS: [(CallKind, &str); 4] = [
     (CallKind::Emergency, "emergency"),
     (CallKind::Helpline, "helpline"),
     (CallKind::Did, "did"),
@@ -68,9 +68,9 @@ pub(crate) fn findings(calls: &[DefectiveCall]) -> Vec<Finding> {
 
 /// The defects of the current tables.
 #[derive(Default)]
-pub(crate) struct EssentialCalls(tokio::sync::Mutex<Option<Check>>);
+pub(crate) struct EssentialCalls(tokio::sync::Mutex<Option<CachedCheck>>);
 
-struct Check {
+struct CachedCheck {
     revision: u64,
     at: Wall,
     findings: Vec<Finding>,
@@ -82,7 +82,7 @@ impl EssentialCalls {
         let mut last = self.0.lock().await;
         let (view, at) = (tables.view(), supervise::now().wall);
         let pause_ms = ((view.tables().numbers().len() + view.tables().users().len()) / ROWS_PER_MS_OF_PAUSE) as u64;
-        let holds = |check: &&Check| {
+        let holds = |check: &&CachedCheck| {
             at.0.abs_diff(check.at.0) < pause_ms + if check.revision == view.revision { MAX_AGE_MS } else { 0 }
         };
         if let Some(check) = last.as_ref().filter(holds) {
@@ -91,11 +91,11 @@ impl EssentialCalls {
         let job = move || {
             let _low = LowPriority::begin();
             let calls = defective_calls(&view, at);
-            for (kind, label) in KINDS {
+            for (kind, label) in CALL_KINDS {
                 let broken = calls.iter().filter(|call| call.kind == kind && call.defect.is_failure()).count();
                 metrics::gauge!("tandem_essential_calls_broken", "kind" => label).set(broken as f64);
             }
-            Check { revision: view.revision, at, findings: findings(&calls) }
+            CachedCheck { revision: view.revision, at, findings: findings(&calls) }
         };
         last.insert(supervise::blocking(job).await).findings.clone()
     }

@@ -2,23 +2,23 @@
 //! result.
 
 use crate::accounts;
-use crate::entries::bundle_step;
 use crate::invite_preview;
+use crate::ledger_entries::bundle_step;
 use api::Problem;
 use api::{now, parse_time};
-use call::preview::Sample;
-use call::{Context, Locals, Settings};
+use call::preview::SampleInvite;
+use call::{Context, LocalListeners, Settings};
 use ledger::credit::Money;
 use ledger::{Ledger, shown};
-use rating::{Charge, Role};
+use rating::{Charge, ChargeRole};
 use routing::plan::{Origin, Query, Target};
 use routing::{Attempt, Quality, View};
-use rules::Number;
+use rules::NumberField;
 use schema::Country;
 use std::collections::BTreeSet;
 use trunk::Identity;
-use trunk::caller::Presented;
-use trunk::translate::{self, Read};
+use trunk::caller::IncomingIdentity;
+use trunk::translate::{self, DialledNumber};
 
 /// Plans a call without placing it. The INVITEs can be shown only with the settings and listeners of a `node`.
 ///
@@ -28,7 +28,7 @@ pub fn route(
     view: &View,
     quality: &Quality,
     query: &api::RouteQuery,
-    node: Option<(&Settings, &Locals)>,
+    node: Option<(&Settings, &LocalListeners)>,
 ) -> Result<api::Route, Problem> {
     let at = match &query.at {
         None => now(),
@@ -51,7 +51,7 @@ pub fn route(
     let caller_id = |text: &str| with_context(text, |number, area| translate::in_context(number, area, &notation));
     let (caller, asserted) =
         (caller_id(query.caller.as_deref().unwrap_or("")), query.asserted.as_deref().map(caller_id));
-    let presented = Presented { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
+    let presented = IncomingIdentity { from: &caller, asserted: asserted.as_deref(), privacy: false, notation };
     let identity = trunk::caller::of_origin(view, origin, &presented);
     let read = match translate::called(view, origin, &called) {
         Ok(read) => read,
@@ -84,7 +84,7 @@ pub fn route(
         let mut headers = invite_preview::headers(query.headers.as_deref().unwrap_or_default())?;
         headers.extend(asserted.as_deref().map(|address| ("P-Asserted-Identity", address)));
         let (sdp, is_emergency) = (query.sdp.as_deref(), route.emergency);
-        let sample = Sample { origin, called: &called, caller: &caller, headers: &headers, sdp, is_emergency };
+        let sample = SampleInvite { origin, called: &called, caller: &caller, headers: &headers, sdp, is_emergency };
         let planned = view.explain_from(identity.caller_id(), &asked).0.into_iter().flat_map(|plan| plan.attempts);
         for (planned, shown) in planned.zip(&mut route.attempts) {
             invite_preview::add(&Context { view, settings, locals }, at, &sample, &planned, shown)?;
@@ -116,7 +116,7 @@ pub fn with_health(mut route: api::Route, standing: &api::Trunks) -> api::Route 
 pub fn with_credit(mut route: api::Route, view: &View, ledger: &Ledger) -> api::Route {
     let Some(first) = route.attempts.first() else { return route };
     route.steps.extend(first.charges.iter().filter_map(|charge| bundle_step(charge, view.tables(), ledger, now())));
-    let paying = first.charges.iter().filter(|charge| Role::named(&charge.role).is_some_and(Role::pays));
+    let paying = first.charges.iter().filter(|charge| ChargeRole::named(&charge.role).is_some_and(ChargeRole::pays));
     let payers: BTreeSet<&String> = paying.filter_map(|charge| charge.account.as_ref()).chain(&first.payer).collect();
     for account in payers.into_iter().filter_map(|payer| view.account(payer)) {
         let Some(left) = accounts::left(account, ledger, now()) else { continue };
@@ -142,7 +142,7 @@ fn marked(number: &str) -> String {
 }
 
 /// Describes how the numbers were interpreted.
-fn steps(dialled: &str, read: &Read, country: Option<Country>, caller: &str) -> Vec<String> {
+fn steps(dialled: &str, read: &DialledNumber, country: Option<Country>, caller: &str) -> Vec<String> {
     let place = country.map_or_else(|| "from anywhere".to_owned(), |country| format!("from {country}"));
     let how = match read.way {
         Some(way) => format!("{dialled} {place} is {} ({way})", read.number),
@@ -200,7 +200,7 @@ fn answer(view: &View, query: &Query<'_>, identity: &Identity) -> api::Route {
 
 /// The profit on the standard call, and its margin unless the call is free.
 fn earnings(view: &View, sale: &routing::Sale<'_>) -> Option<(String, Option<String>)> {
-    let bill = rating::Bill::of(view.deal(sale).as_ref(), rating::USUAL_MS);
+    let bill = rating::Bill::of(view.deal(sale).as_ref(), rating::TYPICAL_CALL_MS);
     let margin = bill.profit?.checked_div(bill.sell_amount?).and_then(|share| share.checked_mul(100.into()));
     let margin = margin.map(|percent| percent.round_dp(1).normalize().to_string());
     Some((format!("{} {}", bill.profit?.normalize(), bill.currency?), margin))
@@ -208,16 +208,16 @@ fn earnings(view: &View, sale: &routing::Sale<'_>) -> Option<(String, Option<Str
 
 /// A warning if an attempt earns money on the standard call, but loses money on a short one.
 fn short_call_loss(view: &View, attempt: &Attempt, originator: &str, at: primitives::clock::Wall) -> Option<String> {
-    const SECONDS: u64 = 6;
+    const SHORT_CALL_SECONDS: u64 = 6;
     let deal = view.deal(&attempt.sale(originator, at)).filter(|_| attempt.plan.is_some())?;
     let (sold, bought) = (deal.sold?, deal.bought?);
     let loss = |duration_ms| {
         let profit = deal.profit(&sold.charge(duration_ms), &bought.charge(duration_ms))?;
         (profit.is_sign_negative() && !profit.is_zero()).then(|| profit.abs().normalize())
     };
-    let loss = loss(SECONDS * 1000).filter(|_| loss(rating::USUAL_MS).is_none())?;
+    let loss = loss(SHORT_CALL_SECONDS * 1000).filter(|_| loss(rating::TYPICAL_CALL_MS).is_none())?;
     Some(format!(
-        "{}: a call of {SECONDS} s loses {loss} {} (sold {}/{}, bought {}/{}); see `short_call_seconds`",
+        "{}: a call of {SHORT_CALL_SECONDS} s loses {loss} {} (sold {}/{}, bought {}/{}); see `short_call_seconds`",
         attempt.target, sold.currency, sold.initial, sold.next, bought.initial, bought.next
     ))
 }
@@ -242,8 +242,12 @@ fn attempt(view: &View, attempt: &Attempt, caller: Option<&str>, is_emergency: b
         called: attempt.called.to_string(),
         plan: attempt.plan.as_ref().map(ToString::to_string),
         prefix: attempt.prefix.to_string(),
-        called_out: Some(by_rule(Number::Called, translate::egress(&attempt.called, prefix, &notation, is_emergency))),
-        caller_out: caller.map(|number| by_rule(Number::Caller, translate::caller(number, &notation).into_owned())),
+        called_out: Some(by_rule(
+            NumberField::Called,
+            translate::egress(&attempt.called, prefix, &notation, is_emergency),
+        )),
+        caller_out: caller
+            .map(|number| by_rule(NumberField::Caller, translate::caller(number, &notation).into_owned())),
         ..api::Attempt::default()
     }
 }

@@ -13,7 +13,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The fewest leading digits by which numbers are grouped, so that a catch-all rate does not hide the country.
-const DIGITS: usize = 3;
+const MIN_PREFIX_DIGITS: usize = 3;
 
 /// One account's live calls to one prefix.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -60,7 +60,7 @@ fn of_call(view: &View, call: &api::Call, at: Wall) -> Option<Exposure> {
     let (sold, bought) = deal.as_ref().map_or((None, None), |deal| (deal.sold, deal.bought));
     Some(Exposure {
         account: account.name.clone(),
-        prefix: number.first(sold.or(bought).map_or(0, |tariff| tariff.prefix.len()).max(DIGITS)),
+        prefix: number.first(sold.or(bought).map_or(0, |tariff| tariff.prefix.len()).max(MIN_PREFIX_DIGITS)),
         destination: sold.or(bought).map(|tariff| tariff.destination.to_string()).unwrap_or_default(),
         is_high_risk: Leg::classify(view.tables(), account, number, deal.as_ref(), at)
             .is_some_and(|leg| leg.is_high_risk()),

@@ -1,6 +1,6 @@
 //! The Raft leader's duties of posting monthly fees, and of refunding the texts of failed nodes.
 
-use crate::clock::{Clock, Purpose};
+use crate::clock::{Clock, ClockPurpose};
 use ledger::Subscriptions;
 use raft_store::Handle;
 use schema::Name;
@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// The interval for checking whether the tables have changed or a minute has begun.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Months begin on a whole minute in every time zone.
 const MINUTE_MS: u64 = 60_000;
 /// The least time that a node has to settle a text. Its sender gives up by then (RFC 3261 §17.1.2.2).
@@ -17,7 +17,7 @@ const TEXT_TIMEOUT: Duration = Duration::from_secs(32);
 
 /// Posts fees and refunds while this node leads, until it stops.
 pub(crate) async fn post(tables: &Handle, clock: &Clock) {
-    let mut ticks = tokio::time::interval(EVERY);
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     let (mut wanted, mut done) = (Subscriptions::default(), None);
     let (mut unsettled, mut checked) = (BTreeSet::new(), Instant::now());
     loop {
@@ -31,7 +31,7 @@ pub(crate) async fn post(tables: &Handle, clock: &Clock) {
             unsettled = expire_texts(tables, &unsettled).await;
             checked = Instant::now();
         }
-        let (view, Some(now)) = (tables.view(), clock.now(Purpose::Fees)) else { continue };
+        let (view, Some(now)) = (tables.view(), clock.now(ClockPurpose::Fees)) else { continue };
         let round = (view.revision, now.0 / MINUTE_MS, tables.ledger().restores());
         if done == Some(round) {
             continue;

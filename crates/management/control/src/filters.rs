@@ -4,7 +4,7 @@ use schema::document::nearest;
 use schema::{Kind, RowKey, Tables};
 
 /// The parameters that name a row of each table.
-const FILTERS: [(Kind, &[&str]); 3] = [
+const FILTER_PARAMETERS: [(Kind, &[&str]); 3] = [
     (Kind::Trunk, &["trunk", "carrier", "ingress_trunk", "egress_trunk"]),
     (Kind::Account, &["account", "payer", "vendor"]),
     (Kind::User, &["user"]),
@@ -15,7 +15,7 @@ const MAX_COMPARED: usize = 10_000;
 /// The warning for a query parameter with an unknown name. It reveals other names, so it is only for staff.
 #[must_use]
 pub fn unknown_name(tables: &Tables, parameter: &str, name: &str) -> Option<String> {
-    let (kind, _) = FILTERS.into_iter().find(|(_, parameters)| parameters.contains(&parameter))?;
+    let (kind, _) = FILTER_PARAMETERS.into_iter().find(|(_, parameters)| parameters.contains(&parameter))?;
     // Names such as `menu:main` stand for parties that are not trunks.
     let key = RowKey::of_id(kind, None, name).filter(|key| schema::is_name(name) && tables.get(key).is_none())?;
     let known =

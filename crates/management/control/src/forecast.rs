@@ -2,27 +2,27 @@
 
 use api::{RateChange, RateQualifiers, show_time};
 use primitives::clock::Wall;
-use rating::{Bill, USUAL_MS};
-use routing::plan::{Buyers, Repricing, Warning};
-use routing::{Attempt, Query, Touched, View};
+use rating::{Bill, TYPICAL_CALL_MS};
+use routing::plan::{BuyerGroup, Repricing, Warning};
+use routing::{Attempt, Query, RebuildScope, View};
 use schema::{Change, Name, Order, Prefix, Price, Row, Trunk};
-use sell_decks::{Decimal, Terms};
+use sell_decks::{Decimal, PriceTerms};
 use std::collections::BTreeSet;
 
 /// The most price changes, and groups of customers, that are listed.
-const LISTED: usize = 20;
+const MAX_LISTED: usize = 20;
 /// The most rate lookups for an import, which take a few seconds.
-pub(crate) const LOOKUPS: usize = 5_000_000;
+pub(crate) const MAX_IMPORT_LOOKUPS: usize = 5_000_000;
 /// The same for other changes.
-pub(crate) const QUICK_LOOKUPS: usize = 20_000;
+pub(crate) const MAX_QUICK_LOOKUPS: usize = 20_000;
 /// The most prefixes of a sell deck that are routed when anything but rates has changed.
-const SPREAD: usize = 200;
+const MAX_SAMPLED_PREFIXES: usize = 200;
 /// The most calls that are routed for all customers together, which takes about a second.
-const ROUTED: usize = 200_000;
+const MAX_ROUTED_CALLS: usize = 200_000;
 /// The same when the change must not be delayed.
-const SAMPLED: usize = 2_000;
+const MAX_QUICK_ROUTED_CALLS: usize = 2_000;
 /// How many calls are routed per prefix if trunks share the calls at random.
-const DRAWS: usize = 16;
+const DRAWS_PER_PREFIX: usize = 16;
 
 /// The tables before and after a change, with the same trunks in service.
 type Scenario<'v> = [&'v View; 2];
@@ -53,7 +53,7 @@ impl<'v> Forecast<'v> {
     ///
     /// With `is_thorough`, a hundred times more calls are routed, and a last line says so if they are still a sample.
     pub(crate) fn losses(&self, repricing: &Repricing, is_thorough: bool) -> Vec<Warning> {
-        let prefixes = |group: &Buyers, most: usize| {
+        let prefixes = |group: &BuyerGroup, most: usize| {
             let longer = self.longer_prefixes(group, most);
             let all = self.prefixes.len() + longer.len();
             (self.prefixes.iter().chain(&longer).step_by(all.div_ceil(most).max(1)).copied().collect(), all)
@@ -64,11 +64,11 @@ impl<'v> Forecast<'v> {
 
     /// The first changes of rates without qualifiers.
     pub(crate) fn price_changes(&self) -> Vec<RateChange> {
-        let terms = |price: Price| crate::rate_terms::terms(Terms::of(&price));
+        let terms = |price: Price| crate::rate_terms::terms(PriceTerms::of(&price));
         let change = |&prefix: &Prefix| {
             let [old, new] = [self.before, self.after].map(|view| view.deck(self.deck)?.price(prefix, self.then));
             let [was, is] = [old, new].map(|price| price.filter(|price| !price.closed));
-            let cost = |price: Price| Terms::of(&price);
+            let cost = |price: Price| PriceTerms::of(&price);
             let kind = match (was.map(cost), is.map(cost)) {
                 (was, is) if was == is => return None,
                 (None, _) => "new",
@@ -88,11 +88,11 @@ impl<'v> Forecast<'v> {
                 merged_into: None,
             })
         };
-        self.prefixes.iter().filter_map(change).take(LISTED).collect()
+        self.prefixes.iter().filter_map(change).take(MAX_LISTED).collect()
     }
 
     /// Up to `most` prefixes below the changed ones that have a sell rate or a route of their own.
-    fn longer_prefixes(&self, group: &Buyers, most: usize) -> BTreeSet<Prefix> {
+    fn longer_prefixes(&self, group: &BuyerGroup, most: usize) -> BTreeSet<Prefix> {
         let tables = self.after.tables();
         let decks = tables.deck_chain(&group.deck).map_or_else(Vec::new, |chain| chain.decks().to_vec());
         let longer = self.prefixes.iter().take(most).flat_map(|&prefix| {
@@ -106,8 +106,9 @@ impl<'v> Forecast<'v> {
 }
 
 /// The losses on the first trunk of customers who are new, or whose plan, carriers or decks have changed.
-pub(crate) fn rerouted(before: &View, after: &View, groups: &[Buyers], now: Wall) -> Vec<Warning> {
-    let prefixes = |group: &Buyers, most: usize| (Vec::from_iter(group.sample(after, most.min(SPREAD))), 0);
+pub(crate) fn rerouted(before: &View, after: &View, groups: &[BuyerGroup], now: Wall) -> Vec<Warning> {
+    let prefixes =
+        |group: &BuyerGroup, most: usize| (Vec::from_iter(group.sample(after, most.min(MAX_SAMPLED_PREFIXES))), 0);
     routed_losses([before, after], now, groups, false, prefixes)
 }
 
@@ -118,9 +119,9 @@ pub(crate) fn rerouted(before: &View, after: &View, groups: &[Buyers], now: Wall
 fn routed_losses(
     [before, after]: Scenario<'_>,
     at: Wall,
-    groups: &[Buyers],
+    groups: &[BuyerGroup],
     is_thorough: bool,
-    prefixes: impl Fn(&Buyers, usize) -> (Vec<Prefix>, usize),
+    prefixes: impl Fn(&BuyerGroup, usize) -> (Vec<Prefix>, usize),
 ) -> Vec<Warning> {
     if groups.is_empty() {
         return Vec::new();
@@ -128,12 +129,12 @@ fn routed_losses(
     let enabled = [before, after].map(|view| with_all_trunks(view, at));
     let mut scenarios = vec![[enabled[0].as_ref().unwrap_or(before), enabled[1].as_ref().unwrap_or(after)]];
     scenarios.extend(enabled[1].is_some().then_some([before, after]));
-    let budget = if is_thorough { ROUTED } else { SAMPLED };
+    let budget = if is_thorough { MAX_ROUTED_CALLS } else { MAX_QUICK_ROUTED_CALLS };
     let (calls, mut coverage) = (budget / groups.len() / scenarios.len(), None);
     let plans: BTreeSet<&Name> = groups.iter().map(|group| &group.plan).collect();
     let shared: BTreeSet<&Name> = plans.into_iter().filter(|plan| shares_calls(after, plan)).collect();
-    let describe = |group: &Buyers| {
-        let draws = if shared.contains(&group.plan) { DRAWS } else { 1 };
+    let describe = |group: &BuyerGroup| {
+        let draws = if shared.contains(&group.plan) { DRAWS_PER_PREFIX } else { 1 };
         let (sample, all) = prefixes(group, (calls / draws).max(1));
         if is_thorough && sample.len() < all {
             coverage = Some(format!("only {} of {all} prefixes were routed: more may lose money", sample.len()));
@@ -145,28 +146,28 @@ fn routed_losses(
         let further = if further == 0 { String::new() } else { format!("; further prefixes: {further}") };
         Some(format!("{}: {first}{further}", group.who()))
     };
-    let lines: Vec<String> = groups.iter().take(budget).filter_map(describe).take(LISTED).collect();
+    let lines: Vec<String> = groups.iter().take(budget).filter_map(describe).take(MAX_LISTED).collect();
     lines.into_iter().chain(coverage).map(Warning::from).collect()
 }
 
 /// Whether the first trunk of a plan's routes may differ from call to call.
 fn shares_calls(view: &View, plan: &Name) -> bool {
     view.tables().plans().get(plan).is_some_and(|plan| {
-        let routes = plan.routes().iter().take(SAMPLED).flat_map(|(_, openings)| openings.iter());
+        let routes = plan.routes().iter().take(MAX_QUICK_ROUTED_CALLS).flat_map(|(_, openings)| openings.iter());
         plan.head().order == Order::Weight
             || routes.flat_map(|route| route.trunks.iter()).any(|item| item.priority.is_some())
     })
 }
 
 /// The loss of one call in any scenario. The first scenario has all trunks in service.
-fn loss(scenarios: &[Scenario<'_>], group: &Buyers, prefix: Prefix, at: Wall, seed: u64) -> Option<String> {
+fn loss(scenarios: &[Scenario<'_>], group: &BuyerGroup, prefix: Prefix, at: Wall, seed: u64) -> Option<String> {
     let called = format!("+{:0<11}", prefix.to_string());
     // The first attempts of the call, with their bills.
     let route = |view: &View, most: usize| -> Option<Vec<(String, Bill)>> {
         let origin = group.caller(view)?;
         let query = Query { origin, called: &called, caller: "", at, seed, explain: false, quality: None };
         let (plan, account) = (view.plan(&query).ok()?, origin.account()?);
-        let bill = |attempt: &Attempt| Bill::of(view.deal(&attempt.sale(account, at)).as_ref(), USUAL_MS);
+        let bill = |attempt: &Attempt| Bill::of(view.deal(&attempt.sale(account, at)).as_ref(), TYPICAL_CALL_MS);
         Some(plan.attempts.iter().take(most).map(|attempt| (attempt.target.to_string(), bill(attempt))).collect())
     };
     scenarios.iter().find_map(|&[before, after]| {
@@ -195,5 +196,5 @@ fn with_all_trunks(view: &View, then: Wall) -> Option<View> {
     let change = Some(Change { put: put.collect(), delete: Vec::new() }).filter(|change| !change.is_empty())?;
     let mut tables = view.tables().clone();
     tables.apply_unchecked(&change);
-    Some(View::rebuild(view, &tables, &Touched::by(&change), view.revision))
+    Some(View::rebuild(view, &tables, &RebuildScope::by(&change), view.revision))
 }

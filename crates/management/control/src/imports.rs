@@ -2,13 +2,13 @@
 //!
 //! A file is never buffered whole: chunks wait in a short queue, which applies backpressure to the sender.
 
-use crate::simulate::Past;
+use crate::simulate::RecentCalls;
 use api::Problem;
 use bytes::Bytes;
-use importer::{NumberOptions, Profile, UserOptions};
-use raft_store::Signature;
+use importer::{ImportOptions, NumberOptions, UserOptions};
+use raft_store::Authorship;
 use schema::Country;
-use schema::resource::Permits;
+use schema::resource::EditPermissions;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -16,15 +16,15 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
 
 /// The most concurrent imports. Each may hold millions of rows.
-const RUNNING: usize = 2;
+const MAX_CONCURRENT_IMPORTS: usize = 2;
 /// How many imports are kept for status queries.
-const REMEMBERED: usize = 32;
+const MAX_RETAINED_IMPORTS: usize = 32;
 /// The most chunks of an uploaded file that may wait to be parsed.
-const PIECES: usize = 16;
+const MAX_QUEUED_CHUNKS: usize = 16;
 
 /// What is imported.
 #[derive(Clone, Debug)]
-pub enum ImportOf {
+pub enum ImportTarget {
     /// Rates of a deck.
     Rates {
         /// The rate deck. It must already exist, because a file does not specify its currency.
@@ -32,10 +32,10 @@ pub enum ImportOf {
         /// Answer with a preview, and with the errors of the file as its questions. Implies a dry run.
         preview: bool,
         /// Past calls on which to simulate the rates.
-        past: Option<Past>,
+        past: Option<RecentCalls>,
     },
     /// DIDs.
-    Numbers(NumberOptions, Permits),
+    Numbers(NumberOptions, EditPermissions),
     /// Ported numbers and their LRNs, with the country for numbers written without one.
     Ported(Option<Country>),
     /// The do-not-originate list, with the country for numbers written without one.
@@ -43,24 +43,24 @@ pub enum ImportOf {
     /// Origin zones, with the deck whose name begins their names.
     Zones(Option<String>),
     /// SIP users.
-    Users(UserOptions, Permits),
+    Users(UserOptions, EditPermissions),
     /// Rows of one of [`importer::TableRows::KINDS`].
-    Table(schema::Kind, Permits),
+    Table(schema::Kind, EditPermissions),
     /// All tables, from a backup.
     Backup,
 }
 
-impl ImportOf {
+impl ImportTarget {
     /// The past calls on which to simulate the import.
     #[must_use]
-    pub const fn past(&self) -> Option<&Past> {
+    pub const fn past(&self) -> Option<&RecentCalls> {
         if let Self::Rates { past, .. } = self { past.as_ref() } else { None }
     }
 
     /// The requested exceptions to the ownership rules, such as moving rows between accounts. `None` if the imported
     /// rows belong to no account.
     #[must_use]
-    pub const fn permits(&self) -> Option<Permits> {
+    pub const fn permits(&self) -> Option<EditPermissions> {
         if let Self::Numbers(_, permits) | Self::Users(_, permits) | Self::Table(_, permits) = self {
             Some(*permits)
         } else {
@@ -86,13 +86,13 @@ impl ImportOf {
 /// A file to import atomically.
 pub struct Import {
     /// The kind of rows.
-    pub what: ImportOf,
+    pub what: ImportTarget,
     /// The file's name, for messages only.
     pub file: String,
     /// The sheet to read, if the file is a workbook with several.
     pub sheet: Option<String>,
     /// The operator's options for the file's columns, remarks and notes.
-    pub profile: Profile,
+    pub profile: ImportOptions,
     /// Whether to delete rows that are not in the file: the deck's rates, all DIDs, or all ported numbers. A backup
     /// always does.
     pub replace: bool,
@@ -103,11 +103,11 @@ pub struct Import {
     /// Refuse to overwrite rows that have changed since this revision. By default, since the import began.
     pub since: Option<u64>,
     /// The author and comment of the revision.
-    pub by: Signature,
+    pub by: Authorship,
     /// The file's contents.
     pub upload: Upload,
     /// Where the importer reports its progress.
-    pub progress: Arc<Progress>,
+    pub progress: Arc<ImportProgress>,
 }
 
 /// Converts the error of an import. A conflict with another change has the status and code of an unexpected revision.
@@ -129,7 +129,7 @@ impl Upload {
     /// Creates an upload and the queue that feeds it. `None` in the queue marks the end of the file.
     #[must_use]
     pub fn channel() -> (mpsc::Sender<Option<Bytes>>, Self) {
-        let (sender, pieces) = mpsc::channel(PIECES);
+        let (sender, pieces) = mpsc::channel(MAX_QUEUED_CHUNKS);
         (sender, Self { pieces })
     }
 
@@ -144,7 +144,7 @@ impl Upload {
 
 /// An import's progress. Written by the importer and read by status queries.
 #[derive(Debug, Default)]
-pub struct Progress {
+pub struct ImportProgress {
     bytes: AtomicU64,
     rows: AtomicU64,
     written: AtomicU64,
@@ -152,9 +152,9 @@ pub struct Progress {
 }
 
 /// The stages of a running import, in order. A finished one is described by its result.
-const STAGES: [&str; 3] = ["reading", "checking", "writing"];
+const IMPORT_STAGES: [&str; 3] = ["reading", "checking", "writing"];
 
-impl Progress {
+impl ImportProgress {
     /// Reports that `bytes` more bytes of the file have arrived.
     pub fn received(&self, bytes: usize) {
         self.bytes.fetch_add(bytes as u64, Relaxed);
@@ -174,26 +174,26 @@ impl Progress {
 }
 
 /// One import.
-struct Entry {
+struct ImportJob {
     id: String,
     what: String,
     file: String,
     author: api::Author,
-    progress: Arc<Progress>,
+    progress: Arc<ImportProgress>,
     began: Instant,
     end: Mutex<Option<(Duration, Option<String>)>>,
 }
 
-impl Entry {
+impl ImportJob {
     fn runs(&self) -> bool {
         self.end.lock().unwrap_or_else(PoisonError::into_inner).is_none()
     }
 
     fn state(&self) -> api::ImportState {
         let end = self.end.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let stage = usize::try_from(self.progress.stage.load(Relaxed)).unwrap_or(0).min(STAGES.len() - 1);
+        let stage = usize::try_from(self.progress.stage.load(Relaxed)).unwrap_or(0).min(IMPORT_STAGES.len() - 1);
         let (took, stage, error) = match end {
-            None => (self.began.elapsed(), STAGES[stage], None),
+            None => (self.began.elapsed(), IMPORT_STAGES[stage], None),
             Some((took, None)) => (took, "done", None),
             Some((took, error)) => (took, "failed", error),
         };
@@ -214,19 +214,19 @@ impl Entry {
 
 /// The imports of this node, the newest first.
 #[derive(Clone, Default)]
-pub struct Imports(Arc<Mutex<VecDeque<Arc<Entry>>>>);
+pub struct Imports(Arc<Mutex<VecDeque<Arc<ImportJob>>>>);
 
 /// Marks an import as running until it is dropped.
-pub struct Running(Arc<Entry>);
+pub struct ImportGuard(Arc<ImportJob>);
 
 impl Imports {
     /// Registers a new import, if a slot is free.
     ///
     /// # Errors
     /// 503 if too many imports are running, 409 if one with this ID is.
-    pub fn begin(&self, id: &str, what: &ImportOf, file: &str, by: &Signature) -> Result<Running, Problem> {
+    pub fn begin(&self, id: &str, what: &ImportTarget, file: &str, by: &Authorship) -> Result<ImportGuard, Problem> {
         let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if entries.iter().filter(|entry| entry.runs()).count() >= RUNNING {
+        if entries.iter().filter(|entry| entry.runs()).count() >= MAX_CONCURRENT_IMPORTS {
             return Err(Problem::new(503, "this node is already running its maximum number of imports")
                 .hint("try again when they are done"));
         }
@@ -235,7 +235,7 @@ impl Imports {
                 .field("id")
                 .hint("choose another id"));
         }
-        let entry = Entry {
+        let entry = ImportJob {
             id: id.to_owned(),
             what: what.name(),
             file: file.to_owned(),
@@ -246,8 +246,8 @@ impl Imports {
         };
         let entry = Arc::new(entry);
         entries.push_front(entry.clone());
-        entries.truncate(REMEMBERED);
-        Ok(Running(entry))
+        entries.truncate(MAX_RETAINED_IMPORTS);
+        Ok(ImportGuard(entry))
     }
 
     /// The state of all imports that are kept.
@@ -256,9 +256,9 @@ impl Imports {
     }
 }
 
-impl Running {
+impl ImportGuard {
     /// Where the importer reports its progress.
-    pub fn progress(&self) -> Arc<Progress> {
+    pub fn progress(&self) -> Arc<ImportProgress> {
         self.0.progress.clone()
     }
 
@@ -271,7 +271,7 @@ impl Running {
     }
 }
 
-impl Drop for Running {
+impl Drop for ImportGuard {
     fn drop(&mut self) {
         self.end(Some(&Problem::new(400, "the client disconnected")));
     }

@@ -2,7 +2,7 @@
 
 use crate::Sample;
 use api::{IncidentAction, IncidentFilter, Incidents, LIMIT_DEFAULT, Principal, Problem, show_time};
-use fraud::{Change, Incident, Outcome, Stamp, Taken};
+use fraud::{ActionRecord, ActionStamp, Change, ChangeOutcome, Incident};
 use raft_store::Handle;
 use schema::FraudAction;
 use std::collections::BTreeMap;
@@ -45,9 +45,9 @@ pub async fn undo(tables: &Handle, id: u64, action: &str, by: &Principal) -> Res
 
 async fn commit(tables: &Handle, id: u64, change: Change) -> Result<api::Incident, Problem> {
     match tables.change_fraud(change).await? {
-        Outcome::Done | Outcome::Full => get(tables, id),
-        Outcome::NotFound => Err(not_found(id)),
-        Outcome::Closed => Err(Problem::new(409, format!("fraud incident {id} is closed"))
+        ChangeOutcome::Done | ChangeOutcome::Full => get(tables, id),
+        ChangeOutcome::NotFound => Err(not_found(id)),
+        ChangeOutcome::Closed => Err(Problem::new(409, format!("fraud incident {id} is closed"))
             .hint("block the destination with the trunk's `deny` or a screen instead")),
     }
 }
@@ -59,8 +59,8 @@ fn parse(action: &str) -> Result<FraudAction, Problem> {
     })
 }
 
-fn stamp(by: &Principal) -> Stamp {
-    Stamp { at: supervise::now().wall, by: Some(by.token.clone()) }
+fn stamp(by: &Principal) -> ActionStamp {
+    ActionStamp { at: supervise::now().wall, by: Some(by.token.clone()) }
 }
 
 fn not_found(id: u64) -> Problem {
@@ -68,7 +68,7 @@ fn not_found(id: u64) -> Problem {
 }
 
 pub(crate) fn shown(incident: &Incident) -> api::Incident {
-    let action = |(action, Taken { taken, undone }): (&FraudAction, &Taken)| IncidentAction {
+    let action = |(action, ActionRecord { taken, undone }): (&FraudAction, &ActionRecord)| IncidentAction {
         action: action.to_string(),
         taken: show_time(taken.at),
         taken_by: taken.by.clone(),

@@ -7,9 +7,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The kinds of stored data; see [`DataCount::kind`].
-pub(crate) const KINDS: [&str; 6] = ["history", "cdr_files", "recordings", "voicemail", "events", "sinks"];
+pub(crate) const DATA_KINDS: [&str; 6] = ["history", "cdr_files", "recordings", "voicemail", "events", "sinks"];
 /// The first protocol whose nodes store and report voicemail.
-const VOICEMAIL: u32 = 20;
+const VOICEMAIL_PROTOCOL: u32 = 20;
 
 /// One node's data.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub(crate) struct Inventory {
     pub(crate) node: NodeId,
     pub(crate) incarnation: u64,
     pub(crate) sequence: u64,
-    pub(crate) audits: BTreeMap<String, Audit>,
+    pub(crate) audits: BTreeMap<String, ReplicaAudit>,
     pub(crate) series: String,
     pub(crate) mirrors: BTreeMap<String, String>,
     pub(crate) events: String,
@@ -26,28 +26,28 @@ pub(crate) struct Inventory {
 
 /// The result of checking one kind of data.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Audit {
-    pub(crate) holdings: Vec<Holding>,
+pub(crate) struct ReplicaAudit {
+    pub(crate) holdings: Vec<ReplicatedItems>,
     pub(crate) is_final: bool,
 }
 
 /// Items of which the same other nodes have a copy.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Holding {
+pub(crate) struct ReplicatedItems {
     pub(crate) items: u64,
     pub(crate) also_on: Vec<NodeId>,
 }
 
 proto::convert!(Inventory, Inventory);
-proto::convert!(Audit, Audit);
-proto::convert!(Holding, Holding);
+proto::convert!(ReplicaAudit, Audit);
+proto::convert!(ReplicatedItems, Holding);
 
-impl Audit {
+impl ReplicaAudit {
     pub(crate) fn add(&mut self, items: u64, also_on: impl IntoIterator<Item = NodeId>) {
         let also_on = Vec::from_iter(also_on);
         match self.holdings.iter_mut().find(|holding| holding.also_on == also_on) {
             Some(holding) => holding.items += items,
-            None => self.holdings.extend((items > 0).then_some(Holding { items, also_on })),
+            None => self.holdings.extend((items > 0).then_some(ReplicatedItems { items, also_on })),
         }
     }
 
@@ -57,7 +57,7 @@ impl Audit {
     }
 }
 
-impl Holding {
+impl ReplicatedItems {
     pub(crate) fn is_on_any(&self, nodes: &[NodeId]) -> bool {
         self.also_on.iter().any(|node| nodes.contains(node))
     }
@@ -102,7 +102,7 @@ impl Inventories {
             .audits
             .iter()
             .map(|(kind, audit)| DataCount { kind: kind.clone(), items: audit.missing_from(&keepers) });
-        let mut kinds = KINDS.iter().filter(|kind| **kind != "voicemail" || member.protocol >= VOICEMAIL);
+        let mut kinds = DATA_KINDS.iter().filter(|kind| **kind != "voicemail" || member.protocol >= VOICEMAIL_PROTOCOL);
         (counts.filter(|count| count.items > 0).collect(), !member.witness && !kinds.all(is_checked))
     }
 
@@ -135,9 +135,9 @@ mod tests {
         cluster.apply(&ClusterChange::Found { id: "x".to_owned(), secret: [1; 32], founder: member("a") });
         for (node, name) in [(2, "b"), (3, "c")] {
             cluster.apply(&ClusterChange::Join(member(name)));
-            let mut audit = Audit::default();
+            let mut audit = ReplicaAudit::default();
             audit.add(7, [5 - node]);
-            let audits = KINDS.map(|kind| (kind.to_owned(), audit.clone())).into();
+            let audits = DATA_KINDS.map(|kind| (kind.to_owned(), audit.clone())).into();
             all.merge(Inventory { node, sequence: 2, audits, series: format!("{name}~2"), ..Inventory::default() });
             all.merge(Inventory { node, sequence: 1, ..Inventory::default() });
         }

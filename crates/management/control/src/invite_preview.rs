@@ -1,7 +1,7 @@
 //! Adds to a route explanation the INVITE that each attempt would send, and the trunk rules that shaped it.
 
 use api::Problem;
-use call::preview::Sample;
+use call::preview::SampleInvite;
 use call::{Context, Note};
 use routing::Attempt;
 
@@ -34,7 +34,7 @@ fn invalid(what: &str) -> Problem {
 pub(crate) fn add(
     cx: &Context<'_>,
     at: primitives::clock::Wall,
-    sample: &Sample<'_>,
+    sample: &SampleInvite<'_>,
     planned: &Attempt,
     shown: &mut api::Attempt,
 ) -> Result<(), Problem> {

@@ -4,8 +4,8 @@ pub use documents::Format;
 
 use crate::decks::{self, Download};
 use api::{Principal, Problem};
-use documents::journal::{self, Row, Voucher};
-use invoicing::{BadPeriod, Invoice, Period};
+use documents::journal::{self, JournalRow, Voucher};
+use invoicing::{Invoice, ParsePeriodError, Period};
 use ledger::credit::{Calendar, Day};
 use ledger::{BillingRecord, Payment};
 use primitives::clock::Wall;
@@ -39,7 +39,8 @@ pub(crate) fn file_name(invoice: &Invoice, format: Format) -> String {
 /// 400 for an invalid period, 403 for an account's token, 500 if a record is unreadable.
 pub async fn journal(tables: &Handle, principal: &Principal, period: &str) -> Result<Download, Problem> {
     principal.require_staff("the journal")?;
-    let period: Period = period.parse().map_err(|error: BadPeriod| Problem::parameter("period", error.to_string()))?;
+    let period: Period =
+        period.parse().map_err(|error: ParsePeriodError| Problem::parameter("period", error.to_string()))?;
     let add = move |all: &mut Vec<_>, record: BillingRecord| all.push(invoice_rows(&record, period));
     let invoices = tables.fold_billing_records(None, add).await?;
     let (payments, view) = (tables.payments(None, usize::MAX).await?, tables.view());
@@ -49,9 +50,9 @@ pub async fn journal(tables: &Handle, principal: &Principal, period: &str) -> Re
             rows.extend(some?);
         }
         // By date, kind and document. The sort is stable, so the rows of a document stay together.
-        rows.sort_by(|one: &Row, other: &Row| one[..3].cmp(&other[..3]));
+        rows.sort_by(|one: &JournalRow, other: &JournalRow| one[..3].cmp(&other[..3]));
         let mut csv = csv::Writer::from_writer(Vec::new());
-        csv.write_record(journal::COLUMNS).map_err(failed)?;
+        csv.write_record(journal::JOURNAL_COLUMNS).map_err(failed)?;
         for row in &rows {
             csv.write_record(row.iter().map(|cell| cdr_log::csv_cell(cell).into_owned())).map_err(failed)?;
         }
@@ -61,19 +62,19 @@ pub async fn journal(tables: &Handle, principal: &Principal, period: &str) -> Re
     Ok(Download { media_type: "text/csv; charset=utf-8", file_name, bytes: decks::run(principal, write).await? })
 }
 
-fn invoice_rows(record: &BillingRecord, period: Period) -> Result<Vec<Row>, Problem> {
+fn invoice_rows(record: &BillingRecord, period: Period) -> Result<Vec<JournalRow>, Problem> {
     let is_due =
         |invoice: &Invoice| Day::parse(&invoice.date).is_some_and(|day| (period.first..=period.last).contains(&day));
     let invoice = invoicing::invoice_of(record).map_err(failed)?.filter(is_due);
     invoice.map_or(Ok(Vec::new()), journal::postings).map_err(failed)
 }
 
-fn payment_rows(view: &View, payment: &Payment, period: Period) -> Result<Vec<Row>, Problem> {
+fn payment_rows(view: &View, payment: &Payment, period: Period) -> Result<Vec<JournalRow>, Problem> {
     let account = view.account(&payment.account);
     let day = Calendar::of(account.and_then(|it| it.timezone.as_deref())).day(Wall(payment.at));
     let is_correction = !payment.correction.is_empty();
     // Such a correction replaces the call charges of a restored backup, which invoices cover.
-    let stands_for_calls = is_correction && payment.reference.starts_with(Payment::RESTORED);
+    let stands_for_calls = is_correction && payment.reference.starts_with(Payment::RESTORE_REFERENCE_PREFIX);
     let is_to_vendor = ledger::vendor::account_of(&payment.account).is_some();
     if stands_for_calls || is_to_vendor || !(period.first..=period.last).contains(&day) {
         return Ok(Vec::new());

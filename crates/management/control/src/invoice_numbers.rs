@@ -1,7 +1,7 @@
 //! Keeps a restored cluster from issuing an invoice number that the lost one has used.
 
 use api::{NextInvoices, Problem, ResumeInvoices};
-use ledger::{BillingRecord, Change, Counter, Recovery};
+use ledger::{BillingRecord, Change, RecordCounter, RecoveryStep};
 use raft_store::Handle;
 use schema::Name;
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub async fn resume(tables: &Handle, request: &ResumeInvoices) -> Result<NextInv
         return Err(refuse(what, "name the last number of that series, or add --none-issued"));
     }
     let next = last.iter().map(|(series, serial)| BillingRecord::number_in(series, serial + 1)).collect();
-    tables.change_ledger(Change::Recover(Recovery::ResumeInvoices(last.into_iter().collect()))).await?;
+    tables.change_ledger(Change::Recover(RecoveryStep::ResumeInvoices(last.into_iter().collect()))).await?;
     Ok(NextInvoices { next })
 }
 
@@ -63,5 +63,5 @@ fn issued(tables: &Handle) -> BTreeMap<Name, u64> {
         .values()
         .filter_map(|account| view.account(account.invoice.as_ref()?.seller.as_deref()?));
     let series = sellers.filter_map(|seller| Some(seller.invoice.as_ref()?.series.clone()));
-    series.map(|series| (series.clone(), tables.ledger().count(&Counter::Series(series)))).collect()
+    series.map(|series| (series.clone(), tables.ledger().count(&RecordCounter::Series(series)))).collect()
 }

@@ -12,7 +12,7 @@ use crate::ControlPlane;
 use crate::accounts::unknown;
 use api::{Principal, Problem, Rerate, Rerated, ReratedAccount};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use invoicing::{Billing, History, Invoice, Period, RerateOptions, Side, Statement};
+use invoicing::{AccountSnapshot, BalanceSide, BillingHistory, Invoice, Period, RerateOptions, Statement};
 use ledger::credit::Day;
 use ledger::{BillingRecord, Change, LedgerEntry};
 use primitives::clock::{Now, Wall};
@@ -21,11 +21,11 @@ use schema::{Account, Name};
 use std::sync::Arc;
 
 /// How often an account is billed again after a concurrent request has changed its history.
-const ATTEMPTS: usize = 4;
+const MAX_BILLING_ATTEMPTS: usize = 4;
 /// The maximum length of a re-rating's reason, in characters.
-const MAX_REASON: usize = 200;
+const MAX_REASON_CHARS: usize = 200;
 /// The size of the chunks of itemised calls, in bytes.
-const CHUNK: usize = 64 << 10;
+const CHUNK_BYTES: usize = 64 << 10;
 
 /// The billing operations of one request.
 pub struct Invoicing {
@@ -72,20 +72,23 @@ impl Invoicing {
     /// # Errors
     /// As [`Invoicing::get`], and 503 if the CDR store fails at once. A later failure ends the stream with an error, so
     /// that the file does not look complete.
-    pub async fn itemise(&self, number: &str) -> Result<BoxStream<'static, Result<Vec<u8>, Failure>>, Problem> {
+    pub async fn itemise(
+        &self,
+        number: &str,
+    ) -> Result<BoxStream<'static, Result<Vec<u8>, ItemisationError>>, Problem> {
         let (record, store, view) = (self.record(number).await?, self.store()?, self.tables.view());
         let (sender, mut chunks) = tokio::sync::mpsc::channel(2);
         tokio::task::spawn_blocking(move || {
             let new = || csv::Writer::from_writer(Vec::new());
             let flush = |csv: csv::Writer<Vec<u8>>| {
-                sender.blocking_send(Ok(csv.into_inner()?)).map_err(|_| Failure::from("the client has gone"))
+                sender.blocking_send(Ok(csv.into_inner()?)).map_err(|_| ItemisationError::from("the client has gone"))
             };
             let write = || {
                 let mut csv = new();
                 csv.write_record(invoicing::ITEMISED_COLUMNS)?;
                 invoicing::itemise(&record, view.tables(), &*store, |cells| {
                     csv.write_record(cells.map(|cell| cdr_log::csv_cell(cell).into_owned()))?;
-                    if csv.get_ref().len() < CHUNK { Ok(()) } else { flush(std::mem::replace(&mut csv, new())) }
+                    if csv.get_ref().len() < CHUNK_BYTES { Ok(()) } else { flush(std::mem::replace(&mut csv, new())) }
                 })?;
                 flush(csv)
             };
@@ -104,7 +107,7 @@ impl Invoicing {
     pub async fn rerate(&self, request: &Rerate) -> Result<Rerated, Problem> {
         let (options, mut accounts) = (self.options(request)?, Vec::new());
         self.store()?;
-        let side = if request.vendor { Side::Vendor } else { Side::Customer };
+        let side = if request.vendor { BalanceSide::Vendor } else { BalanceSide::Customer };
         let mut selected = self.selected(request.account.as_deref());
         if request.vendor && request.account.is_none() {
             selected.retain(|name| self.is_vendor(name));
@@ -124,9 +127,11 @@ impl Invoicing {
 
     fn options(&self, request: &Rerate) -> Result<RerateOptions, Problem> {
         let (period, reason) = (parse(&request.period)?, request.reason.trim().to_owned());
-        if request.post && reason.is_empty() || reason.chars().count() > MAX_REASON || reason.contains(char::is_control)
+        if request.post && reason.is_empty()
+            || reason.chars().count() > MAX_REASON_CHARS
+            || reason.contains(char::is_control)
         {
-            let what = format!("a re-rating needs a reason of 1 to {MAX_REASON} characters on one line");
+            let what = format!("a re-rating needs a reason of 1 to {MAX_REASON_CHARS} characters on one line");
             return Err(Problem::new(422, what).field("reason").hint("explain the correction to the customer"));
         }
         if let Some(deck) = &request.deck {
@@ -145,11 +150,11 @@ impl Invoicing {
     async fn rerate_one(
         &self,
         account: &str,
-        side: Side,
+        side: BalanceSide,
         options: &RerateOptions,
         post: bool,
     ) -> Result<ReratedAccount, Problem> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_BILLING_ATTEMPTS {
             let options = options.clone();
             let (result, change) = self.compute_on(side, account, move |billing| billing.rerate(&options)).await?;
             let preview = ReratedAccount { account: account.to_owned(), result: Some(result), ..Default::default() };
@@ -187,17 +192,17 @@ impl Invoicing {
     async fn compute<T: Send + 'static>(
         &self,
         name: &str,
-        job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
+        job: impl FnOnce(&AccountSnapshot<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.compute_on(Side::Customer, name, job).await
+        self.compute_on(BalanceSide::Customer, name, job).await
     }
 
     /// Like [`Self::compute`], for either of the account's balances.
     async fn compute_on<T: Send + 'static>(
         &self,
-        side: Side,
+        side: BalanceSide,
         name: &str,
-        job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
+        job: impl FnOnce(&AccountSnapshot<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
         let view = self.tables.view();
         let account = view.account(name).cloned().ok_or_else(|| unknown(view.tables(), name))?;
@@ -216,17 +221,17 @@ impl Invoicing {
     /// Like [`Self::compute`], for a row that need not be in the tables.
     async fn compute_for<T: Send + 'static>(
         &self,
-        side: Side,
+        side: BalanceSide,
         account: Arc<Account>,
-        job: impl FnOnce(&Billing<'_>) -> Result<T, invoicing::Error> + Send + 'static,
+        job: impl FnOnce(&AccountSnapshot<'_>) -> Result<T, invoicing::Error> + Send + 'static,
     ) -> Result<T, Problem> {
         let (view, store, now) = (self.tables.view(), self.store()?, self.now());
         let name = side.book_name(&account.name);
         let (records, entries) = self.past(&name).await?;
         let book = self.tables.books().book(&name).cloned().unwrap_or_default();
         let run = move || {
-            let history = History::parse(&records)?;
-            job(&Billing { view: &view, account: &account, book, side, entries, history, store: &*store, now })
+            let history = BillingHistory::parse(&records)?;
+            job(&AccountSnapshot { view: &view, account: &account, book, side, entries, history, store: &*store, now })
         };
         let result = tokio::task::spawn_blocking(run).await;
         result.map_err(|error| Problem::new(500, format!("internal error: {error}")))?.map_err(|error| problem(&error))
@@ -239,17 +244,19 @@ impl Invoicing {
             crate::invoice_numbers::check(&self.tables)?;
         }
         let outcome = self.tables.change_ledger(change.clone()).await?;
-        let (ledger::Outcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else { return Ok(None) };
+        let (ledger::ChangeOutcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else {
+            return Ok(None);
+        };
         let stored = self.tables.billing_records(Some(account)).await?;
         Ok(stored.into_iter().find(|record| record.sequence == wanted.sequence))
     }
 }
 
 /// Why itemised calls were not written completely.
-pub type Failure = Box<dyn std::error::Error + Send + Sync>;
+pub type ItemisationError = Box<dyn std::error::Error + Send + Sync>;
 
 fn parse(period: &str) -> Result<Period, Problem> {
-    period.parse().map_err(|error: invoicing::BadPeriod| Problem::parameter("period", error.to_string()))
+    period.parse().map_err(|error: invoicing::ParsePeriodError| Problem::parameter("period", error.to_string()))
 }
 
 fn invoice_of(record: &BillingRecord) -> Result<Invoice, Problem> {
@@ -262,7 +269,7 @@ fn without_lines(invoice: Invoice) -> Invoice {
 }
 
 /// The details that a draft lacks as a legal document, or else as XML.
-fn shortcomings(billing: &Billing<'_>, draft: &Invoice) -> Vec<String> {
+fn shortcomings(billing: &AccountSnapshot<'_>, draft: &Invoice) -> Vec<String> {
     let missing = billing.missing_details(draft);
     if missing.is_empty() { Vec::from_iter(crate::invoice_files::xml_warning(draft)) } else { missing }
 }

@@ -16,15 +16,15 @@ mod history;
 mod imports;
 mod local;
 mod merge;
+mod node_query;
 mod outages;
 mod peers;
-mod queries;
-mod question;
+mod query_dispatcher;
 mod recording_disk;
 mod recordings;
 mod records;
 mod recovery;
-mod registered;
+mod registrations;
 mod rejections;
 mod replay;
 mod restore;
@@ -38,35 +38,35 @@ mod traffic;
 mod voicemail;
 
 use crate::machine::Machine;
-use crate::policy::{NodeSettings, Policy};
-use crate::{Answer, ControlPlane, Import, Sample};
+use crate::policy::{NodeSettings, StoragePolicy};
+use crate::{ControlPlane, Import, ReplyFuture, Sample};
 use ::events::{Cursor, Filter, Subscription};
 use api::Problem;
-use local::{Local, parse};
-use peers::{Heard, Peers, pages};
+use local::{LocalResponder, parse};
+use node_query::{NodeQuery, NodeReply as RenderedTrace, Page};
+use peers::{PeerReplies, Peers, pages};
 use placement::NodeId;
 use primitives::clock::Wall;
-use queries::Answering;
-use question::{Answer as RenderedTrace, Page, Question};
+use query_dispatcher::QueryDispatcher;
 use schema::Destination;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use switch::Components;
 use switch::Node;
-use switch::Parts;
 use tokio::time::Instant;
 
 pub use services::{ServiceOptions, Services};
 
 /// The cluster's live state, as seen from this node.
 pub struct Control {
-    parts: Arc<Parts>,
-    local: Arc<Local>,
+    parts: Arc<Components>,
+    local: Arc<LocalResponder>,
     peers: Peers,
     admission: Option<crate::Admission>,
     /// The database that replaces the embedded CDR store, if one is configured.
     external_store: OnceLock<Arc<dyn cdr::Store>>,
-    backup_parts: Vec<backup::Part>,
+    backup_parts: Vec<backup::BackupHandlers>,
     backup_jobs: parking_lot::Mutex<Option<Arc<crate::BackupJobs>>>,
     uptime: parking_lot::Mutex<availability::Uptime>,
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
@@ -87,11 +87,12 @@ impl Control {
         settings: NodeSettings,
     ) -> Result<Self, ::events::Error> {
         let parts = Arc::clone(node.parts());
-        let policy = Arc::new(Policy::new(Arc::clone(&parts), &node.options().data_dir, settings, options.is_on));
+        let policy =
+            Arc::new(StoragePolicy::new(Arc::clone(&parts), &node.options().data_dir, settings, options.is_on));
         let history = history::open(Arc::clone(&parts), Arc::clone(&policy), node.options().site.clone(), options);
         let events = events::open(node, event_storage, history.clone(), Arc::clone(&policy))?;
-        let local = Arc::new(Local::new(node, machine, events, history, policy));
-        node.answer_with(Arc::new(Answering::new(Arc::clone(&local))));
+        let local = Arc::new(LocalResponder::new(node, machine, events, history, policy));
+        node.answer_with(Arc::new(QueryDispatcher::new(Arc::clone(&local))));
         let peers = Peers::new(Arc::clone(&parts));
         Ok(Self {
             peers,
@@ -111,23 +112,23 @@ impl Control {
     async fn gather<T>(
         &self,
         limit: usize,
-        question: impl Fn(Option<String>, usize) -> Question,
+        question: impl Fn(Option<String>, usize) -> NodeQuery,
         read: fn(RenderedTrace) -> Option<Page<T>>,
-    ) -> Result<Heard<Page<T>>, Problem> {
+    ) -> Result<PeerReplies<Page<T>>, Problem> {
         let (own, others) = tokio::join!(self.own(limit, &question, read), self.peers.gather(limit, &question, read));
-        let Heard { mut replies, missing } = others;
+        let PeerReplies { mut replies, missing } = others;
         replies.insert(0, (self.parts.cluster.me(), own?));
-        Ok(Heard { replies, missing })
+        Ok(PeerReplies { replies, missing })
     }
 
     /// Collects pages from this node only.
     async fn own<T>(
         &self,
         limit: usize,
-        question: impl Fn(Option<String>, usize) -> Question,
+        question: impl Fn(Option<String>, usize) -> NodeQuery,
         read: fn(RenderedTrace) -> Option<Page<T>>,
     ) -> Result<Page<T>, Problem> {
-        let here = |asked: Question| async move {
+        let here = |asked: NodeQuery| async move {
             let replies = self.local.answer(asked).await;
             if let RenderedTrace::Refused { why } = replies {
                 return Err(why);
@@ -191,7 +192,7 @@ fn certain(id: &str, holders: &[NodeId], silent: Vec<(NodeId, api::Missing)>) ->
 }
 
 impl ControlPlane for Control {
-    fn call_settings(&self) -> Option<(&call::Settings, &call::Locals)> {
+    fn call_settings(&self) -> Option<(&call::Settings, &call::LocalListeners)> {
         Some((self.parts.calls.settings()?, &self.parts.locals))
     }
 
@@ -226,19 +227,19 @@ impl ControlPlane for Control {
         self.admission.as_ref()
     }
 
-    fn actors(&self, node: Option<String>) -> Answer<'_, api::Actors> {
+    fn actors(&self, node: Option<String>) -> ReplyFuture<'_, api::Actors> {
         Box::pin(self.actors_of(node))
     }
 
-    fn doctor(&self) -> Answer<'_, api::Findings> {
+    fn doctor(&self) -> ReplyFuture<'_, api::Findings> {
         Box::pin(async move { Ok(self.findings().await) })
     }
 
-    fn rejections(&self) -> Answer<'_, api::Rejections> {
+    fn rejections(&self) -> ReplyFuture<'_, api::Rejections> {
         Box::pin(async move { Ok(self.rejected_sources().await) })
     }
 
-    fn running_costs(&self, accounts: Vec<schema::Name>) -> Answer<'_, crate::RunningCosts> {
+    fn running_costs(&self, accounts: Vec<schema::Name>) -> ReplyFuture<'_, crate::RunningCosts> {
         Box::pin(async move { Ok(self.unbilled(&accounts).await) })
     }
 
@@ -268,7 +269,7 @@ impl ControlPlane for Control {
         ports(sip::Transport::Udp).all(|udp| ports(sip::Transport::Tcp).any(|tcp| tcp == udp))
     }
 
-    fn check_sync(&self, user: Arc<schema::User>) -> Answer<'_, usize> {
+    fn check_sync(&self, user: Arc<schema::User>) -> ReplyFuture<'_, usize> {
         Box::pin(async move { Ok(self.parts.notify_phones(&user, "check-sync;reboot=false", None).await) })
     }
 
@@ -299,7 +300,7 @@ impl ControlPlane for Control {
         all
     }
 
-    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls> {
+    fn calls(&self, filter: api::CallFilter) -> ReplyFuture<'_, api::Calls> {
         Box::pin(async move {
             let api::CallFilter { trunk, account, call_id, after: begin, limit } = filter;
             let limit = limit.unwrap_or(api::LIMIT_DEFAULT);
@@ -307,7 +308,7 @@ impl ControlPlane for Control {
                 let what = format!("`{id}` is not a valid call ID");
                 return Err(Problem::new(400, what).field("after").hint("use the last ID of the previous listing"));
             }
-            let question = |after: Option<String>, limit| Question::Calls {
+            let question = |after: Option<String>, limit| NodeQuery::Calls {
                 trunk: trunk.clone(),
                 account: account.clone(),
                 call_id: call_id.clone(),
@@ -315,7 +316,7 @@ impl ControlPlane for Control {
                 limit,
             };
             let read = |reply| if let RenderedTrace::Calls(page) = reply { Some(page) } else { None };
-            let Heard { mut replies, mut missing } = self.gather(limit, question, read).await?;
+            let PeerReplies { mut replies, mut missing } = self.gather(limit, question, read).await?;
             // An older node ignores this filter, and would seem to have found all its calls.
             for older in
                 self.parts.cluster.replicated().members().values().filter(|it| call_id.is_some() && it.protocol < 19)
@@ -331,12 +332,12 @@ impl ControlPlane for Control {
         })
     }
 
-    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
+    fn call(&self, asked: api::CallQuery) -> ReplyFuture<'_, Option<api::Call>> {
         Box::pin(async move {
             let api::CallQuery { id, messages } = asked;
             // A call that has moved has a part on every node that served it.
             let read = |reply| if let RenderedTrace::Call { call } = reply { Some(call) } else { None };
-            let question = Question::Call { id: id.clone(), messages };
+            let question = NodeQuery::Call { id: id.clone(), messages };
             let (own, others) = tokio::join!(self.local.call(&id, messages), self.peers.ask(&question, read));
             let parts =
                 own.into_iter().chain(others.replies.into_iter().filter_map(|(_, part)| part.map(|part| *part)));
@@ -347,15 +348,15 @@ impl ControlPlane for Control {
         })
     }
 
-    fn voicemail_audio(&self, message: mailboxes::Message) -> Answer<'_, Vec<u8>> {
+    fn voicemail_audio(&self, message: mailboxes::Message) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async move { self.voicemail_wav(&message).await })
     }
 
-    fn recording(&self, id: String) -> Answer<'_, Option<crate::Recording>> {
+    fn recording(&self, id: String) -> ReplyFuture<'_, Option<crate::Recording>> {
         Box::pin(async move { self.locate_recording(&id).await })
     }
 
-    fn query_venue(&self, query: proto::VisitQuery) -> Answer<'_, Option<proto::VisitStatus>> {
+    fn query_venue(&self, query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>> {
         Box::pin(async move { Ok(self.parts.calls.query_venue(query).await) })
     }
 
@@ -364,41 +365,41 @@ impl ControlPlane for Control {
         id: String,
         paused: bool,
         account: Option<String>,
-    ) -> Answer<'_, Option<switch::PauseOutcome>> {
+    ) -> ReplyFuture<'_, Option<switch::PauseOutcome>> {
         Box::pin(self.pause_anywhere(id, paused, account))
     }
 
-    fn place_call(&self, request: proto::PlaceCallRequest) -> Answer<'_, proto::CallControlReply> {
+    fn place_call(&self, request: proto::PlaceCallRequest) -> ReplyFuture<'_, proto::CallControlReply> {
         Box::pin(self.place_anywhere(request))
     }
 
-    fn control_call(&self, request: proto::ControlCallRequest) -> Answer<'_, Option<proto::CallControlReply>> {
+    fn control_call(&self, request: proto::ControlCallRequest) -> ReplyFuture<'_, Option<proto::CallControlReply>> {
         Box::pin(self.control_anywhere(request))
     }
 
-    fn hangup(&self, id: String) -> Answer<'_, bool> {
+    fn hangup(&self, id: String) -> ReplyFuture<'_, bool> {
         Box::pin(async move {
             if self.local.hangup(&id) {
                 return Ok(true);
             }
             let read =
                 |reply| if let RenderedTrace::Hangup { found } = reply { Some(found.then_some(())) } else { None };
-            match self.peers.find(&Question::Hangup { id: id.clone() }, read).await {
+            match self.peers.find(&NodeQuery::Hangup { id: id.clone() }, read).await {
                 Ok(()) => Ok(true),
                 Err(silent) => self.not_found(&id, silent).map(|()| false),
             }
         })
     }
 
-    fn test_call(&self, trunk: String, asked: api::TestCall) -> Answer<'_, api::TestCallReport> {
+    fn test_call(&self, trunk: String, asked: api::TestCall) -> ReplyFuture<'_, api::TestCallReport> {
         Box::pin(self.place_test_call(trunk, asked))
     }
 
-    fn trunks(&self) -> Answer<'_, api::Trunks> {
+    fn trunks(&self) -> ReplyFuture<'_, api::Trunks> {
         Box::pin(async move {
             let read = |reply| if let RenderedTrace::Trunks(page) = reply { Some(page) } else { None };
-            let Heard { replies, missing } =
-                self.gather(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
+            let PeerReplies { replies, missing } =
+                self.gather(usize::MAX, |after, _| NodeQuery::Trunks { after }, read).await?;
             Ok(api::Trunks {
                 trunks: self.mark_disabled(merge::trunks(replies.into_iter().map(|(_, page)| page))),
                 missing,
@@ -407,75 +408,78 @@ impl ControlPlane for Control {
         })
     }
 
-    fn own_trunks(&self) -> Answer<'_, api::Trunks> {
+    fn own_trunks(&self) -> ReplyFuture<'_, api::Trunks> {
         Box::pin(async move {
             let read = |reply| if let RenderedTrace::Trunks(page) = reply { Some(page) } else { None };
-            let page = self.own(usize::MAX, |after, _| Question::Trunks { after }, read).await?;
+            let page = self.own(usize::MAX, |after, _| NodeQuery::Trunks { after }, read).await?;
             Ok(api::Trunks { trunks: merge::trunks([page]), ..api::Trunks::default() })
         })
     }
 
-    fn registrations(&self, listing: api::Listing) -> Answer<'_, api::Registrations> {
+    fn registrations(&self, listing: api::Listing) -> ReplyFuture<'_, api::Registrations> {
         Box::pin(self.list_registrations(listing))
     }
 
-    fn unregister(&self, party: Destination) -> Answer<'_, bool> {
+    fn unregister(&self, party: Destination) -> ReplyFuture<'_, bool> {
         Box::pin(async move { self.remove_bindings(&party).await })
     }
 
-    fn presence(&self, users: Vec<Arc<schema::User>>) -> Answer<'_, Vec<(messaging::Presence, messaging::Summary)>> {
+    fn presence(
+        &self,
+        users: Vec<Arc<schema::User>>,
+    ) -> ReplyFuture<'_, Vec<(messaging::Presence, messaging::MwiSummary)>> {
         Box::pin(async move { Ok(self.parts.presence(&users).await) })
     }
 
-    fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
+    fn registered(&self, destinations: Vec<Destination>) -> ReplyFuture<'_, HashMap<Destination, bool>> {
         Box::pin(async move { Ok(self.registrations_of(destinations).await) })
     }
 
-    fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> Answer<'_, Subscription> {
+    fn subscribe(&self, filter: Filter, cursor: Option<Cursor>) -> ReplyFuture<'_, Subscription> {
         let failed = |error: ::events::Error| Problem::new(503, error.to_string()).hint("use another node");
         Box::pin(async move { self.events().subscribe(filter, cursor).await.map_err(failed) })
     }
 
-    fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries> {
+    fn deliveries(&self, filter: api::DeliveryFilter) -> ReplyFuture<'_, api::Deliveries> {
         Box::pin(self.delivery_log(filter))
     }
 
-    fn nodes(&self) -> Answer<'_, api::Nodes> {
+    fn nodes(&self) -> ReplyFuture<'_, api::Nodes> {
         Box::pin(async move { Ok(self.all_nodes().await) })
     }
 
-    fn cluster(&self) -> Answer<'_, api::Cluster> {
+    fn cluster(&self) -> ReplyFuture<'_, api::Cluster> {
         Box::pin(async move { Ok(self.seen().await) })
     }
 
-    fn drain(&self, asked: api::Drain) -> Answer<'_, ()> {
+    fn drain(&self, asked: api::Drain) -> ReplyFuture<'_, ()> {
         Box::pin(async move { self.empty(&asked).await })
     }
 
-    fn remove(&self, name: String, force: bool) -> Answer<'_, ()> {
+    fn remove(&self, name: String, force: bool) -> ReplyFuture<'_, ()> {
         Box::pin(async move { self.take_out(&name, force).await })
     }
 
-    fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()> {
+    fn rescue(&self, asked: api::Rescue) -> ReplyFuture<'_, ()> {
         Box::pin(async move { self.go_on_alone(&asked.lost).await })
     }
 
-    fn import(&self, import: Import) -> Answer<'_, api::Imported> {
-        if matches!(import.what, crate::ImportOf::Backup) {
+    fn import(&self, import: Import) -> ReplyFuture<'_, api::Imported> {
+        if matches!(import.what, crate::ImportTarget::Backup) {
             return Box::pin(restore::run(self, import));
         }
         Box::pin(imports::run(self.parts.tables.clone(), import, crate::decks::kept_since(self)))
     }
 
-    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
+    fn cdrs(&self, filter: api::CdrFilter) -> ReplyFuture<'_, api::Cdrs> {
         Box::pin(self.records(filter))
     }
 
-    fn replay_sink(&self, sink: String, asked: api::SinkReplay) -> Answer<'_, api::SinkReplayed> {
+    fn replay_sink(&self, sink: String, asked: api::SinkReplay) -> ReplyFuture<'_, api::SinkReplayed> {
         Box::pin(self.replay(sink, asked))
     }
 
-    fn erase_cdrs(&self, number: String) -> Answer<'_, u64> {
+    fn erase_cdrs(&self, number: String) -> ReplyFuture<'_, u64> {
         let embedded = self.local.history.exists().then(|| Arc::new(self.local.history.clone()) as _);
         let stores: Vec<Arc<dyn cdr::Store>> = embedded.into_iter().chain(self.external_store.get().cloned()).collect();
         Box::pin(async move {

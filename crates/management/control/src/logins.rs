@@ -1,6 +1,8 @@
 //! Administration of the console's logins, and the audit log. The caller checks the scope.
 
-use access::logins::{Change, Entry, LOGINS_MAX, Login, Operation, Outcome, Policy, Ticket};
+use access::logins::{
+    AuditEntry, ExpiringSecret, Login, LoginChange, LoginOperation, LoginOutcome, MAX_LOGINS, SignInPolicy,
+};
 use api::{Code, Invitation, LoginPolicy, NewLogin, Problem, Role, now, show_time};
 use primitives::clock::Wall;
 use raft_store::Handle;
@@ -10,9 +12,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 /// How long an invitation works.
-const INVITATION: Duration = Duration::from_secs(3 * 24 * 3600);
+const INVITATION_LIFETIME: Duration = Duration::from_secs(3 * 24 * 3600);
 /// The most characters of an action in the audit log.
-const ACTION_MAX: usize = 300;
+const MAX_ACTION_CHARS: usize = 300;
 
 /// A secret of 256 random bits, as hexadecimal digits.
 #[must_use]
@@ -22,10 +24,10 @@ pub fn random_secret() -> String {
 
 /// A new secret, and its stored form.
 #[must_use]
-pub fn ticket(lifetime: Duration) -> (String, Ticket) {
+pub fn ticket(lifetime: Duration) -> (String, ExpiringSecret) {
     let (secret, expires) = (random_secret(), Wall(now().0 + lifetime.as_secs() * 1000));
     let hash = access::tokens::hash(secret.as_bytes());
-    (secret, Ticket { hash, expires })
+    (secret, ExpiringSecret { hash, expires })
 }
 
 /// A login as it is listed.
@@ -92,7 +94,7 @@ impl Auditor {
         check_name(&name)?;
         let action = format!("Created the login {name} as {}", described(role, account.as_deref())?);
         let role = role.as_str().to_owned();
-        self.invite(name, &action, |invitation| Operation::Create { role, account, invitation }).await
+        self.invite(name, &action, |invitation| LoginOperation::Create { role, account, invitation }).await
     }
 
     /// Removes the password, second factor and sessions of a login.
@@ -101,8 +103,10 @@ impl Auditor {
     /// There is no such login, it uses single sign-on, or the cluster has no quorum.
     pub async fn reset(&self, name: &str) -> Result<Invitation, Problem> {
         self.require_password_login(name)?;
-        self.invite(name.to_owned(), &format!("Reset the login {name}"), |invitation| Operation::Reset { invitation })
-            .await
+        self.invite(name.to_owned(), &format!("Reset the login {name}"), |invitation| LoginOperation::Reset {
+            invitation,
+        })
+        .await
     }
 
     /// Changes the role of a login.
@@ -112,7 +116,7 @@ impl Auditor {
     pub async fn set_role(&self, name: &str, role: Role, account: Option<String>) -> Result<(), Problem> {
         self.require_password_login(name)?;
         let action = format!("Changed the login {name} to {}", described(role, account.as_deref())?);
-        self.change(name, Operation::SetRole { role: role.as_str().to_owned(), account }, &action).await
+        self.change(name, LoginOperation::SetRole { role: role.as_str().to_owned(), account }, &action).await
     }
 
     /// Deletes a login, which ends its sessions.
@@ -120,7 +124,7 @@ impl Auditor {
     /// # Errors
     /// There is no such login, or the cluster has no quorum.
     pub async fn delete(&self, name: &str) -> Result<(), Problem> {
-        self.change(name, Operation::Delete, &format!("Deleted the login {name}")).await
+        self.change(name, LoginOperation::Delete, &format!("Deleted the login {name}")).await
     }
 
     /// Replaces the rules for all logins, also for their open sessions.
@@ -133,7 +137,7 @@ impl Auditor {
             true => "Made the second factor optional".to_owned(),
             false => format!("Required a second factor of {}", roles.join(", ")),
         };
-        let policy = Policy { second_factor: roles.into_iter().map(str::to_owned).collect() };
+        let policy = SignInPolicy { second_factor: roles.into_iter().map(str::to_owned).collect() };
         self.submit(None, Some(policy), &action).await?;
         Ok(())
     }
@@ -150,9 +154,9 @@ impl Auditor {
         &self,
         name: String,
         action: &str,
-        operation: impl FnOnce(Ticket) -> Operation,
+        operation: impl FnOnce(ExpiringSecret) -> LoginOperation,
     ) -> Result<Invitation, Problem> {
-        let (code, invitation) = ticket(INVITATION);
+        let (code, invitation) = ticket(INVITATION_LIFETIME);
         let expires = show_time(invitation.expires);
         self.change(&name, operation(invitation), action).await?;
         Ok(Invitation { path: format!("/welcome?code={}:{code}", name.replace('+', "%2B")), url: None, name, expires })
@@ -162,22 +166,24 @@ impl Auditor {
     ///
     /// # Errors
     /// The operation is refused, or the cluster has no quorum.
-    pub async fn change(&self, name: &str, operation: Operation, action: &str) -> Result<(), Problem> {
+    pub async fn change(&self, name: &str, operation: LoginOperation, action: &str) -> Result<(), Problem> {
         Err(match self.submit(Some((name.to_owned(), operation)), None, action).await? {
-            Outcome::Done => return Ok(()),
-            Outcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
+            LoginOutcome::Done => return Ok(()),
+            LoginOutcome::NameTaken => Problem::new(409, format!("the login `{name}` already exists"))
                 .code(Code::AlreadyExists)
                 .field("name")
                 .hint("choose another name, or reset that login"),
-            Outcome::NoLogin => Problem::new(404, format!("there is no login `{name}`")).hint("check the name"),
-            Outcome::NoAccount => {
+            LoginOutcome::NoLogin => Problem::new(404, format!("there is no login `{name}`")).hint("check the name"),
+            LoginOutcome::NoAccount => {
                 Problem::new(422, "there is no such account").field("account").hint("create the account first")
             }
-            Outcome::Stale => {
+            LoginOutcome::Stale => {
                 Problem::new(409, "the code was already used, or the password has just changed").hint("try again")
             }
-            Outcome::Full => Problem::new(409, format!("the cluster has reached its limit of {LOGINS_MAX} logins"))
-                .hint("delete logins that are no longer used"),
+            LoginOutcome::Full => {
+                Problem::new(409, format!("the cluster has reached its limit of {MAX_LOGINS} logins"))
+                    .hint("delete logins that are no longer used")
+            }
         })
     }
 
@@ -189,17 +195,17 @@ impl Auditor {
 
     async fn submit(
         &self,
-        login: Option<(String, Operation)>,
-        policy: Option<Policy>,
+        login: Option<(String, LoginOperation)>,
+        policy: Option<SignInPolicy>,
         action: &str,
-    ) -> Result<Outcome, raft_store::Error> {
-        let action: String = action.chars().take(ACTION_MAX).collect();
+    ) -> Result<LoginOutcome, raft_store::Error> {
+        let action: String = action.chars().take(MAX_ACTION_CHARS).collect();
         let (by, address) = (self.by.clone(), self.address.map(|ip| ip.to_string()).unwrap_or_default());
-        let entry = Entry { at: now(), by: by.clone(), address: address.clone(), action: action.clone() };
+        let entry = AuditEntry { at: now(), by: by.clone(), address: address.clone(), action: action.clone() };
         let id = StdRng::from_os_rng().random();
-        let result = self.tables.change_logins(Change { id, entry, login, policy }).await;
+        let result = self.tables.change_logins(LoginChange { id, entry, login, policy }).await;
         match &result {
-            Ok(Outcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
+            Ok(LoginOutcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
             Ok(_) => {}
             Err(error) => tracing::warn!(by, address, action, %error, "audit: failed to replicate an action"),
         }
@@ -211,7 +217,7 @@ pub(crate) fn check_name(name: &str) -> Result<(), Problem> {
     if access::tokens::is_valid_name(name) && name == name.to_ascii_lowercase() {
         return Ok(());
     }
-    let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::NAME_MAX);
+    let hint = format!("use up to {} lower-case letters, digits and `-_.@`", access::tokens::MAX_NAME_BYTES);
     Err(Problem::new(422, "this is not a valid login name").field("name").hint(hint))
 }
 

@@ -14,7 +14,7 @@ use schema::{Account, Mailer, Row, Tables};
 use std::sync::Arc;
 
 /// The most messages in one Raft log entry.
-const BATCH: usize = 1_000;
+const MAX_BATCH_MESSAGES: usize = 1_000;
 
 /// A page of mails, newest first.
 #[must_use]
@@ -78,7 +78,7 @@ pub async fn send_notice(tables: &Handle, principal: &Principal, request: &MailN
         let what = format!("no account's prices change with the deck `{}` from {since}", request.deck);
         return Err(Problem::new(409, what).hint("choose an earlier date, or a deck that accounts pay by"));
     }
-    for batch in messages.chunks(BATCH) {
+    for batch in messages.chunks(MAX_BATCH_MESSAGES) {
         match request.dry_run {
             true => result.mail.extend(batch.iter().map(draft)),
             false => result.mail.extend(change(tables, Change::Enqueue(batch.to_vec())).await?.mail),

@@ -2,7 +2,7 @@
 
 use crate::ControlPlane;
 use api::{AccountPresence, NewTextMessage, Principal, Problem, TextMessage, TextMessages, UserPresence};
-use messaging::{Change, Outcome, Presence, Summary, Text};
+use messaging::{Change, MwiSummary, Outcome, Presence, Text};
 use raft_store::Handle;
 use schema::User;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ pub async fn presence(
 ) -> Result<AccountPresence, Problem> {
     let users = users(tables, principal, account)?;
     let states = control.presence(users.clone()).await?;
-    let shown = |(user, (presence, mailbox)): (Arc<User>, (Presence, Summary))| UserPresence {
+    let shown = |(user, (presence, mailbox)): (Arc<User>, (Presence, MwiSummary))| UserPresence {
         user: user.name.to_string(),
         status: presence.status.name().to_owned(),
         note: (!presence.note.is_empty()).then_some(presence.note),

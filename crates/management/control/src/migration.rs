@@ -7,11 +7,11 @@ mod tests;
 use api::{MigrationCheck, MigrationDifference, MigrationFinding};
 use cdr::Amount;
 use cdr_reports::reconcile::{Attribution, CallGroup, Cause, MAX_DIFFERENCES, Symptom, Tally, tariff_cause};
-use directory::Directory;
+use directory::TrunkDirectory;
 use importer::{CallList, CallParties, PartnerCall};
 use primitives::clock::Wall;
 use rating::Tariff;
-use routing::plan::{Made, Replayer};
+use routing::plan::{PastCall, Replayer};
 use routing::{Attempt, Origin, View};
 use schema::{Name, Prefix, Trunk};
 use std::collections::BTreeSet;
@@ -22,7 +22,7 @@ const MAX_FINDINGS: usize = 1_000;
 /// The most parties and prefixes that a finding names.
 const MAX_NAMED: usize = 3;
 /// The finding for a vendor that is not our first choice. Failover and shares cause it too, so it is no mismatch.
-const ORDER: &str = "order";
+const ORDER_FINDING: &str = "order";
 
 /// One way in which a call differs.
 #[derive(Default)]
@@ -60,24 +60,24 @@ struct Comparison<'a> {
     view: &'a View,
     file: &'a CallList,
     replayer: Replayer,
-    customers: Directory,
-    vendors: Directory,
+    customers: TrunkDirectory,
+    vendors: TrunkDirectory,
     /// The time whose rates apply, instead of each call's.
     rates_at: Option<Wall>,
 }
 
 /// Compares the calls in a file of [`importer::Calls::of_switch`].
 pub(crate) fn check(view: &View, file: &CallList, rates_at: Option<Wall>) -> MigrationCheck {
-    let customers = Directory::new(view.tables(), |trunk| trunk.ingress.is_some());
-    let vendors = Directory::new(view.tables(), |trunk| trunk.egress.is_some());
+    let customers = TrunkDirectory::new(view.tables(), |trunk| trunk.ingress.is_some());
+    let vendors = TrunkDirectory::new(view.tables(), |trunk| trunk.egress.is_some());
     let mut comparison = Comparison { view, file, replayer: Replayer::new(view), customers, vendors, rates_at };
     let mut result = MigrationCheck { calls: file.calls.len() as u64, ..MigrationCheck::default() };
     let mut attribution = Attribution::default();
     for (call, parties) in file.calls.iter().zip(&file.parties) {
         let mismatches = comparison.compare(call, parties).unwrap_or_else(|unrouted| vec![*unrouted]);
-        result.matched += u64::from(mismatches.iter().all(|it| it.finding == ORDER));
+        result.matched += u64::from(mismatches.iter().all(|it| it.finding == ORDER_FINDING));
         for mismatch in mismatches {
-            if mismatch.finding != ORDER && result.differences.len() < MAX_DIFFERENCES {
+            if mismatch.finding != ORDER_FINDING && result.differences.len() < MAX_DIFFERENCES {
                 result.differences.push(difference(call, &mismatch));
             }
             let Mismatch { finding, cause, price_cause, table, party, prefix, currency, amounts } = mismatch;
@@ -91,7 +91,7 @@ pub(crate) fn check(view: &View, file: &CallList, rates_at: Option<Wall>) -> Mig
         }
     }
     let mut groups = attribution.groups();
-    groups.sort_by_key(|group| group.symptom.finding == ORDER);
+    groups.sort_by_key(|group| group.symptom.finding == ORDER_FINDING);
     result.notes.extend(
         (groups.len() > MAX_FINDINGS).then(|| format!("only {MAX_FINDINGS} of {} findings are listed", groups.len())),
     );
@@ -115,7 +115,7 @@ impl Comparison<'_> {
         let written = |digits: &str, has_plus: bool| [if has_plus { "+" } else { "" }, digits].concat();
         let (caller, called) = (written(&call.caller, parties.has_plus[0]), written(&call.called, parties.has_plus[1]));
         let started = Wall(call.time.0.saturating_sub(if self.file.has_end_times { call.duration_ms } else { 0 }));
-        let dialled = Made { trunk: trunk.name.to_string(), caller, called, started, talked_ms: call.duration_ms };
+        let dialled = PastCall { trunk: trunk.name.to_string(), caller, called, started, talked_ms: call.duration_ms };
         let has_tech_prefix = trunk.ingress.as_ref().is_none_or(|it| call.called.starts_with(&it.tech_prefix));
         let refused = |why: String, prefix| {
             let why = if has_tech_prefix { why } else { why + ", or another tech prefix" };
@@ -180,13 +180,13 @@ impl Comparison<'_> {
         };
         match attempts.iter().position(is_theirs) {
             Some(0) => (Some(first), None),
-            Some(later) => (attempts.get(later), Some(mismatch(ORDER, "not_first"))),
+            Some(later) => (attempts.get(later), Some(mismatch(ORDER_FINDING, "not_first"))),
             None => (None, Some(mismatch("route", "not_offered"))),
         }
     }
 
     /// Compares an amount in the currency of its account.
-    fn other_amount(&self, side: &ChargedSide<'_>, call: &Made, at: Wall) -> Option<Mismatch> {
+    fn other_amount(&self, side: &ChargedSide<'_>, call: &PastCall, at: Wall) -> Option<Mismatch> {
         let (party, theirs) = (party_of(side.trunk), Amount(side.theirs.0));
         let (ours, cause) = side.tariff.map_or((Amount(0), None), |tariff| {
             let exchange_rate = tariff.exchange_rate(self.view.tables(), party, at);

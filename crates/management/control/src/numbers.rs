@@ -3,8 +3,8 @@
 use api::{CHANGES_MAX, NumberAction, NumberChange, NumberMatch, NumberSearch, NumberStock, Problem};
 use importer::NumberOptions;
 use primitives::clock::{DAY_MS, Wall};
-use schema::resource::{Action, Audience, Edit};
-use schema::tables::Term;
+use schema::resource::{Audience, Edit, EditAction};
+use schema::tables::IndexTerm;
 use schema::{E164, Kind, Number, NumberFilter, NumberStatus, RowKey, Tables};
 use serde_json::{Map, Value};
 
@@ -17,7 +17,7 @@ pub const QUARANTINE_DAYS: u64 = 90;
 #[must_use]
 pub fn stock(tables: &Tables) -> NumberStock {
     let statuses = NumberStatus::WORDS.iter().filter_map(|word| NumberStatus::of_word(word));
-    NumberStock { counts: statuses.map(|it| (it.to_string(), tables.numbers().count(Term::Status(it)))).collect() }
+    NumberStock { counts: statuses.map(|it| (it.to_string(), tables.numbers().count(IndexTerm::Status(it)))).collect() }
 }
 
 /// Parses a search, within `account` if there is one.
@@ -81,11 +81,11 @@ pub fn edits(tables: &Tables, change: &NumberChange, now: Wall) -> Result<Vec<Ed
             Some(_) if change.action == NumberAction::Delete && tables.block_around(number).is_some() => {
                 return Err(invalid(&format!("{number} lies in a block, which would take its calls again")));
             }
-            Some(_) if change.action == NumberAction::Delete => Action::Delete { key: key.clone(), cascade: false },
-            Some(_) => Action::Patch(key.clone(), row),
+            Some(_) if change.action == NumberAction::Delete => EditAction::Delete { key: key.clone(), cascade: false },
+            Some(_) => EditAction::Patch(key.clone(), row),
             None if change.action == NumberAction::Add => {
                 row["number"] = number.to_string().into();
-                Action::Create { kind: Kind::Number, parent: None, row }
+                EditAction::Create { kind: Kind::Number, parent: None, row }
             }
             None => return Err(invalid(&format!("there is no number {number}")).hint("add it to the stock first")),
         };

@@ -11,29 +11,29 @@ use crate::ControlPlane;
 use crate::advice::{dead_routes, idle_diversion};
 use api::{Operation, Problem, show_time};
 use primitives::clock::Wall;
-use raft_store::{EditRequest, Handle, IdempotencyKey, Signature};
+use raft_store::{Authorship, EditRequest, Handle, IdempotencyKey};
 use schema::RowKey;
-use schema::resource::{Action, Edit, Edits, Permits};
-use schema::tables::Term;
+use schema::resource::{Edit, EditAction, EditPermissions, Edits};
+use schema::tables::IndexTerm;
 use serde_json::{Value, json};
 use std::time::Duration;
 
 /// How long a suspension may take to reach all nodes before the account's calls are ended regardless.
-const SPREAD: Duration = Duration::from_secs(2);
-const POLL: Duration = Duration::from_millis(20);
+const PROPAGATION_TIMEOUT: Duration = Duration::from_secs(2);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Who asks for an intervention, and on what conditions.
 pub struct Requester {
     /// The author and comment of the revision.
-    pub signature: Signature,
+    pub signature: Authorship,
     /// Makes a repetition return the first revision.
     pub key: Option<IdempotencyKey>,
     /// An If-Match value that the account or trunk must satisfy.
     pub if_match: Option<String>,
 }
 
-impl From<Signature> for Requester {
-    fn from(signature: Signature) -> Self {
+impl From<Authorship> for Requester {
+    fn from(signature: Authorship) -> Self {
         Self { signature, key: None, if_match: None }
     }
 }
@@ -53,12 +53,12 @@ pub async fn suspend(
     let view = tables.view();
     // A repetition must not end the calls of an account that was resumed since.
     let is_resumed = view.revision > operation.revision && !view.is_suspended(Some(&account.into()));
-    if view.tables().trunks().find(Term::Account(account)).any(|trunk| trunk.egress.is_some()) {
+    if view.tables().trunks().find(IndexTerm::Account(account)).any(|trunk| trunk.egress.is_some()) {
         operation.warnings.extend(supervise::blocking(move || dead_routes(&view)).await);
     }
     if hangup && !is_resumed {
         // A node that lacks the revision could still admit a call after its calls were listed.
-        let _ = tokio::time::timeout(SPREAD, spread(plane, operation.revision)).await;
+        let _ = tokio::time::timeout(PROPAGATION_TIMEOUT, spread(plane, operation.revision)).await;
         let calls = api::Hangup { account: Some(account.to_owned()), ..api::Hangup::default() };
         operation.hangup = Some(hangup::end(plane, &calls).await?);
     }
@@ -123,19 +123,19 @@ pub(crate) fn not_international(text: &str, field: &str) -> Problem {
 }
 
 async fn patch(tables: &Handle, by: Requester, key: RowKey, fields: Value) -> Result<Operation, Problem> {
-    submit(tables, by, Edit { action: Action::Patch(key, fields), if_match: None }).await
+    submit(tables, by, Edit { action: EditAction::Patch(key, fields), if_match: None }).await
 }
 
 /// Ending a suspension counts as a loss, and a vendor's trunk as foreign, but they are the very purpose of a request.
 async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation, Problem> {
-    let permits = Permits { losses: true, foreign: true, moves: false };
+    let permits = EditPermissions { losses: true, foreign: true, moves: false };
     let edit = Edit { if_match: by.if_match.filter(|tag| tag.trim() != "*").or(edit.if_match), ..edit };
     let edits = Edits { edits: vec![edit], permits, ..Edits::default() };
     let before = tables.view();
     let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
     let after = tables.view();
     let warnings =
-        supervise::blocking(move || crate::advice::Difference::between(&before, after.tables()).broken_calls()).await;
+        supervise::blocking(move || crate::advice::TablesDiff::between(&before, after.tables()).broken_calls()).await;
     Ok(Operation { revision: reply.revision, changes: reply.lines, warnings, ..Operation::default() })
 }
 
@@ -143,6 +143,6 @@ async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation,
 async fn spread(plane: &dyn ControlPlane, revision: u64) {
     let is_behind = |node: &api::Node| node.revision.is_some_and(|has| has < revision);
     while plane.nodes().await.is_ok_and(|all| all.nodes.iter().any(is_behind)) {
-        tokio::time::sleep(POLL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

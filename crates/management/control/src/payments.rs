@@ -2,7 +2,7 @@
 
 use crate::accounts::{payment, unknown};
 use api::{Paid, Pay, Principal, Problem, now};
-use ledger::{Outcome, Payment, shown, vendor};
+use ledger::{ChangeOutcome, Payment, shown, vendor};
 use raft_store::Handle;
 use schema::Currency;
 
@@ -32,7 +32,7 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
         return Err(Problem::new(409, what)
             .hint("post a correction to settle its remaining balance, or recreate the account with `tandem apply`"));
     }
-    let wrong = |field: &str, error: ledger::BadPayment| Problem::new(422, error.to_string()).field(field);
+    let wrong = |field: &str, error: ledger::PaymentError| Problem::new(422, error.to_string()).field(field);
     let money = ledger::amount(asked.amount.trim(), currency, is_correction).map_err(|error| wrong("amount", error))?;
     let wanted = Payment {
         account: book.into(),
@@ -48,11 +48,11 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
     let warning = if book == name { foreign_invoice(tables, name, &wanted.reference).await? } else { None };
     if book != name && tables.books().book(book).is_none() {
         // The ledger accepts a payment only for an account or an existing balance.
-        tables.money(vec![ledger::credit::Entry::Open { account: book.into() }]).await?;
+        tables.money(vec![ledger::credit::BalanceOperation::Open { account: book.into() }]).await?;
     }
     let (booked, known) = match tables.pay(wanted.clone()).await? {
-        Outcome::Done => (wanted, false),
-        Outcome::Known(there) if there.amount != wanted.amount => {
+        ChangeOutcome::Done => (wanted, false),
+        ChangeOutcome::Known(there) if there.amount != wanted.amount => {
             let what = format!(
                 "payment `{}` was already posted at {} with the amount {}, not {}",
                 there.reference,
@@ -62,13 +62,13 @@ pub async fn post(tables: &Handle, name: &str, book: &str, principal: &Principal
             );
             return Err(Problem::new(409, what).field("reference").hint("use a new reference for a different payment"));
         }
-        Outcome::Known(there) => (there, true),
-        Outcome::NoAccount => return Err(unknown(tables.view().tables(), name)),
-        Outcome::Elsewhere(_) | Outcome::Stranger => {
+        ChangeOutcome::Known(there) => (there, true),
+        ChangeOutcome::NoAccount => return Err(unknown(tables.view().tables(), name)),
+        ChangeOutcome::Elsewhere(_) | ChangeOutcome::Stranger => {
             return Err(Problem::new(500, "unexpected response from the ledger"));
         }
     };
-    let balance = tables.books().book(book).map_or_else(Default::default, ledger::credit::Book::balance);
+    let balance = tables.books().book(book).map_or_else(Default::default, ledger::credit::AccountBook::balance);
     Ok(Paid { payment: payment(&booked, currency), known, balance: shown(balance, currency), warning })
 }
 

@@ -11,7 +11,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 /// A boxed future result. The caller applies its own timeout.
-pub type Answer<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
+pub type ReplyFuture<'a, T> = Pin<Box<dyn Future<Output = Result<T, Problem>> + Send + 'a>>;
 
 /// The cost so far of active calls, which is not posted until they end.
 #[derive(Debug, Default)]
@@ -25,14 +25,14 @@ pub struct RunningCosts {
 /// A call's recording, whose objects have been located.
 pub struct Recording {
     pub(crate) call: String,
-    pub(crate) names: Vec<recordings::Name>,
+    pub(crate) names: Vec<recordings::ObjectName>,
     pub(crate) timeline: recordings::Timeline,
     pub(crate) missing: Vec<api::Missing>,
-    pub(crate) fetch: Box<dyn Fn(recordings::Name) -> Fetched + Send + Sync>,
+    pub(crate) fetch: Box<dyn Fn(recordings::ObjectName) -> ObjectFuture + Send + Sync>,
 }
 
 /// The content of one object of a recording.
-type Fetched = futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
+type ObjectFuture = futures_util::future::BoxFuture<'static, std::io::Result<bytes::Bytes>>;
 
 /// The cluster's live state, as queried from one node. Results list the nodes that did not respond.
 pub trait ControlPlane: Send + Sync + 'static {
@@ -47,37 +47,37 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// The live calls that match, at most [`CallFilter::limit`](api::CallFilter::limit), which is always set.
     /// Nodes of an older release also return those of other accounts.
-    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls>;
+    fn calls(&self, filter: api::CallFilter) -> ReplyFuture<'_, api::Calls>;
 
     /// One call with its SIP trace, including an ended call while a node still keeps it. `None` only if no node has it.
     /// Fails if a node that could have it does not respond.
-    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>>;
+    fn call(&self, asked: api::CallQuery) -> ReplyFuture<'_, Option<api::Call>>;
 
     /// Ends a call on whichever node has it; `false` if there is none with this ID. Otherwise as [`ControlPlane::call`].
-    fn hangup(&self, id: String) -> Answer<'_, bool>;
+    fn hangup(&self, id: String) -> ReplyFuture<'_, bool>;
 
     /// Places a call from this node, or from another if this one takes none.
-    fn place_call(&self, _request: proto::PlaceCallRequest) -> Answer<'_, proto::CallControlReply> {
+    fn place_call(&self, _request: proto::PlaceCallRequest) -> ReplyFuture<'_, proto::CallControlReply> {
         Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
     }
 
     /// Reads the actions of a live call, or adds one. Otherwise as [`ControlPlane::call`].
-    fn control_call(&self, _request: proto::ControlCallRequest) -> Answer<'_, Option<proto::CallControlReply>> {
+    fn control_call(&self, _request: proto::ControlCallRequest) -> ReplyFuture<'_, Option<proto::CallControlReply>> {
         Box::pin(async { Ok(None) })
     }
 
     /// A message or greeting as a WAV file. Fails with 503 while no node that has it responds.
-    fn voicemail_audio(&self, _message: mailboxes::Message) -> Answer<'_, Vec<u8>> {
+    fn voicemail_audio(&self, _message: mailboxes::Message) -> ReplyFuture<'_, Vec<u8>> {
         Box::pin(async { Err(Problem::new(503, "this node stores no voicemail")) })
     }
 
     /// Asks the coordinator of a queue or room; `None` if it does not respond.
-    fn query_venue(&self, _query: proto::VisitQuery) -> Answer<'_, Option<proto::VisitStatus>> {
+    fn query_venue(&self, _query: proto::VisitQuery) -> ReplyFuture<'_, Option<proto::VisitStatus>> {
         Box::pin(async { Ok(Some(proto::VisitStatus::default())) })
     }
 
     /// The recording of a live or ended call. Otherwise as [`ControlPlane::call`].
-    fn recording(&self, _id: String) -> Answer<'_, Option<Recording>> {
+    fn recording(&self, _id: String) -> ReplyFuture<'_, Option<Recording>> {
         Box::pin(async { Ok(None) })
     }
 
@@ -88,18 +88,18 @@ pub trait ControlPlane: Send + Sync + 'static {
         _id: String,
         _paused: bool,
         _account: Option<String>,
-    ) -> Answer<'_, Option<switch::PauseOutcome>> {
+    ) -> ReplyFuture<'_, Option<switch::PauseOutcome>> {
         Box::pin(async { Ok(None) })
     }
 
     /// Calls a number from this node through one trunk, even a disabled one, and reports the result when the call is
     /// over.
-    fn test_call(&self, _trunk: String, _asked: api::TestCall) -> Answer<'_, api::TestCallReport> {
+    fn test_call(&self, _trunk: String, _asked: api::TestCall) -> ReplyFuture<'_, api::TestCallReport> {
         Box::pin(async { Err(Problem::new(503, "this node cannot place calls")) })
     }
 
     /// The state of every trunk, sorted by name.
-    fn trunks(&self) -> Answer<'_, api::Trunks>;
+    fn trunks(&self) -> ReplyFuture<'_, api::Trunks>;
 
     /// Recent call quality per trunk.
     fn quality(&self) -> Arc<routing::Quality> {
@@ -107,52 +107,59 @@ pub trait ControlPlane: Send + Sync + 'static {
     }
 
     /// The call settings and listeners of this node, with which it builds INVITEs.
-    fn call_settings(&self) -> Option<(&call::Settings, &call::Locals)> {
+    fn call_settings(&self) -> Option<(&call::Settings, &call::LocalListeners)> {
         None
     }
 
     /// Like [`ControlPlane::trunks`], from this node's state only.
-    fn own_trunks(&self) -> Answer<'_, api::Trunks> {
+    fn own_trunks(&self) -> ReplyFuture<'_, api::Trunks> {
         self.trunks()
     }
 
     /// A page of registration bindings. Nodes of an older release also return those of other accounts.
-    fn registrations(&self, listing: api::Listing) -> Answer<'_, api::Registrations>;
+    fn registrations(&self, listing: api::Listing) -> ReplyFuture<'_, api::Registrations>;
 
     /// Removes all bindings of a SIP user or trunk; `false` if it has none.
-    fn unregister(&self, party: Destination) -> Answer<'_, bool>;
+    fn unregister(&self, party: Destination) -> ReplyFuture<'_, bool>;
 
     /// Whether each of these SIP users and trunks is registered. Those whose state is currently unknown are omitted.
-    fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>>;
+    fn registered(&self, destinations: Vec<Destination>) -> ReplyFuture<'_, HashMap<Destination, bool>>;
 
     /// The presence and the voice messages of each of these SIP users.
-    fn presence(&self, _users: Vec<Arc<schema::User>>) -> Answer<'_, Vec<(messaging::Presence, messaging::Summary)>> {
+    fn presence(
+        &self,
+        _users: Vec<Arc<schema::User>>,
+    ) -> ReplyFuture<'_, Vec<(messaging::Presence, messaging::MwiSummary)>> {
         Box::pin(async { Ok(Vec::new()) })
     }
 
     /// Opens a stream of the cluster's events after `cursor`, or else at the present.
-    fn subscribe(&self, filter: events::Filter, cursor: Option<events::Cursor>) -> Answer<'_, events::Subscription>;
+    fn subscribe(
+        &self,
+        filter: events::Filter,
+        cursor: Option<events::Cursor>,
+    ) -> ReplyFuture<'_, events::Subscription>;
 
     /// Recent webhook requests of all nodes, the newest first.
-    fn deliveries(&self, filter: api::DeliveryFilter) -> Answer<'_, api::Deliveries>;
+    fn deliveries(&self, filter: api::DeliveryFilter) -> ReplyFuture<'_, api::Deliveries>;
 
     /// The supervision tree of the named node, or else of this one.
-    fn actors(&self, _node: Option<String>) -> Answer<'_, api::Actors> {
+    fn actors(&self, _node: Option<String>) -> ReplyFuture<'_, api::Actors> {
         Box::pin(async { Ok(api::Actors::default()) })
     }
 
     /// What is wrong with the nodes, their hosts and their settings.
-    fn doctor(&self) -> Answer<'_, api::Findings> {
+    fn doctor(&self) -> ReplyFuture<'_, api::Findings> {
         Box::pin(async { Ok(api::Findings::default()) })
     }
 
     /// The sources that failed authentication on any node, the most recent first.
-    fn rejections(&self) -> Answer<'_, api::Rejections> {
+    fn rejections(&self) -> ReplyFuture<'_, api::Rejections> {
         Box::pin(async { Ok(api::Rejections::default()) })
     }
 
     /// The cost so far of these accounts' active calls.
-    fn running_costs(&self, _accounts: Vec<Name>) -> Answer<'_, RunningCosts> {
+    fn running_costs(&self, _accounts: Vec<Name>) -> ReplyFuture<'_, RunningCosts> {
         Box::pin(async { Ok(RunningCosts::default()) })
     }
 
@@ -166,7 +173,7 @@ pub trait ControlPlane: Send + Sync + 'static {
     fn lift_ban(&self, subject: &str) -> Result<(), Problem>;
 
     /// The nodes of the cluster.
-    fn nodes(&self) -> Answer<'_, api::Nodes>;
+    fn nodes(&self) -> ReplyFuture<'_, api::Nodes>;
 
     /// Where peers send their calls and registrations.
     fn sip_addresses(&self) -> api::SipAddresses {
@@ -179,12 +186,12 @@ pub trait ControlPlane: Send + Sync + 'static {
     }
 
     /// Sends a NOTIFY for the event `check-sync` to a user's phones, and returns how many accepted it.
-    fn check_sync(&self, _user: Arc<schema::User>) -> Answer<'_, usize> {
+    fn check_sync(&self, _user: Arc<schema::User>) -> ReplyFuture<'_, usize> {
         Box::pin(async { Ok(0) })
     }
 
     /// The cluster as this node sees it.
-    fn cluster(&self) -> Answer<'_, api::Cluster>;
+    fn cluster(&self) -> ReplyFuture<'_, api::Cluster>;
 
     /// What this node needs to admit new hosts, if it has the CA's key and serves HTTPS.
     fn admission(&self) -> Option<&crate::Admission> {
@@ -193,29 +200,29 @@ pub trait ControlPlane: Send + Sync + 'static {
 
     /// Starts draining a node, or returns it to service. Its calls and shards move to other nodes while it keeps
     /// running.
-    fn drain(&self, asked: api::Drain) -> Answer<'_, ()>;
+    fn drain(&self, asked: api::Drain) -> ReplyFuture<'_, ()>;
 
     /// Permanently removes a node from the cluster. Without `force`, it fails if that could lose data.
-    fn remove(&self, name: String, force: bool) -> Answer<'_, ()>;
+    fn remove(&self, name: String, force: bool) -> ReplyFuture<'_, ()>;
 
     /// Continues without all other nodes, which are permanently lost.
-    fn rescue(&self, asked: api::Rescue) -> Answer<'_, ()>;
+    fn rescue(&self, asked: api::Rescue) -> ReplyFuture<'_, ()>;
 
     /// Imports a whole file as one revision. The import is atomic: an error in the last line leaves the tables
     /// unchanged.
-    fn import(&self, import: Import) -> Answer<'_, api::Imported>;
+    fn import(&self, import: Import) -> ReplyFuture<'_, api::Imported>;
 
     /// The matching CDRs, oldest first, at most [`CdrFilter::limit`](api::CdrFilter::limit), which is always set.
-    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs>;
+    fn cdrs(&self, filter: api::CdrFilter) -> ReplyFuture<'_, api::Cdrs>;
 
     /// Erases a subscriber's number from the embedded CDR history, and from the database that answers searches.
     /// Returns how many CDRs had it.
-    fn erase_cdrs(&self, _number: String) -> Answer<'_, u64> {
+    fn erase_cdrs(&self, _number: String) -> ReplyFuture<'_, u64> {
         Box::pin(async { Err(crate::cdr_search::switched_off()) })
     }
 
     /// Runs one step of sending CDRs to a sink again.
-    fn replay_sink(&self, _sink: String, _asked: api::SinkReplay) -> Answer<'_, api::SinkReplayed> {
+    fn replay_sink(&self, _sink: String, _asked: api::SinkReplay) -> ReplyFuture<'_, api::SinkReplayed> {
         Box::pin(async { Err(api::Problem::new(404, "this node has no sinks")) })
     }
 

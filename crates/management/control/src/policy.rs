@@ -15,12 +15,12 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use switch::Parts;
+use switch::Components;
 
 /// The retention periods by their columns, in the order of all arrays here, and their defaults in days.
-const PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_days", 0), ("recording_keep_days", 90)];
+const RETENTION_PERIODS: [(&str, u32); 3] = [("cdr_keep_days", 400), ("cdr_mask_days", 0), ("recording_keep_days", 90)];
 /// The values of [`StorageWarning::check`].
-pub(crate) const CHECKS: [&str; 6] = ["clock", "retention", "sinks", "recordings", "backup", "state_files"];
+pub(crate) const STORAGE_CHECKS: [&str; 6] = ["clock", "retention", "sinks", "recordings", "backup", "state_files"];
 /// The state files in `data_dir`, and whether data could expire too early without each.
 const STATE_FILES: [(&str, bool); 5] =
     [("clock", true), ("retention", true), ("availability", false), ("inventories", false), (PLAN_FILE, false)];
@@ -74,11 +74,11 @@ pub(crate) struct Cutoffs {
 }
 
 /// One node's view of the cluster's time and settings.
-pub(crate) struct Policy {
+pub(crate) struct StoragePolicy {
     pub(crate) clock: Clock,
     pub(crate) configured: NodeSettings,
     pub(crate) backups: Mutex<BackupState>,
-    parts: Arc<Parts>,
+    parts: Arc<Components>,
     has_history: bool,
     data_dir: PathBuf,
     /// The periods that the tables last had, so that a rollback or a loss of the tables shortens none.
@@ -109,7 +109,7 @@ fn bucket_of(tables: &Tables) -> Option<S3Config> {
     let row = tables.storages().values().next()?;
     Some(S3Config {
         url: row.s3_url.as_deref()?.to_owned(),
-        region: row.s3_region.as_deref().unwrap_or(S3Config::REGION).to_owned(),
+        region: row.s3_region.as_deref().unwrap_or(S3Config::DEFAULT_REGION).to_owned(),
         access_key: Some(row.s3_access_key.as_deref()?.to_owned()),
         secret_key: Some(row.s3_secret_key.as_deref()?.to_owned()),
         session_token: row.s3_session_token.as_deref().map(str::to_owned),
@@ -118,8 +118,8 @@ fn bucket_of(tables: &Tables) -> Option<S3Config> {
     })
 }
 
-impl Policy {
-    pub(crate) fn new(parts: Arc<Parts>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
+impl StoragePolicy {
+    pub(crate) fn new(parts: Arc<Components>, data_dir: &Path, configured: NodeSettings, has_history: bool) -> Self {
         let clock = Clock::new(Arc::clone(&parts), data_dir);
         let remembered = Mutex::new(state_file::load(&data_dir.join("retention")).unwrap_or_default());
         let (backups, reports) = (Mutex::new(BackupState::load(data_dir)), Mutex::default());
@@ -140,7 +140,7 @@ impl Policy {
         let (shared, remembered, own) = (periods_of(tables), *self.remembered.lock(), &self.configured);
         let own = [own.cdr_keep_days, own.cdr_mask_days, own.recording_keep_days];
         std::array::from_fn(|at| {
-            let otherwise = [remembered[at], own[at].or(Some(PERIODS[at].1))];
+            let otherwise = [remembered[at], own[at].or(Some(RETENTION_PERIODS[at].1))];
             longest(if shared[at].is_some() { [shared[at], own[at]] } else { otherwise }).unwrap_or(0)
         })
     }
@@ -274,7 +274,7 @@ impl Policy {
         for (at, shared) in periods_of(view.tables()).into_iter().enumerate() {
             let of_node = |it: &Settings| Some(it.days()[at]?.to_string());
             if let Some(values) = differences(&current, shared.map(|days| days.to_string()), of_node) {
-                let what = format!("`{}` differs, and the longest applies: {values}", PERIODS[at].0);
+                let what = format!("`{}` differs, and the longest applies: {values}", RETENTION_PERIODS[at].0);
                 warn("retention", what, "set it in [[storage]], and remove it from every node.toml");
             }
         }

@@ -11,18 +11,18 @@ use crate::logins::random_secret;
 use access::tokens::hash;
 use api::{Problem, Resynced, SetupLink, SetupLinks};
 use primitives::secret::Ha1;
-use raft_store::{EditRequest, Handle, Signature};
-use schema::resource::{Action, Audience, Edit, Edits, Refusal};
-use schema::{Placeholder, Right, Row, RowKey, Tables, Template, Trunk, User};
+use raft_store::{Authorship, EditRequest, Handle};
+use schema::resource::{Audience, Edit, EditAction, EditError, Edits};
+use schema::{CustomerRight, Placeholder, Row, RowKey, Tables, Template, Trunk, User};
 use serde_json::json;
 use servers::Servers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The route of the files. Phones add query parameters, which routes below `/api` would reject.
-pub const PATH: &str = "/provision/{user}/{secret}/{template}";
+pub const PROVISION_PATH: &str = "/provision/{user}/{secret}/{template}";
 
-const BUILT_IN: [(&str, &str); 3] = [
+const BUILT_IN_TEMPLATES: [(&str, &str); 3] = [
     ("linphone.xml", include_str!("provisioning/linphone.xml")),
     ("yealink.cfg", include_str!("provisioning/yealink.cfg")),
     ("settings.json", include_str!("provisioning/settings.json")),
@@ -30,7 +30,7 @@ const BUILT_IN: [(&str, &str); 3] = [
 
 /// The content of each template, by its name.
 fn templates(tables: &Tables) -> BTreeMap<&str, &str> {
-    BUILT_IN.into_iter().chain(tables.templates().values().map(|row| (&*row.name, &*row.content))).collect()
+    BUILT_IN_TEMPLATES.into_iter().chain(tables.templates().values().map(|row| (&*row.name, &*row.content))).collect()
 }
 
 fn password_of(secret: &str) -> String {
@@ -40,8 +40,8 @@ fn password_of(secret: &str) -> String {
 /// The user whose phones `audience` wants to set up, if it may.
 fn user_for(tables: &Tables, audience: &Audience, name: &str) -> Result<Arc<User>, Problem> {
     let user = tables.users().get(name).filter(|user| audience.sees(tables, &Row::User(Arc::clone(user))));
-    let user = user.ok_or_else(|| Problem::of_refusals(&[Refusal::not_found(&RowKey::User(name.into()))]))?;
-    if !audience.has(tables, Right::Passwords) {
+    let user = user.ok_or_else(|| Problem::of_refusals(&[EditError::not_found(&RowKey::User(name.into()))]))?;
+    if !audience.has(tables, CustomerRight::Passwords) {
         return Err(Problem::new(403, "your account may not set up phones").hint("ask your provider"));
     }
     Ok(Arc::clone(user))
@@ -57,14 +57,14 @@ fn device_patch(user: &User, device: &str, password: Option<&str>) -> serde_json
 async fn edit(
     handle: &Handle,
     tables: &Tables,
-    (audience, by): (Audience, Signature),
+    (audience, by): (Audience, Authorship),
     name: &str,
     patch: serde_json::Value,
 ) -> Result<(), Problem> {
     let key = RowKey::User(name.into());
     let if_match = patch.get("device").and_then(|_| tables.show(&key, &audience)).map(|shown| shown.etag);
     let edits =
-        Edits { edits: vec![Edit { action: Action::Patch(key, patch), if_match }], audience, ..Edits::default() };
+        Edits { edits: vec![Edit { action: EditAction::Patch(key, patch), if_match }], audience, ..Edits::default() };
     handle.edit(EditRequest { edits, dry_run: false, by }, None).await?;
     Ok(())
 }
@@ -75,7 +75,7 @@ async fn edit(
 /// As [`create_links`], or the user has no such device.
 pub async fn remove_device(
     handle: &Handle,
-    by: (Audience, Signature),
+    by: (Audience, Authorship),
     name: &str,
     device: &str,
 ) -> Result<(), Problem> {
@@ -95,7 +95,7 @@ pub async fn remove_device(
 /// The user is unknown, `audience` may not change its password, or the cluster has no quorum.
 pub async fn create_links(
     (handle, plane): (&Handle, &dyn ControlPlane),
-    (audience, by): (Audience, Signature),
+    (audience, by): (Audience, Authorship),
     (name, device): (&str, Option<&str>),
     origin: &str,
 ) -> Result<SetupLinks, Problem> {
@@ -107,7 +107,7 @@ pub async fn create_links(
     let is_provider = !matches!(audience, Audience::Customer(_));
     edit(handle, view.tables(), (audience, by), name, patch).await?;
 
-    let path = PATH.replace("{user}", &user.name).replace("{secret}", &secret);
+    let path = PROVISION_PATH.replace("{user}", &user.name).replace("{secret}", &secret);
     let link = |template: &str| SetupLink {
         template: template.to_owned(),
         url: format!("{origin}{}", path.replace("{template}", template)),
@@ -130,7 +130,8 @@ pub fn file(
     let password = password_of(secret);
     let is_valid = |user: &&Arc<User>| {
         let account = user.domain().and(user.account.as_ref()).and_then(|account| tables.accounts().get(account));
-        let realm = account.and_then(|account| account.realm.as_deref()).or(user.domain()).unwrap_or(schema::REALM);
+        let realm =
+            account.and_then(|account| account.realm.as_deref()).or(user.domain()).unwrap_or(schema::DEFAULT_REALM);
         // Hashed again, so that the time of the comparison reveals nothing of the stored value.
         let given = hash(Ha1::of_password(user.login(), realm, &password).md5.as_bytes());
         user.secrets().any(|secret| hash(secret.md5.as_bytes()) == given)

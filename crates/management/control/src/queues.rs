@@ -2,14 +2,14 @@
 
 pub use proto::RoomAction;
 
-use crate::{ControlPlane, cdr_search, visible};
+use crate::{ControlPlane, cdr_search, visibility};
 use api::{Participant, Principal, Problem, QueueAgent, QueueCaller, QueueStatistics, QueueStatus, RoomStatus};
 use call::record::{AGENT_ANSWERED, QUEUE_FULL, QUEUE_TIMEOUT};
 use cdr::{Column, Filter, Outcome};
 use primitives::clock::Wall;
 use proto::{VisitQuery, VisitReport, VisitStatus};
 use routing::View;
-use schema::{Kind, Right, RowKey};
+use schema::{CustomerRight, Kind, RowKey};
 use std::time::Duration;
 
 const PERIOD_MS: u64 = 86_400_000;
@@ -19,7 +19,7 @@ const CONFIRM_TRIES: u32 = 30;
 
 /// The destination of a row that the principal may see. Another account's is like one that does not exist.
 fn venue(view: &View, by: &Principal, kind: Kind, name: &str) -> Result<String, Problem> {
-    visible::require(view, by, Right::CallFlows)?;
+    visibility::require(view, by, CustomerRight::CallFlows)?;
     let row = RowKey::of_id(kind, None, name).and_then(|key| view.tables().get(&key));
     let visible = row.filter(|row| by.sees(row.account().map(|account| &**account)));
     visible.map(|_| format!("{kind}:{name}")).ok_or_else(|| Problem::new(404, format!("there is no {kind} {name}")))

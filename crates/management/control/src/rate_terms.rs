@@ -2,9 +2,9 @@
 
 use api::RateTerms;
 use schema::ShortCalls;
-use sell_decks::Terms;
+use sell_decks::PriceTerms;
 
-pub(crate) fn terms(terms: Terms) -> RateTerms {
+pub(crate) fn terms(terms: PriceTerms) -> RateTerms {
     let ShortCalls { grace_seconds, seconds, fee } = terms.short_calls;
     RateTerms {
         rate: terms.rate.to_string(),

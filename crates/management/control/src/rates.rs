@@ -1,7 +1,7 @@
 //! Looks up the current rates of a call of which only the parties are known.
 
 use primitives::clock::Wall;
-use rating::{Deal, Role};
+use rating::{ChargeRole, LegRating};
 use routing::{BillTo, CallerId, Sale, View};
 
 /// The parties of a call. An unknown one is empty.
@@ -15,11 +15,12 @@ pub(crate) struct Parties<'p> {
 
 impl Parties<'_> {
     /// The payer's and the vendor's rates, without those that depend on the caller ID.
-    pub(crate) fn deal(&self, view: &View, at: Wall) -> Option<Deal> {
+    pub(crate) fn deal(&self, view: &View, at: Wall) -> Option<LegRating> {
         let Self { payer, called, .. } = *self;
         let own_trunk = view.trunk(self.ingress_trunk).filter(|trunk| trunk.account.as_deref() == Some(payer));
         let deck = own_trunk.and_then(|trunk| trunk.sell_deck()).cloned();
-        let bill_to = BillTo { account: payer.into(), number: called.into(), role: Role::Caller, deck, previous: None };
+        let bill_to =
+            BillTo { account: payer.into(), number: called.into(), role: ChargeRole::Caller, deck, previous: None };
         let trunk = view.trunk(self.egress_trunk).map(|trunk| &**trunk);
         let taker = trunk.and_then(|trunk| trunk.account.as_deref()).unwrap_or_default();
         let (bill_to, caller) = (Some(&bill_to), CallerId::default());

@@ -6,7 +6,7 @@ use crate::{ControlPlane, Upload};
 use api::{Problem, ReconcileQuery, ReconciliationDifference, ReconciliationFinding, show_time};
 use cdr::Amount;
 use cdr_reports::reconcile::{Cause, Difference, Party, Reconciliation};
-use importer::{CallList, Calls, Profile, Reading};
+use importer::{CallList, Calls, ImportOptions, ReadOptions};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::ops::Range;
@@ -15,9 +15,9 @@ use std::sync::LazyLock;
 use supervise::Slots;
 
 /// The most concurrent reconciliations. Each may hold a million calls.
-const JOBS: usize = 1;
+const MAX_CONCURRENT_JOBS: usize = 1;
 
-static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, 0, 0));
+static JOB_SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(MAX_CONCURRENT_JOBS, 0, 0));
 
 /// Compares a partner's file with our CDRs. The result reveals costs, so the caller must not serve it to a customer.
 ///
@@ -27,12 +27,12 @@ pub async fn reconcile(
     control: &dyn ControlPlane,
     tables: &raft_store::Handle,
     query: ReconcileQuery,
-    profile: Profile,
+    profile: ImportOptions,
     upload: Upload,
 ) -> Result<api::Reconciliation, Problem> {
     let file = query.file.clone().unwrap_or_else(|| "the body".to_owned());
     let (party, period) = scope(tables.view().tables(), query)?;
-    with_store(control, SLOTS.acquire(None), move |store| {
+    with_store(control, JOB_SLOTS.acquire(None), move |store| {
         let theirs = read(Calls::new(Path::new(&file)), profile, upload)?;
         let result = cdr_reports::reconcile::reconcile(store, &party, &theirs, period).map_err(problem)?;
         let mut notes = notes(&theirs, &result);
@@ -50,11 +50,11 @@ pub async fn reconcile(
 pub async fn simulate(
     tables: &raft_store::Handle,
     query: api::MigrationQuery,
-    profile: Profile,
+    profile: ImportOptions,
     upload: Upload,
 ) -> Result<api::MigrationCheck, Problem> {
     let view = tables.view();
-    in_slot(SLOTS.acquire(None), move || {
+    in_slot(JOB_SLOTS.acquire(None), move || {
         let file = read(Calls::of_switch(Path::new(query.file.as_deref().unwrap_or("the body"))), profile, upload)?;
         if file.calls.is_empty() {
             return Err(Problem::new(422, "the file has no answered calls").hint("check its column of durations"));
@@ -101,10 +101,11 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<
     }
 }
 
-fn read(reader: Calls, profile: Profile, mut upload: Upload) -> Result<CallList, Problem> {
+fn read(reader: Calls, profile: ImportOptions, mut upload: Upload) -> Result<CallList, Problem> {
     let memory = crate::upload_memory();
     let parse = move |bytes| crate::workbook::parse(bytes, memory);
-    let reading = Reading { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..Reading::default() };
+    let reading =
+        ReadOptions { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..ReadOptions::default() };
     let mut reader = reader.with(reading);
     while !reader.has_failed()
         && let Some(piece) = upload.read()?

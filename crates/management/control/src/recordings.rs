@@ -16,14 +16,14 @@ use switch::PauseOutcome;
 use tokio::time::{Instant, timeout};
 
 /// The media type of a recording.
-pub const WAV: &str = "audio/wav";
+pub const WAV_MEDIA_TYPE: &str = "audio/wav";
 /// A player requests a recording in many ranges, which are one entry of the audit log within this time.
-const ONE_ACCESS: Duration = Duration::from_secs(600);
+const AUDIT_DEDUP_WINDOW: Duration = Duration::from_secs(600);
 /// How long a request waits for its entry in the audit log, which takes longer only without a quorum.
 const AUDIT_WAIT: Duration = Duration::from_secs(1);
 
 /// The recent downloads from this node, by client, address and call.
-static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
+static RECENT_DOWNLOADS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 
 /// Finds the recording of a call. The caller checks the scope.
 ///
@@ -31,7 +31,7 @@ static AUDITED: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap::new());
 /// 403 if the principal's account may not listen, 404 if there is no recording or it is not that account's, and 503 if
 /// its storage cannot be reached.
 pub async fn find(plane: &dyn ControlPlane, view: &View, by: &Principal, call: &str) -> Result<Recording, Problem> {
-    crate::visible::require_recordings(view, by)?;
+    crate::visibility::require_recordings(view, by)?;
     let visible = |found: Recording| match &by.account {
         Some(own) => Some(Recording { timeline: found.timeline.of_account(own)?, ..found }),
         None => Some(found),
@@ -152,8 +152,8 @@ impl AudioFile {
 }
 
 fn is_new_access(key: String) -> bool {
-    let (now, mut audited) = (Instant::now(), AUDITED.lock());
-    audited.retain(|_, at| now - *at < ONE_ACCESS);
+    let (now, mut audited) = (Instant::now(), RECENT_DOWNLOADS.lock());
+    audited.retain(|_, at| now - *at < AUDIT_DEDUP_WINDOW);
     let is_new = !audited.contains_key(&key);
     audited.entry(key).or_insert(now);
     is_new

@@ -7,8 +7,8 @@ use crate::ControlPlane;
 use crate::cdr_search::{problem, switched_off};
 use api::{Principal, Problem, ReportQuery, ReportRow, show_time};
 use cdr::{Dimension, Filter, Outcome, Period, Store};
-use cdr_reports::{BundleCredit, Figures, Kind as Sums, Range, Request, Row, Side, Times};
-use ledger::Item;
+use cdr_reports::{BundleCredit, Figures, Kind as Sums, Range, RangeInput, Request, Row, Side};
+use ledger::EntryKind;
 use ledger::credit::{Calendar, Day};
 use primitives::clock::Wall;
 use schema::Tables;
@@ -18,19 +18,20 @@ use std::time::Duration;
 use supervise::{Slot, Slots};
 
 /// The most concurrent reports for the provider's tokens, and for accounts' tokens. One account gets half.
-const JOBS: usize = 4;
+const MAX_CONCURRENT_JOBS: usize = 4;
 /// How long a request waits for a running job to finish.
-const WAIT: Duration = Duration::from_secs(10);
+const JOB_SLOT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How far the store may be behind before a result says so.
 const LAG_MS: u64 = 60_000;
 
-pub(crate) static SLOTS: LazyLock<Slots> = LazyLock::new(|| Slots::new(JOBS, JOBS, JOBS / 2));
+pub(crate) static JOB_SLOTS: LazyLock<Slots> =
+    LazyLock::new(|| Slots::new(MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS, MAX_CONCURRENT_JOBS / 2));
 
 const PERIODS: [(&str, Period); 3] = [("hour", Period::Hour), ("day", Period::Day), ("month", Period::Month)];
 
 /// What a report is about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum ReportKind {
     /// Volume and quality.
     Traffic,
     /// What customers pay.
@@ -55,18 +56,18 @@ pub async fn report(
     control: &dyn ControlPlane,
     tables: &raft_store::Handle,
     principal: &Principal,
-    kind: Kind,
+    kind: ReportKind,
     query: ReportQuery,
 ) -> Result<api::Report, Problem> {
     let now = api::now();
     let kind = match kind {
-        Kind::Traffic => Sums::Traffic,
-        Kind::Spend => Sums::Spend,
-        Kind::Profit => Sums::Profit,
-        Kind::Availability => Sums::Availability,
-        Kind::Outages => return outages::list(control, tables, principal, query, now),
-        Kind::Incoming => return customer::incoming(control, tables, principal, query, now).await,
-        Kind::Channels => return customer::channels(control, tables, principal, query, now).await,
+        ReportKind::Traffic => Sums::Traffic,
+        ReportKind::Spend => Sums::Spend,
+        ReportKind::Profit => Sums::Profit,
+        ReportKind::Availability => Sums::Availability,
+        ReportKind::Outages => return outages::list(control, tables, principal, query, now),
+        ReportKind::Incoming => return customer::incoming(control, tables, principal, query, now).await,
+        ReportKind::Channels => return customer::channels(control, tables, principal, query, now).await,
     };
     let mut request = request(tables.view().tables(), principal, kind, query, now)?;
     if kind == Sums::Profit {
@@ -77,7 +78,7 @@ pub async fn report(
         outages::timeline(control, tables, now)
     });
     let view = tables.view();
-    with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
+    with_store(control, JOB_SLOTS.acquire(principal.account.as_deref()), move |store| {
         let mut report = request.run(store, now).map_err(problem)?;
         // A menu is no trunk, and its time in service would dilute the total.
         report.rows.retain(|row| timeline.is_none() || !schema::Trunk::names_local_party(&row.key.egress_trunk));
@@ -147,7 +148,7 @@ async fn bundle_credits(
         let days = Day((calendar.day(range.since).0 - 2).max(0))..Day(calendar.day(range.until).0 + 3);
         let entries = tables.entries(&name, days, None, usize::MAX).await;
         for entry in entries.map_err(|error| Problem::new(503, error.to_string()))? {
-            let Item::Bundle { name: bundle, .. } = entry.item else { continue };
+            let EntryKind::Bundle { name: bundle, .. } = entry.item else { continue };
             credits.push(BundleCredit {
                 account: name.to_string(),
                 bundle: bundle.to_string(),
@@ -175,7 +176,7 @@ pub(crate) async fn in_slot<T: Send + 'static>(
     slot: impl Future<Output = Slot> + Send,
     job: impl FnOnce() -> Result<T, Problem> + Send + 'static,
 ) -> Result<T, Problem> {
-    let Ok(slot) = tokio::time::timeout(WAIT, slot).await else {
+    let Ok(slot) = tokio::time::timeout(JOB_SLOT_TIMEOUT, slot).await else {
         metrics::counter!("tandem_queue_full_total", "queue" => "reports").increment(1);
         return Err(Problem::new(503, "this node is busy with other reports").hint("try again later"));
     };
@@ -194,9 +195,9 @@ pub(crate) fn complete_until(store: &dyn Store, since: Wall, until: Wall) -> Opt
 }
 
 /// Replaces ages such as `7d` by times.
-pub(crate) fn times(since: Option<String>, until: Option<String>, now: Wall) -> Times {
+pub(crate) fn times(since: Option<String>, until: Option<String>, now: Wall) -> RangeInput {
     let time = |text: String| api::span_ms(&text).map_or(text, |age| show_time(Wall(now.0.saturating_sub(age))));
-    Times { since: since.map(time), until: until.map(time) }
+    RangeInput { since: since.map(time), until: until.map(time) }
 }
 
 /// The time zone of an account; UTC if it has none.

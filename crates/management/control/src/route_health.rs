@@ -2,12 +2,12 @@
 
 use crate::cdr_search::problem;
 use crate::plane::ControlPlane;
-use crate::reports::{SLOTS, times, with_store};
+use crate::reports::{JOB_SLOTS, times, with_store};
 use crate::sample::Sample;
 use api::{FalseAnswer, FalseAnswers, FalseAnswersQuery, Problem, RouteHealth, RouteHealthList, RouteHealthQuery};
 use cdr::{Cdr, Column, Filter, Outcome};
 use primitives::clock::Wall;
-use routing::health::{AnswerPattern, CallTimes, DestinationReport, Verdict};
+use routing::health::{AnswerPattern, CallTimes, DestinationReport, HealthVerdict};
 use routing::{Quality, View};
 
 use schema::{Country, Name, Prefix};
@@ -31,7 +31,7 @@ pub fn list(view: &View, quality: &Quality, query: &RouteHealthQuery) -> Result<
     let (now, wanted) = (api::now(), prefix(query.prefix.as_deref())?);
     let mut all = Vec::from_iter(quality.health.reports(now).filter(|(it, _)| wanted.begins(*it) || it.begins(wanted)));
     let is_healthy =
-        |report: &DestinationReport| report.trunks.iter().all(|it| !matches!(it.2, Some(Verdict::Demoted(..))));
+        |report: &DestinationReport| report.trunks.iter().all(|it| !matches!(it.2, Some(HealthVerdict::Demoted(..))));
     all.sort_by(|(_, a), (_, b)| is_healthy(a).cmp(&is_healthy(b)).then(attempts(b).total_cmp(&attempts(a))));
     let routes =
         all.iter().take(MAX_DESTINATIONS).flat_map(|(prefix, report)| routes(view, quality, now, *prefix, report));
@@ -59,7 +59,7 @@ fn routes(view: &View, quality: &Quality, now: Wall, prefix: Prefix, report: &De
             Some(terms) if terms.cap_minutes.is_some_and(|cap| minutes >= cap.into()) => "capped",
             Some(terms) if terms.pin(prefix).is_some() => "pinned",
             Some(_) | None => {
-                verdict.map_or(if sample.answers.count > 0.0 { "healthy" } else { "unused" }, Verdict::name)
+                verdict.map_or(if sample.answers.count > 0.0 { "healthy" } else { "unused" }, HealthVerdict::name)
             }
         };
         let price = |deck: &Name| {
@@ -92,7 +92,7 @@ fn routes(view: &View, quality: &Quality, now: Wall, prefix: Prefix, report: &De
 pub(crate) fn samples(quality: &Quality) -> Vec<Sample> {
     let mut counts = BTreeMap::<_, u32>::new();
     for (trunk, _, verdict) in quality.health.reports(api::now()).flat_map(|(_, report)| report.trunks) {
-        if let Some(verdict @ Verdict::Demoted(..)) = verdict {
+        if let Some(verdict @ HealthVerdict::Demoted(..)) = verdict {
             *counts.entry((trunk, verdict.name())).or_default() += 1;
         }
     }
@@ -125,7 +125,7 @@ pub async fn false_answers(
         outcome: Some(Outcome::Answered),
         ..Filter::default()
     };
-    with_store(control, SLOTS.acquire(None), move |store| claim(store, filter, wanted).map_err(problem)).await
+    with_store(control, JOB_SLOTS.acquire(None), move |store| claim(store, filter, wanted).map_err(problem)).await
 }
 
 fn claim(store: &dyn cdr::Store, filter: Filter, wanted: Prefix) -> Result<FalseAnswers, cdr::Error> {

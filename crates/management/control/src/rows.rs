@@ -1,19 +1,19 @@
 //! What the API and the console add to a client's edits of rows.
 
-use schema::resource::{Action, Edit, Edits};
-use schema::{FraudAction, Kind, Withheld};
+use schema::resource::{Edit, EditAction, Edits};
+use schema::{FraudAction, Kind, VersionGate};
 
 /// Gives new rows the defaults that are safer than those of a TOML file, whose meaning must not change.
 pub fn add_defaults(edits: &mut Edits, tables: &raft_store::Handle) {
     edits.edits.iter_mut().for_each(start_prepaid_at_zero);
-    if !Withheld::from(&tables.cluster()).has("fraud") {
+    if !VersionGate::from(&tables.cluster()).has("fraud") {
         edits.edits.iter_mut().for_each(block_fraud_by_default);
     }
 }
 
 /// Without an opening balance, a prepaid account has unlimited credit until its first payment.
 fn start_prepaid_at_zero(edit: &mut Edit) {
-    if let Action::Create { kind: Kind::Account, row, .. } = &mut edit.action
+    if let EditAction::Create { kind: Kind::Account, row, .. } = &mut edit.action
         && row["billing"] == "prepaid"
         && row["balance"].is_null()
     {
@@ -23,7 +23,7 @@ fn start_prepaid_at_zero(edit: &mut Edit) {
 
 /// Makes a new account stop fraud, unless the request sets its actions.
 fn block_fraud_by_default(edit: &mut Edit) {
-    if let Action::Create { kind: Kind::Account, row, .. } = &mut edit.action
+    if let EditAction::Create { kind: Kind::Account, row, .. } = &mut edit.action
         && row.is_object()
         && (row["fraud"].is_null() || row["fraud"].is_object())
         && row["fraud"]["actions"].is_null()

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write;
 
 /// The most accounts that get their own balance metrics. Accounts with credit control come first.
-pub(crate) const MEASURED: usize = 10_000;
+pub(crate) const MAX_SAMPLED_ACCOUNTS: usize = 10_000;
 
 /// Converts to currency units for a gauge, possibly with rounding.
 pub(crate) fn units(money: Money) -> f64 {
@@ -14,7 +14,7 @@ pub(crate) fn units(money: Money) -> f64 {
 }
 
 /// Name, type, labels and description of each sampled metric.
-pub const MEANINGS: &[(&str, &str, &str, &str)] = &[
+pub const SAMPLED_METRICS: &[(&str, &str, &str, &str)] = &[
     (
         "tandem_call_attempts_total",
         "counter",
@@ -227,7 +227,7 @@ pub fn render(text: &mut String, common: &[(&'static str, String)], samples: Vec
         by_name.entry(sample.name).or_default().push(sample);
     }
     for (name, samples) in by_name {
-        let known = MEANINGS.iter().find(|(known, ..)| *known == name);
+        let known = SAMPLED_METRICS.iter().find(|(known, ..)| *known == name);
         let (_, kind, _, meaning) = known.unwrap_or(&("", "untyped", "", "A metric of a later version"));
         let _ = writeln!(text, "# HELP {name} {meaning}\n# TYPE {name} {kind}");
         for Sample { suffix, labels, value, .. } in samples {
@@ -247,7 +247,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn samples_of_one_name_stand_together_below_their_meaning() {
+    fn samples_are_grouped_by_metric_below_their_help_text() {
         let mut text = String::new();
         let up = |peer: &str, value| Sample::new("tandem_node_up", &[("peer", peer)], value);
         let free = Sample::new("tandem_disk_free_bytes", &[("path", "/odd \"one\"\\")], 5e12);

@@ -4,22 +4,22 @@
 //! leaders that both try therefore make the changes once.
 
 use crate::Sample;
-use crate::clock::{Clock, Purpose};
+use crate::clock::{Clock, ClockPurpose};
 use api::{Problem, show_time};
 use primitives::clock::Wall;
-use raft_store::{EditRequest, Error, Handle, IdempotencyKey, Signature};
-use schema::resource::{Action, Audience, Edit, Edits, Permits};
+use raft_store::{Authorship, EditRequest, Error, Handle, IdempotencyKey};
+use schema::resource::{Audience, Edit, EditAction, EditPermissions, Edits};
 use schema::{RowKey, Schedule, Tables};
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::MissedTickBehavior;
 
 /// The interval at which due schedules are looked for.
-const EVERY: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// How late a schedule may run, in milliseconds. A later one probably comes from an old file or backup.
-const LATEST_MS: u64 = 86_400_000;
+const MAX_LATENESS_MS: u64 = 86_400_000;
 /// The most DIDs that one revision returns to the stock.
-const FREED: usize = 250;
+const MAX_RELEASED_DIDS: usize = 250;
 /// The author of the revisions.
 const AUTHOR: &str = "scheduler";
 /// The limit of the column `error`, in bytes.
@@ -27,14 +27,14 @@ const ERROR_BYTES: usize = 256;
 
 /// Runs the schedules until the node stops, and ends the outages, reservations and quarantines whose time has passed.
 pub(crate) async fn run(tables: &Handle, clock: &Clock) {
-    let mut ticks = tokio::time::interval(EVERY);
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         ticks.tick().await;
         let leads = tables.leadership().borrow().me;
         if leads
             && tables.is_whole()
-            && let Some(now) = clock.now(Purpose::Schedules)
+            && let Some(now) = clock.now(ClockPurpose::Schedules)
             && let Err(error) = run_due(tables, now).await
         {
             tracing::warn!(%error, "scheduler: failed to commit a change; retrying");
@@ -68,7 +68,7 @@ async fn run_due(tables: &Handle, now: Wall) -> Result<(), Error> {
 
 /// Returns DIDs whose `until` has passed to the stock, unless they have changed since `rows`.
 async fn free_numbers(tables: &Handle, rows: &Tables, now: Wall) -> Result<(), Error> {
-    let due = rows.numbers().due(now).take(FREED).map(|did| RowKey::Number(did.number));
+    let due = rows.numbers().due(now).take(MAX_RELEASED_DIDS).map(|did| RowKey::Number(did.number));
     let edits: Vec<Edit> = due.map(|key| unless_changed(rows, key, json!({ "status": "free" }))).collect();
     if !edits.is_empty() {
         submit(tables, edits, "reservation or quarantine has ended".to_owned()).await?;
@@ -78,7 +78,7 @@ async fn free_numbers(tables: &Handle, rows: &Tables, now: Wall) -> Result<(), E
 
 /// Makes the changes of a schedule in `rows`, or returns why they cannot be made.
 async fn carry_out(tables: &Handle, rows: &Tables, schedule: &Schedule, now: Wall) -> Result<Option<String>, Error> {
-    if now.0 - schedule.at.0 > LATEST_MS {
+    if now.0 - schedule.at.0 > MAX_LATENESS_MS {
         return Ok(Some("it is more than a day overdue".to_owned()));
     }
     // A rollback or an old file can bring back a schedule that has run. The key recognises it.
@@ -102,12 +102,16 @@ async fn patch(tables: &Handle, rows: &Tables, key: RowKey, fields: Value, comme
 }
 
 fn unless_changed(rows: &Tables, key: RowKey, fields: Value) -> Edit {
-    Edit { if_match: rows.show(&key, &Audience::Provider).map(|shown| shown.etag), action: Action::Patch(key, fields) }
+    Edit {
+        if_match: rows.show(&key, &Audience::Provider).map(|shown| shown.etag),
+        action: EditAction::Patch(key, fields),
+    }
 }
 
 /// Returns whether the edits were accepted.
 async fn submit(tables: &Handle, edits: Vec<Edit>, comment: String) -> Result<bool, Error> {
-    let edits = Edits { edits, permits: Permits { losses: true, ..Permits::default() }, ..Edits::default() };
+    let edits =
+        Edits { edits, permits: EditPermissions { losses: true, ..EditPermissions::default() }, ..Edits::default() };
     match tables.edit(EditRequest { edits, dry_run: false, by: signed(comment) }, None).await {
         Ok(_) => Ok(true),
         Err(Error::Edit(_)) => Ok(false),
@@ -115,8 +119,8 @@ async fn submit(tables: &Handle, edits: Vec<Edit>, comment: String) -> Result<bo
     }
 }
 
-fn signed(comment: String) -> Signature {
-    Signature { who: AUTHOR.to_owned(), token: String::new(), comment }
+fn signed(comment: String) -> Authorship {
+    Authorship { who: AUTHOR.to_owned(), token: String::new(), comment }
 }
 
 /// Shortens an error to one line that the column `error` accepts.

@@ -7,11 +7,11 @@
 //! `portal` is the node's `[http.portal] url` throughout. The callers check the scopes of staff.
 
 use crate::logins::{Auditor, check_name, portal_url, ticket, with_portal_url};
-use crate::{mail, visible};
-use access::logins::{Login, Operation};
+use crate::{mail, visibility};
+use access::logins::{Login, LoginOperation};
 use api::{Code, Invitation, NewLogin, Principal, Problem, Role};
 use raft_store::Handle;
-use schema::{Right, Tables};
+use schema::{CustomerRight, Tables};
 use std::time::Duration;
 
 /// The number of an account's logins from which its customer may add no more.
@@ -19,9 +19,9 @@ const COLLEAGUES_MAX: usize = 50;
 /// The most invitations that are mailed for an account per UTC day, so that the portal is no tool for spam.
 const INVITATIONS_PER_DAY: usize = 50;
 /// Separates the address from the account in the name of a mailed invitation. No other login's name has it.
-const PENDING: char = '~';
+const INVITATION_SEPARATOR: char = '~';
 /// How long the link for a forgotten password works.
-const RECOVERY: Duration = Duration::from_secs(3600);
+const RESET_LINK_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// The name under which customers know the provider.
 #[must_use]
@@ -64,7 +64,7 @@ pub async fn invite(
     if tables.logins().logins.get(&name).is_some_and(|known| known.account == by.account) {
         return Err(already_listed());
     }
-    let invitation = add_colleague(auditor, account, format!("{name}{PENDING}{account}")).await?;
+    let invitation = add_colleague(auditor, account, format!("{name}{INVITATION_SEPARATOR}{account}")).await?;
     let provider = provider_name(tables.view().tables()).to_owned();
     let body = format!(
         "You are invited to manage the account {account} at {provider}. Choose your password within three days:\n\n\
@@ -82,7 +82,7 @@ pub async fn invite(
 
 async fn add_colleague(auditor: &Auditor, account: &str, name: String) -> Result<Invitation, Problem> {
     let (action, role) = (format!("Invited {} to {account}", sign_in_name(&name)), Role::Customer.as_str().to_owned());
-    let operation = |invitation| Operation::Create { role, account: Some(account.to_owned()), invitation };
+    let operation = |invitation| LoginOperation::Create { role, account: Some(account.to_owned()), invitation };
     let created = auditor.invite(name, &action, operation).await;
     created.map_err(|problem| if problem.code == Code::AlreadyExists { already_listed() } else { problem })
 }
@@ -95,7 +95,7 @@ fn already_listed() -> Problem {
 /// The name with which the user of a login signs in, once it has accepted its invitation.
 #[must_use]
 pub fn sign_in_name(login: &str) -> &str {
-    login.split_once(PENDING).map_or(login, |(address, _)| address)
+    login.split_once(INVITATION_SEPARATOR).map_or(login, |(address, _)| address)
 }
 
 /// The login for which the holder of an invitation sets a password. A mailed invitation now takes its address as name.
@@ -105,7 +105,7 @@ pub fn sign_in_name(login: &str) -> &str {
 pub async fn claim(auditor: &Auditor, invited: Login) -> Result<Login, Problem> {
     let address = sign_in_name(&invited.name);
     let Some(invitation) = invited.invitation.clone().filter(|_| address != invited.name) else { return Ok(invited) };
-    let operation = Operation::Create { role: invited.role.clone(), account: invited.account.clone(), invitation };
+    let operation = LoginOperation::Create { role: invited.role.clone(), account: invited.account.clone(), invitation };
     match auditor.change(address, operation, "Accepted an invitation").await {
         // An interrupted attempt may have created it.
         Err(problem) if problem.code == Code::AlreadyExists => {}
@@ -121,7 +121,7 @@ pub async fn claim(auditor: &Auditor, invited: Login) -> Result<Login, Problem> 
 
 /// `today` is the start of the keys of the invitations that were mailed today.
 fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &str) -> Result<(), Problem> {
-    visible::require(&tables.view(), by, Right::Colleagues)?;
+    visibility::require(&tables.view(), by, CustomerRight::Colleagues)?;
     by.account_filter(login.account.clone())?;
     if login.role != Role::Customer {
         return Err(Problem::new(403, "a colleague must have the role `customer`").field("role"));
@@ -143,7 +143,7 @@ fn check_colleague(tables: &Handle, by: &Principal, login: &NewLogin, today: &st
 /// # Errors
 /// As [`Auditor::delete`], and 403 for a customer without the right.
 pub async fn remove(auditor: &Auditor, by: &Principal, name: &str) -> Result<(), Problem> {
-    visible::require(&auditor.tables.view(), by, Right::Colleagues)?;
+    visibility::require(&auditor.tables.view(), by, CustomerRight::Colleagues)?;
     auditor.tables.read_index().await?;
     let owner = auditor.tables.logins().logins.get(name).and_then(|login| login.account.clone());
     if !by.sees(owner.as_deref()) {
@@ -158,14 +158,14 @@ pub async fn remove(auditor: &Auditor, by: &Principal, name: &str) -> Result<(),
 /// # Errors
 /// The cluster has no quorum, a member runs an older release, or the mail queue is full.
 pub async fn offer_recovery(auditor: &Auditor, name: &str, origin: &str) -> Result<(), Problem> {
-    let (tables, (code, recovery)) = (&auditor.tables, ticket(RECOVERY));
+    let (tables, (code, recovery)) = (&auditor.tables, ticket(RESET_LINK_LIFETIME));
     let login = tables.logins().logins.get(name).filter(|login| login.may_recover_with(&recovery)).cloned();
     let Some(account) = login.and_then(|login| login.account).filter(|_| schema::is_mail_address(name)) else {
         return Ok(());
     };
     let key = format!("recovery {}", recovery.expires.0);
     auditor
-        .change(name, Operation::OfferRecovery { recovery }, &format!("Asked for a new password for {name}"))
+        .change(name, LoginOperation::OfferRecovery { recovery }, &format!("Asked for a new password for {name}"))
         .await?;
     let provider = provider_name(tables.view().tables()).to_owned();
     let body = format!(

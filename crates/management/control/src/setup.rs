@@ -1,6 +1,6 @@
 //! Finds the provider's company, carriers and price lists in the tables, which do not mark them as such.
 
-use schema::tables::{DeckRows, Term};
+use schema::tables::{DeckRows, IndexTerm};
 use schema::{Account, Tables, Trunk};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,7 +21,7 @@ fn counts<'t>(tables: &'t Tables, named: impl Fn(&'t Account) -> Option<&'t str>
 pub fn sellers(tables: &Tables) -> Vec<&Arc<Account>> {
     let customers = counts(tables, |account| account.invoice.as_ref()?.seller.as_deref());
     let is_seller = |account: &&Arc<Account>| {
-        let own = Term::Account(&account.name);
+        let own = IndexTerm::Account(&account.name);
         customers.contains_key(&*account.name)
             || (account.invoice.as_ref().is_some_and(|invoice| invoice.seller.is_none())
                 && account.sell_deck.is_none()
@@ -51,7 +51,7 @@ pub fn carriers(tables: &Tables) -> impl Iterator<Item = (&Arc<Trunk>, &Arc<Deck
 /// Whether an account is more than a vendor, or the seller on invoices.
 #[must_use]
 pub fn is_customer(tables: &Tables, account: &Account) -> bool {
-    let own = Term::Account(&account.name);
+    let own = IndexTerm::Account(&account.name);
     account.is_limited()
         || account.sell_deck.is_some()
         || account.plan.is_some()
@@ -109,7 +109,7 @@ mod tests {
         let mut tables = Tables::default();
         let mut add = |text: &str| {
             let document = schema::Document::parse(&[("t.toml".into(), text.to_owned())]).unwrap();
-            let change = tables.plan_change(&document, schema::Scope::Merge).unwrap();
+            let change = tables.plan_change(&document, schema::ApplyScope::Merge).unwrap();
             tables.apply_unchecked(&change);
             let seller = company(&tables).map_or("-", |account| &*account.name);
             format!("{seller} {}", standard_prices(&tables).map_or("-", |deck| &*deck.head.name))

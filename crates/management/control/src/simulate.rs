@@ -6,29 +6,29 @@ use api::{Cdr, CdrFilter};
 use api::{now, parse_time, show_time, span_ms};
 use cdr::Column;
 use primitives::clock::Wall;
-use routing::plan::{Made, Tried};
+use routing::plan::{PastCall, ReplayContext};
 use routing::{Origin, Quality, View};
 use std::collections::HashSet;
 use std::sync::Arc;
-use trunk::caller::{Presented, is_anonymous, of_origin};
+use trunk::caller::{IncomingIdentity, is_anonymous, of_origin};
 use trunk::translate;
 
 /// The number of CDRs read per query for a simulation. The next constant limits the number of queries.
-const PAGE: usize = 10_000;
-const PAGES: usize = 10;
+const PAGE_ROWS: usize = 10_000;
+const MAX_PAGES: usize = 10;
 
 /// Recent calls as they were dialled, for simulating a configuration change before it is applied.
 #[derive(Clone, Debug)]
-pub struct Past {
+pub struct RecentCalls {
     /// The calls, oldest first.
-    calls: Vec<Made>,
+    calls: Vec<PastCall>,
     /// Recent call quality per trunk.
     quality: Arc<Quality>,
     /// Why the list is incomplete, if it is.
     note: Option<String>,
 }
 
-impl Past {
+impl RecentCalls {
     /// Loads the calls from trunks that ended within a span such as `1h`; `None` if no span is given.
     ///
     /// # Errors
@@ -43,9 +43,9 @@ impl Past {
             return Err(wrong(format!("`{text}` is not a valid duration"), "write it as 30m or 1h"));
         };
         let since = Wall(now().0.saturating_sub(span));
-        let mut filter = CdrFilter { since: Some(show_time(since)), limit: Some(PAGE), ..CdrFilter::default() };
+        let mut filter = CdrFilter { since: Some(show_time(since)), limit: Some(PAGE_ROWS), ..CdrFilter::default() };
         let (mut calls, mut records) = (Vec::new(), 0);
-        for _ in 0..PAGES {
+        for _ in 0..MAX_PAGES {
             let page = control.cdrs(filter.clone()).await?;
             records += page.cdrs.len();
             // Keep only a few columns: 100,000 full CDRs would fill the memory of a node that carries calls.
@@ -53,7 +53,7 @@ impl Past {
             if !page.more || page.next.is_empty() {
                 return Ok(Some(Self { calls, quality: control.quality(), note: None }));
             }
-            filter = CdrFilter { after: Some(page.next), limit: Some(PAGE), ..CdrFilter::default() };
+            filter = CdrFilter { after: Some(page.next), limit: Some(PAGE_ROWS), ..CdrFilter::default() };
         }
         let note = format!("there were more calls; the first {records} records were simulated");
         Ok(Some(Self { calls, quality: control.quality(), note: Some(note) }))
@@ -78,8 +78,10 @@ impl Past {
     fn compare(&self, (before, now): (&View, Wall), (after, begun): (&View, Wall)) -> Vec<String> {
         let then = begun.max(now);
         let later = self.quality.later(then.0 - now.0);
-        let tables =
-            [Tried { view: before, at: now, quality: &self.quality }, Tried { view: after, at: then, quality: &later }];
+        let tables = [
+            ReplayContext { view: before, at: now, quality: &self.quality },
+            ReplayContext { view: after, at: then, quality: &later },
+        ];
         let mut lines = routing::plan::replay(tables, self.calls.iter().filter_map(|call| made(before, call)));
         if then > now {
             lines.insert(0, format!("simulated for {}, when all changes are in effect", show_time(then)));
@@ -90,32 +92,33 @@ impl Past {
 }
 
 /// Extracts a call from its final CDR. Calls from SIP users are skipped.
-fn dialled(record: &Cdr) -> Option<Made> {
+fn dialled(record: &Cdr) -> Option<PastCall> {
     let column = |name: &str| record.get(name).map_or("", String::as_str);
     let trunk = Some(column("ingress_trunk")).filter(|trunk| !trunk.is_empty() && column("final") == "true")?;
     let talked_ms = column("duration_ms").parse().unwrap_or(0);
     // A withheld caller's number appears only in `caller_out`.
     let caller = column(if is_anonymous(column("caller_in")) { "caller_out" } else { "caller_in" }).to_owned();
     let started = parse_time(column("started"))?;
-    Some(Made { trunk: trunk.to_owned(), caller, called: column("called_in").to_owned(), started, talked_ms })
+    Some(PastCall { trunk: trunk.to_owned(), caller, called: column("called_in").to_owned(), started, talked_ms })
 }
 
 /// Normalises the numbers; `None` if the call's trunk no longer exists.
-pub(crate) fn made(view: &View, call: &Made) -> Option<Made> {
+pub(crate) fn made(view: &View, call: &PastCall) -> Option<PastCall> {
     let origin = Origin::Trunk(view.trunk(&call.trunk)?);
     let called = translate::called(view, origin, &call.called).ok()?.number;
-    let presented = Presented { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };
+    let presented =
+        IncomingIdentity { from: &call.caller, asserted: None, privacy: false, notation: view.notation(origin) };
     let caller = of_origin(view, origin, &presented).asserted.unwrap_or_default();
-    Some(Made { called, caller, ..call.clone() })
+    Some(PastCall { called, caller, ..call.clone() })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use schema::{Document, Scope, Tables};
+    use schema::{ApplyScope, Document, Tables};
 
     #[test]
-    fn a_call_is_known_by_its_last_record() {
+    fn call_is_read_from_its_final_cdr() {
         let record = |is_final: &str, trunk: &str| {
             let columns = [
                 ("final", is_final),
@@ -126,7 +129,7 @@ mod tests {
             ];
             columns.into_iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect::<Cdr>()
         };
-        let call = Made {
+        let call = PastCall {
             trunk: "pbx".into(),
             caller: String::new(),
             called: "0044".into(),
@@ -138,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_are_tried_at_the_hour_at_which_they_were_made() {
+    fn calls_are_simulated_at_their_original_hour() {
         let text = "[[trunk]]\nname = \"pbx\"\ningress = { from = [\"192.0.2.1\"], plan = \"p\" }\n\
                     [[trunk]]\nname = \"day\"\negress = { gateways = [{ address = \"192.0.2.2\" }] }\n\
                     [[trunk]]\nname = \"night\"\negress = { gateways = [{ address = \"192.0.2.3\" }] }\n\
@@ -147,7 +150,7 @@ mod tests {
         let view = |hours: &str| {
             let document = Document::parse(&[("t.toml".into(), text.replace("08:00", hours))]).expect("it reads");
             let mut tables = Tables::default();
-            let change = tables.plan_change(&document, Scope::Declare).expect("it is valid");
+            let change = tables.plan_change(&document, ApplyScope::Declare).expect("it is valid");
             tables.apply(&change).expect("it applies");
             View::build(&tables, 1)
         };
@@ -156,8 +159,8 @@ mod tests {
         let [wednesday, march] =
             ["2026-02-18T10:00:00Z", "2026-03-01T00:00:00Z"].map(|time| api::parse_time(time).expect("a time"));
         let called = "+442071230000".into();
-        let call = Made { trunk: "pbx".into(), caller: String::new(), called, started: wednesday, talked_ms: 1000 };
-        let past = Past { calls: vec![call], quality: Arc::default(), note: None };
+        let call = PastCall { trunk: "pbx".into(), caller: String::new(), called, started: wednesday, talked_ms: 1000 };
+        let past = RecentCalls { calls: vec![call], quality: Arc::default(), note: None };
         let lines = past.compare((&before, wednesday), (&earlier, march));
         assert_eq!(
             lines[..2],

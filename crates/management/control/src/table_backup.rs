@@ -4,7 +4,7 @@ use api::{Problem, show_time};
 use cdr_store::Erasure;
 use primitives::clock::Wall;
 use raft_store::Handle;
-use raft_store::backup::Statement;
+use raft_store::backup::LedgerBackup;
 use routing::View;
 use std::sync::Arc;
 
@@ -12,7 +12,7 @@ use std::sync::Arc;
 pub struct TableBackup {
     tables: Handle,
     view: Arc<View>,
-    ledger: Statement,
+    ledger: LedgerBackup,
     pub(crate) made: Wall,
 }
 

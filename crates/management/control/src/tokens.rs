@@ -1,12 +1,12 @@
 //! Creates, lists and revokes API tokens, for staff and for customers. The callers check the scopes of staff.
 
-use crate::visible;
-use access::tokens::{Change, NAME_MAX, Outcome, Stamp, TOKENS_MAX, Token};
+use crate::visibility;
+use access::tokens::{ChangeStamp, MAX_NAME_BYTES, MAX_TOKENS, Token, TokenChange, TokenOutcome};
 use api::{Code, CreatedToken, NewToken, Principal, Problem, Role, now, parse_time, show_time, span_ms};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use rand::{Rng as _, SeedableRng as _};
-use schema::Right;
+use schema::CustomerRight;
 
 /// The latest expiry, 9999-01-01, so that it can be written in RFC 3339.
 const EXPIRY_MAX: Wall = Wall(253_370_764_800_000);
@@ -28,7 +28,7 @@ pub fn list(
     (after, most): (Option<&str>, usize),
     selects: impl Fn(&Token) -> bool,
 ) -> Result<Vec<api::Token>, Problem> {
-    visible::require(&tables.view(), by, Right::ApiKeys)?;
+    visibility::require(&tables.view(), by, CustomerRight::ApiKeys)?;
     let (stored, now) = (tables.tokens(), now());
     let found = stored.after(after).filter(|token| is_visible(by, token) && selects(token));
     Ok(found.take(most).map(|token| shown(by, token, now)).collect())
@@ -46,7 +46,7 @@ pub async fn create(
 ) -> Result<CreatedToken, Problem> {
     let NewToken { name, role, account, expires } = confined(tables, by, request)?;
     if !access::tokens::is_valid_name(&name) {
-        let hint = format!("use up to {NAME_MAX} letters, digits and `-_.@`, starting with a letter or digit");
+        let hint = format!("use up to {MAX_NAME_BYTES} letters, digits and `-_.@`, starting with a letter or digit");
         return Err(invalid("name", "this is not a valid token name").hint(hint));
     }
     if role == Role::Customer && account.is_none() {
@@ -59,11 +59,11 @@ pub async fn create(
         return Err(Problem::new(403, what).field("expires").hint("leave `expires` out, or create it in the portal"));
     }
     let secret = access::tokens::secret(rand::rngs::StdRng::from_os_rng().random());
-    let (hash, created) = (access::tokens::hash(secret.as_bytes()), Stamp { at: now, by: by.token.clone() });
+    let (hash, created) = (access::tokens::hash(secret.as_bytes()), ChangeStamp { at: now, by: by.token.clone() });
     let token = Token { name, role: role.as_str().to_owned(), account, hash, created, expires, revoked: None };
     let outcome = match is_reserved(&token.name) {
-        true => Outcome::NameTaken,
-        false => tables.change_tokens(Change::Create(token.clone())).await?,
+        true => TokenOutcome::NameTaken,
+        false => tables.change_tokens(TokenChange::Create(token.clone())).await?,
     };
     check(outcome, &token)?;
     Ok(CreatedToken { token: secret, info: shown(by, &token, now), warnings: Vec::new() })
@@ -71,7 +71,7 @@ pub async fn create(
 
 fn confined(tables: &Handle, by: &Principal, request: NewToken) -> Result<NewToken, Problem> {
     let view = tables.view();
-    visible::require(&view, by, Right::ApiKeys)?;
+    visibility::require(&view, by, CustomerRight::ApiKeys)?;
     let Some(own) = by.account.as_deref().and_then(|name| view.account(name)) else { return Ok(request) };
     if request.role != Role::Customer {
         return Err(Problem::new(403, "your tokens must have the role `customer`").field("role"));
@@ -82,19 +82,21 @@ fn confined(tables: &Handle, by: &Principal, request: NewToken) -> Result<NewTok
     Ok(NewToken { name: own.prefixed(&request.name), account: by.account_filter(request.account.clone())?, ..request })
 }
 
-fn check(outcome: Outcome, token: &Token) -> Result<(), Problem> {
+fn check(outcome: TokenOutcome, token: &Token) -> Result<(), Problem> {
     match outcome {
-        Outcome::Done => Ok(()),
-        Outcome::NameTaken => Err(Problem::new(409, format!("a token `{}` already exists", token.name))
+        TokenOutcome::Done => Ok(()),
+        TokenOutcome::NameTaken => Err(Problem::new(409, format!("a token `{}` already exists", token.name))
             .code(Code::AlreadyExists)
             .field("name")
             .hint("choose another name, or revoke that token first")),
-        Outcome::NoAccount => {
+        TokenOutcome::NoAccount => {
             let what = format!("there is no account `{}`", token.account.as_deref().unwrap_or_default());
             Err(invalid("account", what).hint("create the account first"))
         }
-        Outcome::Full => Err(Problem::new(409, format!("the cluster has reached its limit of {TOKENS_MAX} tokens"))
-            .hint("revoke tokens that are no longer used")),
+        TokenOutcome::Full => {
+            Err(Problem::new(409, format!("the cluster has reached its limit of {MAX_TOKENS} tokens"))
+                .hint("revoke tokens that are no longer used"))
+        }
     }
 }
 
@@ -115,7 +117,7 @@ fn expiry(text: &str, now: Wall) -> Result<Wall, Problem> {
 /// # Errors
 /// 403 for a customer without the right, and 404 if the principal sees no such token.
 pub async fn revoke(tables: &Handle, by: &Principal, name: &str) -> Result<(), Problem> {
-    visible::require(&tables.view(), by, Right::ApiKeys)?;
+    visibility::require(&tables.view(), by, CustomerRight::ApiKeys)?;
     // The token may have been created or replaced a moment ago through another node.
     tables.read_index().await?;
     let hash = tables.tokens().get(name).filter(|token| is_visible(by, token)).map(|token| token.hash.clone());
@@ -123,7 +125,7 @@ pub async fn revoke(tables: &Handle, by: &Principal, name: &str) -> Result<(), P
         let hint = "check the name; a token of node.toml is removed by editing that file";
         Problem::new(404, format!("there is no token `{name}`")).hint(hint)
     })?;
-    tables.change_tokens(Change::Revoke { hash, stamp: Stamp { at: now(), by: by.token.clone() } }).await?;
+    tables.change_tokens(TokenChange::Revoke { hash, stamp: ChangeStamp { at: now(), by: by.token.clone() } }).await?;
     Ok(())
 }
 
@@ -134,7 +136,7 @@ fn shown(by: &Principal, token: &Token, now: Wall) -> api::Token {
         None => "expired",
     };
     // An author may be one of the staff, whose login names customers must not learn.
-    let author = |stamp: &Stamp| by.account.is_none().then(|| stamp.by.clone());
+    let author = |stamp: &ChangeStamp| by.account.is_none().then(|| stamp.by.clone());
     api::Token {
         name: token.name.clone(),
         role: token.role.clone(),

@@ -2,7 +2,7 @@
 //! ledger.
 
 use crate::Sample;
-use crate::sample::{MEASURED, units};
+use crate::sample::{MAX_SAMPLED_ACCOUNTS, units};
 use ledger::Ledger;
 use ledger::credit::Money;
 use raft_store::Handle;
@@ -12,11 +12,11 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The interval of the check, which equals that at which nodes post their CDRs.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Keeps `exhausted` up to date until the node stops.
 pub(crate) async fn watch(tables: &Handle, exhausted: &ExhaustedVendors) {
-    let mut ticks = tokio::time::interval(EVERY);
+    let mut ticks = tokio::time::interval(CHECK_INTERVAL);
     loop {
         ticks.tick().await;
         let now = without_credit(tables);
@@ -44,11 +44,11 @@ pub(crate) fn samples(tables: &Tables, ledger: &Ledger) -> Vec<Sample> {
     let mut samples = Vec::new();
     for account in tables.accounts().values() {
         let labels = [("account", &*account.name)];
-        let balance = ledger.vendor_book(&account.name).map(ledger::credit::Book::balance);
+        let balance = ledger.vendor_book(&account.name).map(ledger::credit::AccountBook::balance);
         samples.extend(balance.map(|balance| Sample::new("tandem_vendor_balance", &labels, units(balance))));
         let left = ledger.vendor_credit(account);
         samples.extend(left.map(|left| Sample::new("tandem_vendor_credit_left", &labels, units(left))));
-        if samples.len() >= MEASURED {
+        if samples.len() >= MAX_SAMPLED_ACCOUNTS {
             break;
         }
     }

@@ -5,32 +5,35 @@
 //! sheets come back as JSON.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setpriority_process, setrlimit};
-use sheets::{Book, Unreadable};
+use sheets::{ReadError, Workbook};
 use std::io::{self, BufReader, BufWriter, Read as _, Write as _};
 use std::process::{Child, Command, ExitCode, Stdio};
 
 /// The hidden command. Its only argument is the memory limit in bytes.
-const COMMAND: &str = "parse-workbook";
+const PARSER_COMMAND: &str = "parse-workbook";
 
 /// The child's memory limit, in bytes.
-const MAX_MEMORY: u64 = 1 << 30;
+const MAX_MEMORY_BYTES: u64 = 1 << 30;
 
 /// The child's CPU time limit, in seconds.
 const MAX_SECONDS: u64 = 300;
 
-/// Parses a workbook in a child process that may use `memory` bytes, up to [`MAX_MEMORY`]. Blocks until it has ended.
+/// Parses a workbook in a child process that may use `memory` bytes, up to [`MAX_MEMORY_BYTES`]. Blocks until it has ended.
 ///
 /// # Errors
 /// Fails if the workbook is damaged or exceeds the limits, or the process cannot be started.
-pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Book, Unreadable> {
-    let memory = memory.min(MAX_MEMORY);
+pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Workbook, ReadError> {
+    let memory = memory.min(MAX_MEMORY_BYTES);
     // `/proc/self/exe` still works after an upgrade has replaced the file.
     let mut command = Command::new("/proc/self/exe");
     // By default mimalloc reserves address space a gigabyte at a time.
-    command.args([COMMAND, &memory.to_string()]).env("MIMALLOC_ARENA_RESERVE", "32MiB").env("RUST_BACKTRACE", "0");
+    command
+        .args([PARSER_COMMAND, &memory.to_string()])
+        .env("MIMALLOC_ARENA_RESERVE", "32MiB")
+        .env("RUST_BACKTRACE", "0");
     let mut child =
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().map_err(|error| {
-            Unreadable::new(
+            ReadError::new(
                 format!("failed to start the process that parses workbooks ({error})"),
                 "save the sheet as CSV",
             )
@@ -41,13 +44,13 @@ pub fn parse(bytes: Vec<u8>, memory: u64) -> Result<Book, Unreadable> {
         tracing::warn!(?status, %error, "import: the workbook parser ended without a result; the file is rejected");
         metrics::counter!("tandem_queue_full_total", "queue" => "workbook").increment(1);
         let limits = format!("{} MB of memory and {MAX_SECONDS} s of CPU time", memory >> 20);
-        Err(Unreadable::new(format!("the workbook cannot be parsed within {limits}"), "save the sheet as CSV"))
+        Err(ReadError::new(format!("the workbook cannot be parsed within {limits}"), "save the sheet as CSV"))
     })
 }
 
 /// Sends the workbook to the child process and reads the parsed sheets. The child reads all of its input before it
 /// writes, so one thread can do both.
-fn exchange(child: &mut Child, bytes: Vec<u8>) -> io::Result<Result<Book, Unreadable>> {
+fn exchange(child: &mut Child, bytes: Vec<u8>) -> io::Result<Result<Workbook, ReadError>> {
     let (mut input, output) = child.stdin.take().zip(child.stdout.take()).ok_or(io::ErrorKind::BrokenPipe)?;
     input.write_all(&bytes)?;
     drop((input, bytes));
@@ -57,7 +60,7 @@ fn exchange(child: &mut Child, bytes: Vec<u8>) -> io::Result<Result<Book, Unread
 /// Runs the workbook parser, if this process was started as the child process for that.
 pub fn run_if_child() -> Option<ExitCode> {
     let mut arguments = std::env::args_os().skip(1);
-    arguments.next().filter(|command| command == COMMAND)?;
+    arguments.next().filter(|command| command == PARSER_COMMAND)?;
     let memory = arguments.next()?.to_str()?.parse().ok()?;
     Some(if serve(memory).is_ok() { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -77,6 +80,6 @@ fn serve(memory: u64) -> io::Result<()> {
     let mut bytes = Vec::new();
     io::stdin().read_to_end(&mut bytes)?;
     let mut output = BufWriter::new(io::stdout().lock());
-    serde_json::to_writer(&mut output, &Book::read(&bytes))?;
+    serde_json::to_writer(&mut output, &Workbook::read(&bytes))?;
     output.flush()
 }

@@ -6,9 +6,9 @@ use std::fmt;
 use std::str::FromStr;
 
 /// The most origins (per-node event logs) in a cursor that a client sends.
-const ORIGINS: usize = 1024;
+const MAX_ORIGINS: usize = 1024;
 /// The text form of an empty cursor, which has no position in any node's event log.
-const START: &str = "0";
+const EMPTY_CURSOR: &str = "0";
 
 /// A reader's position: for each origin (one node's event log), the sequence number of the last event read.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
@@ -46,7 +46,7 @@ impl Cursor {
 
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(START)?;
+        f.write_str(EMPTY_CURSOR)?;
         self.0.iter().try_for_each(|(origin, sequence)| write!(f, ".{origin}-{sequence:x}"))
     }
 }
@@ -56,7 +56,7 @@ impl FromStr for Cursor {
 
     fn from_str(text: &str) -> Result<Self, ()> {
         let mut parts = text.split('.');
-        if parts.next() != Some(START) || parts.clone().count() > ORIGINS {
+        if parts.next() != Some(EMPTY_CURSOR) || parts.clone().count() > MAX_ORIGINS {
             return Err(());
         }
         let position = |part: &str| {

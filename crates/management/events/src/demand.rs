@@ -4,9 +4,9 @@ use schema::{EventType, Webhook};
 
 /// A set of event types.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Demand(u64);
+pub struct SubscribedTypes(u64);
 
-impl Demand {
+impl SubscribedTypes {
     /// Every type. A stream needs this, because it may resume with another filter.
     pub const ALL: Self = Self(u64::MAX);
 

@@ -18,14 +18,14 @@ pub enum Storage {
     /// In this directory, which is created with the first event.
     Disk(PathBuf),
     /// In memory, for a simulation.
-    Memory(Memory),
+    Memory(MemoryStore),
 }
 
 /// A simulated node's event log, which outlives the node. Clones share their content.
 #[derive(Clone, Debug, Default)]
-pub struct Memory(Arc<Mutex<BTreeMap<Bytes, Bytes>>>);
+pub struct MemoryStore(Arc<Mutex<BTreeMap<Bytes, Bytes>>>);
 
-impl Memory {
+impl MemoryStore {
     /// An independent copy.
     #[must_use]
     pub fn image(&self) -> Self {
@@ -33,7 +33,7 @@ impl Memory {
     }
 }
 
-impl WriteBatchIterator for Memory {
+impl WriteBatchIterator for MemoryStore {
     fn put(&mut self, key: Bytes, value: Bytes) {
         self.0.lock().insert(key, value);
     }
@@ -62,7 +62,7 @@ impl Storage {
 /// An open [`Storage`].
 pub(crate) enum Engine {
     Disk(DB),
-    Memory(Memory),
+    Memory(MemoryStore),
 }
 
 impl Engine {

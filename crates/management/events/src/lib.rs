@@ -18,8 +18,8 @@ mod tests;
 mod webhook;
 
 pub use cursor::Cursor;
-pub use demand::Demand;
-pub use engine::{Memory, Storage};
+pub use demand::SubscribedTypes;
+pub use engine::{MemoryStore, Storage};
 pub use event::{Event, Filter, Message};
 pub use push::PushGateways;
 pub use replication::{Reply, Request};
@@ -41,21 +41,21 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 /// How long events are kept, and so how long a webhook delivery is retried.
-pub const RETENTION: Duration = Duration::from_secs(24 * 3600);
+pub const EVENT_RETENTION: Duration = Duration::from_secs(24 * 3600);
 /// The most bytes of events that a node keeps.
-const LOG_BYTES: u64 = 2 << 30;
+const MAX_LOG_BYTES: u64 = 2 << 30;
 /// How long events are still recorded after the last event stream has closed, so that its client can resume without a
 /// gap.
-const LINGER: Duration = Duration::from_secs(3600);
+const RESUME_WINDOW: Duration = Duration::from_secs(3600);
 /// How long a restarted node records events unconditionally, because it does not yet know whether other nodes have open
 /// event streams.
-const STARTUP: Duration = Duration::from_secs(10);
+const STARTUP_GRACE: Duration = Duration::from_secs(10);
 /// The interval for deleting old events and storing the webhooks' positions.
-const SWEEP: Duration = Duration::from_secs(1);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a stopping node waits for another to copy its last events.
-const LAST_COPY: Duration = Duration::from_secs(1);
+const FINAL_COPY_TIMEOUT: Duration = Duration::from_secs(1);
 /// The name of the service in the supervision tree.
-const SERVICE: &str = "events";
+const SERVICE_NAME: &str = "events";
 
 /// A failure of the event log.
 #[derive(Debug, thiserror::Error)]
@@ -105,7 +105,7 @@ pub trait Cluster: Send + Sync + 'static {
 /// A node's event log.
 pub struct Events {
     log: Log,
-    demand: Mutex<Demand>,
+    demand: Mutex<SubscribedTypes>,
     needs_reports: Arc<AtomicBool>,
     /// Notified when recording starts.
     started: Notify,
@@ -125,7 +125,7 @@ pub struct Events {
 }
 
 impl Events {
-    /// Opens the log. Keeps `needs_reports` at [`Demand::needs_reports`], for call processing. Blocks.
+    /// Opens the log. Keeps `needs_reports` at [`SubscribedTypes::needs_reports`], for call processing. Blocks.
     ///
     /// # Errors
     /// The directory exists but cannot be used.
@@ -139,7 +139,7 @@ impl Events {
         needs_reports.store(was_recording, Ordering::Relaxed);
         Ok(Arc::new(Self {
             log,
-            demand: Mutex::new(if was_recording { Demand::ALL } else { Demand::default() }),
+            demand: Mutex::new(if was_recording { SubscribedTypes::ALL } else { SubscribedTypes::default() }),
             needs_reports,
             started: Notify::new(),
             cluster,
@@ -156,7 +156,7 @@ impl Events {
 
     /// The service that replicates and delivers events until [`Events::stop`].
     pub fn service(self: &Arc<Self>) -> Service {
-        Service::new(SERVICE, Arc::clone(self), |events| Arc::clone(&events).run())
+        Service::new(SERVICE_NAME, Arc::clone(self), |events| Arc::clone(&events).run())
     }
 
     async fn run(self: Arc<Self>) {
@@ -170,10 +170,10 @@ impl Events {
 
     /// Waits briefly until another node has this node's events, then ends all streams and deliveries.
     pub async fn stop(self: &Arc<Self>) {
-        let (head, until) = (self.log.own_head(), Instant::now() + LAST_COPY);
+        let (head, until) = (self.log.own_head(), Instant::now() + FINAL_COPY_TIMEOUT);
         let lacks_copy = || self.copied.load(Ordering::Relaxed) < head && !self.reachable.lock().is_empty();
         while self.is_recording() && lacks_copy() && Instant::now() < until {
-            tokio::time::sleep(replication::BUSY / 4).await;
+            tokio::time::sleep(replication::ACTIVE_POLL_INTERVAL / 4).await;
         }
         self.stopping.send_replace(true);
         if let Err(error) = self.blocking(|events| events.log.save()).await {
@@ -184,25 +184,25 @@ impl Events {
     /// Whether events are being recorded, which is the case while the cluster has a subscriber.
     #[must_use]
     pub fn is_recording(&self) -> bool {
-        self.demand() != Demand::default()
+        self.demand() != SubscribedTypes::default()
     }
 
     /// The types that have a subscriber.
     #[must_use]
-    pub fn demand(&self) -> Demand {
+    pub fn demand(&self) -> SubscribedTypes {
         *self.demand.lock()
     }
 
-    fn set_demand(&self, subscriptions: &mut log::Subscriptions, demand: Demand) {
-        subscriptions.is_recording = demand != Demand::default();
-        if subscriptions.is_recording && demand != Demand::ALL {
+    fn set_demand(&self, subscriptions: &mut log::Subscriptions, demand: SubscribedTypes) {
+        subscriptions.is_recording = demand != SubscribedTypes::default();
+        if subscriptions.is_recording && demand != SubscribedTypes::ALL {
             subscriptions.partial_until = u64::MAX;
         } else if subscriptions.partial_until == u64::MAX {
             subscriptions.partial_until = supervise::now().wall.0;
         }
         let former = std::mem::replace(&mut *self.demand.lock(), demand);
         self.needs_reports.store(demand.needs_reports(), Ordering::Relaxed);
-        if former == Demand::default() && subscriptions.is_recording {
+        if former == SubscribedTypes::default() && subscriptions.is_recording {
             self.started.notify_waiters();
         }
     }
@@ -228,8 +228,9 @@ impl Events {
         }
         let was_recording = subscriptions.is_recording;
         let may_have_stream =
-            now.0 < subscriptions.wanted_until || self.resumed.is_some_and(|at| at.elapsed() < STARTUP);
-        let demand = if may_have_stream { Demand::ALL } else { Demand::of(webhooks.iter().map(|it| &**it)) };
+            now.0 < subscriptions.wanted_until || self.resumed.is_some_and(|at| at.elapsed() < STARTUP_GRACE);
+        let demand =
+            if may_have_stream { SubscribedTypes::ALL } else { SubscribedTypes::of(webhooks.iter().map(|it| &**it)) };
         self.set_demand(&mut subscriptions, demand);
         let stops = was_recording && !subscriptions.is_recording;
         drop(subscriptions);
@@ -313,18 +314,18 @@ impl Events {
         work: impl FnOnce(&Self) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Error> {
         let events = Arc::clone(self);
-        supervise::catch_panic(SERVICE, supervise::blocking(move || work(&events))).await.ok_or(Error::Panicked)?
+        supervise::catch_panic(SERVICE_NAME, supervise::blocking(move || work(&events))).await.ok_or(Error::Panicked)?
     }
 
-    /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`LINGER`] from now.
+    /// Keeps events being recorded until this time in Unix milliseconds, but for no more than [`RESUME_WINDOW`] from now.
     fn want(&self, until: u64) {
         let now = supervise::now().wall.0;
         // Whole minutes, so that an open stream does not cause a disk write every second.
-        let until = until.min((now + LINGER.as_secs() * 1000).next_multiple_of(60_000));
+        let until = until.min((now + RESUME_WINDOW.as_secs() * 1000).next_multiple_of(60_000));
         let mut subscriptions = self.log.subscriptions();
         if until > now.max(subscriptions.wanted_until) {
             subscriptions.wanted_until = until;
-            self.set_demand(&mut subscriptions, Demand::ALL);
+            self.set_demand(&mut subscriptions, SubscribedTypes::ALL);
         }
     }
 
@@ -332,9 +333,9 @@ impl Events {
     #[allow(clippy::cast_precision_loss, reason = "a gauge is a float")]
     pub async fn sweep(self: &Arc<Self>) {
         loop {
-            tokio::time::sleep(SWEEP).await;
+            tokio::time::sleep(SWEEP_INTERVAL).await;
             if let Err(error) =
-                self.blocking(|events| events.log.sweep(events.cluster.confirmed_time(), LOG_BYTES)).await
+                self.blocking(|events| events.log.sweep(events.cluster.confirmed_time(), MAX_LOG_BYTES)).await
             {
                 tracing::error!(%error, "events: failed to delete old events; retrying");
             }
@@ -349,7 +350,7 @@ impl Events {
 fn reap(tasks: &mut JoinSet<()>) {
     while let Some(ended) = tasks.try_join_next() {
         if ended.is_err_and(|error| error.is_panic()) {
-            supervise::worker_failed(SERVICE);
+            supervise::worker_failed(SERVICE_NAME);
         }
     }
 }

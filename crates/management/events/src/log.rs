@@ -13,7 +13,7 @@
 use crate::cursor::Cursor;
 use crate::engine::{Engine, Storage};
 use crate::event::Event;
-use crate::{Error, RETENTION};
+use crate::{EVENT_RETENTION, Error};
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::Wall;
 use rand::{Rng as _, SeedableRng as _};
@@ -25,13 +25,13 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The version of the store's layout.
-const FORMAT: u32 = 1;
+const FORMAT_VERSION: u32 = 1;
 /// The most events deleted in one cleanup pass from one node's event log (origin).
-const SWEPT: usize = 20_000;
+const MAX_SWEEP_EVENTS: usize = 20_000;
 
 /// The range of one node's event log (origin) that this node has stored.
 #[derive(Clone, Copy, PartialEq, Debug, Default, Serialize, Deserialize)]
-struct Span {
+struct StoredRange {
     /// The sequence number of the last stored event.
     head: u64,
     /// Events up to this sequence number are no longer available. A reader at an earlier position has missed events.
@@ -43,7 +43,7 @@ struct Span {
 /// The state derived from the stored events. It is only written together with them.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
 struct Index {
-    origins: BTreeMap<String, Span>,
+    origins: BTreeMap<String, StoredRange>,
     bytes: u64,
     /// Per trunk, the sequence number of its latest event and whether that is `trunk.down`.
     trunks: BTreeMap<String, (u64, bool)>,
@@ -74,7 +74,7 @@ struct Meta {
 
 /// An event with its position.
 #[derive(Debug)]
-pub(crate) struct Entry {
+pub(crate) struct LogEntry {
     pub(crate) origin: String,
     pub(crate) sequence: u64,
     pub(crate) event: Event,
@@ -82,22 +82,22 @@ pub(crate) struct Entry {
 
 /// The result of reading after a cursor.
 #[derive(Debug)]
-pub(crate) enum Read {
+pub(crate) enum ReadResult {
     /// The next events, oldest first; empty at the end.
-    Entries(Vec<Entry>),
+    Entries(Vec<LogEntry>),
     /// Events are missing up to this position.
     Gap(Cursor),
 }
 
 /// Consecutive events from one node's event log (origin), to be sent to another node.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Run {
+pub(crate) struct EventBatch {
     origin: String,
     trimmed: u64,
     events: Vec<(u64, Event)>,
 }
 
-proto::convert!(Run, EventRun);
+proto::convert!(EventBatch, EventRun);
 
 /// The event log of a node.
 pub(crate) struct Log {
@@ -124,7 +124,7 @@ impl Log {
             found = match stored {
                 Ok((meta, db)) => meta
                     .and_then(|meta| serde_json::from_slice::<Meta>(&meta).ok())
-                    .filter(|meta| meta.format == FORMAT)
+                    .filter(|meta| meta.format == FORMAT_VERSION)
                     .map(|meta| (meta, Some(Arc::new(db)))),
                 Err(error) if error.kind() == ErrorKind::Corruption => None,
                 Err(error) => return Err(error.into()),
@@ -138,7 +138,15 @@ impl Log {
         }
         let (meta, db) = found.unwrap_or_else(|| {
             let origin = format!("{:08x}", rand::rngs::StdRng::from_os_rng().random::<u32>());
-            (Meta { format: FORMAT, origin, index: Index::default(), subscriptions: Subscriptions::default() }, None)
+            (
+                Meta {
+                    format: FORMAT_VERSION,
+                    origin,
+                    index: Index::default(),
+                    subscriptions: Subscriptions::default(),
+                },
+                None,
+            )
         });
         Ok(Self {
             storage,
@@ -197,9 +205,9 @@ impl Log {
     }
 
     /// Stores events copied from another node. They must start at or before this node's position in each log.
-    pub(crate) fn copy(&self, runs: &[Run]) -> Result<(), Error> {
+    pub(crate) fn copy(&self, runs: &[EventBatch]) -> Result<(), Error> {
         self.write(|index, batch| {
-            for Run { origin, trimmed, events } in runs {
+            for EventBatch { origin, trimmed, events } in runs {
                 let span = index.origins.entry(origin.clone()).or_default();
                 if *trimmed > span.head {
                     (span.head, span.trimmed) = (*trimmed, *trimmed);
@@ -227,7 +235,7 @@ impl Log {
     /// Deletes events that are trimmed or too old, and the oldest ones above `most_bytes`. Stores the subscriptions if
     /// they have changed.
     pub(crate) fn sweep(&self, now: Wall, most_bytes: u64) -> Result<(), Error> {
-        let expired = (now.0 * 1000).saturating_sub(u64::try_from(RETENTION.as_micros()).unwrap_or(u64::MAX));
+        let expired = (now.0 * 1000).saturating_sub(u64::try_from(EVENT_RETENTION.as_micros()).unwrap_or(u64::MAX));
         self.write(|index, batch| {
             let mut spans = index.origins.clone();
             spans.retain(|_, span| span.swept < span.head);
@@ -238,7 +246,7 @@ impl Log {
             let mut oldest = Vec::new();
             for (origin, span) in &spans {
                 let mut excess = index.bytes.saturating_sub(most_bytes);
-                for found in scan(&db, origin, span.swept).take(SWEPT) {
+                for found in scan(&db, origin, span.swept).take(MAX_SWEEP_EVENTS) {
                     let (sequence, value) = found?;
                     if sequence > span.trimmed.max(expired) && excess == 0 {
                         break;
@@ -268,7 +276,7 @@ impl Log {
 
     /// Up to `limit` events after `cursor`. Nodes' event logs (origins) in which the cursor has no position are
     /// skipped.
-    pub(crate) fn read(&self, cursor: &Cursor, limit: usize) -> Result<Read, Error> {
+    pub(crate) fn read(&self, cursor: &Cursor, limit: usize) -> Result<ReadResult, Error> {
         let mut found = Vec::new();
         for (origin, head) in self.heads().0 {
             let Some(after) = cursor.of(&origin).filter(|after| *after < head) else { continue };
@@ -286,18 +294,23 @@ impl Log {
             }
         }
         if !gap.0.is_empty() {
-            return Ok(Read::Gap(gap));
+            return Ok(ReadResult::Gap(gap));
         }
         found.sort_unstable_by_key(|(sequence, ..)| *sequence);
         let entry = |(sequence, origin, value): (u64, String, Box<[u8]>)| {
-            Ok::<_, Error>(Entry { origin, sequence, event: serde_json::from_slice(&value)? })
+            Ok::<_, Error>(LogEntry { origin, sequence, event: serde_json::from_slice(&value)? })
         };
-        found.into_iter().take(limit).map(entry).collect::<Result<_, _>>().map(Read::Entries)
+        found.into_iter().take(limit).map(entry).collect::<Result<_, _>>().map(ReadResult::Entries)
     }
 
     /// The events that a node at position `heads` lacks, except those of the event logs (origins) in `skip`, up to
     /// about `bytes` in all. Also returns whether there are more.
-    pub(crate) fn runs(&self, heads: &Cursor, skip: &[String], mut bytes: usize) -> Result<(Vec<Run>, bool), Error> {
+    pub(crate) fn runs(
+        &self,
+        heads: &Cursor,
+        skip: &[String],
+        mut bytes: usize,
+    ) -> Result<(Vec<EventBatch>, bool), Error> {
         let mut runs = Vec::new();
         for (origin, head) in self.heads().0 {
             let after = heads.of(&origin).unwrap_or(0);
@@ -314,7 +327,7 @@ impl Log {
                     break;
                 }
             }
-            runs.push(Run { trimmed: trimmed(), origin: origin.clone(), events });
+            runs.push(EventBatch { trimmed: trimmed(), origin: origin.clone(), events });
         }
         Ok((runs, bytes == 0))
     }
@@ -344,7 +357,7 @@ impl Log {
         if index == written.index && subscriptions == written.subscriptions {
             return Ok(());
         }
-        let meta = Meta { format: FORMAT, origin: self.origin.clone(), index, subscriptions };
+        let meta = Meta { format: FORMAT_VERSION, origin: self.origin.clone(), index, subscriptions };
         batch.put(b"m", serde_json::to_vec(&meta)?);
         self.db()?.write(batch).inspect_err(|_| *self.db.lock() = None)?;
         self.index.lock().clone_from(&meta.index);

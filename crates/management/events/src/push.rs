@@ -12,7 +12,7 @@ use std::sync::Arc;
 use tokio::sync::Semaphore;
 
 /// The most requests in progress per gateway, and to all gateways. Each occupies a thread.
-const CONCURRENT: [usize; 2] = [32, 128];
+const CONCURRENCY_LIMITS: [usize; 2] = [32, 128];
 
 /// This node's connections to push gateways.
 pub struct PushGateways {
@@ -22,7 +22,7 @@ pub struct PushGateways {
 
 impl Default for PushGateways {
     fn default() -> Self {
-        Self { by_url: Mutex::default(), slots: Arc::new(Semaphore::new(CONCURRENT[1])) }
+        Self { by_url: Mutex::default(), slots: Arc::new(Semaphore::new(CONCURRENCY_LIMITS[1])) }
     }
 }
 
@@ -45,9 +45,12 @@ impl PushGateways {
     fn client(&self, url: &Name) -> (Client, Arc<Semaphore>) {
         let mut by_url = self.by_url.lock();
         // Some of them are no longer in the tables.
-        if by_url.len() > Webhook::MOST {
+        if by_url.len() > Webhook::MAX_ROWS {
             by_url.clear();
         }
-        by_url.entry(url.clone()).or_insert_with(|| (Client::new(url), Arc::new(Semaphore::new(CONCURRENT[0])))).clone()
+        by_url
+            .entry(url.clone())
+            .or_insert_with(|| (Client::new(url), Arc::new(Semaphore::new(CONCURRENCY_LIMITS[0]))))
+            .clone()
     }
 }

@@ -2,7 +2,7 @@
 //! subscriptions. All of that only moves forward, so lost, repeated and concurrent exchanges do no harm.
 
 use crate::cursor::Cursor;
-use crate::log::Run;
+use crate::log::EventBatch;
 use crate::{Error, Events};
 use futures_util::future::join_all;
 use serde::{Deserialize, Serialize};
@@ -13,11 +13,11 @@ use std::time::Duration;
 use tokio::task::{AbortHandle, JoinSet};
 
 /// The interval for polling other nodes for events while events are recorded.
-pub(crate) const BUSY: Duration = Duration::from_millis(100);
-/// The most nodes polled per [`BUSY`], on average. A larger cluster polls each node less often.
+pub(crate) const ACTIVE_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The most nodes polled per [`ACTIVE_POLL_INTERVAL`], on average. A larger cluster polls each node less often.
 const NODES_PER_ROUND: usize = 6;
 /// The interval for polling other nodes while no events are recorded.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The bytes of events per reply, which must stay well below the mesh's message limit.
 const REPLY_BYTES: usize = 256 << 10;
 
@@ -38,7 +38,7 @@ pub struct Request {
 pub struct Reply {
     /// The name of the replying node's own event log (its origin).
     origin: String,
-    runs: Vec<Run>,
+    runs: Vec<EventBatch>,
     more: bool,
     wanted_until: u64,
     /// Per webhook, the position up to which all events are delivered.
@@ -120,10 +120,10 @@ async fn follow_one(events: Arc<Events>, node: u64) {
             continue;
         }
         let rounds = events.reachable.lock().len().div_ceil(NODES_PER_ROUND).max(1);
-        tokio::time::sleep(BUSY * u32::try_from(rounds).unwrap_or(1)).await;
+        tokio::time::sleep(ACTIVE_POLL_INTERVAL * u32::try_from(rounds).unwrap_or(1)).await;
         let started = events.started.notified();
         if !events.is_recording() {
-            let _ = tokio::time::timeout(supervise::until_tick(IDLE), started).await;
+            let _ = tokio::time::timeout(supervise::until_tick(IDLE_POLL_INTERVAL), started).await;
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::cursor::Cursor;
 use crate::event::{Filter, Message};
-use crate::log::Read;
+use crate::log::ReadResult;
 use crate::{Error, Events};
 use primitives::clock::Wall;
 use std::sync::Arc;
@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use tokio::sync::watch;
 
 /// The most events read at a time.
-const PAGE: usize = 256;
+const PAGE_EVENTS: usize = 256;
 
 /// An open stream. Events are recorded while one exists, and for an hour afterwards.
 pub struct Subscription {
@@ -64,9 +64,9 @@ impl Subscription {
             // An origin that is new to the subscriber is read from its start.
             self.events.log.heads().0.keys().for_each(|origin| self.cursor.advance(origin, 0));
             let cursor = self.cursor.clone();
-            let entries = match self.events.blocking(move |events| events.log.read(&cursor, PAGE)).await {
-                Ok(Read::Entries(entries)) => entries,
-                Ok(Read::Gap(until)) => {
+            let entries = match self.events.blocking(move |events| events.log.read(&cursor, PAGE_EVENTS)).await {
+                Ok(ReadResult::Entries(entries)) => entries,
+                Ok(ReadResult::Gap(until)) => {
                     self.cursor.merge(&until);
                     return Some(vec![(self.cursor.clone(), gap(&until))]);
                 }

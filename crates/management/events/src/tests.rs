@@ -1,7 +1,7 @@
 //! Event logs on real disks, connected by function calls.
 
-use crate::log::Read;
-use crate::{Cluster, Cursor, Event, Events, Filter, RETENTION, Reply, Request, Subscription};
+use crate::log::ReadResult;
+use crate::{Cluster, Cursor, EVENT_RETENTION, Event, Events, Filter, Reply, Request, Subscription};
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use primitives::clock::Wall;
@@ -101,10 +101,10 @@ async fn reader_gets_a_gap_after_size_limit_interruption_and_expiry() {
     let mut moved = other.subscribe(Filter::default(), Some(stream.cursor().clone())).await.expect("opens");
     assert_eq!([next(&mut moved).await, next(&mut moved).await].concat(), ["gap", "d"]);
 
-    other.log.sweep(Wall(now.0 + 2000 * RETENTION.as_secs()), u64::MAX).expect("swept");
+    other.log.sweep(Wall(now.0 + 2000 * EVENT_RETENTION.as_secs()), u64::MAX).expect("swept");
     assert_eq!(other.log.bytes(), 0);
-    assert!(matches!(other.log.read(stream.cursor(), 9), Ok(Read::Gap(_))));
-    assert!(matches!(other.log.read(moved.cursor(), 9), Ok(Read::Entries(none)) if none.is_empty()));
+    assert!(matches!(other.log.read(stream.cursor(), 9), Ok(ReadResult::Gap(_))));
+    assert!(matches!(other.log.read(moved.cursor(), 9), Ok(ReadResult::Entries(none)) if none.is_empty()));
 }
 
 #[test]
@@ -155,7 +155,7 @@ async fn a_webhook_asks_only_for_its_types_and_an_older_cursor_gets_a_gap() {
     assert!(demand.has(EventType::BalanceLow) && !demand.needs_cdrs() && !demand.needs_reports());
 
     let mut resumed = events.subscribe(Filter::default(), Some(events.heads())).await.expect("opens");
-    assert_eq!(events.demand(), crate::Demand::ALL);
+    assert_eq!(events.demand(), crate::SubscribedTypes::ALL);
     assert_eq!(next(&mut resumed).await, ["gap"]);
     events.publish(&[event("a")]).expect("stored");
     assert_eq!(next(&mut resumed).await, ["a"]);

@@ -12,8 +12,8 @@ mod window;
 
 use crate::cursor::Cursor;
 use crate::event::Filter;
-use crate::log::Read;
-use crate::{Error, Events, RETENTION, stream};
+use crate::log::ReadResult;
+use crate::{EVENT_RETENTION, Error, Events, stream};
 use attempts::Attempt;
 use post::Client;
 use schema::Webhook;
@@ -23,24 +23,25 @@ use std::time::Duration;
 use supervise::{Slot, Slots};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
-use window::{Payload, Pending, Window};
+use window::{DeliveryWindow, Payload, PendingEvent};
 
 /// The most requests in progress on a node for webhooks without an account, beyond the one that every webhook can always
 /// send. Each request occupies a blocking thread.
-const REQUESTS: usize = 128;
+const MAX_PROVIDER_REQUESTS: usize = 128;
 /// The same for the webhooks of all accounts.
-const ACCOUNTS: usize = 64;
-/// The part of [`ACCOUNTS`] that the webhooks of one account may use.
-const PER_ACCOUNT: usize = 16;
+const MAX_CUSTOMER_REQUESTS: usize = 64;
+/// The part of [`MAX_CUSTOMER_REQUESTS`] that the webhooks of one account may use.
+const MAX_REQUESTS_PER_ACCOUNT: usize = 16;
 /// The interval for checking whether a retry is due, a webhook has changed, or its delivery has moved to another node.
-const CHECK: Duration = Duration::from_millis(200);
+const CHECK_INTERVAL: Duration = Duration::from_millis(200);
 /// The most events read at a time.
-const PAGE: usize = 250;
+const PAGE_EVENTS: usize = 250;
 
 /// Starts and stops the delivery tasks, one per webhook. A changed webhook gets a new task, which retries at once with
 /// the new settings.
 pub(crate) async fn supervise(events: &Arc<Events>) {
-    let (mut tasks, slots) = (JoinSet::new(), Arc::new(Slots::new(REQUESTS, ACCOUNTS, PER_ACCOUNT)));
+    let (mut tasks, slots) =
+        (JoinSet::new(), Arc::new(Slots::new(MAX_PROVIDER_REQUESTS, MAX_CUSTOMER_REQUESTS, MAX_REQUESTS_PER_ACCOUNT)));
     let mut running = BTreeMap::<String, (Arc<Webhook>, AbortHandle)>::new();
     loop {
         let all = events.webhooks.lock().clone();
@@ -51,24 +52,24 @@ pub(crate) async fn supervise(events: &Arc<Events>) {
         crate::reap(&mut tasks);
         for webhook in ours {
             running.entry(webhook.name.to_string()).or_insert_with(|| {
-                let sender = Sender::new(Arc::clone(events), Arc::clone(webhook), Arc::clone(&slots));
+                let sender = WebhookSender::new(Arc::clone(events), Arc::clone(webhook), Arc::clone(&slots));
                 (Arc::clone(webhook), tasks.spawn(sender.run()))
             });
         }
         events.lags.lock().retain(|name, _| running.contains_key(name));
         events.attempts.retain(|name| all.iter().any(|webhook| *webhook.name == *name));
-        tokio::time::sleep(CHECK).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// The slots for one webhook's requests.
-struct Capacity {
+struct RequestSlots {
     /// One slot that slow receivers of other webhooks cannot take.
     reserved: Slots,
     shared: Arc<Slots>,
 }
 
-impl Capacity {
+impl RequestSlots {
     fn new(shared: Arc<Slots>) -> Self {
         Self { reserved: Slots::new(1, 0, 0), shared }
     }
@@ -83,23 +84,23 @@ impl Capacity {
 }
 
 /// The delivery of one webhook.
-struct Sender {
+struct WebhookSender {
     events: Arc<Events>,
     webhook: Arc<Webhook>,
     filter: Filter,
-    slots: Arc<Capacity>,
+    slots: Arc<RequestSlots>,
     /// The event log position after the events that are delivered or are in memory awaiting delivery.
     read: Cursor,
-    window: Window,
+    window: DeliveryWindow,
     requests: JoinSet<(u64, (Attempt, Option<Duration>))>,
 }
 
-impl Sender {
+impl WebhookSender {
     fn new(events: Arc<Events>, webhook: Arc<Webhook>, shared: Arc<Slots>) -> Self {
         let account = webhook.account.as_deref().map(str::to_owned);
         let filter = Filter { types: webhook.events.clone(), account, is_operator: false };
-        let (read, window, requests) = (Cursor::default(), Window::default(), JoinSet::new());
-        Self { events, webhook, filter, slots: Arc::new(Capacity::new(shared)), read, window, requests }
+        let (read, window, requests) = (Cursor::default(), DeliveryWindow::default(), JoinSet::new());
+        Self { events, webhook, filter, slots: Arc::new(RequestSlots::new(shared)), read, window, requests }
     }
 
     async fn run(mut self) {
@@ -121,12 +122,12 @@ impl Sender {
                 Some(finished) = self.requests.join_next() => Some(finished),
                 _ = changed.changed() => None,
                 () = std::future::ready(()), if has_more => None,
-                () = tokio::time::sleep(CHECK) => None,
+                () = tokio::time::sleep(CHECK_INTERVAL) => None,
             };
             while let Some(result) = finished.take().or_else(|| self.requests.try_join_next()) {
                 // A request panicked. The supervisor starts over from the stored position.
                 let Ok((number, (attempt, retry_after))) = result else {
-                    return supervise::worker_failed(crate::SERVICE);
+                    return supervise::worker_failed(crate::SERVICE_NAME);
                 };
                 if let Some(delay) = retry_after {
                     self.window.pause(supervise::now().mono, delay);
@@ -147,11 +148,11 @@ impl Sender {
             cursor.0.retain(|origin, _| !reachable.values().any(|theirs| theirs == origin));
         }
         let is_behind = |(origin, head): (&String, &u64)| cursor.of(origin).is_some_and(|read| read < *head);
-        if self.window.room() < PAGE || !self.events.log.heads().0.iter().any(is_behind) {
+        if self.window.room() < PAGE_EVENTS || !self.events.log.heads().0.iter().any(is_behind) {
             return Ok(false);
         }
-        match self.events.blocking(move |events| events.log.read(&cursor, PAGE)).await? {
-            Read::Gap(until) => {
+        match self.events.blocking(move |events| events.log.read(&cursor, PAGE_EVENTS)).await? {
+            ReadResult::Gap(until) => {
                 tracing::error!(
                     webhook = &*self.webhook.name,
                     "events: events expired before they were delivered to the webhook; sending it a `gap` event instead"
@@ -160,19 +161,19 @@ impl Sender {
                 let positions = until.0.keys().map(|origin| (origin.clone(), self.read.of(origin).unwrap_or(0)));
                 let before = Cursor(positions.collect());
                 let gap = Payload::Gap(stream::gap(&until));
-                self.window.push(Pending::new(before, String::new(), supervise::now().wall, gap));
+                self.window.push(PendingEvent::new(before, String::new(), supervise::now().wall, gap));
                 self.read.merge(&until);
                 Ok(true)
             }
-            Read::Entries(entries) => {
-                let has_more = entries.len() == PAGE;
+            ReadResult::Entries(entries) => {
+                let has_more = entries.len() == PAGE_EVENTS;
                 for entry in entries {
                     self.read.advance(&entry.origin, entry.sequence);
                     let Some(shown) = self.filter.shown(&entry.event).map(str::to_owned) else { continue };
                     let before = Cursor([(entry.origin, entry.sequence - 1)].into());
                     let stored = primitives::clock::Wall(entry.sequence / 1000);
                     let subject = entry.event.subject.clone();
-                    self.window.push(Pending::new(
+                    self.window.push(PendingEvent::new(
                         before,
                         subject,
                         stored,
@@ -194,7 +195,7 @@ impl Sender {
             tracing::error!(
                 webhook = name,
                 event = attempt.event,
-                "events: the webhook did not accept an event within {RETENTION:?}; the event is dropped"
+                "events: the webhook did not accept an event within {EVENT_RETENTION:?}; the event is dropped"
             );
             metrics::counter!("tandem_events_lost_total").increment(1);
         }
@@ -224,7 +225,7 @@ async fn send(
     events: &Events,
     client: &Client,
     webhook: &Webhook,
-    slots: &Capacity,
+    slots: &RequestSlots,
     payload: &Payload,
     attempt: u32,
 ) -> (Attempt, Option<Duration>) {
@@ -260,14 +261,15 @@ mod tests {
 
     #[test]
     fn slow_receivers_leave_slots_for_every_other_webhook() {
-        let (shared, mut held) = (Arc::new(Slots::new(REQUESTS, ACCOUNTS, PER_ACCOUNT)), Vec::new());
+        let (shared, mut held) =
+            (Arc::new(Slots::new(MAX_PROVIDER_REQUESTS, MAX_CUSTOMER_REQUESTS, MAX_REQUESTS_PER_ACCOUNT)), Vec::new());
         let mut saturate = |account: Option<&str>| {
-            let (capacity, before) = (Capacity::new(Arc::clone(&shared)), held.len());
-            held.extend((0..window::CONCURRENT).filter_map(|_| capacity.acquire(account).now_or_never()));
+            let (capacity, before) = (RequestSlots::new(Arc::clone(&shared)), held.len());
+            held.extend((0..window::MAX_CONCURRENT_REQUESTS).filter_map(|_| capacity.acquire(account).now_or_never()));
             held.len() - before
         };
-        assert_eq!((0..12).map(|_| saturate(Some("slow"))).sum::<usize>(), 12 + PER_ACCOUNT);
+        assert_eq!((0..12).map(|_| saturate(Some("slow"))).sum::<usize>(), 12 + MAX_REQUESTS_PER_ACCOUNT);
         assert_eq!(["a", "b", "c", "d", "e"].map(|account| saturate(Some(account))), [16, 16, 16, 4, 1]);
-        assert_eq!(saturate(None), window::CONCURRENT);
+        assert_eq!(saturate(None), window::MAX_CONCURRENT_REQUESTS);
     }
 }

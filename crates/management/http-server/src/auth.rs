@@ -30,21 +30,21 @@ impl std::fmt::Debug for Token {
 }
 
 /// The minimum length of a token.
-const TOKEN_MIN: usize = 16;
+const MIN_TOKEN_LENGTH: usize = 16;
 
 /// The tokens of node.toml by the hash of their secret, so that the time of a lookup reveals no secret.
-type Configured = HashMap<String, Principal>;
+type ConfiguredTokens = HashMap<String, Principal>;
 
 /// Authenticates requests by token.
-pub(crate) struct Guard {
+pub(crate) struct Authenticator {
     listen: SocketAddr,
-    configured: ArcSwap<Configured>,
+    configured: ArcSwap<ConfiguredTokens>,
     /// Whether the node has trusted proxies, whose clients are never local ones.
     has_proxies: bool,
     is_portal: bool,
 }
 
-impl Guard {
+impl Authenticator {
     /// Validates the tokens. At least one is required unless the listener is on loopback.
     pub(crate) fn new(listen: SocketAddr, tokens: &[Token]) -> Result<Self, Error> {
         Ok(Self {
@@ -74,12 +74,12 @@ impl Guard {
         Ok(())
     }
 
-    fn read(listen: SocketAddr, tokens: &[Token]) -> Result<Configured, Error> {
+    fn read(listen: SocketAddr, tokens: &[Token]) -> Result<ConfiguredTokens, Error> {
         if tokens.is_empty() && !listen.ip().to_canonical().is_loopback() {
             return Err(Error::Open(listen));
         }
         let read = |(at, Token { name, token, scopes: words }): (usize, &Token)| {
-            if token.len() < TOKEN_MIN {
+            if token.len() < MIN_TOKEN_LENGTH {
                 return Err(Error::ShortToken(at));
             }
             if name.as_deref().is_some_and(|name| !access::tokens::is_valid_name(name)) {
@@ -157,7 +157,7 @@ fn bearer(headers: &HeaderMap) -> Option<&[u8]> {
 
 /// Whether the request's token looks like one that is created at run time.
 pub(crate) fn has_stored_form(headers: &HeaderMap) -> bool {
-    bearer(headers).is_some_and(|secret| secret.starts_with(access::tokens::PREFIX.as_bytes()))
+    bearer(headers).is_some_and(|secret| secret.starts_with(access::tokens::SECRET_PREFIX.as_bytes()))
 }
 
 fn principal_of(token: &access::tokens::Token, now: Wall) -> Result<Principal, Problem> {
@@ -225,17 +225,17 @@ mod tests {
         Token { name: None, token: secret.into(), scopes: scopes.iter().map(|scope| (*scope).to_owned()).collect() }
     }
 
-    fn guard() -> Guard {
+    fn guard() -> Authenticator {
         let tokens = [token("0123456789abcdef", &["read"]), token("fedcba9876543210", &["tables"])];
-        Guard::new("192.0.2.1:8060".parse().unwrap(), &tokens).unwrap()
+        Authenticator::new("192.0.2.1:8060".parse().unwrap(), &tokens).unwrap()
     }
 
-    fn open() -> Guard {
-        Guard::new("127.0.0.1:8060".parse().unwrap(), &[]).unwrap()
+    fn open() -> Authenticator {
+        Authenticator::new("127.0.0.1:8060".parse().unwrap(), &[]).unwrap()
     }
 
     /// The scopes of a request with this header, or the status of its rejection.
-    fn sent(guard: &Guard, stored: &Tokens, name: HeaderName, value: &str) -> Result<Vec<Scope>, u16> {
+    fn sent(guard: &Authenticator, stored: &Tokens, name: HeaderName, value: &str) -> Result<Vec<Scope>, u16> {
         let headers = HeaderMap::from_iter([(name, HeaderValue::from_str(value).unwrap())]);
         guard.authenticate(&headers, stored, Wall(100)).map(|principal| principal.scopes).map_err(|error| error.status)
     }
@@ -247,7 +247,7 @@ mod tests {
             role: role.into(),
             account: None,
             hash: access::tokens::hash(b"tandem_1"),
-            created: access::tokens::Stamp { at: Wall(0), by: String::new() },
+            created: access::tokens::ChangeStamp { at: Wall(0), by: String::new() },
             expires: Some(Wall(expires)),
             revoked: None,
         });
@@ -298,10 +298,10 @@ mod tests {
 
     #[test]
     fn without_a_token_only_loopback_is_served() {
-        assert!(matches!(Guard::new("0.0.0.0:8060".parse().unwrap(), &[]), Err(Error::Open(_))));
-        assert!(matches!(Guard::new("192.0.2.1:8060".parse().unwrap(), &[]), Err(Error::Open(_))));
+        assert!(matches!(Authenticator::new("0.0.0.0:8060".parse().unwrap(), &[]), Err(Error::Open(_))));
+        assert!(matches!(Authenticator::new("192.0.2.1:8060".parse().unwrap(), &[]), Err(Error::Open(_))));
         for loopback in ["127.0.1.1:8060", "[::1]:8060", "[::ffff:127.0.0.1]:8060"] {
-            assert!(Guard::new(loopback.parse().unwrap(), &[]).unwrap().is_open(), "{loopback}");
+            assert!(Authenticator::new(loopback.parse().unwrap(), &[]).unwrap().is_open(), "{loopback}");
         }
     }
 
@@ -318,7 +318,7 @@ mod tests {
 
     #[test]
     fn bad_tokens_stop_the_start() {
-        let with = |token: Token| Guard::new("127.0.0.1:8060".parse().unwrap(), &[token]);
+        let with = |token: Token| Authenticator::new("127.0.0.1:8060".parse().unwrap(), &[token]);
         assert!(matches!(with(token("short", &["read"])), Err(Error::ShortToken(1))));
         assert!(matches!(with(token("0123456789abcdef", &[])), Err(Error::Scope { at: 1, .. })));
         assert!(matches!(with(token("0123456789abcdef", &["write"])), Err(Error::Scope { .. })));

@@ -20,29 +20,29 @@ use tokio::time::{Instant, Sleep, sleep, timeout};
 const EMFILE: i32 = 24;
 
 /// The most concurrent connections. Further ones wait in the kernel's backlog.
-pub(crate) const CONNECTIONS: usize = 256;
+pub(crate) const MAX_CONNECTIONS: usize = 256;
 
 /// The most open event streams. They have their own limit, so that they leave the request slots free.
-pub(crate) const STREAMS: usize = 48;
+pub(crate) const MAX_EVENT_STREAMS: usize = 48;
 
-/// Marks a response that counts against [`STREAMS`] instead of holding a request slot.
+/// Marks a response that counts against [`MAX_EVENT_STREAMS`] instead of holding a request slot.
 #[derive(Clone, Copy)]
-pub(crate) struct LongLived;
+pub(crate) struct StreamMarker;
 
 /// The retry delay after a failed accept, such as for lack of file descriptors, and while waiting for a connection
 /// slot.
-const PAUSE: Duration = Duration::from_millis(100);
+const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// File descriptors held in reserve for when the process runs out. Liveness checks must still be answered, or the node
 /// is killed with all its calls.
-const SPARE: usize = 8;
+const RESERVED_DESCRIPTORS: usize = 8;
 
 /// The write timeout: a peer that reads nothing of its response for this long is disconnected.
-const STUCK: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The timeout for each request's headers. It starts when the previous response is fully sent, so it does not affect
 /// slow readers.
-pub(crate) const HEAD: Duration = Duration::from_secs(30);
+pub(crate) const HEADER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A listener that limits its connections.
 pub(crate) struct BoundedListener {
@@ -57,14 +57,14 @@ pub(crate) struct BoundedListener {
 impl BoundedListener {
     /// Creates a listener that closes connections without traffic for `idle`.
     pub(crate) fn new(listener: TcpListener, idle: Duration) -> Self {
-        let places = Arc::new(Semaphore::new(CONNECTIONS));
+        let places = Arc::new(Semaphore::new(MAX_CONNECTIONS));
         Self { listener, places, guests: Mutex::default(), spare: Mutex::default(), opened: Instant::now(), idle }
     }
 
-    /// Reopens the [`SPARE`] file descriptors that are held in reserve, as far as any are available.
+    /// Reopens the [`RESERVED_DESCRIPTORS`] file descriptors that are held in reserve, as far as any are available.
     fn save(&self) {
         let mut spare = self.spare.lock();
-        let missing = SPARE - spare.len();
+        let missing = RESERVED_DESCRIPTORS - spare.len();
         spare.extend((0..missing).map_while(|_| File::open("/dev/null").ok()));
     }
 
@@ -88,7 +88,7 @@ impl BoundedListener {
                 }
                 Err(error) => {
                     tracing::debug!(%error, "http: failed to accept a connection");
-                    sleep(PAUSE).await;
+                    sleep(ACCEPT_RETRY_DELAY).await;
                 }
             }
         }
@@ -100,7 +100,7 @@ impl BoundedListener {
                 return place;
             }
             self.ask_one_to_leave();
-            if let Ok(Ok(place)) = timeout(PAUSE, Arc::clone(&self.places).acquire_owned()).await {
+            if let Ok(Ok(place)) = timeout(ACCEPT_RETRY_DELAY, Arc::clone(&self.places).acquire_owned()).await {
                 return place;
             }
         }
@@ -192,16 +192,16 @@ impl ClientActivity {
     }
 
     /// Marks a request as active, which prevents eviction until its response is fully sent.
-    pub(crate) fn asks(self: &Arc<Self>) -> Asking {
+    pub(crate) fn asks(self: &Arc<Self>) -> ActivityGuard {
         self.asked.fetch_add(1, Ordering::AcqRel);
-        Asking(Arc::clone(self))
+        ActivityGuard(Arc::clone(self))
     }
 }
 
 /// Held while a request is answered.
-pub(crate) struct Asking(Arc<ClientActivity>);
+pub(crate) struct ActivityGuard(Arc<ClientActivity>);
 
-impl Drop for Asking {
+impl Drop for ActivityGuard {
     fn drop(&mut self) {
         self.0.rests();
         self.0.asked.fetch_sub(1, Ordering::AcqRel);
@@ -225,7 +225,7 @@ pub(crate) struct Connection {
 
 impl Connection {
     fn new(stream: TcpStream, idle: Duration, guest: Arc<ClientActivity>) -> Self {
-        let (timer, head, timeout) = (Box::pin(sleep(idle)), Box::pin(sleep(HEAD)), HEAD);
+        let (timer, head, timeout) = (Box::pin(sleep(idle)), Box::pin(sleep(HEADER_TIMEOUT)), HEADER_TIMEOUT);
         Self { stream, timer, stuck: None, head, sent: Instant::now(), idle, timeout, guest }
     }
 
@@ -247,9 +247,9 @@ impl Connection {
     /// # Errors
     /// Returns the socket's I/O error.
     pub(crate) async fn begins_tls(&self) -> io::Result<bool> {
-        const HANDSHAKE: u8 = 22;
+        const TLS_HANDSHAKE_RECORD: u8 = 22;
         let mut first = [0];
-        Ok(self.stream.peek(&mut first).await? == 1 && first[0] == HANDSHAKE)
+        Ok(self.stream.peek(&mut first).await? == 1 && first[0] == TLS_HANDSHAKE_RECORD)
     }
 
     /// Passes on the result of a read, or returns a timeout if the connection has been idle too long.
@@ -275,7 +275,7 @@ impl Connection {
             self.timer.as_mut().reset(self.sent + self.idle);
             return moved;
         }
-        let timeout = STUCK.min(self.idle);
+        let timeout = WRITE_TIMEOUT.min(self.idle);
         let stuck = self.stuck.get_or_insert_with(|| Box::pin(sleep(timeout)));
         stuck.as_mut().poll(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
     }
@@ -324,7 +324,7 @@ mod tests {
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
     use tokio::net::TcpSocket;
 
-    const SOON: Duration = Duration::from_secs(10);
+    const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
     async fn bounded_listener(idle: Duration) -> (BoundedListener, SocketAddr) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_connection_on_which_nothing_moves_ends() {
+    async fn idle_connection_times_out() {
         let (bounded_listener, address) = bounded_listener(Duration::from_millis(30)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
         let mut connection = bounded_listener.accept().await;
@@ -359,7 +359,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn the_next_request_is_waited_for_when_the_answer_is_read() {
+    async fn header_timeout_starts_after_the_response_is_read() {
         let (bounded_listener, address) = bounded_listener(Duration::from_secs(60)).await;
         let mut client = TcpStream::connect(address).await.unwrap();
         let mut connection = bounded_listener.accept().await;
@@ -392,7 +392,7 @@ mod tests {
     async fn a_connection_that_is_being_answered_keeps_its_slot() {
         let (bounded_listener, address) = bounded_listener(Duration::from_secs(60)).await;
         let (mut clients, mut connections, mut asking) = (Vec::new(), Vec::new(), Vec::new());
-        for _ in 0..CONNECTIONS {
+        for _ in 0..MAX_CONNECTIONS {
             clients.push(TcpStream::connect(address).await.unwrap());
             let connection = bounded_listener.accept().await;
             asking.push(connection.guest().asks());
@@ -400,16 +400,16 @@ mod tests {
         }
         clients.push(TcpStream::connect(address).await.unwrap());
         let mut next = pin!(bounded_listener.accept());
-        assert!(timeout(PAUSE * 3, &mut next).await.is_err(), "there is no place");
+        assert!(timeout(ACCEPT_RETRY_DELAY * 3, &mut next).await.is_err(), "there is no place");
         drop((connections.pop(), asking.pop()));
-        timeout(SOON, next).await.unwrap();
+        timeout(WAIT_TIMEOUT, next).await.unwrap();
     }
 
     #[tokio::test]
     async fn idle_connections_are_evicted_first() {
         let (bounded_listener, address) = bounded_listener(Duration::from_secs(60)).await;
         let (mut clients, mut connections) = (Vec::new(), Vec::new());
-        for nth in 0..CONNECTIONS {
+        for nth in 0..MAX_CONNECTIONS {
             clients.push(connect(address, if nth == 0 { 9 } else { 1 }).await);
             connections.push(bounded_listener.accept().await);
         }
@@ -422,7 +422,7 @@ mod tests {
             guest.has_to_leave().await;
             drop(third);
         });
-        timeout(SOON, bounded_listener.accept()).await.unwrap();
+        timeout(WAIT_TIMEOUT, bounded_listener.accept()).await.unwrap();
         leaves.await.unwrap();
         drop(asking);
     }

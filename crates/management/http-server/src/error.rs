@@ -42,7 +42,7 @@ pub enum Error {
     },
     /// A file in `[http.tls]` is unreadable or invalid.
     #[error(transparent)]
-    Tls(#[from] net::certificates::Unfit),
+    Tls(#[from] net::certificates::PemFileError),
     /// Another metrics recorder is installed in this process, or one of our settings is invalid.
     #[error("failed to start the metrics recorder: {0}")]
     Recorder(String),

@@ -10,10 +10,10 @@ use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 
 /// The most bytes that are read of a plain-text error of the framework.
-const TEXT_MAX: usize = 64 << 10;
+const MAX_TEXT_BYTES: usize = 64 << 10;
 
 /// The command-line options that take a value, which hints in API errors reword as query parameters.
-const OPTIONS: [&str; 16] = [
+const CLI_OPTIONS: [&str; 16] = [
     "account",
     "column",
     "correction",
@@ -33,7 +33,7 @@ const OPTIONS: [&str; 16] = [
 ];
 
 /// Flags and commands with their equivalents in the API.
-const PHRASES: [(&str, &str); 15] = [
+const CLI_TO_API_PHRASES: [(&str, &str); 15] = [
     ("with `--overwrite`", "by omitting `since`"),
     ("loss with --force", "loss with force=true"),
     ("--replace", "replace=true"),
@@ -61,7 +61,7 @@ pub(crate) async fn apply(request: Request, next: Next) -> Response {
     let mut problem = match parts.extensions.remove::<Problem>() {
         Some(problem) => problem,
         None => {
-            let text = axum::body::to_bytes(body, TEXT_MAX).await.unwrap_or_default();
+            let text = axum::body::to_bytes(body, MAX_TEXT_BYTES).await.unwrap_or_default();
             Problem::new(parts.status.as_u16(), String::from_utf8_lossy(&text))
         }
     };
@@ -81,13 +81,13 @@ fn reword(problem: &mut Problem) {
 }
 
 fn in_api_terms(text: &str) -> String {
-    let text = PHRASES.iter().fold(text.to_owned(), |text, (cli, api)| text.replace(cli, api));
+    let text = CLI_TO_API_PHRASES.iter().fold(text.to_owned(), |text, (cli, api)| text.replace(cli, api));
     let mut parts = text.split("--");
     let mut reworded = parts.next().unwrap_or_default().to_owned();
     for part in parts {
         let (name, rest) =
             part.split_at(part.find(|sign: char| !sign.is_alphanumeric() && sign != '-').unwrap_or(part.len()));
-        let is_option = OPTIONS.contains(&name) && (reworded.is_empty() || reworded.ends_with([' ', '`', '(']));
+        let is_option = CLI_OPTIONS.contains(&name) && (reworded.is_empty() || reworded.ends_with([' ', '`', '(']));
         let parameter = name.replace('-', "_");
         reworded.push_str(&match rest.strip_prefix(' ') {
             _ if !is_option => format!("--{part}"),

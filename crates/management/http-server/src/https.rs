@@ -3,7 +3,7 @@
 use crate::Error;
 use crate::connection::Connection;
 use arc_swap::ArcSwap;
-use net::certificates::{Named, pair};
+use net::certificates::{ConfiguredFile, pair};
 use rustls::ServerConfig;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
@@ -36,12 +36,12 @@ pub struct ClusterCertificate {
 }
 
 #[derive(Debug)]
-struct ByServerName {
+struct SniResolver {
     default: Arc<CertifiedKey>,
     named: Option<(String, Arc<CertifiedKey>)>,
 }
 
-impl ResolvesServerCert for ByServerName {
+impl ResolvesServerCert for SniResolver {
     fn resolve(&self, hello: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
         let asked = hello.server_name().unwrap_or_default();
         let named = self.named.as_ref().filter(|(name, _)| name.eq_ignore_ascii_case(asked));
@@ -75,9 +75,9 @@ impl Https {
 
 fn read(section: &'static str, files: &Tls) -> Result<Arc<ServerConfig>, Error> {
     let load = |section, cert: &Path, key: &Path| {
-        pair(Named { section, key: "cert", path: cert }, Named { section, key: "key", path: key })
+        pair(ConfiguredFile { section, key: "cert", path: cert }, ConfiguredFile { section, key: "key", path: key })
     };
-    let mut certificates = ByServerName { default: load(section, &files.cert, &files.key)?, named: None };
+    let mut certificates = SniResolver { default: load(section, &files.cert, &files.key)?, named: None };
     if let Some(ClusterCertificate { server_name, cert, key }) = &files.cluster {
         certificates.named = Some((server_name.clone(), load("cluster.tls", cert, key)?));
     }

@@ -6,8 +6,6 @@
 
 mod auth;
 mod connection;
-#[cfg(test)]
-mod documented;
 mod error;
 mod error_format;
 mod https;
@@ -15,19 +13,21 @@ mod openapi;
 mod peer;
 mod preview;
 mod process;
+mod quotas;
 mod recorder;
+#[cfg(test)]
+mod reference_docs;
 mod request;
 mod route;
 mod routes;
 mod row_schema;
 mod server;
-mod shares;
 mod upload;
 
 pub use auth::Token;
 pub use error::Error;
 pub use https::{ClusterCertificate, Tls};
 pub use peer::Peer;
+pub use quotas::QuotaPermit;
 pub use recorder::Recorder;
-pub use server::{Access, Listener, Options, PendingServer, Portal, Server};
-pub use shares::Share;
+pub use server::{Listener, Options, PendingServer, PortalOptions, ReloadHandle, Server};

@@ -10,11 +10,11 @@ use schemars::transform::{RecursiveTransform, Transform as _};
 use schemars::{Schema, SchemaGenerator};
 use serde_json::{Map, Value, json};
 
-const DESCRIPTION: &str = "Every node serves this API for the whole cluster. Times are RFC 3339 in UTC, and amounts \
+const API_DESCRIPTION: &str = "Every node serves this API for the whole cluster. Times are RFC 3339 in UTC, and amounts \
     are decimal strings. A field that is unknown or does not apply is absent. Later releases may add fields and values.";
 
 /// The unit that the end of a field's name implies.
-const UNITS: [(&str, &str); 6] = [
+const UNIT_SUFFIXES: [(&str, &str); 6] = [
     ("_us", "microseconds"),
     ("_ms", "milliseconds"),
     ("_ms_sum", "milliseconds"),
@@ -25,14 +25,14 @@ const UNITS: [(&str, &str); 6] = [
 
 /// The schema generators for requests and for responses. They are separate because a field with a default is optional
 /// in a request but always present in a response.
-struct Generators {
+struct SchemaGenerators {
     requests: SchemaGenerator,
     responses: SchemaGenerator,
 }
 
 /// Builds the OpenAPI 3.1 document for these routes.
 pub(crate) fn document<S>(routes: &[Route<S>]) -> Value {
-    let mut generators = Generators {
+    let mut generators = SchemaGenerators {
         requests: settings().for_deserialize().into_generator(),
         responses: settings().for_serialize().with_transform(RecursiveTransform(never_null)).into_generator(),
     };
@@ -46,7 +46,7 @@ pub(crate) fn document<S>(routes: &[Route<S>]) -> Value {
     schemas.extend(generators.requests.take_definitions(true));
     json!({
         "openapi": "3.1.0",
-        "info": { "title": "Tandem", "version": env!("CARGO_PKG_VERSION"), "description": DESCRIPTION },
+        "info": { "title": "Tandem", "version": env!("CARGO_PKG_VERSION"), "description": API_DESCRIPTION },
         "paths": paths,
         "components": {
             "schemas": schemas,
@@ -71,7 +71,7 @@ fn tidy(schema: &mut Schema) {
         *text = text.split("\n\n").map(|paragraph| paragraph.replace('\n', " ")).collect::<Vec<_>>().join("\n\n");
     }
     for (name, property) in properties(schema) {
-        if let Some((_, unit)) = UNITS.iter().find(|(end, _)| name.ends_with(end)) {
+        if let Some((_, unit)) = UNIT_SUFFIXES.iter().find(|(end, _)| name.ends_with(end)) {
             property.entry("x-unit").or_insert_with(|| json!(unit));
         }
     }
@@ -94,7 +94,7 @@ fn never_null(schema: &mut Schema) {
     }
 }
 
-fn operation<S>(route: &Route<S>, generators: &mut Generators) -> Value {
+fn operation<S>(route: &Route<S>, generators: &mut SchemaGenerators) -> Value {
     let problem = content(&[Content::json::<Problem>()], &mut generators.responses);
     let mut operation = json!({
         "summary": route.summary,

@@ -7,20 +7,20 @@ use api::Problem;
 use axum::body::{Body, Bytes, HttpBody as _};
 use axum::extract::Request;
 use axum::http::header::CONTENT_LENGTH;
-use schema::document::Preview;
+use schema::document::StreamingValidator;
 use std::future::poll_fn;
 use std::path::Path;
 use std::pin::Pin;
 
 /// The body size in bytes from which the start is validated early.
-const LARGE: usize = 1 << 20;
+const LARGE_BODY_BYTES: usize = 1 << 20;
 
 /// How many bytes are enough to recognise the file and validate its first rows.
-const BEGIN: usize = 3 << 20;
+const PREFIX_BYTES: usize = 3 << 20;
 
 /// Whether the request's Content-Length is large.
 pub(crate) fn is_large(request: &Request) -> bool {
-    length(request).is_some_and(|length| length >= LARGE)
+    length(request).is_some_and(|length| length >= LARGE_BODY_BYTES)
 }
 
 fn length(request: &Request) -> Option<usize> {
@@ -31,18 +31,18 @@ fn length(request: &Request) -> Option<usize> {
 pub(crate) async fn look(request: Request, most: usize) -> Result<Request, Problem> {
     let length = length(&request);
     // A body of another content type is never read.
-    if length.is_some_and(|length| length < LARGE) || !is_json(&request) {
+    if length.is_some_and(|length| length < LARGE_BODY_BYTES) || !is_json(&request) {
         return Ok(request);
     }
     let (parts, mut body) = request.into_parts();
     // Allocate the full length up front: a growing buffer is briefly held twice.
-    let (mut whole, mut is_known) = (Vec::with_capacity(length.unwrap_or(BEGIN).min(most)), false);
+    let (mut whole, mut is_known) = (Vec::with_capacity(length.unwrap_or(PREFIX_BYTES).min(most)), false);
     while let Some(piece) = next(&mut body).await? {
         if whole.len() + piece.len() > most {
             return Err(Problem::new(413, format!("the body is longer than {most} bytes")).hint("send it in parts"));
         }
         whole.extend_from_slice(&piece);
-        if is_known || whole.len() < BEGIN {
+        if is_known || whole.len() < PREFIX_BYTES {
             continue;
         }
         is_known = true;
@@ -82,7 +82,7 @@ fn wrong(begin: &[u8]) -> Option<Problem> {
     let begin = begin.utf8_chunks().next()?.valid();
     let name = string_of(begin, "name").unwrap_or_default();
     let text = string_of(begin, "text")?;
-    let wrong = Preview::of(Path::new(&name)).feed(&text).err()?;
+    let wrong = StreamingValidator::of(Path::new(&name)).feed(&text).err()?;
     Some(Problem::of_tables(&wrong.errors))
 }
 
@@ -108,17 +108,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_known_by_its_begin() {
+    fn file_type_is_recognised_from_its_first_bytes() {
         let body = |text: String| {
             let whole = serde_json::json!({ "comment": "a \"text\"", "files": [{ "name": "a.toml", "text": text }] });
             whole.to_string().into_bytes()
         };
-        let problem = wrong(&body("Code,\"Rate\"\n".repeat(300_000))[..BEGIN]).expect("no table");
+        let problem = wrong(&body("Code,\"Rate\"\n".repeat(300_000))[..PREFIX_BYTES]).expect("no table");
         assert_eq!((problem.status, problem.place.as_deref()), (422, Some("a.toml:1")));
         let users =
             |key: &str| (0..100_000).map(|at| format!("[[user]]\nname = \"u{at}\"\n{key} = \"p\\\\n\"\n")).collect();
-        assert!(wrong(&body(users("password"))[..BEGIN]).is_none());
-        assert_eq!(wrong(&body(users("pasword"))[..BEGIN]).expect("rows are wrong").more.len(), 100);
+        assert!(wrong(&body(users("password"))[..PREFIX_BYTES]).is_none());
+        assert_eq!(wrong(&body(users("pasword"))[..PREFIX_BYTES]).expect("rows are wrong").more.len(), 100);
         assert!(wrong(b"{").is_none() && wrong(b"\xff\xfe").is_none());
     }
 }

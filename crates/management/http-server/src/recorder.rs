@@ -266,7 +266,7 @@ pub(crate) const HISTOGRAMS: &[(&str, &str, &str, &[f64])] = &[
 ];
 
 /// The buckets for unlisted histograms, suited to short durations in seconds.
-const OTHER_BOUNDS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0];
+const DEFAULT_BUCKETS: &[f64] = &[0.0001, 0.0005, 0.001, 0.005, 0.01, 0.05, 0.1, 0.5, 1.0, 5.0, 10.0, 60.0];
 
 /// The metrics recorder, which renders the Prometheus text.
 #[derive(Clone)]
@@ -327,7 +327,7 @@ impl Recorder {
 fn build(node: &str, site: &str) -> Result<PrometheusRecorder, Error> {
     let failed = |error: metrics_exporter_prometheus::BuildError| Error::Recorder(error.to_string());
     let mut builder = PrometheusBuilder::new().add_global_label("node", node).add_global_label("site", site);
-    builder = builder.set_buckets(OTHER_BOUNDS).map_err(failed)?;
+    builder = builder.set_buckets(DEFAULT_BUCKETS).map_err(failed)?;
     for (name, .., bounds) in HISTOGRAMS {
         builder = builder.set_buckets_for_metric(Matcher::Full((*name).to_owned()), bounds).map_err(failed)?;
     }
@@ -337,11 +337,11 @@ fn build(node: &str, site: &str) -> Result<PrometheusRecorder, Error> {
 /// Initialises series to 0 at startup, because Prometheus does not see the first increment of a new series as an
 /// increase.
 fn begin() {
-    for name in BEGUN {
+    for name in ZEROED_COUNTERS {
         metrics::counter!(*name).absolute(0);
     }
     metrics::gauge!("tandem_overload_level").set(0.0);
-    for (name, label, values) in BEGUN_BY_LABEL {
+    for (name, label, values) in ZEROED_LABELLED_COUNTERS {
         for value in *values {
             metrics::counter!(*name, *label => *value).absolute(0);
         }
@@ -349,7 +349,7 @@ fn begin() {
 }
 
 /// Unlabelled counters that are initialised to 0 at startup, because a single increment matters.
-const BEGUN: &[&str] = &[
+const ZEROED_COUNTERS: &[&str] = &[
     "tandem_calls_abandoned_total",
     "tandem_calls_resumed_total",
     "tandem_cdr_failed_total",
@@ -366,9 +366,9 @@ const BEGUN: &[&str] = &[
     "tandem_relay_refused_total",
 ];
 
-/// Labelled counters that are initialised to 0 at startup like those in [`BEGUN`], each with its label's name and all
+/// Labelled counters that are initialised to 0 at startup like those in [`ZEROED_COUNTERS`], each with its label's name and all
 /// its values. Other values for `tandem_actor_restarts_total` are initialised by their supervisors.
-const BEGUN_BY_LABEL: &[(&str, &str, &[&str])] = &[
+const ZEROED_LABELLED_COUNTERS: &[(&str, &str, &[&str])] = &[
     (
         "tandem_queue_full_total",
         "queue",

@@ -8,12 +8,12 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use std::time::Duration;
 
 /// The default body size limit, in bytes.
-const BODY_MAX: usize = 1 << 20;
+const MAX_BODY_BYTES: usize = 1 << 20;
 /// The default response timeout.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// The media type of a file. Client generators support no other one.
-pub(crate) const FILE: &str = "application/octet-stream";
+pub(crate) const FILE_MEDIA_TYPE: &str = "application/octet-stream";
 
 /// Makes a schema, and registers the named schemas that it refers to.
 pub(crate) type MakeSchema = Box<dyn Fn(&mut SchemaGenerator) -> Schema>;
@@ -121,8 +121,8 @@ impl<S: Clone + Send + Sync + 'static> Route<S> {
             body: Vec::new(),
             response: Vec::new(),
             response_headers: Vec::new(),
-            timeout: TIMEOUT,
-            body_max: BODY_MAX,
+            timeout: DEFAULT_TIMEOUT,
+            body_max: MAX_BODY_BYTES,
             account_body_max: None,
             handler,
         }

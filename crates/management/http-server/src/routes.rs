@@ -36,7 +36,7 @@ mod tokens;
 mod vendors;
 mod voicemail;
 
-use crate::auth::Guard;
+use crate::auth::Authenticator;
 use crate::recorder::Recorder;
 use api::Problem;
 use axum::Router;
@@ -47,18 +47,18 @@ use control::Imports;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub(crate) use self::events::Streams;
-pub(crate) use health::ALIVE;
+pub(crate) use self::events::StreamSlots;
+pub(crate) use health::LIVENESS_BODY;
 
 /// The size limit for a tables document, in bytes.
-const TABLES_MAX: usize = 384 << 20;
+const MAX_TABLES_BYTES: usize = 384 << 20;
 /// The size limit for an imported file, in bytes. Enough for over ten million ported numbers.
-const IMPORT_MAX: usize = 1 << 30;
+const MAX_IMPORT_BYTES: usize = 1 << 30;
 /// The timeout for exporting the tables, reading their history or rolling back.
-pub(crate) const TIMEOUT_TABLES: Duration = Duration::from_secs(120);
+pub(crate) const TABLES_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The timeout for an import or for applying a tables document, including the upload.
-pub(crate) const TIMEOUT_IMPORT: Duration = Duration::from_secs(900);
+pub(crate) const IMPORT_TIMEOUT: Duration = Duration::from_secs(900);
 
 /// The state shared by all handlers.
 #[derive(Clone)]
@@ -66,9 +66,9 @@ pub(crate) struct AppState {
     pub(crate) control: Arc<dyn ControlPlane>,
     pub(crate) tables: raft_store::Handle,
     pub(crate) recorder: Recorder,
-    pub(crate) guard: Arc<Guard>,
+    pub(crate) guard: Arc<Authenticator>,
     pub(crate) imports: Imports,
-    pub(crate) streams: Streams,
+    pub(crate) streams: StreamSlots,
     /// `[http.portal] url`.
     pub(crate) portal_url: Option<Arc<str>>,
 }

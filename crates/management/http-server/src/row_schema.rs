@@ -1,6 +1,6 @@
 //! JSON Schemas of rows.
 
-use schema::column::{Column, Section, Type, plain};
+use schema::column::{Column, JsonType, Section, plain};
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};
 
@@ -12,7 +12,7 @@ const CUSTOMER_RATE_FIELDS: [(&str, &str); 2] = [
 
 /// The three JSON forms of a row.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Form {
+pub(crate) enum RowForm {
     /// The body of POST.
     New,
     /// The body of PATCH: every field is optional, and null restores its default.
@@ -22,24 +22,24 @@ pub(crate) enum Form {
 }
 
 /// A reference to the schema of a section, which is added to the generator's definitions.
-pub(crate) fn schema(section: &Section, form: Form, generator: &mut SchemaGenerator) -> Schema {
+pub(crate) fn schema(section: &Section, form: RowForm, generator: &mut SchemaGenerator) -> Schema {
     let words = section.heading.split(|sign: char| !sign.is_ascii_alphabetic()).filter(|word| !word.is_empty());
     let title: String = words.map(|word| word[..1].to_uppercase() + &word[1..]).collect();
     let name = match form {
-        Form::New => format!("New{title}"),
-        Form::Patch => format!("{title}Patch"),
-        Form::Row => format!("{title}Row"),
+        RowForm::New => format!("New{title}"),
+        RowForm::Patch => format!("{title}Patch"),
+        RowForm::Row => format!("{title}Row"),
     };
     if !generator.definitions().contains_key(&name) {
-        let columns = section.columns.iter().filter(|column| form != Form::Row || !column.is_secret());
-        let required = columns.clone().filter(|column| column.is_required && form != Form::Patch);
+        let columns = section.columns.iter().filter(|column| form != RowForm::Row || !column.is_secret());
+        let required = columns.clone().filter(|column| column.is_required && form != RowForm::Patch);
         let required: Vec<&str> = required.map(|column| column.key).collect();
         let properties: Value = columns.map(|column| (column.key, property(column, form, generator))).collect();
         let mut object = json!({ "type": "object", "properties": properties });
         if !required.is_empty() {
             object["required"] = required.into();
         }
-        if form != Form::Row {
+        if form != RowForm::Row {
             object["additionalProperties"] = false.into();
         } else if section.heading == "`[[deck.rate]]`" {
             for (key, description) in CUSTOMER_RATE_FIELDS {
@@ -51,22 +51,24 @@ pub(crate) fn schema(section: &Section, form: Form, generator: &mut SchemaGenera
     json_schema!({ "$ref": format!("#/components/schemas/{name}") })
 }
 
-fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Value {
+fn property(column: &Column, form: RowForm, generator: &mut SchemaGenerator) -> Value {
     let mut value = match column.kind() {
-        Type::Text => text(column, form),
-        Type::Integer => json!({ "type": "integer", "minimum": column.value.range.0, "maximum": column.value.range.1 }),
-        Type::Boolean => json!({ "type": "boolean" }),
+        JsonType::Text => text(column, form),
+        JsonType::Integer => {
+            json!({ "type": "integer", "minimum": column.value.range.0, "maximum": column.value.range.1 })
+        }
+        JsonType::Boolean => json!({ "type": "boolean" }),
         // A merge patch replaces a list as a whole.
-        Type::Object(inner) if column.is_list => {
-            let item = schema(inner, if form == Form::Row { form } else { Form::New }, generator);
+        JsonType::Object(inner) if column.is_list => {
+            let item = schema(inner, if form == RowForm::Row { form } else { RowForm::New }, generator);
             if inner.short_form().is_some() { json!({ "anyOf": [item, { "type": "string" }] }) } else { item.into() }
         }
-        Type::Object(inner) => schema(inner, form, generator).into(),
+        JsonType::Object(inner) => schema(inner, form, generator).into(),
     };
     if column.is_list {
         value = json!({ "type": "array", "items": value });
     }
-    if form != Form::Row && !column.is_required {
+    if form != RowForm::Row && !column.is_required {
         value = json!({ "anyOf": [value, { "type": "null" }] });
     }
     // Generated clients send a schema's `default`, which would overwrite the stored value in a patch.
@@ -81,13 +83,13 @@ fn property(column: &Column, form: Form, generator: &mut SchemaGenerator) -> Val
     value
 }
 
-fn text(column: &Column, form: Form) -> Value {
+fn text(column: &Column, form: RowForm) -> Value {
     let mut value = json!({ "type": "string" });
     if let Some(words) = column.keywords() {
         value["enum"] = words.into();
     } else if let Some(format) = column.value.format {
         // A request may give a date for a time.
-        if format != "date-time" || form == Form::Row {
+        if format != "date-time" || form == RowForm::Row {
             value["format"] = format.into();
         }
     }

@@ -1,13 +1,16 @@
 //! The HTTP server's lifecycle: bind, serve and shut down.
 
 use crate::Error;
-use crate::auth::{Guard, Token};
-use crate::connection::{Asking, BoundedListener, CONNECTIONS, ClientActivity, Connection, HEAD, LongLived, STREAMS};
+use crate::auth::{Authenticator, Token};
+use crate::connection::{
+    ActivityGuard, BoundedListener, ClientActivity, Connection, HEADER_TIMEOUT, MAX_CONNECTIONS, MAX_EVENT_STREAMS,
+    StreamMarker,
+};
 use crate::https::{Https, Tls};
 use crate::peer::{Peer, client_address, is_forwarded_https};
+use crate::quotas::{AccountQuotas, MAX_CUSTOMER_REQUESTS, QuotaPermit};
 use crate::recorder::Recorder;
-use crate::routes::{ALIVE, AppState, Streams, TIMEOUT_IMPORT, router};
-use crate::shares::{ACCOUNTS, Share, Shares};
+use crate::routes::{AppState, IMPORT_TIMEOUT, LIVENESS_BODY, StreamSlots, router};
 use api::Problem;
 use axum::Router;
 use axum::body::{Body, Bytes, HttpBody};
@@ -37,18 +40,19 @@ use tokio::time::timeout;
 use tower::ServiceExt as _;
 
 /// How often pending metric samples are aggregated.
-const UPKEEP: Duration = Duration::from_secs(5);
+const METRICS_UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 /// How long in-flight responses may take after shutdown starts.
-const LAST_ANSWERS: Duration = Duration::from_secs(2);
+const SHUTDOWN_GRACE: Duration = Duration::from_secs(2);
 /// The TLS handshake timeout.
-const HANDSHAKE: Duration = Duration::from_secs(10);
+const TLS_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The most concurrent requests, excluding health checks. The remaining connections can be evicted for new ones, so
 /// health checks always get through.
-const REQUESTS: usize = 192;
-const _: () = assert!(REQUESTS + STREAMS < CONNECTIONS, "there must be some that can be given up");
-const _: () = assert!(ACCOUNTS < REQUESTS, "some must be left for the provider");
+const MAX_CONCURRENT_REQUESTS: usize = 192;
+const _: () =
+    assert!(MAX_CONCURRENT_REQUESTS + MAX_EVENT_STREAMS < MAX_CONNECTIONS, "there must be some that can be given up");
+const _: () = assert!(MAX_CUSTOMER_REQUESTS < MAX_CONCURRENT_REQUESTS, "some must be left for the provider");
 /// The idle timeout of a connection. It is longer than the slowest response may take.
-const IDLE: Duration = Duration::from_secs(TIMEOUT_IMPORT.as_secs() + 30);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(IMPORT_TIMEOUT.as_secs() + 30);
 
 /// `[http]` of node.toml.
 #[derive(Clone, Debug)]
@@ -62,12 +66,12 @@ pub struct Options {
     /// The reverse proxies whose `X-Forwarded-For` names the client.
     pub trusted_proxies: Vec<Network>,
     /// A second listener, for customers only.
-    pub portal: Option<Portal>,
+    pub portal: Option<PortalOptions>,
 }
 
 /// `[http.portal]` of node.toml.
 #[derive(Clone, Debug)]
-pub struct Portal {
+pub struct PortalOptions {
     /// Where to listen.
     pub listen: SocketAddr,
     /// The address that customers open, for their invitations.
@@ -92,12 +96,14 @@ impl Options {
         self.access().map(drop)
     }
 
-    fn access(&self) -> Result<Access, Error> {
+    fn access(&self) -> Result<ReloadHandle, Error> {
         let load = |section, tls: Option<&Tls>| tls.map(|tls| Https::load(section, tls).map(Arc::new)).transpose();
-        Ok(Access {
+        Ok(ReloadHandle {
             https: load("http.tls", self.tls.as_ref())?,
             portal_https: load("http.portal.tls", self.portal.as_ref().and_then(|portal| portal.tls.as_ref()))?,
-            guard: Arc::new(Guard::new(self.listen, &self.tokens)?.behind_proxies(!self.trusted_proxies.is_empty())),
+            guard: Arc::new(
+                Authenticator::new(self.listen, &self.tokens)?.behind_proxies(!self.trusted_proxies.is_empty()),
+            ),
         })
     }
 }
@@ -106,7 +112,7 @@ impl Options {
 pub struct Listener {
     listener: TcpListener,
     listen: SocketAddr,
-    access: Access,
+    access: ReloadHandle,
     portal: Option<TcpListener>,
     portal_url: Option<Arc<str>>,
     proxies: Arc<[Network]>,
@@ -114,13 +120,13 @@ pub struct Listener {
 
 /// A handle for reloading the tokens and the certificate while the server runs.
 #[derive(Clone)]
-pub struct Access {
-    guard: Arc<Guard>,
+pub struct ReloadHandle {
+    guard: Arc<Authenticator>,
     https: Option<Arc<Https>>,
     portal_https: Option<Arc<Https>>,
 }
 
-impl Access {
+impl ReloadHandle {
     /// Replaces all tokens.
     ///
     /// # Errors
@@ -140,7 +146,7 @@ impl Access {
     /// The same for the portal's listener.
     ///
     /// # Errors
-    /// As [`Access::renew_certificate`].
+    /// As [`ReloadHandle::renew_certificate`].
     pub fn renew_portal_certificate(&self) -> Result<(), Error> {
         self.portal_https.as_ref().map_or(Ok(()), |https| https.renew())
     }
@@ -169,7 +175,7 @@ impl Listener {
 
     /// The handle for later reloads.
     #[must_use]
-    pub fn access(&self) -> Access {
+    pub fn access(&self) -> ReloadHandle {
         self.access.clone()
     }
 
@@ -185,13 +191,13 @@ impl Listener {
     /// may have to wait for its cluster, and must not be killed meanwhile.
     #[must_use]
     pub fn early(self, recorder: Recorder) -> (Server, PendingServer) {
-        let Self { listener, listen, access: Access { guard, https, portal_https }, portal, portal_url, proxies } =
+        let Self { listener, listen, access: ReloadHandle { guard, https, portal_https }, portal, portal_url, proxies } =
             self;
         if guard.is_open() {
             tracing::warn!(%listen, "http: no token is set, so every local user has full access to the API");
         }
         let (opened, open) = watch::channel(None);
-        let portal_guard = portal.as_ref().map(|_| Arc::new(Guard::portal(listen)));
+        let portal_guard = portal.as_ref().map(|_| Arc::new(Authenticator::portal(listen)));
         let opening = PendingServer {
             opened,
             portal_guard: portal_guard.clone(),
@@ -199,15 +205,21 @@ impl Listener {
             recorder: recorder.clone(),
             guard: Arc::clone(&guard),
         };
-        let front =
-            Front { open, guard, https, proxies, requests: Arc::new(Semaphore::new(REQUESTS)), shares: Arc::default() };
+        let front = ConnectionContext {
+            open,
+            guard,
+            https,
+            proxies,
+            requests: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)),
+            shares: Arc::default(),
+        };
         // Its own connections and request slots keep a flood of customers from locking staff out.
         let portal = portal.zip(portal_guard).map(|(listener, guard)| {
-            let requests = Arc::new(Semaphore::new(REQUESTS));
-            Port::new(listener, Front { guard, https: portal_https, requests, ..front.clone() })
+            let requests = Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS));
+            Port::new(listener, ConnectionContext { guard, https: portal_https, requests, ..front.clone() })
         });
         let ports = std::iter::once(Port::new(listener, front)).chain(portal).collect();
-        (Server { listening: Some(Listening { ports, ending: GracefulShutdown::new() }), listen, recorder }, opening)
+        (Server { listening: Some(ListenerSet { ports, ending: GracefulShutdown::new() }), listen, recorder }, opening)
     }
 }
 
@@ -215,8 +227,8 @@ impl Listener {
 pub struct PendingServer {
     opened: watch::Sender<Option<Routers>>,
     recorder: Recorder,
-    guard: Arc<Guard>,
-    portal_guard: Option<Arc<Guard>>,
+    guard: Arc<Authenticator>,
+    portal_guard: Option<Arc<Authenticator>>,
     portal_url: Option<Arc<str>>,
 }
 
@@ -238,7 +250,7 @@ impl PendingServer {
         pages: Option<Router>,
     ) {
         let Self { opened, recorder, guard, portal_guard, portal_url } = self;
-        let state = AppState { control, tables, recorder, guard, imports, streams: Streams::default(), portal_url };
+        let state = AppState { control, tables, recorder, guard, imports, streams: StreamSlots::default(), portal_url };
         let portal_api = portal_guard.map(|guard| router(AppState { guard, ..state.clone() })).unwrap_or_default();
         // Sending fails only if the server has already stopped.
         let _ = opened.send(Some(Routers { api: router(state), portal_api, pages }));
@@ -255,12 +267,12 @@ struct Routers {
 /// An HTTP server that is ready to serve.
 pub struct Server {
     /// `None` once the server has stopped.
-    listening: Option<Listening>,
+    listening: Option<ListenerSet>,
     listen: SocketAddr,
     recorder: Recorder,
 }
 
-struct Listening {
+struct ListenerSet {
     ports: Vec<Port>,
     ending: GracefulShutdown,
 }
@@ -269,12 +281,12 @@ struct Listening {
 struct Port {
     listener: BoundedListener,
     connections: JoinSet<()>,
-    front: Front,
+    front: ConnectionContext,
 }
 
 impl Port {
-    fn new(listener: TcpListener, front: Front) -> Self {
-        Self { listener: BoundedListener::new(listener, IDLE), connections: JoinSet::new(), front }
+    fn new(listener: TcpListener, front: ConnectionContext) -> Self {
+        Self { listener: BoundedListener::new(listener, IDLE_TIMEOUT), connections: JoinSet::new(), front }
     }
 }
 
@@ -289,16 +301,16 @@ impl Server {
     ///
     /// After a panic it can be called again: the port stays bound, and open connections are served meanwhile.
     pub async fn serve(&mut self, stop: impl Future<Output = ()> + Send + 'static) {
-        let Some(Listening { ports, ending }) = &mut self.listening else { return };
+        let Some(ListenerSet { ports, ending }) = &mut self.listening else { return };
         tokio::select! {
             _ = join_all(ports.iter_mut().map(|port| welcome(port, ending))) => {}
             () = upkeep(self.recorder.clone()) => {}
             () = stop => {}
         }
-        let Some(Listening { ports, ending }) = self.listening.take() else { return };
+        let Some(ListenerSet { ports, ending }) = self.listening.take() else { return };
         // Closes the listeners.
         let connections: Vec<_> = ports.into_iter().map(|port| port.connections).collect();
-        if timeout(LAST_ANSWERS, ending.shutdown()).await.is_err() {
+        if timeout(SHUTDOWN_GRACE, ending.shutdown()).await.is_err() {
             tracing::debug!("http: the node is shutting down; aborting the responses that are still in progress");
         }
         drop(connections);
@@ -316,23 +328,23 @@ async fn welcome(Port { listener, connections, front }: &mut Port, ending: &Grac
 
 /// The state shared by all connections.
 #[derive(Clone)]
-struct Front {
+struct ConnectionContext {
     open: watch::Receiver<Option<Routers>>,
-    guard: Arc<Guard>,
+    guard: Arc<Authenticator>,
     https: Option<Arc<Https>>,
     proxies: Arc<[Network]>,
     requests: Arc<Semaphore>,
-    shares: Arc<Shares>,
+    shares: Arc<AccountQuotas>,
 }
 
-impl Front {
+impl ConnectionContext {
     /// Serves one connection until it ends or is evicted.
     async fn answer(self, connection: Connection, ending: Watcher) {
         let guest = Arc::clone(connection.guest());
         let answering = async {
             let Some(https) = self.https.clone() else { return self.serve(connection, &guest, true, ending).await };
-            match timeout(HEAD, connection.begins_tls()).await {
-                Ok(Ok(true)) => match timeout(HANDSHAKE, https.accept(connection)).await {
+            match timeout(HEADER_TIMEOUT, connection.begins_tls()).await {
+                Ok(Ok(true)) => match timeout(TLS_HANDSHAKE_TIMEOUT, https.accept(connection)).await {
                     Ok(Ok(private)) => self.serve(private, &guest, true, ending).await,
                     Ok(Err(error)) => tracing::debug!(%error, "http: TLS handshake failed"),
                     Err(_) => {}
@@ -358,7 +370,7 @@ impl Front {
             let (front, guest) = (self.clone(), Arc::clone(guest));
             async move {
                 let (response, held) = front.respond(request.map(Body::new), &guest, is_private).await;
-                Ok::<_, Infallible>(response.map(|body| Body::new(Answering { body, held })))
+                Ok::<_, Infallible>(response.map(|body| Body::new(GuardedBody { body, held })))
             }
         });
         let mut http = http1::Builder::new();
@@ -386,7 +398,7 @@ impl Front {
         mut request: Request<Body>,
         guest: &Arc<ClientActivity>,
         is_private: bool,
-    ) -> (Response, Option<Held>) {
+    ) -> (Response, Option<RequestGuard>) {
         let path = request.uri().path();
         let is_health = matches!(path, "/healthz" | "/readyz");
         if !is_private && !is_health {
@@ -394,16 +406,17 @@ impl Front {
         }
         let place = Arc::clone(&self.requests).try_acquire_owned().ok().filter(|_| !is_health);
         if place.is_none() && !is_health {
-            let many = Problem::new(503, format!("{REQUESTS} requests are already in progress")).hint("try again soon");
+            let many = Problem::new(503, format!("{MAX_CONCURRENT_REQUESTS} requests are already in progress"))
+                .hint("try again soon");
             return (many.into_response(), None);
         }
-        let share = Share::new(Arc::clone(&self.shares));
-        let mut held = place.map(|place| Held { asking: guest.asks(), place: Some((place, share.clone())) });
+        let share = QuotaPermit::new(Arc::clone(&self.shares));
+        let mut held = place.map(|place| RequestGuard { asking: guest.asks(), place: Some((place, share.clone())) });
         guest.rests();
         let router = self.open.borrow_and_update().clone();
         let router = match (router, path) {
             (Some(router), _) => Some(router),
-            (None, "/healthz") => return (ALIVE.into_response(), held),
+            (None, "/healthz") => return (LIVENESS_BODY.into_response(), held),
             (None, "/readyz") => None,
             (None, _) => self.open.wait_for(Option::is_some).await.ok().and_then(|router| router.clone()),
         };
@@ -423,7 +436,7 @@ impl Front {
             },
             None => Problem::new(503, "the node is starting").into_response(),
         };
-        if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<LongLived>().is_some()) {
+        if let Some(held) = held.as_mut().filter(|_| response.extensions().get::<StreamMarker>().is_some()) {
             held.place = None;
         }
         (response, held)
@@ -431,21 +444,21 @@ impl Front {
 }
 
 /// A request slot, and the connection's protection from eviction.
-struct Held {
+struct RequestGuard {
     #[allow(dead_code, reason = "held as long as there is something to send")]
-    asking: Asking,
+    asking: ActivityGuard,
     #[allow(dead_code, reason = "as above")]
-    place: Option<(OwnedSemaphorePermit, Share)>,
+    place: Option<(OwnedSemaphorePermit, QuotaPermit)>,
 }
 
 /// A response body that holds its guard until it is sent.
-struct Answering {
+struct GuardedBody {
     body: Body,
     #[allow(dead_code, reason = "held as long as there is something to send")]
-    held: Option<Held>,
+    held: Option<RequestGuard>,
 }
 
-impl HttpBody for Answering {
+impl HttpBody for GuardedBody {
     type Data = Bytes;
     type Error = axum::Error;
 
@@ -466,7 +479,7 @@ impl HttpBody for Answering {
 }
 
 async fn upkeep(recorder: Recorder) {
-    let mut clock = tokio::time::interval(UPKEEP);
+    let mut clock = tokio::time::interval(METRICS_UPKEEP_INTERVAL);
     loop {
         clock.tick().await;
         recorder.upkeep();

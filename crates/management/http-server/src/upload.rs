@@ -2,27 +2,27 @@
 
 use api::Problem;
 use axum::body::{Body, Bytes, HttpBody as _};
-use control::{Progress, Upload};
+use control::{ImportProgress, Upload};
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use tokio::sync::mpsc;
 
 /// Creates the chunk queue for a file, and the pump that fills it from a body.
-pub(crate) fn upload(body: Body, most: usize, progress: Arc<Progress>) -> (Upload, Pump) {
+pub(crate) fn upload(body: Body, most: usize, progress: Arc<ImportProgress>) -> (Upload, UploadPump) {
     let (to, upload) = Upload::channel();
-    (upload, Pump { body, to, most, progress })
+    (upload, UploadPump { body, to, most, progress })
 }
 
 /// Moves a body into an [`Upload`].
-pub(crate) struct Pump {
+pub(crate) struct UploadPump {
     body: Body,
     to: mpsc::Sender<Option<Bytes>>,
     most: usize,
-    progress: Arc<Progress>,
+    progress: Arc<ImportProgress>,
 }
 
-impl Pump {
+impl UploadPump {
     /// Pumps the whole body. If the reader stops early, the rest is read and discarded, because a client that is
     /// disconnected while sending would never see the response.
     pub(crate) async fn run(mut self) -> Result<(), Problem> {

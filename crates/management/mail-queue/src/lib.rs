@@ -14,8 +14,8 @@ pub const MAX_ATTEMPTS: u32 = 130;
 /// The most queued and failed mails that [`Change::Enqueue`] accepts.
 pub const MAX_UNSENT: usize = 50_000;
 /// How many sent and cancelled mails are kept.
-const KEPT: usize = 10_000;
-const RETRY: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(3600));
+const MAX_CLOSED_MAILS: usize = 10_000;
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(5), Duration::from_secs(3600));
 
 /// What a mail contains.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -98,7 +98,7 @@ pub struct Mail {
 
 impl Mail {
     fn is_due(&self, now_ms: u64) -> bool {
-        let delay = if self.attempts == 0 { Duration::ZERO } else { RETRY.delay_after(self.attempts) };
+        let delay = if self.attempts == 0 { Duration::ZERO } else { RETRY_BACKOFF.delay_after(self.attempts) };
         // An attempt by a node whose clock was far ahead must not hold the mail back.
         let has_waited = |at: u64| Duration::from_millis(at.abs_diff(now_ms)) >= delay;
         self.status == Status::Queued && self.attempted_ms.is_none_or(has_waited)
@@ -266,7 +266,7 @@ impl Queue {
     /// Removes the oldest closed mails. The newest mail always stays, so no ID is used twice.
     fn expire(&mut self) -> Vec<u64> {
         let closed = self.mails.values().rev().filter(|mail| !mail.status.is_open());
-        let expired: Vec<u64> = closed.skip(KEPT).map(|mail| mail.id).collect();
+        let expired: Vec<u64> = closed.skip(MAX_CLOSED_MAILS).map(|mail| mail.id).collect();
         for id in &expired {
             self.mails.remove(id);
         }

@@ -72,7 +72,7 @@ fn text_goes_first_and_is_erased_once_sent() {
 fn only_closed_mails_expire() {
     let mut queue = with_invoices(MAX_UNSENT);
     assert_eq!(queue.apply(&Change::Enqueue(vec![invoice(0)])), (Outcome::Full, Vec::new()));
-    queue.mails.values_mut().skip(1).take(KEPT).for_each(|mail| mail.status = Status::Sent);
+    queue.mails.values_mut().skip(1).take(MAX_CLOSED_MAILS).for_each(|mail| mail.status = Status::Sent);
     assert_eq!(queue.apply(&Change::Cancel(20_000)).1, [2, 20_000]);
     assert!(queue.mails.contains_key(&1) && !queue.mails.contains_key(&2));
 }

@@ -9,9 +9,9 @@ use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// The wrong PINs that a mailbox allows within 24 hours.
-pub const MAX_GUESSES: usize = 6;
+pub const MAX_PIN_FAILURES: usize = 6;
 /// How many deletions a mailbox remembers. It exceeds the largest quota.
-const TOMBSTONES: usize = 256;
+const MAX_TOMBSTONES: usize = 256;
 
 /// The ID of the call that made the recording `id`; `None` unless that has the form `SHARD.EPOCH.CALL.NUMBER`.
 #[must_use]
@@ -105,7 +105,7 @@ pub enum Operation {
 
 /// What is to become of stored audio.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Fate {
+pub enum AudioDisposition {
     /// It is in its mailbox.
     Delivered,
     /// It has yet to be delivered.
@@ -154,7 +154,7 @@ impl Mailbox {
     /// Whether no PIN is accepted at the time `now`.
     #[must_use]
     pub fn is_locked(&self, now: Wall) -> bool {
-        self.guesses.iter().filter(|(_, at)| at.0.abs_diff(now.0) < DAY_MS).count() >= MAX_GUESSES
+        self.guesses.iter().filter(|(_, at)| at.0.abs_diff(now.0) < DAY_MS).count() >= MAX_PIN_FAILURES
     }
 
     /// Whether [`Operation::Guess`] has counted the entry `id`, which may therefore be compared.
@@ -185,21 +185,21 @@ impl Mailbox {
         }
     }
 
-    fn fate(&self, id: &str, envelope: &Envelope) -> Fate {
-        let is_forgotten = self.deletions.saturating_sub(envelope.deletions) > TOMBSTONES as u64;
+    fn fate(&self, id: &str, envelope: &Envelope) -> AudioDisposition {
+        let is_forgotten = self.deletions.saturating_sub(envelope.deletions) > MAX_TOMBSTONES as u64;
         match self.find(id) {
-            Some(_) => Fate::Delivered,
+            Some(_) => AudioDisposition::Delivered,
             None if envelope.since != self.since || is_forgotten || self.tombstones.contains(&hash(id)) => {
-                Fate::Deleted
+                AudioDisposition::Deleted
             }
-            None => Fate::Pending,
+            None => AudioDisposition::Pending,
         }
     }
 
     fn deliver(&mut self, envelope: &Envelope, new: &Message) {
         match self.fate(&new.id, envelope) {
-            Fate::Deleted => {}
-            Fate::Delivered => {
+            AudioDisposition::Deleted => {}
+            AudioDisposition::Delivered => {
                 for known in self.messages.iter_mut().chain(&mut self.greeting).filter(|it| it.id == new.id) {
                     // The rest has turned up after a partition, so the owner has not heard all of it.
                     if new.duration_ms > known.duration_ms {
@@ -207,12 +207,12 @@ impl Mailbox {
                     }
                 }
             }
-            Fate::Pending if envelope.is_greeting => {
+            AudioDisposition::Pending if envelope.is_greeting => {
                 let is_outdated = self.greeting.as_ref().is_some_and(|it| it.received > new.received);
                 let dropped = if is_outdated { Some(new.clone()) } else { self.greeting.replace(new.clone()) };
                 dropped.iter().for_each(|greeting| self.bury(&greeting.id));
             }
-            Fate::Pending => {
+            AudioDisposition::Pending => {
                 let place = self.messages.partition_point(|it| it.received <= new.received);
                 self.messages.insert(place, new.clone());
             }
@@ -228,7 +228,7 @@ impl Mailbox {
     }
 
     fn bury(&mut self, id: &str) {
-        if self.tombstones.len() == TOMBSTONES {
+        if self.tombstones.len() == MAX_TOMBSTONES {
             self.tombstones.pop_front();
         }
         self.tombstones.push_back(hash(id));
@@ -253,11 +253,11 @@ pub struct Index {
 impl Index {
     /// What is to become of the recording `id` of this cluster. An index that lags behind deletes nothing too early.
     #[must_use]
-    pub fn fate(&self, id: &str, envelope: &Envelope) -> Fate {
+    pub fn fate(&self, id: &str, envelope: &Envelope) -> AudioDisposition {
         if self.revision < envelope.since {
-            return Fate::Pending;
+            return AudioDisposition::Pending;
         }
-        self.mailboxes.get(&envelope.user).map_or(Fate::Deleted, |mailbox| mailbox.fate(id, envelope))
+        self.mailboxes.get(&envelope.user).map_or(AudioDisposition::Deleted, |mailbox| mailbox.fate(id, envelope))
     }
 }
 

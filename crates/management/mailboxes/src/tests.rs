@@ -12,13 +12,13 @@ fn delivery(mailbox: &Mailbox, id: &str, duration_ms: u32) -> Operation {
 fn deleted_message_never_returns() {
     let mut mailbox = Mailbox::new(3, Wall(0));
     let first = delivery(&mailbox, "0", 1000);
-    for id in (0..2 * TOMBSTONES).map(|number| number.to_string()) {
+    for id in (0..2 * MAX_TOMBSTONES).map(|number| number.to_string()) {
         mailbox.apply(&delivery(&mailbox, &id, 1000));
         mailbox.apply(&first);
         assert_eq!(mailbox.counts(), (1, 0));
         mailbox.apply(&Operation::Delete(vec![id]));
     }
-    assert_eq!((mailbox.counts(), mailbox.tombstones.len()), ((0, 0), TOMBSTONES));
+    assert_eq!((mailbox.counts(), mailbox.tombstones.len()), ((0, 0), MAX_TOMBSTONES));
 }
 
 #[test]
@@ -38,8 +38,8 @@ fn reused_name_inherits_nothing_and_a_lagging_index_deletes_nothing() {
         let mailboxes = since.map(|since| ("alice".to_owned(), Mailbox::new(since, Wall(0)))).into_iter().collect();
         Index { revision, mailboxes }.fate("a", &envelope(&Mailbox::new(3, Wall(0))))
     };
-    assert_eq!([fate(0, None), fate(1, Some(1)), fate(3, Some(3))], [Fate::Pending; 3]);
-    assert_eq!([fate(4, None), fate(5, Some(5))], [Fate::Deleted; 2]);
+    assert_eq!([fate(0, None), fate(1, Some(1)), fate(3, Some(3))], [AudioDisposition::Pending; 3]);
+    assert_eq!([fate(4, None), fate(5, Some(5))], [AudioDisposition::Deleted; 2]);
 }
 
 #[test]
@@ -50,7 +50,10 @@ fn latest_greeting_wins_in_any_order() {
         for at in order {
             mailbox.deliver(&envelope, &Message { id: at.to_string(), received: Wall(at), ..Message::default() });
         }
-        assert_eq!(["1", "2"].map(|id| mailbox.fate(id, &envelope)), [Fate::Deleted, Fate::Delivered]);
+        assert_eq!(
+            ["1", "2"].map(|id| mailbox.fate(id, &envelope)),
+            [AudioDisposition::Deleted, AudioDisposition::Delivered]
+        );
     }
 }
 
@@ -63,6 +66,6 @@ fn right_pin_does_not_give_a_guesser_more_tries() {
         mailbox.apply(&Operation::Guess(id.clone(), Wall(1)));
         counted += usize::from(mailbox.has_counted(&id));
     }
-    assert_eq!(counted, MAX_GUESSES);
+    assert_eq!(counted, MAX_PIN_FAILURES);
     assert_eq!([DAY_MS, DAY_MS + 1].map(|now| mailbox.is_locked(Wall(now))), [true, false]);
 }

@@ -2,8 +2,8 @@
 //! hold across the cluster.
 
 use crate::Outcome;
-use ledger::credit::{Book, Books, Day, Money};
-use ledger::{Item, LedgerEntry};
+use ledger::credit::{AccountBook, Books, Day, Money};
+use ledger::{EntryKind, LedgerEntry};
 use schema::Account;
 use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
@@ -18,7 +18,7 @@ pub struct Usage {
     /// The segments that count against `daily_messages`.
     segments: u32,
     /// The ledger entries that can still change.
-    lines: Vec<Line>,
+    lines: Vec<UsageLine>,
     /// Newest first.
     pending: VecDeque<PendingText>,
 }
@@ -28,7 +28,7 @@ pub struct Usage {
 struct PendingText {
     id: u64,
     segments: u32,
-    /// The ID of its [`Line`].
+    /// The ID of its [`UsageLine`].
     line: u64,
     /// False once it has expired.
     is_charged: bool,
@@ -36,7 +36,7 @@ struct PendingText {
 
 /// The segments of one day at one price.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Line {
+struct UsageLine {
     /// The ID of its first text, so that a cluster restored from a backup overwrites no entry.
     id: u64,
     day: Day,
@@ -54,12 +54,12 @@ fn cost(price: Money, segments: u32) -> Money {
 /// Credit that nodes hold for calls is not available.
 fn can_pay(account: &Account, books: &Books, day: Day, amount: Money) -> bool {
     let (terms, book) = (books.terms(account), books.book(&account.name));
-    let free = book.map_or(Money::ZERO, Book::balance) - books.lent(&account.name);
+    let free = book.map_or(Money::ZERO, AccountBook::balance) - books.lent(&account.name);
     let spent = book.map_or(Money::ZERO, |book| book.committed_on(day));
     terms.credit.is_none_or(|credit| amount <= free + credit) && terms.daily.is_none_or(|most| spent + amount <= most)
 }
 
-impl Line {
+impl UsageLine {
     fn set(&mut self, account: &Account, segments: u32) -> Posting {
         let change = cost(self.price, self.segments) - cost(self.price, segments);
         self.segments = segments;
@@ -71,7 +71,7 @@ impl Line {
             at: None,
             amount: Money::ZERO - cost(self.price, segments),
             // Older releases can read this kind of entry.
-            item: Item::Adjustment { reason: format!("Text messages on {}: {segments} × {price}", self.day) },
+            item: EntryKind::Adjustment { reason: format!("Text messages on {}: {segments} × {price}", self.day) },
         };
         (change != Money::ZERO).then_some((change, entry))
     }
@@ -91,7 +91,7 @@ impl Usage {
         // Around midnight, a node whose clock is behind must not reopen yesterday's allowance.
         let day = if day.0 + 1 == self.day.0 { self.day } else { day };
         let counted = segments.saturating_add(if day == self.day { self.segments } else { 0 });
-        if counted > account.daily_messages.unwrap_or(Account::DAILY_MESSAGES) {
+        if counted > account.daily_messages.unwrap_or(Account::DEFAULT_DAILY_MESSAGES) {
             return Err(Outcome::OverLimit);
         }
         if price > Money::ZERO && !can_pay(account, books, day, cost(price, segments)) {
@@ -104,7 +104,7 @@ impl Usage {
         (self.day, self.segments) = (day, counted);
         self.lines.retain(|line| line.day == day || self.pending.iter().any(|text| text.line == line.id));
         let at = self.lines.iter().position(|line| (line.day, line.price) == (day, price)).unwrap_or_else(|| {
-            self.lines.push(Line { id, day, price, segments: 0 });
+            self.lines.push(UsageLine { id, day, price, segments: 0 });
             self.lines.len() - 1
         });
         let line = &mut self.lines[at];

@@ -1,7 +1,7 @@
 //! Text messages, message waiting indication (MWI) and presence.
 //!
 //! [`Store`] is a state machine that Raft replicates: the texts that wait for a phone, the MWI of external voicemail
-//! servers, and each account's texts to carriers. [`Presence`] and [`Summary`] are the bodies of notifications.
+//! servers, and each account's texts to carriers. [`Presence`] and [`MwiSummary`] are the bodies of notifications.
 
 mod charges;
 mod outcome;
@@ -13,12 +13,12 @@ mod text;
 pub use charges::Usage;
 pub use outcome::Outcome;
 pub use presence::{Presence, Status};
-pub use store::{Applied, Change, Key, Notice, Record, Store};
-pub use summary::Summary;
+pub use store::{Change, ChangeEffects, Notice, Record, RecordKey, Store};
+pub use summary::MwiSummary;
 pub use text::{MAX_TEXT_BYTES, Text, is_typing_indication, sms_segments};
 
 /// The first inter-node protocol version with a [`Store`], and with replicated subscriptions.
-pub const PROTOCOL: u32 = 20;
+pub const MIN_PROTOCOL: u32 = 20;
 
 #[cfg(test)]
 mod tests;

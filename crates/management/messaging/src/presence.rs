@@ -7,7 +7,7 @@ use quick_xml::escape::{escape, unescape};
 use quick_xml::events::Event;
 
 /// The most characters of a note that are kept.
-const MAX_NOTE: usize = 100;
+const MAX_NOTE_CHARS: usize = 100;
 
 /// Whether a user can be reached.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -99,7 +99,7 @@ impl Presence {
                     "note" if note.is_empty() => {
                         let is_legal =
                             |letter: &char| !letter.is_control() && !matches!(letter, '\u{fffe}' | '\u{ffff}');
-                        note = text.trim().chars().filter(is_legal).take(MAX_NOTE).collect();
+                        note = text.trim().chars().filter(is_legal).take(MAX_NOTE_CHARS).collect();
                     }
                     _ => {}
                 },

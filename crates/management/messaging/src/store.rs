@@ -1,6 +1,6 @@
 //! The replicated state and its changes. A change may be repeated, because a request is resent to a new Raft leader.
 
-use crate::{MAX_TEXT_BYTES, Outcome, Summary, Text, Usage};
+use crate::{MAX_TEXT_BYTES, MwiSummary, Outcome, Text, Usage};
 use ledger::LedgerEntry;
 use ledger::credit::{Books, Day, Money};
 use schema::{Name, Tables};
@@ -34,7 +34,7 @@ pub enum Change {
         /// The owner of the mailbox.
         user: Name,
         /// Its messages.
-        summary: Summary,
+        summary: MwiSummary,
     },
     /// Counts and charges a text before it is sent to a carrier.
     Charge {
@@ -76,7 +76,7 @@ pub enum Notice {
 
 /// Identifies a [`Record`]. `Display` writes its key on disk.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Key {
+pub enum RecordKey {
     /// A user, and the position among its texts.
     Text(Name, u64),
     /// A user.
@@ -85,7 +85,7 @@ pub enum Key {
     Usage(Name),
 }
 
-impl fmt::Display for Key {
+impl fmt::Display for RecordKey {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Text(user, position) => write!(f, "t{user}\0{position}"),
@@ -101,16 +101,16 @@ pub enum Record {
     /// A text with its position.
     Text(u64, Text),
     /// A user's mailbox on an external server.
-    Relayed(Name, Summary),
+    Relayed(Name, MwiSummary),
     /// An account's texts to carriers.
     Usage(Name, Usage),
 }
 
 /// What follows from a change.
 #[derive(Debug, Default)]
-pub struct Applied {
+pub struct ChangeEffects {
     /// The record to write or delete.
-    pub key: Option<Key>,
+    pub key: Option<RecordKey>,
     /// What to add to a balance in the same write, and the entry that itemises it.
     pub posting: Option<(Money, LedgerEntry)>,
     /// Whose phones to update.
@@ -123,7 +123,7 @@ pub struct Store {
     texts: BTreeMap<Name, BTreeMap<u64, Text>>,
     bytes: usize,
     account_bytes: BTreeMap<Option<Name>, usize>,
-    relayed: BTreeMap<Name, Summary>,
+    relayed: BTreeMap<Name, MwiSummary>,
     usage: BTreeMap<Name, Usage>,
 }
 
@@ -146,7 +146,7 @@ impl Store {
 
     /// What an external voicemail server last reported for a user.
     #[must_use]
-    pub fn relayed(&self, user: &str) -> Option<Summary> {
+    pub fn relayed(&self, user: &str) -> Option<MwiSummary> {
         self.relayed.get(user).copied()
     }
 
@@ -154,44 +154,48 @@ impl Store {
     ///
     /// # Errors
     /// Any [`Outcome`] but `Done`.
-    pub fn apply(&mut self, change: &Change, tables: &Tables, books: &Books) -> Result<Applied, Outcome> {
+    pub fn apply(&mut self, change: &Change, tables: &Tables, books: &Books) -> Result<ChangeEffects, Outcome> {
         let account_row = |name: &Name| tables.accounts().get(name).ok_or(Outcome::NotFound);
         Ok(match change {
             Change::Store(text) if !has_recipient(text, tables) => return Err(Outcome::NotFound),
             Change::Store(text) => {
-                Applied { key: self.push(text)?, notice: Some(Notice::Text(text.user.clone())), posting: None }
+                ChangeEffects { key: self.push(text)?, notice: Some(Notice::Text(text.user.clone())), posting: None }
             }
             Change::Delete { user, id } => {
                 let found = self.texts.get(user).into_iter().flatten().find(|(_, text)| text.id == *id);
-                let key = found.map(|(position, _)| Key::Text(user.clone(), *position));
+                let key = found.map(|(position, _)| RecordKey::Text(user.clone(), *position));
                 key.iter().for_each(|key| self.remove(key));
-                Applied { key, ..Applied::default() }
+                ChangeEffects { key, ..ChangeEffects::default() }
             }
             Change::Relay { user, .. } if !tables.users().contains_key(user) => return Err(Outcome::NotFound),
             Change::Relay { user, summary } => {
                 let changed = (self.relayed.insert(user.clone(), *summary) != Some(*summary)).then(|| user.clone());
-                Applied { key: changed.clone().map(Key::Relayed), notice: changed.map(Notice::Mailbox), posting: None }
+                ChangeEffects {
+                    key: changed.clone().map(RecordKey::Relayed),
+                    notice: changed.map(Notice::Mailbox),
+                    posting: None,
+                }
             }
             Change::Charge { account, id, day, segments } => {
                 let mut usage = self.usage.get(account).cloned().unwrap_or_default();
                 let posting = usage.charge(account_row(account)?, books, (*id, *day, *segments))?;
                 self.usage.insert(account.clone(), usage);
-                Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
+                ChangeEffects { key: Some(RecordKey::Usage(account.clone())), posting, notice: None }
             }
             Change::Expire { account, id } => {
                 let usage = self.usage.get_mut(account).ok_or(Outcome::NotFound)?;
                 let posting = usage.set_charged(account_row(account)?, *id, false);
-                Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
+                ChangeEffects { key: Some(RecordKey::Usage(account.clone())), posting, notice: None }
             }
             Change::Settle { account, id, is_sent } => {
                 let usage = self.usage.get_mut(account).ok_or(Outcome::NotFound)?;
                 let posting = usage.settle(account_row(account)?, *id, *is_sent);
-                Applied { key: Some(Key::Usage(account.clone())), posting, notice: None }
+                ChangeEffects { key: Some(RecordKey::Usage(account.clone())), posting, notice: None }
             }
         })
     }
 
-    fn push(&mut self, text: &Text) -> Result<Option<Key>, Outcome> {
+    fn push(&mut self, text: &Text) -> Result<Option<RecordKey>, Outcome> {
         if text.size() > MAX_TEXT_BYTES {
             return Err(Outcome::TooLarge);
         }
@@ -205,27 +209,30 @@ impl Store {
         }
         let position = self.texts.get(&text.user).and_then(BTreeMap::last_key_value).map_or(0, |(last, _)| last + 1);
         self.insert(Record::Text(position, text.clone()));
-        Ok(Some(Key::Text(text.user.clone(), position)))
+        Ok(Some(RecordKey::Text(text.user.clone(), position)))
     }
 
     /// Removes what belongs to deleted users and accounts, so that the next owner of a name does not inherit it.
-    pub fn prune(&mut self, tables: &Tables) -> Vec<Key> {
+    pub fn prune(&mut self, tables: &Tables) -> Vec<RecordKey> {
         let is_orphaned = |texts: &&BTreeMap<u64, Text>| texts.values().take(1).any(|it| !has_recipient(it, tables));
         let texts = self.texts.values().filter(is_orphaned).flatten();
-        let mut keys: Vec<Key> = texts.map(|(position, text)| Key::Text(text.user.clone(), *position)).collect();
-        keys.extend(self.relayed.keys().filter(|it| !tables.users().contains_key(*it)).cloned().map(Key::Relayed));
-        keys.extend(self.usage.keys().filter(|it| !tables.accounts().contains_key(*it)).cloned().map(Key::Usage));
+        let mut keys: Vec<RecordKey> =
+            texts.map(|(position, text)| RecordKey::Text(text.user.clone(), *position)).collect();
+        keys.extend(
+            self.relayed.keys().filter(|it| !tables.users().contains_key(*it)).cloned().map(RecordKey::Relayed),
+        );
+        keys.extend(self.usage.keys().filter(|it| !tables.accounts().contains_key(*it)).cloned().map(RecordKey::Usage));
         keys.iter().for_each(|key| self.remove(key));
         keys
     }
 
     /// The value to write for a key; `None` if it is deleted.
     #[must_use]
-    pub fn record(&self, key: &Key) -> Option<Record> {
+    pub fn record(&self, key: &RecordKey) -> Option<Record> {
         Some(match key {
-            Key::Text(user, position) => Record::Text(*position, self.texts.get(user)?.get(position)?.clone()),
-            Key::Relayed(user) => Record::Relayed(user.clone(), self.relayed(user)?),
-            Key::Usage(account) => Record::Usage(account.clone(), self.usage.get(account)?.clone()),
+            RecordKey::Text(user, position) => Record::Text(*position, self.texts.get(user)?.get(position)?.clone()),
+            RecordKey::Relayed(user) => Record::Relayed(user.clone(), self.relayed(user)?),
+            RecordKey::Usage(account) => Record::Usage(account.clone(), self.usage.get(account)?.clone()),
         })
     }
 
@@ -242,9 +249,9 @@ impl Store {
         }
     }
 
-    fn remove(&mut self, key: &Key) {
+    fn remove(&mut self, key: &RecordKey) {
         match key {
-            Key::Text(user, position) => {
+            RecordKey::Text(user, position) => {
                 let Some(text) = self.texts.get_mut(user).and_then(|texts| texts.remove(position)) else { return };
                 if self.texts(user).next().is_none() {
                     self.texts.remove(user);
@@ -253,8 +260,8 @@ impl Store {
                 let left = self.account_bytes.remove(&text.account).map(|bytes| bytes - weight(&text));
                 self.account_bytes.extend(left.filter(|left| *left > 0).map(|left| (text.account, left)));
             }
-            Key::Relayed(user) => _ = self.relayed.remove(user),
-            Key::Usage(account) => _ = self.usage.remove(account),
+            RecordKey::Relayed(user) => _ = self.relayed.remove(user),
+            RecordKey::Usage(account) => _ = self.usage.remove(account),
         }
     }
 }

@@ -5,14 +5,14 @@ use std::fmt;
 
 /// The number of voice messages in a mailbox. `Display` writes the body.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Summary {
+pub struct MwiSummary {
     /// Not yet heard.
     pub new: u32,
     /// Heard and kept.
     pub old: u32,
 }
 
-impl Summary {
+impl MwiSummary {
     /// The body's content type.
     pub const CONTENT_TYPE: &str = "application/simple-message-summary";
 
@@ -39,7 +39,7 @@ impl Summary {
     }
 }
 
-impl fmt::Display for Summary {
+impl fmt::Display for MwiSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let waiting = if self.new > 0 { "yes" } else { "no" };
         write!(f, "Messages-Waiting: {waiting}\r\nVoice-Message: {}/{} (0/0)\r\n", self.new, self.old)

@@ -1,7 +1,7 @@
 //! The store with its ledger and its disk, and the documents.
 
 use super::*;
-use ledger::credit::{CreditRequest, Day, Entry, Funds, Money, Run};
+use ledger::credit::{BalanceOperation, CreditRequest, Day, Funds, Money, NodeRun};
 use ledger::{ApplyContext, Ledger};
 use primitives::clock::Wall;
 use schema::Tables;
@@ -13,7 +13,7 @@ fn tables(account: &str, users: &[&str]) -> Tables {
         text += &format!("[[user]]\nname = '{name}'\naccount = 'acme'\npassword = 'secret'\n");
     }
     let (document, mut tables) = (schema::Document::parse(&[("t.toml".into(), text)]).unwrap(), Tables::default());
-    let change = tables.plan_change(&document, schema::Scope::Declare).unwrap();
+    let change = tables.plan_change(&document, schema::ApplyScope::Declare).unwrap();
     tables.apply(&change).unwrap();
     tables
 }
@@ -31,7 +31,7 @@ struct World {
 impl World {
     fn new(account: &str) -> Self {
         let mut world = Self { tables: tables(account, &["alice", "bob"]), ..Self::default() };
-        let open = ledger::Change::Enter(vec![Entry::Open { account: "acme".into() }]);
+        let open = ledger::Change::Enter(vec![BalanceOperation::Open { account: "acme".into() }]);
         world.ledger.apply(&open, ApplyContext { tables: &world.tables, cluster: &world.cluster }, &[]);
         world
     }
@@ -66,9 +66,9 @@ impl World {
 
     /// Asks for a euro for a day's calls, and returns the cents that the daily limit allows.
     fn allocate(&mut self, sequence: u64, day: i32) -> i64 {
-        let (run, lacks) = (Run { node: 1, number: 1 }, Funds::both(Money(1_000_000)));
+        let (run, lacks) = (NodeRun { node: 1, number: 1 }, Funds::both(Money(1_000_000)));
         let request = CreditRequest { run, sequence, day: Day(day), lacks, ..CreditRequest::default() };
-        let lend = ledger::Change::Enter(vec![Entry::Lend { account: "acme".into(), request }]);
+        let lend = ledger::Change::Enter(vec![BalanceOperation::Lend { account: "acme".into(), request }]);
         self.ledger.apply(&lend, ApplyContext { tables: &self.tables, cluster: &self.cluster }, &[]);
         self.ledger.books().standing(&self.tables.accounts()["acme"], run).allowance.today.0 / 10_000
     }
@@ -191,7 +191,7 @@ fn typing_is_recognised_within_cpim() {
 
 #[test]
 fn status_line_decides_whether_messages_wait() {
-    let read = |body| Summary::parse(body).map(|it| (it.new, it.old));
+    let read = |body| MwiSummary::parse(body).map(|it| (it.new, it.old));
     assert_eq!(read("messages-waiting: YES\nVoice-Message: 2 / 8 (0/2)"), Some((2, 8)));
     assert_eq!(read("Messages-Waiting: yes\r\n"), Some((1, 0)));
     assert_eq!(read("Messages-Waiting: no\r\nVoice-Message: 2/8\r\n"), Some((0, 8)));

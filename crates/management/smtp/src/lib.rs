@@ -28,7 +28,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(30);
 const MESSAGE_TIMEOUT: Duration = Duration::from_secs(600);
 const QUIT_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most characters of an error, which is stored with every mail that it delays.
-const MAX_ERROR: usize = 300;
+const MAX_ERROR_CHARS: usize = 300;
 
 /// A connection with or without TLS.
 trait Stream: AsyncRead + AsyncWrite + Unpin + Send {}
@@ -37,11 +37,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Stream for T {}
 
 type Session = SmtpClient<Box<dyn Stream>>;
 
-static SIMULATED: OnceLock<fn() -> DuplexStream> = OnceLock::new();
+static SIMULATED_CONNECTOR: OnceLock<fn() -> DuplexStream> = OnceLock::new();
 
 /// Replaces all later TCP connections with those to a simulation's server. Only the first call has an effect.
 pub fn simulate(connect: fn() -> DuplexStream) {
-    let _ = SIMULATED.set(connect);
+    let _ = SIMULATED_CONNECTOR.set(connect);
 }
 
 /// The content of a mail.
@@ -101,7 +101,7 @@ impl Email {
 pub async fn send(mailer: &Mailer, tls: Arc<ClientConfig>, to: &str, message: &[u8]) -> Result<(), Failure> {
     let failure = |kind, error: &Error| {
         let error = format!("{}: {error}", mailer.server).replace(char::is_control, " ");
-        Failure { kind, error: error.chars().take(MAX_ERROR).collect() }
+        Failure { kind, error: error.chars().take(MAX_ERROR_CHARS).collect() }
     };
     let opened = timeout(OPEN_TIMEOUT, open(mailer, tls)).await.unwrap_or(Err(Error::Timeout));
     let mut session = opened.map_err(|error| failure(FailureKind::Unavailable, &error))?;
@@ -203,7 +203,7 @@ async fn open(mailer: &Mailer, tls: Arc<ClientConfig>) -> Result<Session, Error>
 
 /// Returns a new session and its local address.
 async fn connect(host: &str, port: u16) -> io::Result<(Session, IpAddr)> {
-    if let Some(connect) = SIMULATED.get() {
+    if let Some(connect) = SIMULATED_CONNECTOR.get() {
         return Ok((session_on(connect()), Ipv4Addr::LOCALHOST.into()));
     }
     let tcp = TcpStream::connect((host, port)).await?;

@@ -1,6 +1,6 @@
 //! The calling user agent. It talks to one node, over UDP.
 
-use crate::audio::{Audio, Measurements, PACKET};
+use crate::audio::{Audio, Measurements, PACKET_TIME};
 use crate::message::{Addressing, Message};
 use rsip::{Method, StatusCode};
 use sip::sdp::Session;
@@ -11,14 +11,14 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, interval};
 
 /// The interval at which an unanswered request is sent again (T1 of RFC 3261 §17.1.1.1).
-const RETRANSMIT: Duration = Duration::from_millis(500);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
 /// How long to wait for the response to a CANCEL or BYE.
-const CLEARING: Duration = Duration::from_secs(5);
+const CLEARING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The size of the largest UDP datagram, and of the largest RTP or RTCP packet that is read.
 const SIP_BYTES: usize = 65_535;
 const RTP_BYTES: usize = 2048;
 /// Expedited forwarding (RFC 3246) as a traffic class. Phones use it, so the test shares their queue.
-const EXPEDITED: u32 = 46 << 2;
+const TRAFFIC_CLASS_EF: u32 = 46 << 2;
 
 /// Digest credentials.
 #[derive(Clone)]
@@ -110,8 +110,8 @@ impl Agent {
         let bind = || UdpSocket::bind((local, 0));
         let (sip, rtp, rtcp) = (bind().await?, bind().await?, bind().await?);
         match local {
-            IpAddr::V4(_) => socket2::SockRef::from(&rtp).set_tos_v4(EXPEDITED)?,
-            IpAddr::V6(_) => socket2::SockRef::from(&rtp).set_tclass_v6(EXPEDITED)?,
+            IpAddr::V4(_) => socket2::SockRef::from(&rtp).set_tos_v4(TRAFFIC_CLASS_EF)?,
+            IpAddr::V6(_) => socket2::SockRef::from(&rtp).set_tclass_v6(TRAFFIC_CLASS_EF)?,
         }
         Ok(Self { node, locate: Box::new(locate), address: sip.local_addr()?, sip, rtp, rtcp })
     }
@@ -174,7 +174,7 @@ impl Leg {
 
     async fn run_until(&mut self, phase: Phase) -> io::Result<()> {
         let (mut sip, mut rtp, mut rtcp) = (vec![0; SIP_BYTES], vec![0; RTP_BYTES], vec![0; RTP_BYTES]);
-        let mut ticks = interval(PACKET);
+        let mut ticks = interval(PACKET_TIME);
         while ![phase, Phase::Over].contains(&self.phase) {
             tokio::select! {
                 _ = ticks.tick() => self.tick().await?,
@@ -213,7 +213,7 @@ impl Leg {
             self.hang_up();
         }
         if let Some((request, due)) = self.pending.as_mut().filter(|(_, due)| *due <= Instant::now()) {
-            *due = now + RETRANSMIT;
+            *due = now + RETRANSMIT_INTERVAL;
             self.agent.send(request).await?;
         }
         if self.phase != Phase::Talking {
@@ -236,7 +236,7 @@ impl Leg {
             (_, None) => self.invite.request(Method::Cancel, Method::Invite, None),
         };
         self.pending = Some((request, Instant::now()));
-        self.enter(Phase::Clearing, CLEARING);
+        self.enter(Phase::Clearing, CLEARING_TIMEOUT);
     }
 
     fn hear(&mut self, packet: &[u8]) {

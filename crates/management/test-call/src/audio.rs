@@ -2,8 +2,8 @@
 //!
 //! Times are durations since the start of the call.
 
-use crate::digits::Digits;
-use crate::reception::{Reception, TICKS_PER_MS, ntp_middle};
+use crate::digits::ReceivedDigits;
+use crate::reception::{ReceptionStats, TICKS_PER_MS, ntp_middle};
 use api::{IncomingAudio, OutgoingAudio, TestAudio};
 use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
@@ -13,28 +13,28 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// The audio per packet.
-pub(crate) const PACKET: Duration = Duration::from_millis(20);
-const SAMPLES: u32 = 160;
+pub(crate) const PACKET_TIME: Duration = Duration::from_millis(20);
+const SAMPLES_PER_PACKET: u32 = 160;
 /// The payload types of G.711 (RFC 3551 §6).
 const PCMU: u8 = 0;
 const PCMA: u8 = 8;
 /// Comfort noise (RFC 3389), and the payload type that we offer for RFC 4733 events.
 const COMFORT_NOISE: u8 = 13;
-const EVENTS: u8 = 101;
+const DTMF_PAYLOAD_TYPE: u8 = 101;
 const HEADER_BYTES: usize = 12;
 const SSRC: u32 = 0x7465_7374;
 /// The tone's phase step per sample. No signalling, fax or test line uses 1450 Hz, so only an echo contains it.
-const TONE: f64 = TAU * 1450.0 / 8000.0;
+const TONE_PHASE_STEP: f64 = TAU * 1450.0 / 8000.0;
 /// The tone's amplitude: about -18 dBov, the level of speech.
-const AMPLITUDE: f64 = 5800.0;
+const TONE_AMPLITUDE: f64 = 5800.0;
 /// The level in dBov above which a packet holds sound. Comfort noise and idle lines stay below it.
 const AUDIBLE_DBOV: f64 = -50.0;
 /// The share of a packet's energy that must be at the tone's frequency in an echo.
-const PURITY: f64 = 0.7;
+const MIN_TONE_PURITY: f64 = 0.7;
 /// The number of packets that count as sound or as an echo. Fewer may be a click.
-const ENOUGH: u64 = 5;
+const MIN_SOUND_PACKETS: u64 = 5;
 /// The number of packets after which the far end's RTCP must mention our stream.
-const SETTLED: u32 = 100;
+const RTCP_GRACE_PACKETS: u32 = 100;
 /// The packets per RTCP report of ours.
 const REPORT_PACKETS: u32 = 50;
 
@@ -64,7 +64,7 @@ pub struct Measurements {
 }
 
 /// A report block about our stream.
-struct Reported {
+struct RemoteReport {
     lost: u32,
     /// The packets that we had sent.
     sent: u32,
@@ -84,7 +84,7 @@ pub(crate) struct Audio {
     length: u32,
     sent: u32,
     received: u64,
-    reception: Reception,
+    reception: ReceptionStats,
     /// The value of `sent` at the last incoming packet, and whether that was silent.
     last_packet: (u32, bool),
     /// The values of `sent` at the first and the last echo.
@@ -93,12 +93,12 @@ pub(crate) struct Audio {
     /// The longest gap and pause, in packets.
     gap: u32,
     pause: u32,
-    pub(crate) digits: Digits,
+    pub(crate) digits: ReceivedDigits,
     audible: u64,
     echoed: u64,
     peak_dbov: Option<f64>,
     /// The far end's reports, at most one per packet sent.
-    reports: Vec<Reported>,
+    reports: Vec<RemoteReport>,
     /// The highest sequence number that the far end has reported, and the value of `sent` when it first did.
     progress: Option<(u32, u32)>,
     /// The most packets that we sent between reports that show no progress.
@@ -109,8 +109,8 @@ pub(crate) struct Audio {
 
 impl Audio {
     pub(crate) fn new(talk: Duration) -> Self {
-        let length = (talk.as_millis() / PACKET.as_millis()) as u32;
-        Self { version: 1, events: Some(EVENTS), length, ..Self::default() }
+        let length = (talk.as_millis() / PACKET_TIME.as_millis()) as u32;
+        Self { version: 1, events: Some(DTMF_PAYLOAD_TYPE), length, ..Self::default() }
     }
 
     /// Our offer or answer.
@@ -122,7 +122,7 @@ impl Audio {
             "v=0\r\no=- {port} {} {host}\r\ns=-\r\nc={host}\r\nt=0 0\r\n\
              m=audio {port} RTP/AVP {codecs}{events}\r\na=rtcp:{rtcp}\r\na=ptime:{}\r\n",
             self.version,
-            PACKET.as_millis()
+            PACKET_TIME.as_millis()
         )
     }
 
@@ -135,7 +135,7 @@ impl Audio {
 
     /// Digits go only to an echo, because a menu would act on them.
     const fn tests_digits(&self) -> bool {
-        self.events.is_some() && self.echoed >= ENOUGH
+        self.events.is_some() && self.echoed >= MIN_SOUND_PACKETS
     }
 
     /// Whether the tone and the digits have been sent.
@@ -148,7 +148,7 @@ impl Audio {
         let (last, was_silent) = self.last_packet;
         let longest = if was_silent { &mut self.pause } else { &mut self.gap };
         *longest = (*longest).max(self.sent - last);
-        if let Some((_, last)) = self.echo_period.filter(|_| self.echoed >= ENOUGH) {
+        if let Some((_, last)) = self.echo_period.filter(|_| self.echoed >= MIN_SOUND_PACKETS) {
             self.gap = self.gap.max(self.sent - last);
         }
     }
@@ -158,16 +158,19 @@ impl Audio {
         if self.sent < self.length {
             self.note_gaps();
         }
-        let (index, codec, timestamp) = (self.sent, self.codec.unwrap_or(PCMA), self.sent * SAMPLES);
+        let (index, codec, timestamp) = (self.sent, self.codec.unwrap_or(PCMA), self.sent * SAMPLES_PER_PACKET);
         let header = |kind: u8, timestamp: u32| {
             [&[0x80, kind][..], &index.to_be_bytes()[2..], &timestamp.to_be_bytes(), &SSRC.to_be_bytes()].concat()
         };
         self.sent += 1;
-        if let Some((kind, (event, age))) = self.events.zip(index.checked_sub(self.length).and_then(Digits::event)) {
-            return [header(u8::from(age == 0) << 7 | kind, timestamp - age * SAMPLES), event.to_vec()].concat();
+        if let Some((kind, (event, age))) =
+            self.events.zip(index.checked_sub(self.length).and_then(ReceivedDigits::event))
+        {
+            return [header(u8::from(age == 0) << 7 | kind, timestamp - age * SAMPLES_PER_PACKET), event.to_vec()]
+                .concat();
         }
-        let sample = |at: u32| (AMPLITUDE * (TONE * f64::from(at)).sin()) as i16;
-        let samples: Vec<i16> = (timestamp..timestamp + SAMPLES).map(sample).collect();
+        let sample = |at: u32| (TONE_AMPLITUDE * (TONE_PHASE_STEP * f64::from(at)).sin()) as i16;
+        let samples: Vec<i16> = (timestamp..timestamp + SAMPLES_PER_PACKET).map(sample).collect();
         let mut packet = header(codec, timestamp);
         packet.resize(HEADER_BYTES + samples.len(), 0);
         // G.711 has one byte per sample, so the payload always fits.
@@ -183,7 +186,7 @@ impl Audio {
         if self.sent % REPORT_PACKETS != REPORT_PACKETS / 5 {
             return None;
         }
-        let (block, ntp, samples) = (self.reception.report_block(now), ntp_middle(now), self.sent * SAMPLES);
+        let (block, ntp, samples) = (self.reception.report_block(now), ntp_middle(now), self.sent * SAMPLES_PER_PACKET);
         let first = if block.is_some() { 0x81c8_000c } else { 0x80c8_0006 };
         let report = [first, SSRC, ntp >> 16, ntp << 16, samples, self.sent, samples];
         let name = [0x81ca_0002, SSRC, u32::from_be_bytes([1, 1, b't', 0])];
@@ -207,7 +210,7 @@ impl Audio {
         self.last_packet = (self.sent, kind == COMFORT_NOISE);
         if self.sent <= self.length {
             self.measure(kind, payload);
-        } else if let Some(code) = payload.first().filter(|_| kind == EVENTS || Some(kind) == self.events) {
+        } else if let Some(code) = payload.first().filter(|_| kind == DTMF_PAYLOAD_TYPE || Some(kind) == self.events) {
             self.digits.receive(timestamp, *code);
         }
     }
@@ -225,17 +228,19 @@ impl Audio {
         let (mut energy, mut sine, mut cosine, mut count) = (0.0, 0.0, 0.0, 0.0);
         for sample in samples.into_iter().map(f64::from) {
             energy += sample * sample;
-            sine += sample * (TONE * count).sin();
-            cosine += sample * (TONE * count).cos();
+            sine += sample * (TONE_PHASE_STEP * count).sin();
+            cosine += sample * (TONE_PHASE_STEP * count).cos();
             count += 1.0;
         }
         let dbov = 20.0 * ((energy / count).sqrt().max(1.0) / 32768.0).log10();
         self.peak_dbov = Some(self.peak_dbov.map_or(dbov, |peak| peak.max(dbov)));
         self.last_packet.1 = dbov <= AUDIBLE_DBOV;
         self.audible += u64::from(dbov > AUDIBLE_DBOV);
-        if dbov > AUDIBLE_DBOV && 2.0 * (sine * sine + cosine * cosine) / count > PURITY * energy {
+        if dbov > AUDIBLE_DBOV && 2.0 * (sine * sine + cosine * cosine) / count > MIN_TONE_PURITY * energy {
             // A greeting may touch the tone's frequency, so the echo begins with packets that are close together.
-            if self.echoed < ENOUGH && self.echo_period.is_some_and(|(_, last)| u64::from(self.sent - last) > ENOUGH) {
+            if self.echoed < MIN_SOUND_PACKETS
+                && self.echo_period.is_some_and(|(_, last)| u64::from(self.sent - last) > MIN_SOUND_PACKETS)
+            {
                 (self.echoed, self.echoed_samples, self.echo_period) = (0, 0, None);
             }
             self.echoed += 1;
@@ -270,7 +275,7 @@ impl Audio {
                 let lost = i32::from_be_bytes([block[5], block[6], block[7], 0]) >> 8;
                 let round_trip = ntp_middle(now).checked_sub(word(block, 16)).filter(|_| word(block, 16) != 0);
                 self.reports.pop_if(|last| last.sent == self.sent);
-                self.reports.push(Reported {
+                self.reports.push(RemoteReport {
                     lost: u32::try_from(lost).unwrap_or(0),
                     sent: self.sent,
                     jitter_ms: f64::from(word(block, 12)) / TICKS_PER_MS,
@@ -278,19 +283,20 @@ impl Audio {
                 });
             }
             // A border controller may have changed the SSRC, so a report on any stream is no evidence against ours.
-            None => self.is_unreported |= count == 0 && self.sent >= SETTLED,
+            None => self.is_unreported |= count == 0 && self.sent >= RTCP_GRACE_PACKETS,
         }
     }
 
     /// The measurements. `trusts_rtcp` says whether the reports came from the far end.
     pub(crate) fn result(&self, trusts_rtcp: bool) -> Measurements {
-        let (reports, ms) = (if trusts_rtcp { &self.reports[..] } else { &[] }, PACKET.as_millis() as u32);
-        let mean = |figure: fn(&Reported) -> Option<f64>| {
+        let (reports, ms) = (if trusts_rtcp { &self.reports[..] } else { &[] }, PACKET_TIME.as_millis() as u32);
+        let mean = |figure: fn(&RemoteReport) -> Option<f64>| {
             let count = reports.iter().filter_map(figure).count();
             (count > 0).then(|| reports.iter().filter_map(figure).sum::<f64>() / count as f64)
         };
         let lost = reports.last().map(|last| (f64::from(last.lost) * 100.0 / f64::from(last.sent.max(1))).min(100.0));
-        let period = self.echo_period.filter(|_| self.echoed >= ENOUGH).map_or(0, |(first, last)| last - first + 1);
+        let period =
+            self.echo_period.filter(|_| self.echoed >= MIN_SOUND_PACKETS).map_or(0, |(first, last)| last - first + 1);
         Measurements {
             sound: self.sound(trusts_rtcp),
             loss_percent: [self.reception.loss_percent(), lost],
@@ -298,7 +304,7 @@ impl Audio {
             round_trip_ms: mean(|report| report.round_trip_ms),
             gap_ms: self.gap.max(self.outgoing_gap) * ms,
             pause_ms: self.pause * ms,
-            echo_missing_ms: (period.saturating_sub(self.echoed_samples / SAMPLES) * ms, period * ms),
+            echo_missing_ms: (period.saturating_sub(self.echoed_samples / SAMPLES_PER_PACKET) * ms, period * ms),
             is_cut_short: self.sent < self.length,
             has_events: self.events.is_some(),
             digits: (self.tests_digits() && self.is_finished()).then(|| self.digits.returned()),
@@ -309,14 +315,14 @@ impl Audio {
         let reported_lost = self.reports.last().filter(|_| trusts_rtcp).map(|last| last.lost);
         TestAudio {
             incoming: match self.received {
-                _ if self.audible >= ENOUGH => IncomingAudio::Sound,
+                _ if self.audible >= MIN_SOUND_PACKETS => IncomingAudio::Sound,
                 0 => IncomingAudio::Nothing,
                 _ => IncomingAudio::Silence,
             },
             packets_received: self.received,
             peak_dbov: self.peak_dbov.map(f64::round),
             outgoing: match reported_lost {
-                _ if self.echoed >= ENOUGH => OutgoingAudio::Echoed,
+                _ if self.echoed >= MIN_SOUND_PACKETS => OutgoingAudio::Echoed,
                 Some(_) => OutgoingAudio::Reported,
                 None if self.is_unreported && trusts_rtcp => OutgoingAudio::Missing,
                 None => OutgoingAudio::Unconfirmed,

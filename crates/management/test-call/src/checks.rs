@@ -5,7 +5,7 @@ mod tests;
 
 use crate::agent::Outcome;
 use crate::audio::Measurements;
-use crate::digits::DIGITS;
+use crate::digits::TEST_DIGITS;
 use api::TestVerdict::{Failed, Passed, Unconfirmed};
 use api::{IncomingAudio, OutgoingAudio, TestAudio, TestCheck, TestVerdict};
 
@@ -111,9 +111,9 @@ fn continuity(measured: &Measurements) -> TestCheck {
 
 fn dtmf(measured: &Measurements) -> TestCheck {
     let (verdict, detail) = match measured.digits.as_deref() {
-        Some(DIGITS) => (Passed, format!("{DIGITS} came back")),
-        Some("") => (Unconfirmed, format!("sent {DIGITS}, but none came back; some echo tests return only audio")),
-        Some(other) => (Failed, format!("sent {DIGITS}, but {other} came back")),
+        Some(TEST_DIGITS) => (Passed, format!("{TEST_DIGITS} came back")),
+        Some("") => (Unconfirmed, format!("sent {TEST_DIGITS}, but none came back; some echo tests return only audio")),
+        Some(other) => (Failed, format!("sent {TEST_DIGITS}, but {other} came back")),
         None if measured.has_events => (Unconfirmed, "RFC 4733 was negotiated; only an echo can confirm it".to_owned()),
         None => (Unconfirmed, "the far end does not accept RFC 4733 events".to_owned()),
     };

@@ -10,7 +10,7 @@ use sip::multipart::{Multipart, is_sdp};
 use std::net::SocketAddr;
 
 /// The headers that the agent reads. The others may come from a carrier, in syntax that `rsip` rejects.
-const READ: [&str; 7] = ["Via", "From", "To", "Call-ID", "CSeq", "Contact", "Content-Type"];
+const PARSED_HEADERS: [&str; 7] = ["Via", "From", "To", "Call-ID", "CSeq", "Contact", "Content-Type"];
 
 /// A random number for a Call-ID, nonce or STUN transaction.
 pub(crate) fn random() -> u64 {
@@ -34,7 +34,7 @@ impl Message {
         for (name, value) in lines.filter_map(|line| line.split_once(':')) {
             // Content-Type is passed on with a carrier's body, possibly in its compact form.
             let name = if name.eq_ignore_ascii_case("c") { "Content-Type" } else { name.trim_end() };
-            if READ.iter().any(|known| known.eq_ignore_ascii_case(name)) {
+            if PARSED_HEADERS.iter().any(|known| known.eq_ignore_ascii_case(name)) {
                 kept.extend([name, ":", value, "\r\n"]);
             }
         }

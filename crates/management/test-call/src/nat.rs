@@ -16,12 +16,12 @@ use tokio::net::UdpSocket;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// A binding must outlast the 27 s between a node's keep-alives.
-const NEEDED_SECONDS: u32 = 28;
+const MIN_BINDING_SECONDS: u32 = 28;
 /// The idle times that are tried. They are just below the usual timeouts.
-const IDLE_SECONDS: [u32; 11] = [0, 1, 4, 9, 18, NEEDED_SECONDS, 58, 88, 118, 178, 298];
+const IDLE_SECONDS: [u32; 11] = [0, 1, 4, 9, 18, MIN_BINDING_SECONDS, 58, 88, 118, 178, 298];
 /// How often a request is sent, and at what interval, so that loss is not taken for a timeout.
-const TRIES: u32 = 8;
-const RETRANSMIT: Duration = Duration::from_millis(250);
+const MAX_TRANSMISSIONS: u32 = 8;
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Sends `request` from the first socket until the second one receives a datagram that `read` accepts.
 async fn exchange<T>(
@@ -31,9 +31,9 @@ async fn exchange<T>(
     read: impl Fn(&[u8]) -> Option<T>,
 ) -> io::Result<Option<T>> {
     let mut buffer = vec![0; 4096];
-    for _ in 0..TRIES {
+    for _ in 0..MAX_TRANSMISSIONS {
         sender.send_to(request, node).await?;
-        let deadline = Instant::now() + RETRANSMIT;
+        let deadline = Instant::now() + RETRANSMIT_INTERVAL;
         while let Ok(length) = timeout_at(deadline, receiver.recv(&mut buffer)).await {
             if let Some(response) = read(&buffer[..length?]) {
                 return Ok(Some(response));
@@ -74,8 +74,10 @@ fn judge_timeout(results: &[Option<bool>]) -> TestCheck {
     };
     let lost = tried().find(|(seconds, result)| *seconds > kept && **result == Some(false));
     let (verdict, advice) = match lost {
-        _ if kept >= NEEDED_SECONDS => (Passed, ""),
-        Some((..=NEEDED_SECONDS, _)) => (Failed, "; incoming calls will fail: raise the router's UDP timeout to 60 s"),
+        _ if kept >= MIN_BINDING_SECONDS => (Passed, ""),
+        Some((..=MIN_BINDING_SECONDS, _)) => {
+            (Failed, "; incoming calls will fail: raise the router's UDP timeout to 60 s")
+        }
         _ => (Unconfirmed, "; run it with --nat-seconds 30 to confirm"),
     };
     let range = lost.map_or_else(|| format!("more than {kept} s"), |(lost, _)| format!("between {kept} and {lost} s"));
@@ -85,7 +87,7 @@ fn judge_timeout(results: &[Option<bool>]) -> TestCheck {
 /// Sends an INVITE with the site's own address in each usual place, and compares it with what the node has received.
 pub(crate) async fn alg(local: IpAddr, node: SocketAddr) -> io::Result<TestCheck> {
     let socket = UdpSocket::bind((local, 0)).await?;
-    let (own, target) = (socket.local_addr()?, format!("sip:{}@{node}", sip::alg::USER));
+    let (own, target) = (socket.local_addr()?, format!("sip:{}@{node}", sip::alg::TEST_USER));
     let addressing =
         Addressing::new(own, Some(&format!("sip:test@{own}")), &target, &format!("{:x}@{local}", random()));
     let sdp = Audio::new(Duration::ZERO).sdp(SocketAddr::new(local, 16_384), 16_385);

@@ -18,7 +18,7 @@ use tokio::time::sleep;
 const CHANNEL_KBPS: u32 = 87;
 
 /// The settings of a test.
-pub struct Options {
+pub struct ReadinessOptions {
     /// The address of this host.
     pub local: IpAddr,
     /// The node's SIP address.
@@ -37,7 +37,7 @@ pub struct Options {
 ///
 /// # Errors
 /// A socket cannot be opened, or has failed.
-pub async fn run(options: &Options) -> io::Result<Vec<TestCheck>> {
+pub async fn run(options: &ReadinessOptions) -> io::Result<Vec<TestCheck>> {
     let (outcomes, timeout, alg) = tokio::try_join!(
         place_calls(options),
         nat::timeout(options.local, options.node, options.nat_seconds),
@@ -58,7 +58,7 @@ fn judge_echo(measured: &Measurements) -> Vec<TestCheck> {
     checks::audio(measured).into_iter().map(judge).collect()
 }
 
-async fn place_calls(options: &Options) -> io::Result<Vec<Outcome>> {
+async fn place_calls(options: &ReadinessOptions) -> io::Result<Vec<Outcome>> {
     // All sockets are opened first, so that a lack of them leaves no call behind.
     let bind = || Agent::bind(options.local, options.node, identity);
     let (first, others) = (bind().await?, try_join_all((1..options.channels).map(|_| bind())).await?);

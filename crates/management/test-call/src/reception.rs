@@ -14,7 +14,7 @@ pub(crate) const fn ntp_middle(time: Duration) -> u32 {
 
 /// The statistics of the incoming stream. They continue over a change of SSRC.
 #[derive(Default)]
-pub(crate) struct Reception {
+pub(crate) struct ReceptionStats {
     ssrc: Option<u32>,
     /// The highest sequence number, extended by its wraps.
     highest: u32,
@@ -32,7 +32,7 @@ pub(crate) struct Reception {
     pub(crate) sender_report: Option<(u32, Duration)>,
 }
 
-impl Reception {
+impl ReceptionStats {
     /// Records a packet. Only audio has a `timestamp` that follows the clock.
     pub(crate) fn record(&mut self, now: Duration, ssrc: u32, sequence: u16, timestamp: Option<u32>) {
         let mut ahead = sequence.wrapping_sub(self.highest as u16).cast_signed();

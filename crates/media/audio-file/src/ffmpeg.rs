@@ -7,17 +7,17 @@ use std::io::{self, Read as _, Seek as _, Write as _};
 use std::process::{Command, Output};
 
 /// The rate of the decoded samples, in hertz.
-pub(crate) const RATE: u32 = 16_000;
+pub(crate) const SAMPLE_RATE_HZ: u32 = 16_000;
 
 /// A crafted header can make a decoder allocate gigabytes or loop. The shell sets the limits before `ffmpeg` starts:
 /// 512 MB of memory, 16 MB of messages, 60 s of CPU time and 120 s in all. Calls have priority for the CPU.
-const LIMITED: &str = "ulimit -c 0; ulimit -d 524288; ulimit -f 32768; ulimit -t 60; \
+const ULIMIT_SCRIPT: &str = "ulimit -c 0; ulimit -d 524288; ulimit -f 32768; ulimit -t 60; \
     exec timeout -s KILL 120 nice -n 19 ffmpeg \"$@\"";
 /// The exit status for a command that is not installed.
-const NOT_FOUND: i32 = 127;
+const EXIT_NOT_FOUND: i32 = 127;
 
 /// None of these formats opens other files or URLs, as a playlist would. Cover pictures are not decoded.
-const INPUT: &str = "-nostdin -v warning -threads 1 -filter_threads 1 \
+const INPUT_ARGS: &str = "-nostdin -v warning -threads 1 -filter_threads 1 \
     -protocol_whitelist file -format_whitelist mp3,mov,aac,ogg,flac,wav \
     -codec_whitelist mp3,mp3float,aac,alac,vorbis,opus,flac,adpcm_ima_wav,adpcm_ms,gsm_ms -i /dev/stdin";
 /// The checks for formats in which every packet is audio.
@@ -25,16 +25,16 @@ pub(crate) const STOP_AT_ERROR: &str = "-xerror -err_detect crccheck+explode";
 /// The checks for MP3, whose decoder takes tags, padding and the seams of joined files for bad frames.
 pub(crate) const SKIP_BAD_FRAMES: &str = "-max_error_rate 0.1";
 /// What `ffmpeg` only warns of: an MP3 file that is shorter than its header says, and a corrupt Ogg page.
-const DAMAGE: [&str; 2] = ["filesize and duration do not match", "CRC mismatch"];
+const CORRUPTION_WARNINGS: [&str; 2] = ["filesize and duration do not match", "CRC mismatch"];
 
-/// Decodes at most `seconds` of the first audio stream to mono samples from -1 to 1 at [`RATE`].
+/// Decodes at most `seconds` of the first audio stream to mono samples from -1 to 1 at [`SAMPLE_RATE_HZ`].
 pub(crate) fn decode(file: &[u8], seconds: u64, checks: &str) -> Result<Vec<f32>, Error> {
     let Output { status, stdout, stderr } = run(file, seconds, checks).map_err(|error| Error::Start(error.kind()))?;
     let messages = String::from_utf8_lossy(&stderr);
     let sample = |bytes: &[u8; 2]| f32::from(i16::from_le_bytes(*bytes)) / 32_768.0;
     match status.code() {
-        Some(NOT_FOUND) => Err(Error::NoFfmpeg),
-        Some(0) if !DAMAGE.iter().any(|warning| messages.contains(warning)) => {
+        Some(EXIT_NOT_FOUND) => Err(Error::NoFfmpeg),
+        Some(0) if !CORRUPTION_WARNINGS.iter().any(|warning| messages.contains(warning)) => {
             Ok(stdout.as_chunks().0.iter().map(sample).collect())
         }
         _ => Err(Error::Damaged),
@@ -47,9 +47,14 @@ fn run(file: &[u8], seconds: u64, checks: &str) -> io::Result<Output> {
     let (mut input, mut messages) = (in_memory()?, in_memory()?);
     input.write_all(file)?;
     // The limit is on the size, because the timestamps that `-t` compares come from the file.
-    let conversion = format!("-map 0:a:0 -ac 1 -ar {RATE} -fs {} -f s16le -", seconds * 2 * u64::from(RATE));
+    let conversion =
+        format!("-map 0:a:0 -ac 1 -ar {SAMPLE_RATE_HZ} -fs {} -f s16le -", seconds * 2 * u64::from(SAMPLE_RATE_HZ));
     let mut command = Command::new("/bin/sh");
-    command.args(["-c", LIMITED, "sh"]).args(checks.split(' ')).args(INPUT.split(' ')).args(conversion.split(' '));
+    command
+        .args(["-c", ULIMIT_SCRIPT, "sh"])
+        .args(checks.split(' '))
+        .args(INPUT_ARGS.split(' '))
+        .args(conversion.split(' '));
     // The environment may hold secrets.
     command.env_clear().envs(std::env::var_os("PATH").map(|path| ("PATH", path)));
     let mut output = command.stdin(input).stderr(messages.try_clone()?).output()?;

@@ -62,7 +62,7 @@ fn decode_compressed(file: &[u8]) -> Result<Sound, Error> {
     let mp3_millis = mp3::min_millis(file);
     let checks = if mp3_millis.is_some() { ffmpeg::SKIP_BAD_FRAMES } else { ffmpeg::STOP_AT_ERROR };
     let samples = ffmpeg::decode(file, MAX_DURATION.as_secs() + 1, checks)?;
-    let millis = samples.len() as u64 * 1000 / u64::from(ffmpeg::RATE);
+    let millis = samples.len() as u64 * 1000 / u64::from(ffmpeg::SAMPLE_RATE_HZ);
     if u128::from(millis) > MAX_DURATION.as_millis() {
         return Err(Error::TooLong);
     }
@@ -72,7 +72,7 @@ fn decode_compressed(file: &[u8]) -> Result<Sound, Error> {
     {
         return Err(Error::Damaged);
     }
-    Ok(Sound::from_samples(samples, ffmpeg::RATE)?)
+    Ok(Sound::from_samples(samples, ffmpeg::SAMPLE_RATE_HZ)?)
 }
 
 /// Skips any Ogg pages (RFC 3533 §6); `None` if the last one is incomplete.

@@ -28,15 +28,15 @@ const ADDRESS_TIMEOUT: Duration = Duration::from_secs(1);
 /// The time limit for sending a message, and for the closing handshake.
 const SEND_TIMEOUT: Duration = Duration::from_secs(2);
 /// The largest message, in bytes. It holds a full playout buffer in Base64.
-const MAX_MESSAGE: usize = 2 << 20;
+const MAX_MESSAGE_BYTES: usize = 2 << 20;
 /// The size of the read buffer, and the limit of the write buffer, in bytes.
-const READ_BUFFER: usize = 8 << 10;
-const WRITE_BUFFER: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 8 << 10;
+const WRITE_BUFFER_BYTES: usize = 256 << 10;
 
 /// TCP or TLS.
-trait Carrier: AsyncRead + AsyncWrite + Send + Unpin {}
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
-impl<S: AsyncRead + AsyncWrite + Send + Unpin> Carrier for S {}
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for S {}
 
 /// Opens connections. It follows no redirect and uses no proxy, since the operator has approved only the URL.
 pub struct Client {
@@ -70,17 +70,17 @@ impl Client {
         let port = request.uri().port_u16().unwrap_or(if is_secure { 443 } else { 80 });
         let tcp = first_reachable(&self.locate(&host, port, seed).await?).await?;
         tcp.set_nodelay(true)?;
-        let carrier: Box<dyn Carrier> = if is_secure {
+        let carrier: Box<dyn ByteStream> = if is_secure {
             let tls = self.tls.get_or_init(|| Arc::new(net::certificates::trust::rustls_config(None)).into());
             Box::new(tls.connect(ServerName::try_from(host).map_err(|_| Error::Invalid)?, tcp).await?)
         } else {
             Box::new(tcp)
         };
         let config = WebSocketConfig::default()
-            .read_buffer_size(READ_BUFFER)
-            .max_write_buffer_size(WRITE_BUFFER)
-            .max_message_size(Some(MAX_MESSAGE))
-            .max_frame_size(Some(MAX_MESSAGE));
+            .read_buffer_size(READ_BUFFER_BYTES)
+            .max_write_buffer_size(WRITE_BUFFER_BYTES)
+            .max_message_size(Some(MAX_MESSAGE_BYTES))
+            .max_frame_size(Some(MAX_MESSAGE_BYTES));
         Ok(Connection(Box::new(client_async_with_config(request, carrier, Some(config)).await?.0)))
     }
 
@@ -126,7 +126,7 @@ fn request(stream: &Stream) -> Option<Request> {
 }
 
 /// An open WebSocket.
-pub struct Connection(Box<WebSocketStream<Box<dyn Carrier>>>);
+pub struct Connection(Box<WebSocketStream<Box<dyn ByteStream>>>);
 
 impl Connection {
     pub(crate) async fn send(&mut self, message: impl Into<Message>) -> Result<(), Error> {

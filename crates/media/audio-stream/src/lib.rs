@@ -8,8 +8,8 @@ mod messages;
 mod session;
 
 pub use connection::{Client, Connection};
-pub use messages::Identity;
-pub use session::{Inputs, Outcome, Session};
+pub use messages::StreamIdentity;
+pub use session::{Session, SessionInputs, SessionOutcome};
 
 use tokio_tungstenite::tungstenite;
 

@@ -6,13 +6,13 @@ use serde_json::{Map, Value, json};
 use std::time::Duration;
 
 /// The first message on a connection.
-pub(crate) const CONNECTED: &str = r#"{"event":"connected","protocol":"Call","version":"1.0.0"}"#;
+pub(crate) const CONNECTED_MESSAGE: &str = r#"{"event":"connected","protocol":"Call","version":"1.0.0"}"#;
 /// The longest name of a mark, in bytes.
-const MAX_MARK: usize = 256;
+const MAX_MARK_BYTES: usize = 256;
 
 /// What a service learns about a stream. It is the same on every connection of the stream, from any node.
 #[derive(Clone, Debug)]
-pub struct Identity {
+pub struct StreamIdentity {
     /// `accountSid`: the name of the called number's account.
     pub account: String,
     /// The call's ID, which becomes `callSid`. Its highest 16 bits must be 0.
@@ -24,7 +24,7 @@ pub struct Identity {
 }
 
 /// Writes the messages of one connection.
-pub(crate) struct Writer {
+pub(crate) struct MessageWriter {
     account: String,
     call_sid: String,
     stream_sid: String,
@@ -32,10 +32,10 @@ pub(crate) struct Writer {
     chunk: u64,
 }
 
-impl Writer {
+impl MessageWriter {
     /// Creates a writer, and returns it with its `start` message.
-    pub(crate) fn start(identity: &Identity) -> (Self, String) {
-        let Identity { account, call, number, parameters } = identity;
+    pub(crate) fn start(identity: &StreamIdentity) -> (Self, String) {
+        let StreamIdentity { account, call, number, parameters } = identity;
         // Some services check the form of Twilio's IDs: two letters and 32 hexadecimal digits.
         let (call_sid, stream_sid) = (format!("CA{call:032x}"), format!("MZ{number:04x}{call:028x}"));
         let parameters: Map<_, _> = parameters.iter().map(|(name, value)| (name.clone(), json!(value))).collect();
@@ -117,7 +117,7 @@ impl Request {
         let Message { event, media, mark, transfer } = serde_json::from_str(text).ok()?;
         match event.as_str() {
             "media" => BASE64_STANDARD.decode(media?.payload).ok().map(Self::Media),
-            "mark" => mark.filter(|mark| mark.name.len() <= MAX_MARK).map(|mark| Self::Mark(mark.name)),
+            "mark" => mark.filter(|mark| mark.name.len() <= MAX_MARK_BYTES).map(|mark| Self::Mark(mark.name)),
             "clear" => Some(Self::Clear),
             "transfer" => transfer?.to.parse().ok().map(Self::Transfer),
             _ => None,

@@ -1,7 +1,7 @@
 //! One call's stream: exchanges audio with the service, and reconnects when the connection fails.
 
-use crate::messages::{CONNECTED, Request, Writer};
-use crate::{Client, Connection, Error, Identity, count_connection, count_dropped};
+use crate::messages::{CONNECTED_MESSAGE, MessageWriter, Request};
+use crate::{Client, Connection, Error, StreamIdentity, count_connection, count_dropped};
 use schema::{Destination, Stream};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,25 +11,25 @@ use tokio_tungstenite::tungstenite::Message;
 use transcoder::{FRAME_SAMPLES, Playout};
 
 /// The most frames of 20 ms, and the most digits, that wait to be sent.
-const MAX_WAITING: usize = 64;
-const FRAME: Duration = Duration::from_millis(20);
+const SEND_QUEUE_CAPACITY: usize = 64;
+const FRAME_DURATION: Duration = Duration::from_millis(20);
 const PING_INTERVAL: Duration = Duration::from_secs(2);
 /// A connection is dead if nothing has arrived after this many pings.
-const UNANSWERED_PINGS: u32 = 3;
+const MAX_UNANSWERED_PINGS: u32 = 3;
 /// An outage is over once a connection has lasted this long, so a service that accepts and then fails stays down.
 /// It is longer than a hung service takes to miss its pings.
-const STABLE: Duration = Duration::from_secs(12);
+const STABLE_CONNECTION_AGE: Duration = Duration::from_secs(12);
 /// The most connections that are lost in one outage. A service may greet the caller again on each.
-const MAX_LOSSES: u32 = 3;
+const MAX_DISCONNECTS: u32 = 3;
 /// The pause before the second attempt to connect, and the longest pause. It doubles in between.
-const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const LONGEST_PAUSE: Duration = Duration::from_secs(2);
+const INITIAL_RECONNECT_DELAY: Duration = Duration::from_millis(250);
+const MAX_RECONNECT_DELAY: Duration = Duration::from_secs(2);
 /// The wait after the service's last audio, so that the caller's jitter buffer plays all of it.
-const MARGIN: Duration = Duration::from_millis(300);
+const PLAYOUT_DRAIN_DELAY: Duration = Duration::from_millis(300);
 
 /// How a session ends.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum SessionOutcome {
     /// The service has closed the connection normally, and its audio has been played.
     Finished,
     /// The service has asked for a transfer to one of the stream's `transfer_to`, and its audio has been played.
@@ -41,14 +41,14 @@ pub enum Outcome {
 
 /// Passes a caller's audio and digits to its session, without blocking.
 #[derive(Clone)]
-pub struct Inputs {
+pub struct SessionInputs {
     stream: Arc<Stream>,
     audio: mpsc::Sender<(u32, [i16; FRAME_SAMPLES])>,
     frames: u32,
     digits: mpsc::Sender<char>,
 }
 
-impl Inputs {
+impl SessionInputs {
     /// Queues the next 20 ms of audio at 8 kHz.
     pub fn send_audio(&mut self, samples: &[i16; FRAME_SAMPLES]) {
         self.frames += 1;
@@ -68,9 +68,9 @@ impl Inputs {
 }
 
 /// A connection on which the stream has started.
-struct Link {
+struct ActiveConnection {
     connection: Connection,
-    writer: Writer,
+    writer: MessageWriter,
 }
 
 /// A period without a working connection.
@@ -84,13 +84,13 @@ struct Outage {
 pub struct Session {
     client: Arc<Client>,
     stream: Arc<Stream>,
-    identity: Identity,
+    identity: StreamIdentity,
     playout: Arc<Playout>,
     audio: mpsc::Receiver<(u32, [i16; FRAME_SAMPLES])>,
     digits: mpsc::Receiver<char>,
     /// A connection that was opened before the call was answered.
     unused: Option<Connection>,
-    link: Option<Link>,
+    link: Option<ActiveConnection>,
     outage: Option<Outage>,
 }
 
@@ -100,19 +100,19 @@ impl Session {
     pub fn new(
         client: Arc<Client>,
         stream: Arc<Stream>,
-        identity: Identity,
+        identity: StreamIdentity,
         connection: Option<Connection>,
         playout: Arc<Playout>,
-    ) -> (Self, Inputs) {
-        let (audio, digits) = (mpsc::channel(MAX_WAITING), mpsc::channel(MAX_WAITING));
-        let inputs = Inputs { stream: Arc::clone(&stream), audio: audio.0, frames: 0, digits: digits.0 };
+    ) -> (Self, SessionInputs) {
+        let (audio, digits) = (mpsc::channel(SEND_QUEUE_CAPACITY), mpsc::channel(SEND_QUEUE_CAPACITY));
+        let inputs = SessionInputs { stream: Arc::clone(&stream), audio: audio.0, frames: 0, digits: digits.0 };
         let (audio, digits, unused) = (audio.1, digits.1, connection);
         (Self { client, stream, identity, playout, audio, digits, unused, link: None, outage: None }, inputs)
     }
 
     /// Runs the session. It may be cancelled at any time, and is followed by [`Self::close`].
-    pub async fn run(&mut self) -> Outcome {
-        let (unreachable, mut losses) = (Outcome::Unreachable(self.stream.on_disconnect.clone()), 0);
+    pub async fn run(&mut self) -> SessionOutcome {
+        let (unreachable, mut losses) = (SessionOutcome::Unreachable(self.stream.on_disconnect.clone()), 0);
         let outcome = loop {
             let Some(connection) = self.connect().await else { return unreachable };
             let opened = Instant::now();
@@ -122,20 +122,20 @@ impl Session {
             };
             self.link = None;
             count_connection(&self.stream, "lost");
-            if opened.elapsed() >= STABLE {
+            if opened.elapsed() >= STABLE_CONNECTION_AGE {
                 (self.outage, losses) = (None, 0);
             }
             losses += 1;
-            if losses >= MAX_LOSSES || error.is_rejection() {
+            if losses >= MAX_DISCONNECTS || error.is_rejection() {
                 tracing::warn!(stream = %self.stream.name, %error, "stream: a call lost its connection; giving up");
                 break unreachable;
             }
             tracing::warn!(stream = %self.stream.name, %error, "stream: a call lost its connection; reconnecting");
         };
-        let played = sleep(self.playout.buffered() + MARGIN);
+        let played = sleep(self.playout.buffered() + PLAYOUT_DRAIN_DELAY);
         self.audio.close();
         // After a transfer, the service gets `stop` from `close`.
-        if let Some(link) = self.link.take_if(|_| outcome == Outcome::Finished) {
+        if let Some(link) = self.link.take_if(|_| outcome == SessionOutcome::Finished) {
             link.connection.close(true).await;
         }
         played.await;
@@ -144,7 +144,7 @@ impl Session {
 
     /// Ends the session. The service gets `stop` only if the stream `is_over`, and not if it continues on another node.
     pub async fn close(self, is_over: bool) {
-        let Some(Link { mut connection, mut writer }) = self.link else { return };
+        let Some(ActiveConnection { mut connection, mut writer }) = self.link else { return };
         if !is_over || connection.send(writer.stop()).await.is_ok() {
             connection.close(is_over).await;
         }
@@ -162,7 +162,7 @@ impl Session {
             loop {
                 // The calls of a restarted service must not all return at the same moment.
                 sleep(*pause * (50 + (seed % 50) as u32) / 100).await;
-                *pause = (*pause * 2).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+                *pause = (*pause * 2).clamp(INITIAL_RECONNECT_DELAY, MAX_RECONNECT_DELAY);
                 match client.connect(stream, seed).await {
                     Ok(connection) => return connection,
                     Err(error) => tracing::debug!(stream = %stream.name, %error, "stream: failed to reconnect a call"),
@@ -173,14 +173,14 @@ impl Session {
     }
 
     /// Starts the stream on a connection, and runs it until the service closes it normally or transfers the call.
-    async fn exchange(&mut self, connection: Connection) -> Result<Outcome, Error> {
-        let (writer, start) = Writer::start(&self.identity);
+    async fn exchange(&mut self, connection: Connection) -> Result<SessionOutcome, Error> {
+        let (writer, start) = MessageWriter::start(&self.identity);
         let Self { stream, playout, audio, digits, link, .. } = self;
-        let Link { connection, writer } = link.insert(Link { connection, writer });
+        let ActiveConnection { connection, writer } = link.insert(ActiveConnection { connection, writer });
         // The service starts afresh, so what is left of the previous connection would only confuse it.
         playout.clear();
         while playout.poll_mark().is_some() || audio.try_recv().is_ok() {}
-        connection.send(CONNECTED).await?;
+        connection.send(CONNECTED_MESSAGE).await?;
         connection.send(start).await?;
         let (mut first_frame, mut unanswered) = (None, 0);
         let mut pings = interval_at(Instant::now() + PING_INTERVAL, PING_INTERVAL);
@@ -188,7 +188,7 @@ impl Session {
         loop {
             let outgoing: Option<Message> = tokio::select! {
                 message = connection.receive() => {
-                    let Some(message) = message? else { return Ok(Outcome::Finished) };
+                    let Some(message) = message? else { return Ok(SessionOutcome::Finished) };
                     unanswered = 0;
                     match apply(&message, stream, playout) {
                         Ok(Some(outcome)) => return Ok(outcome),
@@ -198,13 +198,13 @@ impl Session {
                     None
                 }
                 Some((frame, samples)) = audio.recv() => {
-                    let offset = FRAME * (frame - *first_frame.get_or_insert(frame));
+                    let offset = FRAME_DURATION * (frame - *first_frame.get_or_insert(frame));
                     Some(writer.media(offset, &transcoder::to_ulaw(&samples)).into())
                 }
                 Some(key) = digits.recv() => Some(writer.dtmf(key).into()),
                 _ = pings.tick() => {
                     unanswered += 1;
-                    if unanswered > UNANSWERED_PINGS {
+                    if unanswered > MAX_UNANSWERED_PINGS {
                         return Err(Error::Timeout);
                     }
                     Some(Message::Ping("".into()))
@@ -228,10 +228,10 @@ async fn closure_or(
     connection: &mut Connection,
     stream: &Stream,
     playout: &Playout,
-) -> Result<Outcome, Error> {
-    let deadline = Instant::now() + FRAME;
+) -> Result<SessionOutcome, Error> {
+    let deadline = Instant::now() + FRAME_DURATION;
     while let Ok(message @ (Ok(_) | Err(Error::Closed(_)))) = timeout_at(deadline, connection.receive()).await {
-        let Some(message) = message? else { return Ok(Outcome::Finished) };
+        let Some(message) = message? else { return Ok(SessionOutcome::Finished) };
         // The connection is over, so a dropped message is not worth an alert.
         if let Ok(Some(outcome)) = apply(&message, stream, playout) {
             return Ok(outcome);
@@ -241,7 +241,7 @@ async fn closure_or(
 }
 
 /// Applies a message from the service, which may end the session. The error is the reason why it was dropped.
-fn apply(message: &Message, stream: &Stream, playout: &Playout) -> Result<Option<Outcome>, &'static str> {
+fn apply(message: &Message, stream: &Stream, playout: &Playout) -> Result<Option<SessionOutcome>, &'static str> {
     let request = match message {
         Message::Text(text) => Request::parse(text),
         Message::Binary(_) => None,
@@ -250,7 +250,7 @@ fn apply(message: &Message, stream: &Stream, playout: &Playout) -> Result<Option
     let fits = match request.ok_or("invalid")? {
         Request::Media(ulaw) => playout.push(&ulaw),
         Request::Mark(name) => playout.mark(name),
-        Request::Transfer(to) if stream.transfer_to.contains(&to) => return Ok(Some(Outcome::Transfer(to))),
+        Request::Transfer(to) if stream.transfer_to.contains(&to) => return Ok(Some(SessionOutcome::Transfer(to))),
         Request::Transfer(_) => return Err("transfer"),
         Request::Clear => {
             playout.clear();

@@ -4,29 +4,29 @@
 //! chosen before the peer's certificate is known, and the library for DTLS 1.3 cannot verify RSA certificates.
 
 use crate::action::HandshakeAction;
-use crate::classic::Classic;
-use crate::modern::Modern;
-use crate::{Failure, Identity, Terms, hello};
+use crate::dtls12::Dtls12Handshake;
+use crate::dtls13::Dtls13Handshake;
+use crate::{Identity, KeyExchangeError, SdpParameters, hello};
 use primitives::clock::Instant;
 
 /// Longer datagrams are not part of a genuine handshake and are dropped.
-pub(crate) const MAX_DATAGRAM: usize = 2048;
+pub(crate) const MAX_DATAGRAM_BYTES: usize = 2048;
 
 pub(crate) enum Association {
     /// DTLS 1.3, with ECDSA certificates only.
-    Modern(Box<Modern>),
+    Modern(Box<Dtls13Handshake>),
     /// DTLS 1.2, with any certificate type.
-    Classic(Box<Classic>),
+    Classic(Box<Dtls12Handshake>),
 }
 
 impl Association {
     /// Creates a DTLS association. `begun` is the peer's first datagram if the peer started the handshake; otherwise it
     /// waits for our ClientHello. Sends nothing yet.
-    pub(crate) fn new(now: Instant, identity: &Identity, terms: &Terms, begun: Option<&[u8]>) -> Self {
+    pub(crate) fn new(now: Instant, identity: &Identity, terms: &SdpParameters, begun: Option<&[u8]>) -> Self {
         if begun.is_some_and(hello::requires_dtls_1_3) {
-            Self::Modern(Box::new(Modern::new(now, identity, terms)))
+            Self::Modern(Box::new(Dtls13Handshake::new(now, identity, terms)))
         } else {
-            Self::Classic(Box::new(Classic::new(identity, terms)))
+            Self::Classic(Box::new(Dtls12Handshake::new(identity, terms)))
         }
     }
 
@@ -43,9 +43,9 @@ impl Association {
         &mut self,
         now: Instant,
         datagram: Option<&[u8]>,
-        of: (&Identity, &Terms),
+        of: (&Identity, &SdpParameters),
         steps: &mut Vec<HandshakeAction>,
-    ) -> Result<(), Failure> {
+    ) -> Result<(), KeyExchangeError> {
         match self {
             Self::Modern(modern) => modern.drive(now, datagram, of, steps),
             Self::Classic(classic) => classic.drive(now, datagram, of, steps),

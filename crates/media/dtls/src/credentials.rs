@@ -5,14 +5,14 @@ use std::fmt;
 
 /// Our `a=ice-ufrag` and `a=ice-pwd`, which a peer's checks must use.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Credentials {
+pub struct IceCredentials {
     /// `a=ice-ufrag`.
     pub ufrag: String,
     /// `a=ice-pwd`.
     pub password: String,
 }
 
-impl Credentials {
+impl IceCredentials {
     /// Builds credentials from random bytes: 48 bits for the ufrag and 144 for the password (the RFC requires 24 and
     /// 128).
     #[must_use]
@@ -22,7 +22,7 @@ impl Credentials {
     }
 }
 
-impl fmt::Debug for Credentials {
+impl fmt::Debug for IceCredentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Credentials").field("ufrag", &self.ufrag).finish_non_exhaustive()
     }
@@ -44,15 +44,15 @@ mod tests {
 
     #[test]
     fn random_bytes_become_characters_that_ice_allows() {
-        let made = Credentials::from_random(std::array::from_fn(|index| u8::try_from(index * 11).expect("small")));
+        let made = IceCredentials::from_random(std::array::from_fn(|index| u8::try_from(index * 11).expect("small")));
         assert_eq!((made.ufrag.len(), made.password.len()), (8, 24));
         assert_eq!(made.ufrag, "AAsWISw3");
-        assert_ne!(made, Credentials::from_random([7; 24]));
+        assert_ne!(made, IceCredentials::from_random([7; 24]));
     }
 
     #[test]
     fn the_password_is_not_shown() {
-        let shown = format!("{:?}", Credentials { ufrag: "user".to_owned(), password: "hidden".to_owned() });
+        let shown = format!("{:?}", IceCredentials { ufrag: "user".to_owned(), password: "hidden".to_owned() });
         assert!(shown.contains("user") && !shown.contains("hidden"), "{shown}");
     }
 }

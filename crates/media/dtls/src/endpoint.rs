@@ -1,10 +1,10 @@
 //! One local media port facing one peer: ICE and the DTLS handshake as one state machine.
 
 use crate::action::HandshakeAction;
-use crate::agent::Agent;
-use crate::association::{Association, MAX_DATAGRAM};
+use crate::association::{Association, MAX_DATAGRAM_BYTES};
 use crate::hello::{self, is_hello};
-use crate::{Failure, Identity, Keys, Terms, is_dtls, is_stun};
+use crate::ice_agent::IceAgent;
+use crate::{Identity, KeyExchangeError, Keys, SdpParameters, is_dtls, is_stun};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::fmt;
@@ -14,16 +14,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The time allowed from when the peer has our SDP until keys are established.
-pub const SETUP_TIME: Duration = Duration::from_secs(15);
+pub const SETUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// The grace period after a peer closes DTLS. It is about to hang up, but its BYE may arrive later.
 const CLOSE_GRACE: Duration = Duration::from_secs(5);
 /// The most concurrent handshakes while the real peer is not yet identified.
-const MAX_TALKS: usize = 4;
+const MAX_CONCURRENT_HANDSHAKES: usize = 4;
 /// The delay before we start another handshake after a failed one.
-const PAUSE: Duration = Duration::from_secs(1);
-/// The handshake rate limit per port: a burst of this many, then one per [`EACH`].
-const AT_ONCE: u32 = 4;
-const EACH: Duration = Duration::from_millis(250);
+const HANDSHAKE_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// The handshake rate limit per port: a burst of this many, then one per [`HANDSHAKE_REFILL_INTERVAL`].
+const HANDSHAKE_BURST: u32 = 4;
+const HANDSHAKE_REFILL_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The output of an [`Endpoint`], to be processed in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -43,11 +43,11 @@ pub enum Output {
     /// node's certificate, so the handshake cannot succeed until it is sent our fingerprint.
     Renews,
     /// Keys cannot be established, or the peer is gone. No further output follows until the terms change.
-    Failed(Failure),
+    Failed(KeyExchangeError),
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum SetupStage {
     /// The call is still ringing, so the peer may not have our SDP yet.
     Early,
     /// The handshake must complete by this time.
@@ -58,7 +58,7 @@ enum Stage {
 }
 
 /// A handshake with a sender that may be the real peer.
-struct Talk {
+struct CandidateHandshake {
     /// The sender's address. With ICE, the agent determines the address instead.
     with: SocketAddr,
     /// The random of its ClientHello, if the sender started the handshake.
@@ -69,17 +69,17 @@ struct Talk {
 /// A rate limiter for new handshakes. Each costs a key pair on a thread that relays other calls' audio, and a
 /// ClientHello is unauthenticated. A rate-limited peer retransmits within a second.
 #[derive(Default)]
-struct Allowance {
+struct HandshakeLimiter {
     /// When the rate limiter's token bucket will be full again.
     paid: Instant,
 }
 
-impl Allowance {
+impl HandshakeLimiter {
     fn take(&mut self, now: Instant) -> bool {
         let paid = self.paid.max(now);
-        let is_free = paid.since(now) <= EACH * (AT_ONCE - 1);
+        let is_free = paid.since(now) <= HANDSHAKE_REFILL_INTERVAL * (HANDSHAKE_BURST - 1);
         if is_free {
-            self.paid = paid + EACH;
+            self.paid = paid + HANDSHAKE_REFILL_INTERVAL;
         }
         is_free
     }
@@ -88,27 +88,27 @@ impl Allowance {
 /// A media port that gets its keys from a DTLS handshake and, if both sides use ICE, its peer's address from ICE.
 pub struct Endpoint {
     identity: Arc<Identity>,
-    terms: Terms,
+    terms: SdpParameters,
     /// The peer's address according to its SDP.
     remote: Option<SocketAddr>,
     /// The peer's SIP source address.
     host: Option<IpAddr>,
     /// Two limiters for new handshakes: one for the peer's hosts and one for all others, so that strangers cannot
     /// exhaust the peer's allowance.
-    allowances: [Allowance; 2],
-    agent: Option<Agent>,
+    allowances: [HandshakeLimiter; 2],
+    agent: Option<IceAgent>,
     /// The DTLS handshakes by sender. Without ICE anyone can send to the port, so each sender gets its own handshake
     /// until one presents the right certificate. Empty after a takeover, because another node made the handshake.
-    talks: Vec<Talk>,
+    talks: Vec<CandidateHandshake>,
     /// The keys were negotiated by another node, with its own certificate.
     is_foreign: bool,
     /// The peer has sent a handshake message.
     was_begun: bool,
     /// The failure of a handshake that may not have been the real peer's.
-    refusal: Option<Failure>,
+    refusal: Option<KeyExchangeError>,
     /// When we may start the next handshake.
     pause: Option<Instant>,
-    stage: Stage,
+    stage: SetupStage,
     /// The deadline for hanging up after the peer closed DTLS.
     close_deadline: Option<Instant>,
     /// When authenticated SRTP or SRTCP last came.
@@ -122,14 +122,14 @@ impl Endpoint {
     /// Creates an endpoint whose peer may not have our SDP yet; see [`Self::expect`]. `remote` is the address in the
     /// peer's SDP, and is unused with ICE.
     #[must_use]
-    pub fn new(identity: &Arc<Identity>, terms: &Terms, remote: Option<SocketAddr>) -> Self {
-        Self::with(identity, terms, remote, Stage::Early)
+    pub fn new(identity: &Arc<Identity>, terms: &SdpParameters, remote: Option<SocketAddr>) -> Self {
+        Self::with(identity, terms, remote, SetupStage::Early)
     }
 
     /// Creates an endpoint after a takeover. The keys are known, so only ICE remains.
     #[must_use]
-    pub fn resumed(now: Instant, identity: &Arc<Identity>, terms: &Terms, remote: Option<SocketAddr>) -> Self {
-        Self { is_foreign: true, ..Self::with(identity, terms, remote, Stage::Secured(now)) }
+    pub fn resumed(now: Instant, identity: &Arc<Identity>, terms: &SdpParameters, remote: Option<SocketAddr>) -> Self {
+        Self { is_foreign: true, ..Self::with(identity, terms, remote, SetupStage::Secured(now)) }
     }
 
     /// Whether the keys were negotiated by another node, whose certificate the peer expects.
@@ -144,14 +144,14 @@ impl Endpoint {
         self.agent.is_some()
     }
 
-    fn with(identity: &Arc<Identity>, terms: &Terms, remote: Option<SocketAddr>, stage: Stage) -> Self {
+    fn with(identity: &Arc<Identity>, terms: &SdpParameters, remote: Option<SocketAddr>, stage: SetupStage) -> Self {
         Self {
             identity: Arc::clone(identity),
             terms: terms.clone(),
             remote,
             host: None,
             allowances: Default::default(),
-            agent: terms.ice.as_ref().map(Agent::new),
+            agent: terms.ice.as_ref().map(IceAgent::new),
             talks: Vec::new(),
             is_foreign: false,
             was_begun: false,
@@ -167,8 +167,8 @@ impl Endpoint {
 
     /// Signals that the peer has our SDP. Starts the setup timeout and, in the active role, the handshake.
     pub fn expect(&mut self, now: Instant) {
-        if self.stage == Stage::Early {
-            self.stage = Stage::Due(now + SETUP_TIME);
+        if self.stage == SetupStage::Early {
+            self.stage = SetupStage::Due(now + SETUP_TIMEOUT);
             self.open(now);
         }
     }
@@ -186,10 +186,14 @@ impl Endpoint {
     /// Like [`Self::expect`], but offers only DTLS 1.3.
     #[cfg(test)]
     pub(crate) fn expect_as_browser(&mut self, now: Instant) {
-        if let (Stage::Early, Some(with)) = (self.stage, self.remote) {
-            self.stage = Stage::Due(now + SETUP_TIME);
-            let modern = crate::modern::Modern::new(now, &self.identity, &self.terms);
-            self.talks.push(Talk { with, begun: None, association: Association::Modern(Box::new(modern)) });
+        if let (SetupStage::Early, Some(with)) = (self.stage, self.remote) {
+            self.stage = SetupStage::Due(now + SETUP_TIMEOUT);
+            let modern = crate::dtls13::Dtls13Handshake::new(now, &self.identity, &self.terms);
+            self.talks.push(CandidateHandshake {
+                with,
+                begun: None,
+                association: Association::Modern(Box::new(modern)),
+            });
             self.drive(now, 0, None);
         }
     }
@@ -197,19 +201,19 @@ impl Endpoint {
     /// Applies new SDP. Without an address in it, the peer's address is unchanged. New credentials restart ICE while
     /// media continues (RFC 8445 §9). A new certificate or role requires a new handshake, and the old keys stay valid
     /// until it completes (RFC 8842 §4). A new address also restarts an unfinished handshake that we initiated.
-    pub fn update(&mut self, now: Instant, terms: &Terms, remote: Option<SocketAddr>) {
-        let is_sought = self.terms.active && self.agent.is_none() && matches!(self.stage, Stage::Due(_));
+    pub fn update(&mut self, now: Instant, terms: &SdpParameters, remote: Option<SocketAddr>) {
+        let is_sought = self.terms.active && self.agent.is_none() && matches!(self.stage, SetupStage::Due(_));
         let is_elsewhere = remote.is_some() && self.remote != remote;
         self.remote = remote.or(self.remote);
         if self.terms.ice != terms.ice {
             match (&mut self.agent, &terms.ice) {
                 (Some(agent), Some(credentials)) => agent.restart(credentials),
-                (agent, credentials) => *agent = credentials.as_ref().map(Agent::new),
+                (agent, credentials) => *agent = credentials.as_ref().map(IceAgent::new),
             }
         }
         let is_other_party = self.terms.theirs != terms.theirs || self.terms.active != terms.active;
         if is_other_party {
-            let has_keys = self.is_role_change || matches!(self.stage, Stage::Secured(_));
+            let has_keys = self.is_role_change || matches!(self.stage, SetupStage::Secured(_));
             self.is_role_change = has_keys && self.terms.theirs == terms.theirs;
         }
         self.terms = terms.clone();
@@ -217,8 +221,8 @@ impl Endpoint {
             self.talks.clear();
             (self.is_foreign, self.was_begun) = (false, false);
             (self.close_deadline, self.refusal, self.pause) = (None, None, None);
-            if self.stage != Stage::Early {
-                self.stage = Stage::Due(now + SETUP_TIME);
+            if self.stage != SetupStage::Early {
+                self.stage = SetupStage::Due(now + SETUP_TIMEOUT);
             }
             self.open(now);
         }
@@ -232,12 +236,12 @@ impl Endpoint {
 
     /// Replaces another node's keys with a new handshake, now that the peer has our fingerprint. The address found by
     /// ICE is kept.
-    pub fn renew(&mut self, now: Instant, terms: &Terms, remote: Option<SocketAddr>) {
+    pub fn renew(&mut self, now: Instant, terms: &SdpParameters, remote: Option<SocketAddr>) {
         self.update(now, terms, remote);
         if std::mem::take(&mut self.is_foreign) {
             self.talks.clear();
             (self.was_begun, self.refusal, self.pause, self.close_deadline) = (false, None, None, None);
-            self.stage = Stage::Due(now + SETUP_TIME);
+            self.stage = SetupStage::Due(now + SETUP_TIMEOUT);
             self.open(now);
         }
     }
@@ -245,7 +249,7 @@ impl Endpoint {
     /// Handles a STUN or DTLS datagram (see [`crate::takes`]). A malformed one can only end the handshake with its own
     /// sender.
     pub fn handle_datagram(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
-        if self.stage == Stage::Failed || datagram.len() > MAX_DATAGRAM {
+        if self.stage == SetupStage::Failed || datagram.len() > MAX_DATAGRAM_BYTES {
             return;
         }
         // Catch panics: both parsers are third-party code, and thousands of calls share this thread.
@@ -257,26 +261,26 @@ impl Endpoint {
             }
         }));
         if taken.is_err() && is_dtls(datagram) {
-            self.lose(now, from, Failure::Refused("failed to parse the peer's DTLS data".to_owned()));
+            self.lose(now, from, KeyExchangeError::Refused("failed to parse the peer's DTLS data".to_owned()));
         }
     }
 
     /// Processes the timers that are due by `now`.
     pub fn handle_timeout(&mut self, now: Instant) {
         if self.close_deadline.is_some_and(|at| at <= now) {
-            return self.fail(Failure::Closed);
+            return self.fail(KeyExchangeError::Closed);
         }
         match self.stage {
             // Some peers change `a=setup` in a re-INVITE and keep their association. Their media shows that.
-            Stage::Due(at) if at <= now && self.is_role_change && self.has_recent_media(now) => {
-                self.stage = Stage::Secured(now);
+            SetupStage::Due(at) if at <= now && self.is_role_change && self.has_recent_media(now) => {
+                self.stage = SetupStage::Secured(now);
                 self.talks.clear();
             }
-            Stage::Due(at) if at <= now => return self.fail(self.missing()),
-            Stage::Secured(since) if self.expires(since).is_some_and(|at| at <= now) => {
-                return self.fail(Failure::Gone);
+            SetupStage::Due(at) if at <= now => return self.fail(self.missing()),
+            SetupStage::Secured(since) if self.expires(since).is_some_and(|at| at <= now) => {
+                return self.fail(KeyExchangeError::Gone);
             }
-            Stage::Early | Stage::Due(_) | Stage::Secured(_) | Stage::Failed => {}
+            SetupStage::Early | SetupStage::Due(_) | SetupStage::Secured(_) | SetupStage::Failed => {}
         }
         for at in (0..self.talks.len()).rev() {
             if self.talks.get(at).and_then(|talk| talk.association.timer()).is_some_and(|due| due <= now) {
@@ -290,10 +294,10 @@ impl Endpoint {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let stage = match self.stage {
-            Stage::Failed => return None,
-            Stage::Early => None,
-            Stage::Due(at) => Some(at),
-            Stage::Secured(since) => self.expires(since),
+            SetupStage::Failed => return None,
+            SetupStage::Early => None,
+            SetupStage::Due(at) => Some(at),
+            SetupStage::Secured(since) => self.expires(since),
         };
         let retries = self.talks.iter().filter_map(|talk| talk.association.timer());
         let opens = self.pause.filter(|_| self.opens());
@@ -311,9 +315,9 @@ impl Endpoint {
         self.agent.as_ref().map(|agent| agent.expires(since))
     }
 
-    /// Whether media arrived within the last [`SETUP_TIME`].
+    /// Whether media arrived within the last [`SETUP_TIMEOUT`].
     fn has_recent_media(&self, now: Instant) -> bool {
-        self.last_media.is_some_and(|last| now.since(last) < SETUP_TIME)
+        self.last_media.is_some_and(|last| now.since(last) < SETUP_TIMEOUT)
     }
 
     fn check(&mut self, now: Instant, from: SocketAddr, datagram: &[u8]) {
@@ -326,7 +330,7 @@ impl Endpoint {
 
     /// Whether we need to initiate a handshake.
     fn opens(&self) -> bool {
-        self.terms.active && self.talks.is_empty() && matches!(self.stage, Stage::Due(_))
+        self.terms.active && self.talks.is_empty() && matches!(self.stage, SetupStage::Due(_))
     }
 
     /// Initiates the handshake if it is due and the peer's address is known.
@@ -346,7 +350,7 @@ impl Endpoint {
             return;
         }
         // A peer that we contacted may respond from another port.
-        let is_its = |talk: &Talk| {
+        let is_its = |talk: &CandidateHandshake| {
             self.agent.is_some() || talk.with == from || (self.terms.active && talk.with.ip() == from.ip())
         };
         let known = self.talks.iter().position(is_its);
@@ -355,7 +359,7 @@ impl Endpoint {
             None if self.terms.active || !is_hello(datagram) => return,
             // The peer may start a new handshake after keys exist, such as from a new address or with a new node (RFC
             // 5763 §6.6). Strangers may not.
-            None if matches!(self.stage, Stage::Secured(_)) && !self.expects(from) => return,
+            None if matches!(self.stage, SetupStage::Secured(_)) && !self.expects(from) => return,
             None => true,
         };
         if begins && !self.allowances[usize::from(!self.expects(from))].take(now) {
@@ -392,13 +396,13 @@ impl Endpoint {
 
     /// Adds a handshake with an address, which may have initiated it. Returns its index.
     fn meet(&mut self, now: Instant, with: SocketAddr, begun: Option<&[u8]>) -> usize {
-        if self.talks.len() == MAX_TALKS {
-            let is_stranger = |talk: &Talk| !self.expects(talk.with);
+        if self.talks.len() == MAX_CONCURRENT_HANDSHAKES {
+            let is_stranger = |talk: &CandidateHandshake| !self.expects(talk.with);
             let first = self.talks.iter().position(is_stranger).unwrap_or(0);
             self.talks.remove(first);
         }
         let association = Association::new(now, &self.identity, &self.terms, begun);
-        self.talks.push(Talk { with, begun: begun.and_then(hello::random), association });
+        self.talks.push(CandidateHandshake { with, begun: begun.and_then(hello::random), association });
         self.talks.len() - 1
     }
 
@@ -407,18 +411,18 @@ impl Endpoint {
         let mut steps = Vec::new();
         let done = talk.association.drive(now, datagram, (&self.identity, &self.terms), &mut steps);
         let with = talk.with;
-        let to = self.agent.as_ref().map_or(Some(with), Agent::address);
+        let to = self.agent.as_ref().map_or(Some(with), IceAgent::address);
         for step in steps {
             match step {
                 HandshakeAction::Send(bytes) => self.output.extend(to.map(|to| Output::Send { to, bytes })),
                 HandshakeAction::Secured(keys) => {
-                    self.stage = Stage::Secured(now);
+                    self.stage = SetupStage::Secured(now);
                     // The peer had closed the previous association in order to start this one.
                     self.close_deadline = None;
                     self.talks.retain(|talk| talk.with == with);
                     self.output.push_back(Output::Keys(keys));
                 }
-                HandshakeAction::Closed if matches!(self.stage, Stage::Secured(_)) => {
+                HandshakeAction::Closed if matches!(self.stage, SetupStage::Secured(_)) => {
                     self.close_deadline = Some(now + CLOSE_GRACE)
                 }
                 HandshakeAction::Closed => {}
@@ -430,23 +434,25 @@ impl Endpoint {
     }
 
     /// Handles a failed handshake.
-    fn lose(&mut self, now: Instant, with: SocketAddr, failure: Failure) {
+    fn lose(&mut self, now: Instant, with: SocketAddr, failure: KeyExchangeError) {
         match self.stage {
             // The keys stay valid without their association. Without ICE the failure may be a stranger's, while the
             // peer is renegotiating.
-            Stage::Secured(_) if self.agent.is_none() && !self.terms.active => {
+            SetupStage::Secured(_) if self.agent.is_none() && !self.terms.active => {
                 self.talks.retain(|talk| talk.with != with);
             }
-            Stage::Secured(_) => self.talks.clear(),
+            SetupStage::Secured(_) => self.talks.clear(),
             // ICE has authenticated the peer, so the failure is final. A peer that only stalled may start again.
-            Stage::Early | Stage::Due(_) | Stage::Failed if self.agent.is_some() && failure != Failure::Stalled => {
+            SetupStage::Early | SetupStage::Due(_) | SetupStage::Failed
+                if self.agent.is_some() && failure != KeyExchangeError::Stalled =>
+            {
                 self.fail(failure);
             }
             // The sender may have been a stranger, so keep waiting for the real peer.
-            Stage::Early | Stage::Due(_) | Stage::Failed => {
+            SetupStage::Early | SetupStage::Due(_) | SetupStage::Failed => {
                 self.talks.retain(|talk| talk.with != with);
-                self.pause = Some(now + PAUSE);
-                if !matches!(self.refusal, Some(Failure::WrongCertificate | Failure::NoSuite)) {
+                self.pause = Some(now + HANDSHAKE_RETRY_DELAY);
+                if !matches!(self.refusal, Some(KeyExchangeError::WrongCertificate | KeyExchangeError::NoSuite)) {
                     self.refusal = Some(failure);
                 }
             }
@@ -454,24 +460,24 @@ impl Endpoint {
     }
 
     fn address(&self) -> Option<SocketAddr> {
-        self.agent.as_ref().map_or(self.remote, Agent::address)
+        self.agent.as_ref().map_or(self.remote, IceAgent::address)
     }
 
     /// The failure to report when the setup timeout expires.
-    fn missing(&self) -> Failure {
+    fn missing(&self) -> KeyExchangeError {
         if let Some(refusal) = &self.refusal {
             return refusal.clone();
         }
         match &self.agent {
-            _ if self.was_begun => Failure::Stalled,
-            Some(agent) if agent.was_only_refused() => Failure::WrongPassword,
-            Some(agent) if agent.address().is_none() => Failure::Unreachable,
-            _ => Failure::NoHandshake,
+            _ if self.was_begun => KeyExchangeError::Stalled,
+            Some(agent) if agent.was_only_refused() => KeyExchangeError::WrongPassword,
+            Some(agent) if agent.address().is_none() => KeyExchangeError::Unreachable,
+            _ => KeyExchangeError::NoHandshake,
         }
     }
 
-    fn fail(&mut self, failure: Failure) {
-        self.stage = Stage::Failed;
+    fn fail(&mut self, failure: KeyExchangeError) {
+        self.stage = SetupStage::Failed;
         self.talks.clear();
         self.close_deadline = None;
         self.output.push_back(Output::Failed(failure));

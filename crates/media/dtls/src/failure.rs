@@ -2,7 +2,7 @@
 
 /// Why media with a peer cannot be established or continued.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Failure {
+pub enum KeyExchangeError {
     /// No ICE check has arrived.
     #[error("no ICE check reached our media port; check that it is open and that the peer can reach its address")]
     Unreachable,

@@ -8,7 +8,7 @@ use std::str::FromStr;
 
 /// The hash functions of RFC 8122 that are still usable, weakest first.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub enum Hash {
+pub enum HashAlgorithm {
     /// `sha-1`, used by old phones.
     Sha1,
     /// `sha-224`.
@@ -21,7 +21,7 @@ pub enum Hash {
     Sha512,
 }
 
-impl Hash {
+impl HashAlgorithm {
     const ALL: [Self; 5] = [Self::Sha1, Self::Sha224, Self::Sha256, Self::Sha384, Self::Sha512];
 
     const fn name(self) -> &'static str {
@@ -48,20 +48,20 @@ impl Hash {
 /// The hash of a certificate. It is read from, and written as, the value of `a=fingerprint`.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 pub struct Fingerprint {
-    hash: Hash,
+    hash: HashAlgorithm,
     digest: Vec<u8>,
 }
 
 impl Fingerprint {
     /// Computes the fingerprint of a DER certificate.
     #[must_use]
-    pub fn of(hash: Hash, certificate: &[u8]) -> Self {
+    pub fn of(hash: HashAlgorithm, certificate: &[u8]) -> Self {
         Self { hash, digest: hash.digest(certificate) }
     }
 
     /// The hash function of this fingerprint.
     #[must_use]
-    pub const fn hash(&self) -> Hash {
+    pub const fn hash(&self) -> HashAlgorithm {
         self.hash
     }
 
@@ -72,7 +72,7 @@ impl Fingerprint {
 
 /// A malformed or unsupported fingerprint.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum InvalidFingerprint {
+pub enum FingerprintError {
     /// A hash that is too weak, or unknown.
     #[error("unsupported fingerprint hash: use sha-256")]
     Hash,
@@ -82,17 +82,16 @@ pub enum InvalidFingerprint {
 }
 
 impl FromStr for Fingerprint {
-    type Err = InvalidFingerprint;
+    type Err = FingerprintError;
 
     fn from_str(value: &str) -> Result<Self, Self::Err> {
-        let (name, digits) = value.trim().split_once(' ').ok_or(InvalidFingerprint::Digest)?;
-        let hash = Hash::ALL.into_iter().find(|hash| hash.name().eq_ignore_ascii_case(name));
-        let hash = hash.ok_or(InvalidFingerprint::Hash)?;
+        let (name, digits) = value.trim().split_once(' ').ok_or(FingerprintError::Digest)?;
+        let hash = HashAlgorithm::ALL.into_iter().find(|hash| hash.name().eq_ignore_ascii_case(name));
+        let hash = hash.ok_or(FingerprintError::Hash)?;
         let is_byte = |two: &&str| two.len() == 2 && two.bytes().all(|digit| digit.is_ascii_hexdigit());
         let byte = |two| Some(two).filter(is_byte).and_then(|two| u8::from_str_radix(two, 16).ok());
         let digest: Option<Vec<u8>> = digits.trim().split(':').map(byte).collect();
-        let digest =
-            digest.filter(|digest| digest.len() == hash.digest(&[]).len()).ok_or(InvalidFingerprint::Digest)?;
+        let digest = digest.filter(|digest| digest.len() == hash.digest(&[]).len()).ok_or(FingerprintError::Digest)?;
         Ok(Self { hash, digest })
     }
 }
@@ -112,8 +111,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_hash_is_written_as_it_is_read() {
-        for hash in Hash::ALL {
+    fn fingerprint_of_each_hash_survives_a_round_trip() {
+        for hash in HashAlgorithm::ALL {
             let of = Fingerprint::of(hash, b"certificate");
             assert_eq!(of.to_string().parse(), Ok(of.clone()));
             assert_eq!(of.to_string().to_lowercase().parse(), Ok(of.clone()));
@@ -122,12 +121,12 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_fingerprint_is_refused() {
+    fn invalid_fingerprint_is_rejected() {
         for (value, why) in [
-            ("sha-1", InvalidFingerprint::Digest),
-            ("sha-1 4A:AD", InvalidFingerprint::Digest),
-            ("sha-1 +A:AD:B9:B1:3F:82:18:3B:54:02:12:DF:3E:5D:49:6B:19:E5:7C:AB", InvalidFingerprint::Digest),
-            ("md5 4A:AD:B9:B1:3F:82:18:3B:54:02:12:DF:3E:5D:49:6B", InvalidFingerprint::Hash),
+            ("sha-1", FingerprintError::Digest),
+            ("sha-1 4A:AD", FingerprintError::Digest),
+            ("sha-1 +A:AD:B9:B1:3F:82:18:3B:54:02:12:DF:3E:5D:49:6B:19:E5:7C:AB", FingerprintError::Digest),
+            ("md5 4A:AD:B9:B1:3F:82:18:3B:54:02:12:DF:3E:5D:49:6B", FingerprintError::Hash),
         ] {
             assert_eq!(value.parse::<Fingerprint>(), Err(why), "{value}");
         }

@@ -1,7 +1,7 @@
 //! A node's DTLS certificate and handshake configuration.
 
-use crate::settings::Settings;
-use crate::{Fingerprint, Hash};
+use crate::settings::HandshakeConfigs;
+use crate::{Fingerprint, HashAlgorithm};
 use dimpl::{Config, DtlsCertificate};
 use primitives::clock::Instant;
 use std::fmt;
@@ -10,9 +10,9 @@ use std::time::Duration;
 
 /// The initial retransmission timeout of a flight, which then doubles. RFC 6347 §4.2.4.1 allows less than a second on
 /// known networks.
-const FIRST_RETRY: Duration = Duration::from_millis(300);
-/// The most retransmissions. [`crate::SETUP_TIME`] expires first.
-const RETRIES: usize = 8;
+const INITIAL_RETRANSMIT_TIMEOUT: Duration = Duration::from_millis(300);
+/// The most retransmissions. [`crate::SETUP_TIMEOUT`] expires first.
+const MAX_RETRANSMISSIONS: usize = 8;
 
 /// The node's self-signed certificate and key, used for all handshakes. `Debug` shows only the fingerprint.
 pub struct Identity {
@@ -21,7 +21,7 @@ pub struct Identity {
     epoch: std::time::Instant,
     reached: Arc<Config>,
     unknown: Arc<Config>,
-    classic: Settings,
+    classic: HandshakeConfigs,
 }
 
 /// Why an identity cannot be created.
@@ -52,12 +52,13 @@ impl Identity {
         of.distinguished_name.push(rcgen::DnType::CommonName, "Tandem");
         let certificate = of.self_signed(&key)?.der().to_vec();
         let config = |cookie| {
-            let config = Config::builder().flight_start_rto(FIRST_RETRY).flight_retries(RETRIES);
+            let config =
+                Config::builder().flight_start_rto(INITIAL_RETRANSMIT_TIMEOUT).flight_retries(MAX_RETRANSMISSIONS);
             config.use_server_cookie(cookie).build().map(Arc::new).map_err(Error::Setup)
         };
-        let classic = Settings::new(&certificate, &key).map_err(Error::Phones)?;
+        let classic = HandshakeConfigs::new(&certificate, &key).map_err(Error::Phones)?;
         Ok(Self {
-            fingerprint: Fingerprint::of(Hash::Sha256, &certificate),
+            fingerprint: Fingerprint::of(HashAlgorithm::Sha256, &certificate),
             certificate: DtlsCertificate { certificate, private_key: key.serialize_der() },
             epoch,
             reached: config(false)?,
@@ -72,7 +73,7 @@ impl Identity {
         &self.fingerprint
     }
 
-    pub(crate) const fn classic(&self) -> &Settings {
+    pub(crate) const fn classic(&self) -> &HandshakeConfigs {
         &self.classic
     }
 

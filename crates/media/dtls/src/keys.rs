@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_export_is_cut_by_client_and_server_and_not_shown() {
+    fn exported_keys_are_split_by_role_and_hidden_from_debug() {
         let export: Vec<u8> = (0..60).collect();
         let of_client = Keys::of_export(Suite::AesCm128HmacSha1_80, &export, true).expect("60 bytes");
         assert_eq!(of_client.ours, (0..16).chain(32..46).collect::<Vec<u8>>());

@@ -10,30 +10,30 @@
 //! and all cryptography to other crates.
 
 mod action;
-mod agent;
 mod association;
 pub mod binding;
-mod classic;
 mod credentials;
+mod dtls12;
+mod dtls13;
 mod endpoint;
 mod failure;
 mod fingerprint;
 mod hello;
+mod ice_agent;
 mod identity;
 mod keys;
-mod modern;
+mod sdp_parameters;
 mod settings;
-mod terms;
 #[cfg(test)]
 mod tests;
 
-pub use credentials::Credentials;
-pub use endpoint::{Endpoint, Output, SETUP_TIME};
-pub use failure::Failure;
-pub use fingerprint::{Fingerprint, Hash, InvalidFingerprint};
+pub use credentials::IceCredentials;
+pub use endpoint::{Endpoint, Output, SETUP_TIMEOUT};
+pub use failure::KeyExchangeError;
+pub use fingerprint::{Fingerprint, FingerprintError, HashAlgorithm};
 pub use identity::{Error, Identity};
 pub use keys::{Keys, Suite};
-pub use terms::Terms;
+pub use sdp_parameters::SdpParameters;
 
 /// Whether a datagram is for an [`Endpoint`]: STUN or DTLS by its first byte (RFC 7983 §7). All others are RTP, RTCP or
 /// invalid.

@@ -9,15 +9,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The retransmission interval of an unanswered flight, which is resent seven times.
-const RETRY: Duration = Duration::from_millis(500);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The handshake configurations for the server (`waits`) and client (`begins`) roles.
-pub(crate) struct Settings {
+pub(crate) struct HandshakeConfigs {
     pub(crate) waits: Arc<HandshakeConfig>,
     pub(crate) begins: Arc<HandshakeConfig>,
 }
 
-impl Settings {
+impl HandshakeConfigs {
     /// Builds the DTLS configurations for both roles from our certificate and key.
     ///
     /// # Errors
@@ -40,7 +40,7 @@ impl Settings {
                 // completes.
                 .with_client_auth(ClientAuthType::RequireAnyClientCert)
                 .with_insecure_skip_verify(true)
-                .with_flight_interval(RETRY);
+                .with_flight_interval(RETRANSMIT_INTERVAL);
             config.build(is_client, Some(party())).map(Arc::new).map_err(|error| error.to_string())
         };
         Ok(Self { waits: config(false)?, begins: config(true)? })

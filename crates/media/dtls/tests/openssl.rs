@@ -1,6 +1,6 @@
 //! Handshakes with `openssl s_client` and `s_server`, which print the keys that they have got.
 
-use dtls::{Credentials, Endpoint, Fingerprint, Hash, Identity, Output, Suite, Terms};
+use dtls::{Endpoint, Fingerprint, HashAlgorithm, IceCredentials, Identity, Output, SdpParameters, Suite};
 use primitives::clock::Instant;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{SocketAddr, UdpSocket};
@@ -12,11 +12,12 @@ use stun_types::message::{BINDING, IntegrityAlgorithm, Message, MessageWriteVec,
 use stun_types::prelude::*;
 
 /// The keying material that `openssl` should print, and its suite.
-const EXPORT: [&str; 6] =
+const KEY_EXPORT_ARGS: [&str; 6] =
     ["-use_srtp", "SRTP_AES128_CM_SHA1_80", "-keymatexport", "EXTRACTOR-dtls_srtp", "-keymatexportlen", "60"];
 
 /// Certificates as browsers have them, and as many phones do.
-const KINDS: [&[&str]; 2] = [&["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"], &["-newkey", "rsa:2048"]];
+const KEY_TYPE_ARGS: [&[&str]; 2] =
+    [&["-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1"], &["-newkey", "rsa:2048"]];
 
 fn openssl(words: &[&str]) -> Vec<u8> {
     let done = Command::new("openssl").args(words).output().expect("openssl starts");
@@ -43,7 +44,7 @@ impl OpenSsl {
         let mut process = Command::new("openssl")
             .args(words)
             .args(["-dtls1_2", "-cert", &certificate, "-key", &key])
-            .args(EXPORT)
+            .args(KEY_EXPORT_ARGS)
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(Stdio::null())
@@ -52,7 +53,7 @@ impl OpenSsl {
         let printed = BufReader::new(process.stdout.take().expect("a pipe"));
         let (sender, lines) = mpsc::sync_channel(1000);
         std::thread::spawn(move || printed.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        Self { process, lines, fingerprint: Fingerprint::of(Hash::Sha256, &der), _folder: folder }
+        Self { process, lines, fingerprint: Fingerprint::of(HashAlgorithm::Sha256, &der), _folder: folder }
     }
 
     /// The keys as it exports them: client's, server's, client's salt, server's.
@@ -81,10 +82,10 @@ struct Port {
 
 impl Port {
     fn open(socket: UdpSocket, active: bool, theirs: &Fingerprint, remote: Option<SocketAddr>) -> Self {
-        Self::with(socket, &Terms { active, theirs: vec![theirs.clone()], ice: None }, remote)
+        Self::with(socket, &SdpParameters { active, theirs: vec![theirs.clone()], ice: None }, remote)
     }
 
-    fn with(socket: UdpSocket, terms: &Terms, remote: Option<SocketAddr>) -> Self {
+    fn with(socket: UdpSocket, terms: &SdpParameters, remote: Option<SocketAddr>) -> Self {
         let start = std::time::Instant::now();
         let identity = Arc::new(Identity::generate(start).expect("an identity"));
         let mut endpoint = Endpoint::new(&identity, terms, remote);
@@ -131,7 +132,7 @@ impl Port {
 
 #[test]
 fn a_client_gets_the_same_keys_and_its_close_is_received() {
-    for kind in KINDS {
+    for kind in KEY_TYPE_ARGS {
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
         let address = socket.local_addr().expect("bound").to_string();
         let mut client = OpenSsl::start(kind, &["s_client", "-connect", &address]);
@@ -141,7 +142,7 @@ fn a_client_gets_the_same_keys_and_its_close_is_received() {
         let mut stdin = client.process.stdin.take().expect("a pipe");
         stdin.write_all(b"Q\n").expect("written");
         let closed = port.until(|output| matches!(output, Output::Failed(_)));
-        assert_eq!(closed, Output::Failed(dtls::Failure::Closed));
+        assert_eq!(closed, Output::Failed(dtls::KeyExchangeError::Closed));
     }
 }
 
@@ -149,14 +150,15 @@ fn a_client_gets_the_same_keys_and_its_close_is_received() {
 fn a_client_with_rsa_and_a_fragmented_hello_gets_the_same_keys() {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
     let (address, protocols) = (socket.local_addr().expect("bound").to_string(), "p".repeat(200));
-    let client = OpenSsl::start(KINDS[1], &["s_client", "-connect", &address, "-mtu", "300", "-alpn", &protocols]);
+    let client =
+        OpenSsl::start(KEY_TYPE_ARGS[1], &["s_client", "-connect", &address, "-mtu", "300", "-alpn", &protocols]);
     let ours = Port::open(socket, false, &client.fingerprint, None).keys(false);
     assert_eq!(ours, client.keys());
 }
 
 #[test]
 fn a_server_gets_the_same_keys() {
-    for kind in KINDS {
+    for kind in KEY_TYPE_ARGS {
         let free = UdpSocket::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound");
         let server = OpenSsl::start(kind, &["s_server", "-verify", "1", "-accept", &free.to_string()]);
         let socket = UdpSocket::bind("127.0.0.1:0").expect("a port");
@@ -167,7 +169,7 @@ fn a_server_gets_the_same_keys() {
 }
 
 /// A check of ICE, which `openssl` does not make (RFC 8445 §7.2.2).
-fn check(credentials: &Credentials) -> Vec<u8> {
+fn check(credentials: &IceCredentials) -> Vec<u8> {
     let mut check = Message::builder_request(BINDING, MessageWriteVec::new());
     let username = Username::new(&format!("{}:gateway", credentials.ufrag)).expect("a short name");
     check.add_attribute(&username).expect("room");
@@ -178,12 +180,13 @@ fn check(credentials: &Credentials) -> Vec<u8> {
 }
 
 #[test]
-fn a_gateway_that_is_found_by_ice_and_waits_for_our_handshake_gets_them_too() {
-    for kind in KINDS {
+fn passive_gateway_found_by_ice_gets_the_same_keys() {
+    for kind in KEY_TYPE_ARGS {
         let free = UdpSocket::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound");
         let server = OpenSsl::start(kind, &["s_server", "-verify", "1", "-accept", &free.to_string()]);
-        let credentials = Credentials::from_random([7; 24]);
-        let terms = Terms { active: true, theirs: vec![server.fingerprint.clone()], ice: Some(credentials.clone()) };
+        let credentials = IceCredentials::from_random([7; 24]);
+        let terms =
+            SdpParameters { active: true, theirs: vec![server.fingerprint.clone()], ice: Some(credentials.clone()) };
         let mut port = Port::with(UdpSocket::bind("127.0.0.1:0").expect("a port"), &terms, None);
         assert_eq!(port.endpoint.poll_output(), None, "nobody knows yet where it is");
         port.endpoint.handle_datagram(Instant::ORIGIN, free, &check(&credentials));

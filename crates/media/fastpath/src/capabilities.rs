@@ -2,13 +2,16 @@
 
 use rustix::thread::{CapabilitySet, CapabilitySets, capabilities, set_capabilities};
 
-const NEEDED: CapabilitySet =
+const REQUIRED_CAPABILITIES: CapabilitySet =
     CapabilitySet::BPF.union(CapabilitySet::NET_ADMIN).union(CapabilitySet::PERFMON).union(CapabilitySet::NET_RAW);
 
 /// Makes them effective if they are only permitted, as in the container image. If this fails, so does loading.
 pub(crate) fn raise() {
     let _ = capabilities(None).and_then(|held| {
-        set_capabilities(None, CapabilitySets { effective: held.effective | (held.permitted & NEEDED), ..held })
+        set_capabilities(
+            None,
+            CapabilitySets { effective: held.effective | (held.permitted & REQUIRED_CAPABILITIES), ..held },
+        )
     });
 }
 
@@ -22,7 +25,8 @@ pub(crate) fn has_perfmon() -> bool {
 pub fn drop_capabilities() {
     // Dropping needs no privilege.
     let _ = capabilities(None).and_then(|CapabilitySets { effective, permitted, inheritable }| {
-        let [effective, permitted, inheritable] = [effective, permitted, inheritable].map(|set| set - NEEDED);
+        let [effective, permitted, inheritable] =
+            [effective, permitted, inheritable].map(|set| set - REQUIRED_CAPABILITIES);
         set_capabilities(None, CapabilitySets { effective, permitted, inheritable })
     });
 }

@@ -1,6 +1,6 @@
 //! The structs that are shared with `bpf/forward.c`. The loader checks their sizes against the maps.
 
-use crate::{Ends, Forwarded, Rule};
+use crate::{AddressPair, ForwardedPacket, Rule};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::time::Duration;
 
@@ -43,8 +43,8 @@ mod plain {
     unsafe impl aya::Pod for super::Settings {}
 }
 
-impl From<Ends> for Tuple {
-    fn from(Ends { local, remote }: Ends) -> Self {
+impl From<AddressPair> for Tuple {
+    fn from(AddressPair { local, remote }: AddressPair) -> Self {
         Self { addresses: [local, remote].map(mapped), ports: [local, remote].map(|end| end.port().to_be_bytes()) }
     }
 }
@@ -70,7 +70,7 @@ pub(crate) fn nanos(time: Duration) -> u64 {
 }
 
 /// Reads a `struct record`.
-pub(crate) fn record(mut bytes: &[u8]) -> Option<Forwarded> {
+pub(crate) fn record(mut bytes: &[u8]) -> Option<ForwardedPacket> {
     fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
         bytes.split_off(..N)?.try_into().ok()
     }
@@ -78,5 +78,5 @@ pub(crate) fn record(mut bytes: &[u8]) -> Option<Forwarded> {
     let cookie = [take(&mut bytes)?, take(&mut bytes)?].map(u64::from_ne_bytes);
     let (ip, prefix) = (Ipv6Addr::from(take::<16>(&mut bytes)?).to_canonical(), take(&mut bytes)?);
     let source = SocketAddr::new(ip, u16::from_be_bytes(take(&mut bytes)?));
-    Some(Forwarded { time, cookie, source, prefix, length: u16::from_ne_bytes(take(&mut bytes)?).into() })
+    Some(ForwardedPacket { time, cookie, source, prefix, length: u16::from_ne_bytes(take(&mut bytes)?).into() })
 }

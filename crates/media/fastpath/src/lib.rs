@@ -1,42 +1,42 @@
 //! The kernel fast path: an eBPF program that forwards plain RTP between two sockets' addresses without waking the
 //! relay.
 //!
-//! The relay installs a [`Rule`] per direction and later reads a [`Forwarded`] record for every packet, from which it
+//! The relay installs a [`Rule`] per direction and later reads a [`ForwardedPacket`] record for every packet, from which it
 //! derives the same statistics as for packets that it forwards itself. Nothing is forwarded after the deadline. The
-//! kernel detaches the program when the process ends, or [`AFTER_CRASH`] later with [`FastPath::ensure_keeper`]. This
+//! kernel detaches the program when the process ends, or [`CRASH_FORWARDING_PERIOD`] later with [`FastPath::ensure_keeper`]. This
 //! crate knows nothing about sessions or calls.
 //!
 //! [`Steering`] is a second, independent program, for the packets that the relay handles itself.
 //!
 //! Without the `ebpf` feature, loading either always fails.
 
-#[cfg(not(feature = "ebpf"))]
-mod absent;
 #[cfg(feature = "ebpf")]
 mod capabilities;
 #[cfg(feature = "ebpf")]
-mod interfaces;
+mod crash_guard;
 #[cfg(feature = "ebpf")]
-mod keeper;
+mod interfaces;
 #[cfg(feature = "ebpf")]
 mod layout;
 #[cfg(feature = "ebpf")]
-mod lifeline;
+mod liveness_lock;
 #[cfg(feature = "ebpf")]
-mod loaded;
+mod loader;
 #[cfg(feature = "ebpf")]
 mod steering;
-
 #[cfg(not(feature = "ebpf"))]
-pub use absent::{FastPath, Flow, Steering, drop_capabilities, run_if_keeper};
+mod stub;
+
 #[cfg(feature = "ebpf")]
 pub use capabilities::drop_capabilities;
 #[cfg(feature = "ebpf")]
-pub use keeper::run_if_keeper;
+pub use crash_guard::run_if_keeper;
 #[cfg(feature = "ebpf")]
-pub use loaded::{FastPath, Flow};
+pub use loader::{FastPath, Flow};
 #[cfg(feature = "ebpf")]
 pub use steering::Steering;
+#[cfg(not(feature = "ebpf"))]
+pub use stub::{FastPath, Flow, Steering, drop_capabilities, run_if_keeper};
 
 use rustix::time::{ClockId, clock_gettime};
 use std::net::{IpAddr, SocketAddr};
@@ -46,10 +46,10 @@ use std::time::Duration;
 /// The longest that a worker with flows should wait between calls of [`FastPath::drain`]. Its ring then holds the
 /// records of 290,000 packets per second; further packets take the socket, which wakes the worker. Reading
 /// several records of a session at once saves cache misses.
-pub const DRAIN_EVERY: Duration = Duration::from_millis(100);
+pub const DRAIN_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How long the flows of a dead process are forwarded, so that its calls have audio until they have moved.
-pub const AFTER_CRASH: Duration = Duration::from_secs(10);
+pub const CRASH_FORWARDING_PERIOD: Duration = Duration::from_secs(10);
 
 /// The scope and size of the fast path.
 #[derive(Clone, Debug)]
@@ -66,7 +66,7 @@ pub struct Settings<'a> {
 
 /// The two ends of one party's media.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Ends {
+pub struct AddressPair {
     /// The relay's address, never the wildcard.
     pub local: SocketAddr,
     /// The party's address.
@@ -77,9 +77,9 @@ pub struct Ends {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rule {
     /// Where the packets arrive.
-    pub from: Ends,
+    pub from: AddressPair,
     /// Where they leave. The fast path starts once the relay has sent a packet there through its socket.
-    pub to: Ends,
+    pub to: AddressPair,
     /// The RTP payload types that are forwarded, one bit each.
     pub payload_types: u128,
     /// The millisecond of each second, below 1,000, after which one packet takes the socket to check the route.
@@ -88,7 +88,7 @@ pub struct Rule {
 
 /// A packet that the kernel has forwarded.
 #[derive(Clone, Copy, Debug)]
-pub struct Forwarded {
+pub struct ForwardedPacket {
     /// When it arrived, by [`now`].
     pub time: Duration,
     /// The value given to [`FastPath::insert`].

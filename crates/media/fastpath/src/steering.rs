@@ -1,6 +1,6 @@
 //! Loads `bpf/steer.c`, which delivers the datagrams of many ports to a few sockets.
 
-use crate::loaded::{check_support, explain, take};
+use crate::loader::{check_support, explain, take};
 use crate::{Error, capabilities, layout};
 use aya::maps::{HashMap, MapData, SockMap};
 use aya::programs::SkLookup;

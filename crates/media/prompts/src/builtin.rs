@@ -5,7 +5,7 @@ use std::f32::consts::TAU;
 use std::sync::OnceLock;
 
 /// The names of the built-in announcements.
-pub const BUILT_IN: [&str; 8] = [
+pub const BUILT_IN_NAMES: [&str; 8] = [
     "no-credit",
     "unknown-number",
     "not-allowed",
@@ -16,12 +16,12 @@ pub const BUILT_IN: [&str; 8] = [
     "ringback-us",
 ];
 
-const RATE: f32 = 8000.0;
+const SAMPLE_RATE_HZ: f32 = 8000.0;
 
 /// The built-in announcement with this name, or the phrase after `say:`. No row can have such a name.
 #[must_use]
 pub fn built_in(name: &str) -> Option<Sound> {
-    static SOUNDS: [OnceLock<Sound>; BUILT_IN.len()] = [const { OnceLock::new() }; BUILT_IN.len()];
+    static SOUND_CACHE: [OnceLock<Sound>; BUILT_IN_NAMES.len()] = [const { OnceLock::new() }; BUILT_IN_NAMES.len()];
     if let Some(text) = name.strip_prefix("say:") {
         return crate::phrase::phrase(text);
     }
@@ -37,12 +37,14 @@ pub fn built_in(name: &str) -> Option<Sound> {
         "ringback-us" => cadence(&[440.0, 480.0], &[2000, 4000]),
         _ => cadence(&[425.0], &[1000, 4000]),
     };
-    Some(SOUNDS[BUILT_IN.iter().position(|known| *known == name)?].get_or_init(create).clone())
+    Some(SOUND_CACHE[BUILT_IN_NAMES.iter().position(|known| *known == name)?].get_or_init(create).clone())
 }
 
 /// One cycle of a tone that is alternately on and off for these milliseconds.
 fn cadence(frequencies: &[f32], periods_ms: &[usize]) -> Sound {
-    let tone = |index: usize| frequencies.iter().map(|hz| 0.15 * (TAU * hz * index as f32 / RATE).sin()).sum::<f32>();
+    let tone = |index: usize| {
+        frequencies.iter().map(|hz| 0.15 * (TAU * hz * index as f32 / SAMPLE_RATE_HZ).sin()).sum::<f32>()
+    };
     let period = |(at, ms): (usize, &usize)| (0..ms * 8).map(move |index| if at % 2 == 0 { tone(index) } else { 0.0 });
     Sound::encoded(&periods_ms.iter().enumerate().flat_map(period).collect::<Vec<_>>(), false)
 }
@@ -51,17 +53,17 @@ fn cadence(frequencies: &[f32], periods_ms: &[usize]) -> Sound {
 fn music() -> Sound {
     /// C, A minor, F and G, in semitones from A4.
     const CHORDS: [[i8; 4]; 4] = [[-9, -5, -2, 3], [-12, -5, 0, 3], [-9, -4, 0, 5], [-10, -7, -2, 2]];
-    const PATTERN: [usize; 8] = [0, 1, 2, 3, 2, 1, 2, 1];
-    const BEAT: usize = 3200;
-    let mut samples = vec![0.0; CHORDS.len() * PATTERN.len() * BEAT];
-    let (length, notes) = (samples.len(), CHORDS.iter().flat_map(|chord| PATTERN.map(|note| chord[note])));
+    const ARPEGGIO_PATTERN: [usize; 8] = [0, 1, 2, 3, 2, 1, 2, 1];
+    const BEAT_SAMPLES: usize = 3200;
+    let mut samples = vec![0.0; CHORDS.len() * ARPEGGIO_PATTERN.len() * BEAT_SAMPLES];
+    let (length, notes) = (samples.len(), CHORDS.iter().flat_map(|chord| ARPEGGIO_PATTERN.map(|note| chord[note])));
     for (beat, note) in notes.enumerate() {
         let hz = 440.0 * (f32::from(note) / 12.0).exp2();
-        for index in 0..3 * BEAT {
-            let (seconds, left) = (index as f32 / RATE, 1.0 - index as f32 / (3 * BEAT) as f32);
+        for index in 0..3 * BEAT_SAMPLES {
+            let (seconds, left) = (index as f32 / SAMPLE_RATE_HZ, 1.0 - index as f32 / (3 * BEAT_SAMPLES) as f32);
             let level = 0.15 * (seconds * 100.0).min(1.0) * left * left * left;
             let phase = TAU * hz * seconds;
-            samples[(beat * BEAT + index) % length] += level * (phase.sin() + 0.3 * left * (2.0 * phase).sin());
+            samples[(beat * BEAT_SAMPLES + index) % length] += level * (phase.sin() + 0.3 * left * (2.0 * phase).sin());
         }
     }
     Sound::encoded(&samples, false)

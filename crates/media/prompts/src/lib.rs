@@ -4,7 +4,7 @@ mod builtin;
 mod phrase;
 mod wav;
 
-pub use builtin::{BUILT_IN, built_in};
+pub use builtin::{BUILT_IN_NAMES, built_in};
 pub use wav::Error;
 
 use audio_codec::Encoder as _;

@@ -5,7 +5,7 @@ use std::f32::consts::TAU;
 
 macro_rules! words {
     ($($name:literal)+) => {
-        static WORDS: &[(&str, &[u8])] = &[$(($name, include_bytes!(concat!("../prompts/words/", $name, ".wav")))),+];
+        static WORD_AUDIO: &[(&str, &[u8])] = &[$(($name, include_bytes!(concat!("../prompts/words/", $name, ".wav")))),+];
     };
 }
 
@@ -17,13 +17,13 @@ words! {
 }
 
 /// The longest phrase in bytes, which bounds its audio.
-const MAX_TEXT: usize = 128;
+const MAX_PHRASE_BYTES: usize = 128;
 /// One second of silence in µ-law.
-static PAUSE: [u8; 8000] = [0xff; 8000];
+static PAUSE_AUDIO: [u8; 8000] = [0xff; 8000];
 
 /// Joins words, numbers up to 999, `beep` and `pause`; `None` if anything else is among them, or they are too many.
 pub(crate) fn phrase(text: &str) -> Option<Sound> {
-    if text.len() > MAX_TEXT {
+    if text.len() > MAX_PHRASE_BYTES {
         return None;
     }
     let mut ulaw = Vec::new();
@@ -32,9 +32,9 @@ pub(crate) fn phrase(text: &str) -> Option<Sound> {
 }
 
 fn append(ulaw: &mut Vec<u8>, word: &str) -> Option<()> {
-    let sound = match (WORDS.iter().find(|(name, _)| *name == word), word) {
+    let sound = match (WORD_AUDIO.iter().find(|(name, _)| *name == word), word) {
         (Some((_, file)), _) => Sound::from_wav(file).ok()?,
-        (None, "pause") => Sound::from_ulaw(PAUSE.to_vec()),
+        (None, "pause") => Sound::from_ulaw(PAUSE_AUDIO.to_vec()),
         (None, "beep") => {
             Sound::encoded(&Vec::from_iter((0..2400).map(|at| 0.2 * (TAU * at as f32 / 8.0).sin())), false)
         }
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn every_word_and_number_is_spoken() {
-        for word in WORDS.iter().map(|(name, _)| (*name).to_owned()).chain((0..1000).map(|it| it.to_string())) {
+        for word in WORD_AUDIO.iter().map(|(name, _)| (*name).to_owned()).chain((0..1000).map(|it| it.to_string())) {
             assert!(phrase(&word).unwrap().duration().as_millis() > 150, "{word}");
         }
         assert_eq!(phrase("342"), phrase("3 hundred 40 2"));

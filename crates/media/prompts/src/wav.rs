@@ -5,14 +5,14 @@ use audio_codec::pcma::PcmaDecoder;
 use audio_codec::pcmu::PcmuDecoder;
 use std::f64::consts::PI;
 
-const PCM: u16 = 1;
-const FLOAT: u16 = 3;
-const ALAW: u16 = 6;
-const ULAW: u16 = 7;
-const EXTENSIBLE: u16 = 0xfffe;
+const FORMAT_PCM: u16 = 1;
+const FORMAT_FLOAT: u16 = 3;
+const FORMAT_ALAW: u16 = 6;
+const FORMAT_ULAW: u16 = 7;
+const FORMAT_EXTENSIBLE: u16 = 0xfffe;
 /// The zero crossings on each side of the resampling filter, and the values that are tabulated per crossing.
-const CROSSINGS: usize = 16;
-const STEPS: usize = 512;
+const FILTER_ZERO_CROSSINGS: usize = 16;
+const STEPS_PER_CROSSING: usize = 512;
 
 /// Why an audio file cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -79,7 +79,7 @@ impl Sound {
         let (format, data) = chunks(file)?;
         let frames = data.len() / (format.channels * usize::from(format.bits / 8));
         Self::check_length(frames, format.rate)?;
-        if matches!(format, Format { tag: ULAW, channels: 1, rate: 8000 | 16_000, .. }) {
+        if matches!(format, Format { tag: FORMAT_ULAW, channels: 1, rate: 8000 | 16_000, .. }) {
             return Ok(Self { ulaw: data.into(), is_wideband: format.rate == 16_000 });
         }
         let samples = decode(&format, data);
@@ -111,8 +111,10 @@ impl Sound {
     pub fn to_wav(&self) -> Vec<u8> {
         let (length, rate) = (self.ulaw.len() as u32, self.rate());
         let words = |words: &[u32]| words.iter().flat_map(|word| word.to_le_bytes()).collect::<Vec<u8>>();
-        let (size, format) =
-            (words(&[36 + length + length % 2]), words(&[16, 1 << 16 | u32::from(ULAW), rate, rate, 8 << 16 | 1]));
+        let (size, format) = (
+            words(&[36 + length + length % 2]),
+            words(&[16, 1 << 16 | u32::from(FORMAT_ULAW), rate, rate, 8 << 16 | 1]),
+        );
         let padding = &[0][..self.ulaw.len() % 2];
         [&b"RIFF"[..], &size, b"WAVEfmt ", &format, b"data", &words(&[length]), &self.ulaw, padding].concat()
     }
@@ -152,11 +154,13 @@ fn read_format(chunk: &[u8]) -> Result<Format, Error> {
     let word = |at: usize| {
         chunk.get(at..).and_then(<[u8]>::first_chunk).map(|bytes| u16::from_le_bytes(*bytes)).ok_or(Error::Damaged)
     };
-    let tag = if word(0)? == EXTENSIBLE { word(24)? } else { word(0)? };
+    let tag = if word(0)? == FORMAT_EXTENSIBLE { word(24)? } else { word(0)? };
     let (channels, rate, bits) = (usize::from(word(2)?), u32::from(word(6)?) << 16 | u32::from(word(4)?), word(14)?);
     match (tag, bits) {
         _ if channels == 0 => Err(Error::Damaged),
-        (PCM, 8 | 16 | 24 | 32) | (FLOAT, 32) | (ALAW | ULAW, 8) => Ok(Format { tag, channels, rate, bits }),
+        (FORMAT_PCM, 8 | 16 | 24 | 32) | (FORMAT_FLOAT, 32) | (FORMAT_ALAW | FORMAT_ULAW, 8) => {
+            Ok(Format { tag, channels, rate, bits })
+        }
         _ => Err(Error::Encoding { tag, bits }),
     }
 }
@@ -169,15 +173,15 @@ fn decode(format: &Format, data: &[u8]) -> Vec<f32> {
         linear.into_iter().map(|sample| f32::from(sample) / 32_768.0).collect()
     };
     let sample = |bytes: &[u8]| match *bytes {
-        [a, b, c, d] if format.tag == FLOAT => f32::from_le_bytes([a, b, c, d]).clamp(-1.0, 1.0),
+        [a, b, c, d] if format.tag == FORMAT_FLOAT => f32::from_le_bytes([a, b, c, d]).clamp(-1.0, 1.0),
         // The lowest bytes of longer samples are far below the noise of µ-law.
         [.., low, high] => f32::from(i16::from_le_bytes([low, high])) / 32_768.0,
         [unsigned] => f32::from(unsigned) / 128.0 - 1.0,
         [] => 0.0,
     };
     match format.tag {
-        ALAW => companded(&mut PcmaDecoder::new()),
-        ULAW => companded(&mut PcmuDecoder::new()),
+        FORMAT_ALAW => companded(&mut PcmaDecoder::new()),
+        FORMAT_ULAW => companded(&mut PcmuDecoder::new()),
         _ => data.chunks_exact(usize::from(format.bits / 8)).map(sample).collect(),
     }
 }
@@ -188,18 +192,21 @@ fn resample(samples: Vec<f32>, from: u32, to: u32) -> Vec<f32> {
         return samples;
     }
     let weight = |step: usize| {
-        let x = PI * step as f64 / STEPS as f64;
-        let window = 0.42 + 0.5 * (x / CROSSINGS as f64).cos() + 0.08 * (2.0 * x / CROSSINGS as f64).cos();
+        let x = PI * step as f64 / STEPS_PER_CROSSING as f64;
+        let window = 0.42
+            + 0.5 * (x / FILTER_ZERO_CROSSINGS as f64).cos()
+            + 0.08 * (2.0 * x / FILTER_ZERO_CROSSINGS as f64).cos();
         (if step == 0 { 1.0 } else { x.sin() / x } * window) as f32
     };
-    let filter: Vec<f32> = (0..=CROSSINGS * STEPS).map(weight).collect();
+    let filter: Vec<f32> = (0..=FILTER_ZERO_CROSSINGS * STEPS_PER_CROSSING).map(weight).collect();
     // The cutoff is 10 % below half the new rate, so that the filter's slope does not alias.
     let (stride, scale) = (f64::from(from) / f64::from(to), 0.9 * f64::from(to) / f64::from(from));
-    let reach = CROSSINGS as f64 / scale;
+    let reach = FILTER_ZERO_CROSSINGS as f64 / scale;
     let sample = |index: usize| {
         let centre = index as f64 * stride;
         let (first, end) = ((centre - reach).ceil() as usize, ((centre + reach) as usize + 1).min(samples.len()));
-        let weighted = |at: usize| samples[at] * filter[((at as f64 - centre).abs() * scale * STEPS as f64) as usize];
+        let weighted =
+            |at: usize| samples[at] * filter[((at as f64 - centre).abs() * scale * STEPS_PER_CROSSING as f64) as usize];
         (first..end).map(weighted).sum::<f32>() * scale as f32
     };
     (0..(samples.len() as f64 / stride).ceil() as usize).map(sample).collect()
@@ -234,29 +241,29 @@ mod tests {
             move |x: f64| ((x * 2e9) as i32).to_le_bytes()[4 - bytes..].repeat(channels)
         };
         for file in [
-            wav(PCM, 16, 1, 8000, &tone(440.0, 8000, pcm(2, 1))),
-            wav(PCM, 16, 2, 44_100, &tone(440.0, 44_100, pcm(2, 2))),
-            wav(PCM, 24, 1, 48_000, &tone(440.0, 48_000, pcm(3, 1))),
-            wav(PCM, 8, 1, 11_025, &tone(440.0, 11_025, |x| vec![(128.0 + x * 120.0) as u8])),
-            wav(FLOAT, 32, 1, 22_050, &tone(440.0, 22_050, |x| (x as f32 * 0.93).to_le_bytes().to_vec())),
+            wav(FORMAT_PCM, 16, 1, 8000, &tone(440.0, 8000, pcm(2, 1))),
+            wav(FORMAT_PCM, 16, 2, 44_100, &tone(440.0, 44_100, pcm(2, 2))),
+            wav(FORMAT_PCM, 24, 1, 48_000, &tone(440.0, 48_000, pcm(3, 1))),
+            wav(FORMAT_PCM, 8, 1, 11_025, &tone(440.0, 11_025, |x| vec![(128.0 + x * 120.0) as u8])),
+            wav(FORMAT_FLOAT, 32, 1, 22_050, &tone(440.0, 22_050, |x| (x as f32 * 0.93).to_le_bytes().to_vec())),
         ] {
             let sound = Sound::from_wav(&file).unwrap();
             assert!((14_500..16_000).contains(&peak(&sound)), "{sound:?}: {}", peak(&sound));
             assert!(sound.duration().as_millis().abs_diff(500) <= 1, "{sound:?}");
             assert_eq!(Sound::from_wav(&sound.to_wav()), Ok(sound));
         }
-        let too_high = Sound::from_wav(&wav(PCM, 16, 1, 48_000, &tone(9000.0, 48_000, pcm(2, 1)))).unwrap();
+        let too_high = Sound::from_wav(&wav(FORMAT_PCM, 16, 1, 48_000, &tone(9000.0, 48_000, pcm(2, 1)))).unwrap();
         assert!(peak(&too_high) < 30, "aliasing: {}", peak(&too_high));
     }
 
     #[test]
     fn unusable_files_are_refused_with_the_reason() {
-        let good = wav(PCM, 16, 1, 8000, &[1; 100]);
+        let good = wav(FORMAT_PCM, 16, 1, 8000, &[1; 100]);
         assert_eq!(Sound::from_wav(b"ID3\x04"), Err(Error::NotWav("an MP3 file")));
         assert_eq!(Sound::from_wav(&wav(0x31, 0, 1, 8000, &[0; 65])), Err(Error::Encoding { tag: 0x31, bits: 0 }));
-        assert_eq!(Sound::from_wav(&wav(PCM, 16, 1, 4000, &[0; 8])), Err(Error::Rate(4000)));
-        assert_eq!(Sound::from_wav(&wav(PCM, 16, 1, 8000, &[])), Err(Error::Empty));
-        assert_eq!(Sound::from_wav(&wav(ULAW, 8, 1, 8000, &vec![0; 2_400_001])), Err(Error::TooLong(301)));
+        assert_eq!(Sound::from_wav(&wav(FORMAT_PCM, 16, 1, 4000, &[0; 8])), Err(Error::Rate(4000)));
+        assert_eq!(Sound::from_wav(&wav(FORMAT_PCM, 16, 1, 8000, &[])), Err(Error::Empty));
+        assert_eq!(Sound::from_wav(&wav(FORMAT_ULAW, 8, 1, 8000, &vec![0; 2_400_001])), Err(Error::TooLong(301)));
         assert!((0..good.len()).all(|length| Sound::from_wav(&good[..length]).is_err()));
         for (at, value) in (0..56).flat_map(|at| [0, 7, 0x7f, 0xff].map(|value| (at, value))) {
             let mut changed = good.clone();
@@ -267,7 +274,7 @@ mod tests {
 
     #[test]
     fn every_built_in_sound_is_audible() {
-        for name in crate::BUILT_IN {
+        for name in crate::BUILT_IN_NAMES {
             let sound = crate::built_in(name).unwrap();
             assert!(peak(&sound) > 1000 && sound.duration().as_millis() > 1000, "{name}: {sound:?}");
         }

@@ -4,19 +4,19 @@
 //! the whole bucket. Keys contain only characters that need no escaping in a URL or in XML.
 
 use crate::object::is_call;
-use crate::s3::{Patience, is_outage};
-use crate::{Bucket, Name, Object, Version};
+use crate::s3::{RetryPolicy, is_outage};
+use crate::{Bucket, Object, ObjectName, Version};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::io;
 
 /// After this many outages in a row, the storage has failed, and not just single recordings.
-const OUTAGES: u32 = 5;
+const MAX_CONSECUTIVE_OUTAGES: u32 = 5;
 
 impl Bucket {
     pub(crate) fn put(&self, Object { call, name, content }: &Object) -> io::Result<()> {
-        let bucket = self.with(Patience::LIVE);
-        if let Name::Start(at) = name {
+        let bucket = self.with(RetryPolicy::LIVE);
+        if let ObjectName::Start(at) = name {
             bucket.write(&format!("days/{}/{call}", date(*at)), b"")?;
         }
         bucket.write(&format!("calls/{call}/{name}"), content)
@@ -24,15 +24,15 @@ impl Bucket {
 
     /// Checks that objects can be written.
     pub(crate) fn probe(&self) -> io::Result<()> {
-        self.with(Patience::LIVE).write("probe", b"")
+        self.with(RetryPolicy::LIVE).write("probe", b"")
     }
 
-    pub(crate) fn get(&self, call: &str, name: &Name) -> io::Result<Vec<u8>> {
+    pub(crate) fn get(&self, call: &str, name: &ObjectName) -> io::Result<Vec<u8>> {
         self.read(&format!("calls/{call}/{name}"))
     }
 
-    pub(crate) fn names(&self, call: &str) -> io::Result<Vec<Name>> {
-        Ok(self.list(&format!("calls/{call}"))?.iter().filter_map(|key| Name::parse(key)).collect())
+    pub(crate) fn names(&self, call: &str) -> io::Result<Vec<ObjectName>> {
+        Ok(self.list(&format!("calls/{call}"))?.iter().filter_map(|key| ObjectName::parse(key)).collect())
     }
 
     /// Deletes the recordings that began on a day before that of `cutoff`, including those that are only hidden.
@@ -53,10 +53,10 @@ impl Bucket {
     /// Deletes all versions of a call's objects.
     pub(crate) fn delete_call(&self, call: &str) -> io::Result<()> {
         let folder = format!("calls/{call}/");
-        let name = |version: &Version| Name::parse(version.key.strip_prefix(&folder)?);
+        let name = |version: &Version| ObjectName::parse(version.key.strip_prefix(&folder)?);
         let ours = self.versions(&folder, |_| true)?.into_iter().filter(|it| name(it).is_some());
         // The mark of an erasure must outlast the audio.
-        let (mark, rest): (Vec<_>, Vec<_>) = ours.partition(|it| name(it) == Some(Name::Erased));
+        let (mark, rest): (Vec<_>, Vec<_>) = ours.partition(|it| name(it) == Some(ObjectName::Erased));
         [rest, mark].iter().try_for_each(|versions| self.remove(versions)?.ensure_complete())
     }
 }
@@ -71,7 +71,7 @@ pub(crate) fn for_each_call(
         let (call, result) = (call.as_ref(), job(call.as_ref()));
         outages = if result.as_ref().is_err_and(is_outage) { outages + 1 } else { 0 };
         first = first.and(result.map_err(|error| io::Error::new(error.kind(), format!("call {call}: {error}"))));
-        if outages == OUTAGES {
+        if outages == MAX_CONSECUTIVE_OUTAGES {
             break;
         }
     }

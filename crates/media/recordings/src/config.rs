@@ -58,11 +58,11 @@ pub struct S3Config {
 
 impl S3Config {
     /// The default of `region`.
-    pub const REGION: &str = "us-east-1";
+    pub const DEFAULT_REGION: &str = "us-east-1";
 }
 
 fn default_region() -> String {
-    S3Config::REGION.to_owned()
+    S3Config::DEFAULT_REGION.to_owned()
 }
 
 /// Omits the credentials, and the URL because it might hold some by mistake.

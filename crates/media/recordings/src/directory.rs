@@ -2,7 +2,7 @@
 
 use crate::bucket::for_each_call;
 use crate::object::is_call;
-use crate::{Name, Object};
+use crate::{Object, ObjectName};
 use primitives::clock::Wall;
 use std::fs::{self, DirBuilder, DirEntry};
 use std::io::{self, ErrorKind};
@@ -36,14 +36,14 @@ impl Directory {
     }
 
     /// Reads an object. Audio that a power failure has truncated is an error, so that its copy is used.
-    pub(crate) fn get(&self, call: &str, name: &Name) -> io::Result<Vec<u8>> {
+    pub(crate) fn get(&self, call: &str, name: &ObjectName) -> io::Result<Vec<u8>> {
         let content = fs::read(self.folder(call)?.join(name.to_string()))?;
         let is_short = content.len() < name.audio_ms() as usize * 16;
         if is_short { Err(ErrorKind::UnexpectedEof.into()) } else { Ok(content) }
     }
 
-    pub(crate) fn names(&self, call: &str) -> io::Result<Vec<Name>> {
-        Ok(entries(&self.folder(call)?)?.filter_map(|entry| Name::parse(entry.file_name().to_str()?)).collect())
+    pub(crate) fn names(&self, call: &str) -> io::Result<Vec<ObjectName>> {
+        Ok(entries(&self.folder(call)?)?.filter_map(|entry| ObjectName::parse(entry.file_name().to_str()?)).collect())
     }
 
     pub(crate) fn calls(&self) -> io::Result<impl Iterator<Item = String> + use<>> {
@@ -51,7 +51,7 @@ impl Directory {
     }
 
     /// Deletes an object, and its call's folder if that is then empty.
-    pub(crate) fn remove(&self, call: &str, name: &Name) -> io::Result<()> {
+    pub(crate) fn remove(&self, call: &str, name: &ObjectName) -> io::Result<()> {
         let folder = self.folder(call)?;
         fs::remove_file(folder.join(name.to_string()))?;
         let _ = fs::remove_dir(folder);
@@ -60,7 +60,7 @@ impl Directory {
 
     /// A checksum of the names of a call's objects; 0 if it has none.
     pub(crate) fn digest(&self, call: &str) -> io::Result<u64> {
-        let mut names: Vec<String> = self.names(call)?.iter().map(Name::to_string).collect();
+        let mut names: Vec<String> = self.names(call)?.iter().map(ObjectName::to_string).collect();
         names.sort_unstable();
         let hash = ring::digest::digest(&ring::digest::SHA256, names.join("/").as_bytes());
         Ok(hash.as_ref().first_chunk().filter(|_| !names.is_empty()).map_or(0, |bytes| u64::from_be_bytes(*bytes)))
@@ -71,7 +71,7 @@ impl Directory {
         let is_old = |time| time < UNIX_EPOCH + Duration::from_millis(cutoff.0);
         for_each_call(self.calls()?, |call| {
             // The files of a repaired or restored copy are younger than the recording.
-            let (folder, ended) = (self.root.join(call), self.names(call)?.iter().filter_map(Name::time).max());
+            let (folder, ended) = (self.root.join(call), self.names(call)?.iter().filter_map(ObjectName::time).max());
             let is_abandoned = || fs::metadata(&folder).and_then(|it| it.modified()).is_ok_and(is_old);
             if ended.map_or_else(is_abandoned, |ended| ended < cutoff) {
                 self.delete(call)?;
@@ -83,8 +83,9 @@ impl Directory {
     /// Deletes a call's objects, including those that are written in part.
     pub(crate) fn delete(&self, call: &str) -> io::Result<()> {
         let folder = self.folder(call)?;
-        let is_ours =
-            |entry: &DirEntry| Name::parse(entry.file_name().to_string_lossy().trim_end_matches(".new")).is_some();
+        let is_ours = |entry: &DirEntry| {
+            ObjectName::parse(entry.file_name().to_string_lossy().trim_end_matches(".new")).is_some()
+        };
         entries(&folder)?.filter(is_ours).try_for_each(|entry| fs::remove_file(entry.path()))?;
         let _ = fs::remove_dir(folder);
         Ok(())

@@ -15,8 +15,8 @@ mod timeline;
 pub mod voice;
 
 pub use config::{Config, S3Config};
-pub use object::{Name, Object};
+pub use object::{Object, ObjectName};
 pub use recorder::{Recorder, SEGMENT_MS};
-pub use s3::{Bucket, Removal, Version};
-pub use store::{Copier, Store};
+pub use s3::{Bucket, RemovalOutcome, Version};
+pub use store::{Replicator, Store};
 pub use timeline::{Gap, GapReason, Timeline};

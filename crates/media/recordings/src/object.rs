@@ -11,14 +11,14 @@ pub struct Object {
     /// The call's ID.
     pub call: String,
     /// The object's name within the recording.
-    pub name: Name,
+    pub name: ObjectName,
     /// Audio or an envelope; otherwise empty.
     pub content: Bytes,
 }
 
 /// What an object is.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Name {
+pub enum ObjectName {
     /// `TIME-MS.ulaw`: this many milliseconds of G.711 µ-law at 8 kHz, with legs A and B interleaved.
     Audio(Wall, u32),
     /// `TIME-MS-HEX.ulaw`: audio for this account only, because another had paused its recording.
@@ -37,7 +37,7 @@ pub enum Name {
     Envelope,
 }
 
-impl Name {
+impl ObjectName {
     /// The milliseconds of audio in the object.
     pub(crate) const fn audio_ms(&self) -> u32 {
         if let Self::Audio(_, ms) | Self::AudioFor(_, ms, _) = self { *ms } else { 0 }
@@ -79,7 +79,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for ObjectName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Audio(at, ms) => write!(f, "{}-{ms}.ulaw", at.0),

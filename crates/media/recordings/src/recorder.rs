@@ -1,6 +1,6 @@
 //! Cuts the tapped audio of one call into objects.
 
-use crate::{Name, Object};
+use crate::{Object, ObjectName};
 use primitives::clock::Wall;
 use transcoder::Frame;
 
@@ -38,7 +38,7 @@ impl Recorder {
     /// Adds a frame. The audio of a paused one is kept only for the accounts that have not paused.
     pub fn hear(&mut self, frame: &Frame) {
         if let Some(accounts) = self.accounts.take() {
-            for name in accounts.into_iter().map(Name::Account).chain([Name::Start(frame.at)]) {
+            for name in accounts.into_iter().map(ObjectName::Account).chain([ObjectName::Start(frame.at)]) {
                 self.emit(name, Vec::new());
             }
         }
@@ -62,14 +62,14 @@ impl Recorder {
 
     fn flush(&mut self) {
         let Some(Segment { at, ms, pause, samples }) = self.segment.take() else { return };
-        let Some(unpaused) = pause else { return self.emit(Name::Audio(at, ms), samples) };
-        self.emit(Name::Paused(at, ms), Vec::new());
+        let Some(unpaused) = pause else { return self.emit(ObjectName::Audio(at, ms), samples) };
+        self.emit(ObjectName::Paused(at, ms), Vec::new());
         for account in unpaused {
-            self.emit(Name::AudioFor(at, ms, account), samples.clone());
+            self.emit(ObjectName::AudioFor(at, ms, account), samples.clone());
         }
     }
 
-    fn emit(&mut self, name: Name, content: Vec<u8>) {
+    fn emit(&mut self, name: ObjectName, content: Vec<u8>) {
         (self.emit)(Object { call: self.call.clone(), name, content: content.into() });
     }
 }

@@ -6,11 +6,11 @@ mod responses;
 mod transport;
 
 pub use responses::Version;
-pub(crate) use transport::{CONNECTIONS, Patience, is_outage};
+pub(crate) use transport::{MAX_CONCURRENT_REQUESTS, RetryPolicy, is_outage};
 
 use crate::S3Config;
-use location::Location;
-use responses::{Deletion, Listing};
+use location::BucketLocation;
+use responses::{DeleteResponse, Listing};
 use rusty_s3::S3Action as _;
 use rusty_s3::actions::ObjectIdentifier;
 use std::io::{self, ErrorKind};
@@ -18,30 +18,30 @@ use std::sync::{Arc, OnceLock};
 use transport::{Transport, signed};
 
 /// The most keys in one request to delete objects.
-const DELETE_KEYS: usize = 1000;
+const MAX_DELETE_KEYS: usize = 1000;
 
 /// A client of one bucket. Keys are relative to the prefix in its URL.
 #[derive(Clone)]
 pub struct Bucket {
     transport: Arc<Transport>,
     /// What the URL may mean; never empty.
-    candidates: Arc<[Location]>,
+    candidates: Arc<[BucketLocation]>,
     /// The index of the candidate that the server has confirmed.
     confirmed: Arc<OnceLock<usize>>,
-    patience: Patience,
+    patience: RetryPolicy,
 }
 
 /// What has become of removed objects, from better to worse.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[must_use]
-pub enum Removal {
+pub enum RemovalOutcome {
     /// No version is left.
     Complete,
     /// Delete markers hide the objects, but the bucket keeps their versions.
     Hidden,
 }
 
-impl Removal {
+impl RemovalOutcome {
     /// Checks that no version is left.
     ///
     /// # Errors
@@ -59,17 +59,17 @@ impl Bucket {
     /// # Errors
     /// The key of `[recording.s3]`, and what is wrong with it.
     pub fn new(config: &S3Config) -> Result<Self, (&'static str, String)> {
-        let candidates = Location::candidates(&config.url, &config.region).ok_or_else(|| {
+        let candidates = BucketLocation::candidates(&config.url, &config.region).ok_or_else(|| {
             let what = "must be https://HOST/BUCKET or https://BUCKET.HOST, optionally followed by /PREFIX, with only \
                         letters, digits, `.`, `_` and `-` in the names";
             ("recording.s3.url", what.to_owned())
         })?;
         let transport = Arc::new(Transport::new(config)?);
-        Ok(Self { transport, candidates: candidates.into(), confirmed: Arc::default(), patience: Patience::BACKUP })
+        Ok(Self { transport, candidates: candidates.into(), confirmed: Arc::default(), patience: RetryPolicy::BACKUP })
     }
 
     /// The same client with other timeouts.
-    pub(crate) fn with(&self, patience: Patience) -> Self {
+    pub(crate) fn with(&self, patience: RetryPolicy) -> Self {
         Self { patience, ..self.clone() }
     }
 
@@ -118,33 +118,37 @@ impl Bucket {
     ///
     /// # Errors
     /// As [`Self::write`].
-    pub fn remove(&self, versions: &[Version]) -> io::Result<Removal> {
+    pub fn remove(&self, versions: &[Version]) -> io::Result<RemovalOutcome> {
         let of_kind = |is_marker| versions.iter().filter(move |it| it.is_marker == is_marker);
         if versions.iter().all(|it| it.id.is_some()) {
             // The markers last, because deleting one reveals the version below it.
             match self.delete(of_kind(false), true).and_then(|_| self.delete(of_kind(true), true)) {
                 Err(error) if !is_outage(&error) => {}
-                deleted => return deleted.map(|_| Removal::Complete),
+                deleted => return deleted.map(|_| RemovalOutcome::Complete),
             }
         }
         let has_marked = self.delete(of_kind(false).filter(|it| it.is_latest != Some(false)), false)?;
-        Ok(if has_marked || versions.iter().any(Version::is_versioned) { Removal::Hidden } else { Removal::Complete })
+        Ok(if has_marked || versions.iter().any(Version::is_versioned) {
+            RemovalOutcome::Hidden
+        } else {
+            RemovalOutcome::Complete
+        })
     }
 
     /// Deletes versions `by_id`, or else their objects. Returns whether a delete marker was involved.
     fn delete<'a>(&self, versions: impl Iterator<Item = &'a Version>, by_id: bool) -> io::Result<bool> {
-        let Location { bucket, prefix, .. } = self.location("")?;
+        let BucketLocation { bucket, prefix, .. } = self.location("")?;
         let identify = |it: &Version| ObjectIdentifier {
             key: format!("{prefix}{}", it.key),
             version_id: it.id.clone().filter(|_| by_id),
         };
         let mut has_marked = false;
-        for objects in Vec::from_iter(versions.map(identify)).chunks(DELETE_KEYS) {
+        for objects in Vec::from_iter(versions.map(identify)).chunks(MAX_DELETE_KEYS) {
             let (body, _) = bucket.delete_objects(None, objects.iter()).body_with_md5();
             let deleted = self.transport.send(
                 self.patience,
                 |keys| signed(bucket.delete_objects(Some(keys), objects.iter()), body.as_bytes()),
-                |body| Deletion::has_marked(&body),
+                |body| DeleteResponse::has_marked(&body),
             );
             match deleted {
                 // Not every server has DeleteObjects.
@@ -162,7 +166,7 @@ impl Bucket {
 
     fn pages(
         &self,
-        Location { bucket, prefix, .. }: &Location,
+        BucketLocation { bucket, prefix, .. }: &BucketLocation,
         start: &str,
         with_versions: bool,
         wanted: impl Fn(&str) -> bool,
@@ -207,7 +211,7 @@ impl Bucket {
     }
 
     /// The candidate for which the server lists the keys that begin with `start`.
-    fn location(&self, start: &str) -> io::Result<&Location> {
+    fn location(&self, start: &str) -> io::Result<&BucketLocation> {
         if let Some(at) = self.confirmed.get() {
             return Ok(&self.candidates[*at]);
         }

@@ -3,8 +3,8 @@
 use crate::bucket::for_each_call;
 use crate::directory::Directory;
 use crate::object::is_call;
-use crate::s3::{Bucket, CONNECTIONS, Patience};
-use crate::{Config, Name, Object, Recorder, S3Config};
+use crate::s3::{Bucket, MAX_CONCURRENT_REQUESTS, RetryPolicy};
+use crate::{Config, Object, ObjectName, Recorder, S3Config};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
@@ -19,31 +19,31 @@ use std::time::Duration;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The most objects that wait to be stored: about 130 MB.
-const WAITING: usize = 2048;
+const MAX_QUEUED_OBJECTS: usize = 2048;
 /// How often a failed bucket is tried again, and how many objects are then uploaded at the same time.
-const RETRY: Duration = Duration::from_secs(5);
-const UPLOADS: usize = 16;
+const BUCKET_RETRY_INTERVAL: Duration = Duration::from_secs(5);
+const MAX_CONCURRENT_UPLOADS: usize = 16;
 /// The most calls that [`Store::take_written`] remembers.
-const WRITTEN: usize = 100_000;
+const MAX_WRITTEN_CALLS: usize = 100_000;
 /// The shortest time between two warnings in the log.
-const WARNING_MS: u64 = 60_000;
+const WARNING_INTERVAL_MS: u64 = 60_000;
 
 /// Stores an object on another node. The result is `None` if the cluster has no other node, and otherwise whether one
 /// has stored it.
-pub type Copier = Box<dyn Fn(Object) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
+pub type Replicator = Box<dyn Fn(Object) -> BoxFuture<'static, Option<bool>> + Send + Sync>;
 
 /// The recordings of one node, and its access to the bucket.
 pub struct Store {
     directory: Directory,
     bucket: RwLock<Option<Bucket>>,
-    copier: Copier,
+    copier: Replicator,
     /// The last upload failed, so new objects do not wait for the bucket.
     is_bucket_down: AtomicBool,
     waiting: Arc<Semaphore>,
     threads: Semaphore,
     /// See [`Store::take_written`].
     written: Mutex<Option<BTreeSet<String>>>,
-    /// The number of [`Writer`]s of each call that has any.
+    /// The number of [`WriteGuard`]s of each call that has any.
     writers: Mutex<BTreeMap<String, usize>>,
     /// Gets the key of each object that is written to the disk.
     arrivals: Option<mpsc::Sender<String>>,
@@ -52,19 +52,19 @@ pub struct Store {
 }
 
 /// Lives as long as a recorder, or any of its objects that is not stored yet.
-struct Writer {
+struct WriteGuard {
     store: Arc<Store>,
     call: String,
 }
 
-impl Writer {
+impl WriteGuard {
     fn new(store: Arc<Store>, call: String) -> Arc<Self> {
         *store.writers.lock().entry(call.clone()).or_default() += 1;
         Arc::new(Self { store, call })
     }
 }
 
-impl Drop for Writer {
+impl Drop for WriteGuard {
     fn drop(&mut self) {
         let mut writers = self.store.writers.lock();
         if let Some((call, count @ 2..)) = writers.remove_entry(&self.call) {
@@ -88,7 +88,7 @@ impl Store {
     ///
     /// # Errors
     /// As [`Config::check`].
-    pub fn new(config: &Config, data_dir: &Path, copier: Copier) -> Result<Arc<Self>, (&'static str, String)> {
+    pub fn new(config: &Config, data_dir: &Path, copier: Replicator) -> Result<Arc<Self>, (&'static str, String)> {
         // An alert on an increase needs the series to exist before it.
         for storage in ["disk", "bucket", "copy"] {
             metrics::counter!("tandem_recording_failures_total", "storage" => storage).increment(0);
@@ -103,20 +103,25 @@ impl Store {
     /// Creates the store of voicemail, which syncs every object and has no bucket. `arrivals` gets the key of each object
     /// that is written to this node's disk, and must be read at all times.
     #[must_use]
-    pub fn of_voicemail(config: &Config, data_dir: &Path, copier: Copier, arrivals: mpsc::Sender<String>) -> Arc<Self> {
+    pub fn of_voicemail(
+        config: &Config,
+        data_dir: &Path,
+        copier: Replicator,
+        arrivals: mpsc::Sender<String>,
+    ) -> Arc<Self> {
         let directory = Directory { root: data_dir.join("voicemail"), reserve_mb: config.reserve_mb, is_durable: true };
         Arc::new(Self { arrivals: Some(arrivals), ..Self::on_disk(directory, copier) })
     }
 
-    fn on_disk(directory: Directory, copier: Copier) -> Self {
+    fn on_disk(directory: Directory, copier: Replicator) -> Self {
         Self {
             directory,
             bucket: RwLock::new(None),
             arrivals: None,
             copier,
             is_bucket_down: AtomicBool::new(false),
-            waiting: Arc::new(Semaphore::new(WAITING)),
-            threads: Semaphore::new(CONNECTIONS),
+            waiting: Arc::new(Semaphore::new(MAX_QUEUED_OBJECTS)),
+            threads: Semaphore::new(MAX_CONCURRENT_REQUESTS),
             written: Mutex::default(),
             writers: Mutex::default(),
             warned: AtomicU64::new(0),
@@ -136,7 +141,7 @@ impl Store {
     }
 
     fn bucket(&self) -> Option<Bucket> {
-        self.bucket.read().as_ref().map(|bucket| bucket.with(Patience::USUAL))
+        self.bucket.read().as_ref().map(|bucket| bucket.with(RetryPolicy::STANDARD))
     }
 
     /// Creates the recorder of a call, which may run on any thread. `on_loss` is called whenever an object could not be
@@ -150,7 +155,7 @@ impl Store {
         accounts: Vec<String>,
         on_loss: Arc<dyn Fn() + Send + Sync>,
     ) -> Recorder {
-        let (runtime, writer) = (tokio::runtime::Handle::current(), Writer::new(self, call.clone()));
+        let (runtime, writer) = (tokio::runtime::Handle::current(), WriteGuard::new(self, call.clone()));
         let emit = move |object: Object| {
             let (writer, on_loss) = (Arc::clone(&writer), Arc::clone(&on_loss));
             let place = Arc::clone(&writer.store.waiting).try_acquire_owned();
@@ -196,7 +201,7 @@ impl Store {
         if let Some(arrivals) = &self.arrivals {
             let _ = arrivals.send(call.clone()).await;
         }
-        self.written.lock().take_if(|calls| calls.insert(call) && calls.len() > WRITTEN);
+        self.written.lock().take_if(|calls| calls.insert(call) && calls.len() > MAX_WRITTEN_CALLS);
         result.inspect_err(|error| self.note_failure("disk", error))
     }
 
@@ -230,7 +235,7 @@ impl Store {
     ///
     /// # Errors
     /// The disk cannot be read.
-    pub async fn names_here(self: &Arc<Self>, call: String) -> io::Result<Vec<Name>> {
+    pub async fn names_here(self: &Arc<Self>, call: String) -> io::Result<Vec<ObjectName>> {
         self.blocking(move |store| store.directory.names(&call)).await
     }
 
@@ -238,7 +243,7 @@ impl Store {
     ///
     /// # Errors
     /// It is not there, or cannot be read.
-    pub async fn get_here(self: &Arc<Self>, call: String, name: Name) -> io::Result<Bytes> {
+    pub async fn get_here(self: &Arc<Self>, call: String, name: ObjectName) -> io::Result<Bytes> {
         self.blocking(move |store| store.directory.get(&call, &name).map(Bytes::from)).await
     }
 
@@ -254,7 +259,7 @@ impl Store {
     ///
     /// # Errors
     /// The bucket cannot be read.
-    pub async fn names_in_bucket(self: &Arc<Self>, call: String) -> io::Result<Vec<Name>> {
+    pub async fn names_in_bucket(self: &Arc<Self>, call: String) -> io::Result<Vec<ObjectName>> {
         self.blocking(move |store| match store.bucket() {
             Some(bucket) if is_call(&call) => bucket.names(&call),
             Some(_) | None => Ok(Vec::new()),
@@ -266,7 +271,7 @@ impl Store {
     ///
     /// # Errors
     /// It is not there, or cannot be read.
-    pub async fn get_from_bucket(self: &Arc<Self>, call: String, name: Name) -> io::Result<Bytes> {
+    pub async fn get_from_bucket(self: &Arc<Self>, call: String, name: ObjectName) -> io::Result<Bytes> {
         self.blocking(move |store| match store.bucket() {
             Some(bucket) if is_call(&call) => bucket.get(&call, &name).map(Bytes::from),
             Some(_) | None => Err(ErrorKind::NotFound.into()),
@@ -284,7 +289,7 @@ impl Store {
                 // A failure has been counted, and the objects stay for the next round.
                 let _ = self.upload_backlog().await;
             }
-            tokio::time::sleep(RETRY).await;
+            tokio::time::sleep(BUCKET_RETRY_INTERVAL).await;
             needs_probe = self.is_bucket_down.load(Ordering::Relaxed);
         }
     }
@@ -306,14 +311,14 @@ impl Store {
         self.bucket().is_none() && self.directory.calls().is_ok_and(|mut calls| calls.next().is_none())
     }
 
-    /// Erases recordings on this node's disk and in the bucket. Each gets [`Name::Erased`], unless this `deletes` them
+    /// Erases recordings on this node's disk and in the bucket. Each gets [`ObjectName::Erased`], unless this `deletes` them
     /// and the storage allows that. It blocks.
     ///
     /// # Errors
     /// The first failure. The other recordings have been erased, unless their storage is down.
     pub fn erase(&self, calls: &BTreeSet<String>, deletes: bool) -> io::Result<()> {
-        let mark = |call: &str| Object { call: call.to_owned(), name: Name::Erased, content: Bytes::new() };
-        let lacks_mark = |names: Vec<Name>| !names.is_empty() && !names.contains(&Name::Erased);
+        let mark = |call: &str| Object { call: call.to_owned(), name: ObjectName::Erased, content: Bytes::new() };
+        let lacks_mark = |names: Vec<ObjectName>| !names.is_empty() && !names.contains(&ObjectName::Erased);
         let erase = |delete: &dyn Fn(&str) -> io::Result<()>, add_mark: &dyn Fn(&str) -> io::Result<()>| {
             for_each_call(calls.iter().filter(|call| is_call(call)), |call| match deletes {
                 true => delete(call).or_else(|error| add_mark(call).and(Err(error))),
@@ -332,7 +337,7 @@ impl Store {
 
     async fn upload_backlog(self: &Arc<Self>) -> io::Result<()> {
         for call in self.blocking(|store| store.directory.calls().map(Vec::from_iter)).await? {
-            let upload = |name: Name| {
+            let upload = |name: ObjectName| {
                 let call = call.clone();
                 async move {
                     // An unreadable object must not hold up the others. Retention deletes it.
@@ -343,7 +348,7 @@ impl Store {
                 }
             };
             let names = self.names_here(call.clone()).await?;
-            stream::iter(names).map(upload).buffer_unordered(UPLOADS).try_collect::<()>().await?;
+            stream::iter(names).map(upload).buffer_unordered(MAX_CONCURRENT_UPLOADS).try_collect::<()>().await?;
         }
         Ok(())
     }
@@ -368,7 +373,7 @@ impl Store {
     fn note_failure(&self, storage: &'static str, error: &io::Error) {
         metrics::counter!("tandem_recording_failures_total", "storage" => storage).increment(1);
         let now = supervise::now().wall.0;
-        let is_due = |last: u64| (now.abs_diff(last) >= WARNING_MS).then_some(now);
+        let is_due = |last: u64| (now.abs_diff(last) >= WARNING_INTERVAL_MS).then_some(now);
         if self.warned.fetch_update(Ordering::Relaxed, Ordering::Relaxed, is_due).is_ok() {
             tracing::warn!(storage, %error, "recording: storage failed; audio is lost unless another storage has it");
         }

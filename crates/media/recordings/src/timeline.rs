@@ -1,6 +1,6 @@
 //! Puts the objects of a recording in order, and renders them as a WAV file without holding it in memory.
 
-use crate::{Name, SEGMENT_MS};
+use crate::{ObjectName, SEGMENT_MS};
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt as _, stream};
 use primitives::clock::Wall;
@@ -13,9 +13,9 @@ const SAMPLES_PER_MS: u64 = 16;
 const BYTES_PER_MS: u64 = 2 * SAMPLES_PER_MS;
 const HEADER_BYTES: u64 = 44;
 /// The longest audio that a WAV header can describe: 37 hours.
-const LONGEST_MS: u64 = (u32::MAX as u64 - HEADER_BYTES) / BYTES_PER_MS;
+const MAX_WAV_MS: u64 = (u32::MAX as u64 - HEADER_BYTES) / BYTES_PER_MS;
 /// How many objects a download fetches at the same time.
-const READ_AHEAD: usize = 8;
+const READ_AHEAD_OBJECTS: usize = 8;
 
 /// Why a part of a recording is silent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,43 +49,43 @@ pub struct Timeline {
     /// The accounts that may listen.
     pub accounts: Vec<String>,
     /// The audio objects and their spans, by start.
-    audio: Vec<(Range<u64>, Name)>,
-    names: BTreeSet<Name>,
+    audio: Vec<(Range<u64>, ObjectName)>,
+    names: BTreeSet<ObjectName>,
 }
 
 impl Timeline {
     /// Arranges a recording's objects, with the audio of all accounts; `None` if there is no recording to serve.
     #[must_use]
-    pub fn new(names: impl IntoIterator<Item = Name>) -> Option<Self> {
+    pub fn new(names: impl IntoIterator<Item = ObjectName>) -> Option<Self> {
         let (mut spans, mut starts, mut accounts) = (Vec::new(), Vec::new(), Vec::new());
         let names = BTreeSet::from_iter(names);
         for name in names.clone() {
             match name {
-                Name::Audio(at, ms) | Name::AudioFor(at, ms, _) | Name::Paused(at, ms) => {
+                ObjectName::Audio(at, ms) | ObjectName::AudioFor(at, ms, _) | ObjectName::Paused(at, ms) => {
                     spans.push((at.0, ms.min(SEGMENT_MS), name))
                 }
-                Name::Start(at) => starts.push(at.0),
-                Name::Account(account) => accounts.push(account),
-                Name::Erased | Name::Voice(..) | Name::Envelope => return None,
+                ObjectName::Start(at) => starts.push(at.0),
+                ObjectName::Account(account) => accounts.push(account),
+                ObjectName::Erased | ObjectName::Voice(..) | ObjectName::Envelope => return None,
             }
         }
         spans.sort();
         // One account's audio stands for the others' copies, and for the pause.
-        spans.dedup_by(|next, kept| matches!(kept.2, Name::AudioFor(..)) && (next.0, next.1) == (kept.0, kept.1));
+        spans.dedup_by(|next, kept| matches!(kept.2, ObjectName::AudioFor(..)) && (next.0, next.1) == (kept.0, kept.1));
         let first = spans.first().map(|(at, ..)| *at).into_iter().chain(starts.first().copied()).min()?;
         let mut all =
             Self { started: Wall(first), duration_ms: 0, gaps: Vec::new(), accounts, audio: Vec::new(), names };
-        for (at, ms, name) in spans.into_iter().take_while(|(at, ..)| at - first < LONGEST_MS) {
-            let span = at - first..(at - first + u64::from(ms)).min(LONGEST_MS);
+        for (at, ms, name) in spans.into_iter().take_while(|(at, ..)| at - first < MAX_WAV_MS) {
+            let span = at - first..(at - first + u64::from(ms)).min(MAX_WAV_MS);
             let was_paused =
                 all.gaps.last().is_some_and(|gap| gap.reason == GapReason::Paused && gap.span.end == all.duration_ms);
             let reason = match starts.contains(&at) {
-                true if was_paused && matches!(name, Name::Paused(..)) => GapReason::Paused,
+                true if was_paused && matches!(name, ObjectName::Paused(..)) => GapReason::Paused,
                 true => GapReason::Takeover,
                 false => GapReason::Missing,
             };
             all.extend_with_gap(span.start, reason);
-            if let Name::Paused(..) = name {
+            if let ObjectName::Paused(..) = name {
                 all.extend_with_gap(span.end, GapReason::Paused);
             } else {
                 all.duration_ms = all.duration_ms.max(span.end);
@@ -98,7 +98,7 @@ impl Timeline {
     /// The recording without the parts that `account` has paused; `None` if the account may not listen.
     #[must_use]
     pub fn of_account(self, account: &str) -> Option<Self> {
-        let is_visible = |name: &Name| !matches!(name, Name::AudioFor(_, _, owner) if owner != account);
+        let is_visible = |name: &ObjectName| !matches!(name, ObjectName::AudioFor(_, _, owner) if owner != account);
         Self::new(self.names.into_iter().filter(is_visible)).filter(|own| own.accounts.iter().any(|it| it == account))
     }
 
@@ -121,7 +121,7 @@ impl Timeline {
     /// These `bytes` of the recording as a stereo WAV file with 16-bit samples. `fetch` reads an object.
     pub fn wav<F, R>(self, bytes: Range<u64>, fetch: F) -> impl Stream<Item = io::Result<Bytes>> + Send
     where
-        F: Fn(Name) -> R + Send,
+        F: Fn(ObjectName) -> R + Send,
         R: Future<Output = io::Result<Bytes>> + Send,
     {
         let header = part(wav_header(2, (self.duration_ms * BYTES_PER_MS) as u32), 0, &bytes);
@@ -145,7 +145,7 @@ impl Timeline {
                 Ok(part(rendered, HEADER_BYTES + block.start * BYTES_PER_MS, &bytes))
             }
         };
-        stream::iter([Ok(header)]).chain(stream::iter(blocks).map(render).buffered(READ_AHEAD))
+        stream::iter([Ok(header)]).chain(stream::iter(blocks).map(render).buffered(READ_AHEAD_OBJECTS))
     }
 
     /// Cuts a span of milliseconds into blocks, within which no object begins or ends.
@@ -160,9 +160,9 @@ impl Timeline {
 
 /// The header of a WAV file with `data` bytes of 16-bit samples at 8 kHz.
 pub(crate) fn wav_header(channels: u32, data: u32) -> Vec<u8> {
-    const PCM: u32 = 1;
+    const FORMAT_PCM: u32 = 1;
     let (word, frame_bytes) = (u32::to_le_bytes, 2 * channels);
-    let format = [16, PCM | channels << 16, 8000, 8000 * frame_bytes, frame_bytes | 16 << 16].map(word);
+    let format = [16, FORMAT_PCM | channels << 16, 8000, 8000 * frame_bytes, frame_bytes | 16 << 16].map(word);
     [&[*b"RIFF", word(data + 36), *b"WAVE", *b"fmt "][..], &format, &[*b"data", word(data)]].concat().concat()
 }
 

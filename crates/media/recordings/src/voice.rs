@@ -1,25 +1,25 @@
 //! The audio of voicemail: one party's voice, without long silences.
 
 use crate::timeline::wav_header;
-use crate::{Name, Object};
+use crate::{Object, ObjectName};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 
 const SAMPLES_PER_MS: usize = 8;
 /// The samples of one object. A node that dies loses up to this second.
-const SEGMENT: usize = 1000 * SAMPLES_PER_MS;
+const SEGMENT_SAMPLES: usize = 1000 * SAMPLES_PER_MS;
 /// The highest sample of a silent segment, about -48 dBFS.
-const SILENT: u16 = 128;
+const SILENCE_THRESHOLD: u16 = 128;
 
 /// Cuts a voice into objects. The last one is emitted when it is dropped.
-pub struct Recorder {
+pub struct VoiceRecorder {
     id: String,
     at: Wall,
     samples: Vec<i16>,
     emit: Box<dyn FnMut(Object) + Send>,
 }
 
-impl Recorder {
+impl VoiceRecorder {
     /// Creates a recorder that passes the objects of the recording `id` to `emit`, which must not block.
     #[must_use]
     pub fn new(id: String, emit: Box<dyn FnMut(Object) + Send>) -> Self {
@@ -32,35 +32,35 @@ impl Recorder {
             self.at = at;
         }
         self.samples.extend(samples);
-        if self.samples.len() >= SEGMENT {
+        if self.samples.len() >= SEGMENT_SAMPLES {
             self.flush();
         }
     }
 
     fn flush(&mut self) {
-        if self.samples.iter().any(|sample| sample.unsigned_abs() > SILENT) {
-            let name = Name::Voice(self.at, (self.samples.len() / SAMPLES_PER_MS) as u32);
+        if self.samples.iter().any(|sample| sample.unsigned_abs() > SILENCE_THRESHOLD) {
+            let name = ObjectName::Voice(self.at, (self.samples.len() / SAMPLES_PER_MS) as u32);
             (self.emit)(Object { call: self.id.clone(), name, content: transcoder::to_ulaw(&self.samples).into() });
         }
         self.samples.clear();
     }
 }
 
-impl Drop for Recorder {
+impl Drop for VoiceRecorder {
     fn drop(&mut self) {
         self.flush();
     }
 }
 
 /// The length of the audio in these objects, in milliseconds.
-pub fn duration_ms<'n>(names: impl IntoIterator<Item = &'n Name>) -> u32 {
-    names.into_iter().map(|name| if let Name::Voice(_, ms) = name { *ms } else { 0 }).fold(0, u32::saturating_add)
+pub fn duration_ms<'n>(names: impl IntoIterator<Item = &'n ObjectName>) -> u32 {
+    names.into_iter().map(|name| if let ObjectName::Voice(_, ms) = name { *ms } else { 0 }).fold(0, u32::saturating_add)
 }
 
 /// Joins the audio of objects as µ-law. A party sends to one node at a time, so no two of them have the same words.
 #[must_use]
 pub fn join(objects: &[Object]) -> Vec<u8> {
-    let audio = objects.iter().filter(|object| matches!(object.name, Name::Voice(..)));
+    let audio = objects.iter().filter(|object| matches!(object.name, ObjectName::Voice(..)));
     let in_order: BTreeMap<_, _> = audio.map(|object| (&object.name, &object.content[..])).collect();
     Vec::from_iter(in_order.into_values()).concat()
 }

@@ -5,7 +5,7 @@
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use primitives::clock::Wall;
-use recordings::{Config, Gap, GapReason, Name, Object, Recorder, S3Config, Store, Timeline};
+use recordings::{Config, Gap, GapReason, Object, ObjectName, Recorder, S3Config, Store, Timeline};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
@@ -13,18 +13,24 @@ use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, mpsc};
 use std::time::Duration;
-use transcoder::{FRAME_SAMPLES, Frame, Unpaused};
+use transcoder::{FRAME_SAMPLES, Frame, UnpausedRecordings};
 
 const CALL: &str = "1f.1.abc";
 const DAY_MS: u64 = 86_400_000;
 /// Sample values that µ-law reproduces exactly.
-const LEFT: i16 = 988;
-const RIGHT: i16 = -1980;
+const LEFT_SAMPLE: i16 = 988;
+const RIGHT_SAMPLE: i16 = -1980;
 
 fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bool) {
     for at in ms.step_by(20) {
         let samples = levels.map(|level| [level; FRAME_SAMPLES]);
-        recorder.hear(&Frame { at: Wall(at), samples, voices: samples, is_paused, unpaused: Unpaused::default() });
+        recorder.hear(&Frame {
+            at: Wall(at),
+            samples,
+            voices: samples,
+            is_paused,
+            unpaused: UnpausedRecordings::default(),
+        });
     }
 }
 
@@ -32,18 +38,18 @@ fn feed(recorder: &mut Recorder, ms: Range<u64>, levels: [i16; 2], is_paused: bo
 type Span = (Range<u64>, [i16; 2], bool);
 
 /// The objects of nodes that each record these spans.
-fn objects(nodes: &[&[Span]]) -> BTreeMap<Name, Bytes> {
+fn objects(nodes: &[&[Span]]) -> BTreeMap<ObjectName, Bytes> {
     let (sender, emitted) = mpsc::channel::<Object>();
     for spans in nodes {
         let sender = sender.clone();
         let mut recorder = Recorder::new(CALL.into(), vec!["a+b".into()], Box::new(move |it| drop(sender.send(it))));
         spans.iter().for_each(|(ms, levels, is_paused)| feed(&mut recorder, ms.clone(), *levels, *is_paused));
     }
-    let reread = |object: Object| (Name::parse(&object.name.to_string()).expect("a name"), object.content);
+    let reread = |object: Object| (ObjectName::parse(&object.name.to_string()).expect("a name"), object.content);
     emitted.try_iter().map(reread).collect()
 }
 
-async fn wav(objects: &BTreeMap<Name, Bytes>, bytes: Range<u64>) -> Vec<u8> {
+async fn wav(objects: &BTreeMap<ObjectName, Bytes>, bytes: Range<u64>) -> Vec<u8> {
     let timeline = Timeline::new(objects.keys().cloned()).expect("a recording");
     let chunks = timeline.wav(bytes, |name| std::future::ready(Ok(objects[&name].clone())));
     chunks.try_collect::<Vec<_>>().await.expect("all objects").concat()
@@ -51,13 +57,13 @@ async fn wav(objects: &BTreeMap<Name, Bytes>, bytes: Range<u64>) -> Vec<u8> {
 
 #[tokio::test]
 async fn parts_of_several_nodes_form_one_file_with_marked_gaps() {
-    let both = [LEFT, RIGHT];
+    let both = [LEFT_SAMPLE, RIGHT_SAMPLE];
     let objects = objects(&[
         &[(1000..5000, both, false), (5000..9000, both, true), (9000..10_000, both, false)],
         // After a crash, and with a fax.
-        &[(12_007..13_007, both, false), (14_007..16_007, [LEFT, 0], false)],
+        &[(12_007..13_007, both, false), (14_007..16_007, [LEFT_SAMPLE, 0], false)],
         // A drain, during which each node has one party.
-        &[(15_007..17_007, [0, RIGHT], false)],
+        &[(15_007..17_007, [0, RIGHT_SAMPLE], false)],
     ]);
     let timeline = Timeline::new(objects.keys().cloned()).expect("a recording");
     let gaps =
@@ -79,7 +85,7 @@ async fn parts_of_several_nodes_form_one_file_with_marked_gaps() {
     let mut heard: Vec<_> = (0..16_007).map(|ms| (ms, [level(44 + ms * 32), level(46 + ms * 32)])).collect();
     heard.dedup_by_key(|(_, levels)| *levels);
     let starts = [0, 4000, 8000, 9000, 11_007, 12_007, 13_007, 14_007, 15_007];
-    let levels = [both, [0; 2], both, [0; 2], both, [0; 2], [LEFT, 0], both, [0, RIGHT]];
+    let levels = [both, [0; 2], both, [0; 2], both, [0; 2], [LEFT_SAMPLE, 0], both, [0, RIGHT_SAMPLE]];
     assert_eq!(heard, Vec::from_iter(starts.into_iter().zip(levels)));
     for range in [0..1, 7..45, 44..44 + 96_000, 95_999..300_001, size - 3..size] {
         assert!(wav(&objects, range.clone()).await == file[range.start as usize..range.end as usize], "{range:?}");
@@ -88,10 +94,10 @@ async fn parts_of_several_nodes_form_one_file_with_marked_gaps() {
 
 #[test]
 fn pause_that_spans_a_takeover_is_one_pause() {
-    let both = [LEFT, RIGHT];
+    let both = [LEFT_SAMPLE, RIGHT_SAMPLE];
     let mut objects = objects(&[&[(0..1000, both, false), (1000..2000, both, true)], &[(5000..6000, both, true)]]);
     // The failed node has not stored its last object.
-    objects.remove(&Name::Paused(Wall(1020), 980)).expect("the rest of the pause");
+    objects.remove(&ObjectName::Paused(Wall(1020), 980)).expect("the rest of the pause");
     let timeline = Timeline::new(objects.into_keys()).expect("a recording");
     assert_eq!(timeline.gaps, [Gap { span: 1000..6000, reason: GapReason::Paused }]);
 }
@@ -101,16 +107,18 @@ async fn paused_audio_is_missing_only_for_the_account_that_paused() {
     let (sender, emitted) = mpsc::channel::<Object>();
     let accounts = ["acme", "bravo", "carol"].map(String::from);
     let mut recorder = Recorder::new(CALL.into(), accounts.to_vec(), Box::new(move |it| drop(sender.send(it))));
-    let samples = [[LEFT; FRAME_SAMPLES]; 2];
-    let unpaused = Unpaused { accounts: accounts[1..].to_vec(), recorders: Vec::new() };
+    let samples = [[LEFT_SAMPLE; FRAME_SAMPLES]; 2];
+    let unpaused = UnpausedRecordings { accounts: accounts[1..].to_vec(), recorders: Vec::new() };
     recorder.hear(&Frame { at: Wall(0), samples, voices: samples, is_paused: true, unpaused });
     drop(recorder);
-    let reread = |object: Object| (Name::parse(&object.name.to_string()).expect("a name"), object.content);
+    let reread = |object: Object| (ObjectName::parse(&object.name.to_string()).expect("a name"), object.content);
     let objects: BTreeMap<_, _> = emitted.try_iter().map(reread).collect();
     let all = Timeline::new(objects.keys().cloned()).expect("a recording");
     let of = |account| all.clone().of_account(account);
     assert!(of("other").is_none());
-    for (timeline, gaps, level) in [(of("acme"), 1, 0), (of("carol"), 0, LEFT), (Some(all.clone()), 0, LEFT)] {
+    for (timeline, gaps, level) in
+        [(of("acme"), 1, 0), (of("carol"), 0, LEFT_SAMPLE), (Some(all.clone()), 0, LEFT_SAMPLE)]
+    {
         let timeline = timeline.expect("visible");
         assert_eq!((timeline.duration_ms, timeline.gaps.len()), (20, gaps));
         let chunks = timeline.wav(44..46, |name| std::future::ready(Ok(objects[&name].clone())));
@@ -188,7 +196,7 @@ impl Bucket {
 
 fn settings(url: String) -> S3Config {
     let (access_key, secret_key) = (Some("tandem".into()), Some("tandem-secret".into()));
-    S3Config { url, region: S3Config::REGION.into(), access_key, secret_key, ..S3Config::default() }
+    S3Config { url, region: S3Config::DEFAULT_REGION.into(), access_key, secret_key, ..S3Config::default() }
 }
 
 fn store(folder: &tempfile::TempDir, url: Option<String>, reserve_mb: u32) -> Arc<Store> {
@@ -205,7 +213,7 @@ fn record(store: &Arc<Store>, call: &str, at: u64) -> Arc<AtomicUsize> {
     feed(
         &mut Arc::clone(store).recorder(call.into(), vec!["acme".into()], on_loss),
         at..at + 7000,
-        [LEFT, RIGHT],
+        [LEFT_SAMPLE, RIGHT_SAMPLE],
         false,
     );
     lost
@@ -213,7 +221,7 @@ fn record(store: &Arc<Store>, call: &str, at: u64) -> Arc<AtomicUsize> {
 
 /// Waits until a call has this many objects on the disk and in the bucket.
 async fn wait_for(store: &Arc<Store>, call: &str, wanted: [usize; 2]) {
-    let count = |names: std::io::Result<Vec<Name>>| names.map_or(0, |names| names.len());
+    let count = |names: std::io::Result<Vec<ObjectName>>| names.map_or(0, |names| names.len());
     let counts = async || [store.names_here(call.into()).await, store.names_in_bucket(call.into()).await].map(count);
     let reached = async {
         while counts().await != wanted {
@@ -241,8 +249,8 @@ async fn bucket_keeps_recordings_until_they_expire() {
     store.expire(Wall(now.0 - 2 * DAY_MS)).await;
     wait_for(&store, "1.1.1", [0, 0]).await;
     wait_for(&store, "1.1.11", [0, 5]).await;
-    let audio = store.get_from_bucket("1.1.11".into(), Name::Audio(Wall(now.0 - 2 * DAY_MS), 3000)).await;
-    assert!(transcoder::from_ulaw(&audio.expect("stored")) == [LEFT, RIGHT].repeat(24_000));
+    let audio = store.get_from_bucket("1.1.11".into(), ObjectName::Audio(Wall(now.0 - 2 * DAY_MS), 3000)).await;
+    assert!(transcoder::from_ulaw(&audio.expect("stored")) == [LEFT_SAMPLE, RIGHT_SAMPLE].repeat(24_000));
 }
 
 #[tokio::test]
@@ -318,7 +326,7 @@ async fn protected_recording_holds_up_neither_expiry_nor_erasure_of_others() {
     assert_eq!(error.to_string(), "call 1.1.1: the bucket did not delete an object: AccessDenied");
     wait_for(&store, "1.1.2", [0, 0]).await;
     wait_for(&store, "1.1.3", [0, 0]).await;
-    assert!(store.names_in_bucket("1.1.1".into()).await.expect("listed").contains(&Name::Erased));
+    assert!(store.names_in_bucket("1.1.1".into()).await.expect("listed").contains(&ObjectName::Erased));
 }
 
 #[test]

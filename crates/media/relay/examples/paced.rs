@@ -13,7 +13,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::mpsc::channel;
 use std::time::{Duration, Instant};
 
-const FRAME: Duration = Duration::from_millis(20);
+const FRAME_DURATION: Duration = Duration::from_millis(20);
 const PACKET_BYTES: usize = 172;
 
 fn main() -> Result<(), Box<dyn Error>> {
@@ -124,7 +124,7 @@ fn generate(parties: &[UdpSocket; 2], ports: &[[SocketAddr; 2]], stop: &AtomicBo
     let total = ports.len() as u128 * 2;
     let mut sent = 0_u128;
     while !stop.load(Ordering::Relaxed) && total > 0 {
-        let due = began.elapsed().as_nanos() * total / FRAME.as_nanos();
+        let due = began.elapsed().as_nanos() * total / FRAME_DURATION.as_nanos();
         while sent < due {
             let (round, place) = ((sent / total) as u32, (sent % total) as usize);
             let side = place % 2;

@@ -1,9 +1,9 @@
 //! Commands from the switch to a relay worker, and their bounded queue.
 
-use crate::event::{Events, Tap};
-use crate::slots::{Endpoint, Endpoints, Slot};
+use crate::event::{EventSink, RtcpTap};
+use crate::slots::{Endpoint, Endpoints, SessionSlot};
 use crate::sys::Wakeup;
-use crate::{EngineCommand, Error, Listener, Purpose, SessionId, Side, Update};
+use crate::{EngineCommand, Error, Listener, ListenerPurpose, SessionId, Side, Update};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::VecDeque;
@@ -17,27 +17,27 @@ use std::time::Duration;
 const BATCH_DELAY: Duration = Duration::from_millis(4);
 
 /// For each stream and side, an optional endpoint that replaces the current one or starts a new stream.
-pub(crate) type Changes = SmallVec<[[Option<Endpoint>; 2]; 1]>;
+pub(crate) type EndpointChanges = SmallVec<[[Option<Endpoint>; 2]; 1]>;
 
 /// A change to an existing session's endpoints.
-pub(crate) struct Change {
-    pub(crate) endpoints: Changes,
+pub(crate) struct SessionChange {
+    pub(crate) endpoints: EndpointChanges,
     /// The IP addresses from which parties A and B are expected to send media.
     pub(crate) hosts: [IpAddr; 2],
 }
 
 /// The request for a worker to open a new session: its ID, bound sockets and event receivers.
-pub(crate) struct Opening {
+pub(crate) struct OpenRequest {
     pub(crate) id: SessionId,
     pub(crate) endpoints: Endpoints,
     /// The parties' expected hosts, before any media has arrived.
     pub(crate) hosts: [IpAddr; 2],
-    pub(crate) events: Events,
-    pub(crate) tap: Option<Tap>,
+    pub(crate) events: EventSink,
+    pub(crate) tap: Option<RtcpTap>,
 }
 
 /// The DNS result for a host name in a side's SDP.
-pub(crate) struct Found {
+pub(crate) struct ResolvedHost {
     pub(crate) side: Side,
     pub(crate) host: Arc<str>,
     /// The host's addresses, best first.
@@ -45,19 +45,19 @@ pub(crate) struct Found {
 }
 
 pub(crate) enum Command {
-    Open(Box<Opening>),
-    Change(SessionId, Box<Change>),
+    Open(Box<OpenRequest>),
+    Change(SessionId, Box<SessionChange>),
     Update(SessionId, Box<Update>),
-    Locate(SessionId, Box<Found>),
+    Locate(SessionId, Box<ResolvedHost>),
     Watch(SessionId),
     Measure(SessionId),
     ReportQuiet(SessionId),
     /// Another party has answered on this side.
     Transfer(SessionId, Side),
     Engine(SessionId, Box<EngineCommand>),
-    Listen(SessionId, Box<(Purpose, Option<Listener>)>),
+    Listen(SessionId, Box<(ListenerPurpose, Option<Listener>)>),
     /// A running session that moves to an engine worker.
-    Adopt(Box<Slot>),
+    Adopt(Box<SessionSlot>),
     Release(SessionId),
 }
 
@@ -103,7 +103,7 @@ impl Command {
 }
 
 #[derive(Default)]
-struct Waiting {
+struct PendingCommands {
     commands: VecDeque<Command>,
     /// The worker returns within [`BATCH_DELAY`] without a wakeup.
     is_batching: bool,
@@ -112,15 +112,15 @@ struct Waiting {
 }
 
 /// One worker's command queue. It outlives the thread, so a restarted worker resumes where the previous one stopped.
-pub(crate) struct Queue {
-    waiting: Mutex<Waiting>,
+pub(crate) struct CommandQueue {
+    waiting: Mutex<PendingCommands>,
     limit: usize,
     refused: AtomicU64,
     stopped: AtomicBool,
     pub(crate) wakeup: Wakeup,
 }
 
-impl Queue {
+impl CommandQueue {
     pub(crate) fn new(limit: usize) -> Result<Self, Error> {
         Ok(Self {
             waiting: Mutex::default(),
@@ -186,7 +186,7 @@ mod tests {
 
     #[test]
     fn a_full_queue_refuses_updates_but_takes_releases() {
-        let (queue, id) = (Queue::new(1).expect("eventfd"), SessionId::new(0, 1));
+        let (queue, id) = (CommandQueue::new(1).expect("eventfd"), SessionId::new(0, 1));
         let update = || Command::Update(id, Box::new(Update::new(0, Side::A, None)));
         assert!(queue.push(update()).is_ok());
         assert!(matches!(queue.push(update()), Err(Command::Update(..))));
@@ -199,7 +199,7 @@ mod tests {
 
     #[test]
     fn a_command_wakes_the_worker_unless_it_can_join_a_batch() {
-        let (queue, id) = (Queue::new(8).expect("eventfd"), SessionId::new(0, 1));
+        let (queue, id) = (CommandQueue::new(8).expect("eventfd"), SessionId::new(0, 1));
         let wakes = |command| {
             assert!(queue.push(command).is_ok());
             rustix::io::read(queue.wakeup.fd(), &mut [0_u8; 8]).is_ok()

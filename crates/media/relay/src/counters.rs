@@ -1,10 +1,10 @@
 //! Worker counters, published once per loop iteration, and their totals.
 
-use crate::Reason;
+use crate::DropReason;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-const REASONS: usize = Reason::ALL.len();
+const DROP_REASON_COUNT: usize = DropReason::ALL.len();
 
 /// A snapshot of the relay's metrics, summed over its workers. Counters are cumulative since startup.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,8 +21,8 @@ pub struct Gauges {
     pub bytes: u64,
     /// RTP packets that were missing by sequence number.
     pub lost: u64,
-    /// Dropped packets by reason, in the order of [`Reason::ALL`].
-    pub drops: [u64; REASONS],
+    /// Dropped packets by reason, in the order of [`DropReason::ALL`].
+    pub drops: [u64; DROP_REASON_COUNT],
     /// Allocations that failed for lack of ports.
     pub exhausted: u64,
     /// Commands rejected because a worker's queue was full.
@@ -34,23 +34,23 @@ pub struct Gauges {
 impl Gauges {
     /// The number of packets dropped for `reason`.
     #[must_use]
-    pub const fn dropped(&self, reason: Reason) -> u64 {
+    pub const fn dropped(&self, reason: DropReason) -> u64 {
         self.drops[reason as usize]
     }
 }
 
 /// A worker's local counts before they are published.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Tally {
+pub(crate) struct LocalCounters {
     pub(crate) packets: u64,
     pub(crate) kernel_packets: u64,
     pub(crate) bytes: u64,
     pub(crate) lost: u64,
-    pub(crate) drops: [u64; REASONS],
+    pub(crate) drops: [u64; DROP_REASON_COUNT],
     pub(crate) dropped_any: bool,
 }
 
-impl Tally {
+impl LocalCounters {
     pub(crate) fn forwarded(&mut self, bytes: usize) {
         self.packets += 1;
         self.bytes += bytes as u64;
@@ -61,7 +61,7 @@ impl Tally {
         self.kernel_packets += 1;
     }
 
-    pub(crate) fn dropped(&mut self, reason: Reason) {
+    pub(crate) fn dropped(&mut self, reason: DropReason) {
         self.drops[reason as usize] += 1;
         self.dropped_any = true;
     }
@@ -69,20 +69,20 @@ impl Tally {
 
 /// The counters of one relay worker. Only that worker updates them, except for `sessions`.
 #[derive(Default)]
-pub(crate) struct Counters {
+pub(crate) struct WorkerCounters {
     pub(crate) sessions: AtomicU64,
     packets: AtomicU64,
     kernel_packets: AtomicU64,
     bytes: AtomicU64,
     lost: AtomicU64,
-    drops: [AtomicU64; REASONS],
+    drops: [AtomicU64; DROP_REASON_COUNT],
     /// The CPU time of this worker's current thread and of the threads that it replaced, in microseconds.
     cpu_us: AtomicU64,
 }
 
-impl Counters {
+impl WorkerCounters {
     /// Adds the counts of one worker loop iteration to the shared counters, and resets the tally.
-    pub(crate) fn publish(&self, tally: &mut Tally) {
+    pub(crate) fn publish(&self, tally: &mut LocalCounters) {
         self.packets.fetch_add(tally.packets, Ordering::Relaxed);
         self.kernel_packets.fetch_add(tally.kernel_packets, Ordering::Relaxed);
         self.bytes.fetch_add(tally.bytes, Ordering::Relaxed);
@@ -92,7 +92,7 @@ impl Counters {
                 total.fetch_add(new, Ordering::Relaxed);
             }
         }
-        *tally = Tally::default();
+        *tally = LocalCounters::default();
     }
 
     pub(crate) fn add_cpu(&self, more: Duration) {

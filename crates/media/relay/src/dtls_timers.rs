@@ -8,7 +8,7 @@ use std::collections::BinaryHeap;
 use std::time::Duration;
 
 /// The minimum delay of a handshake timer.
-const SOONEST: Duration = Duration::from_millis(10);
+const MIN_TIMER_DELAY: Duration = Duration::from_millis(10);
 
 /// A min-heap of sessions by handshake deadline. A session may appear more than once.
 #[derive(Default)]
@@ -18,7 +18,7 @@ impl HandshakeTimers {
     /// Schedules a session's handshake timer for `due`. A deadline at or after `next` is ignored, because the worker's
     /// periodic check of all sessions at that time covers it.
     pub(crate) fn note(&mut self, (now, next): (Instant, Instant), session: SessionId, due: Option<Instant>) {
-        let soon = due.map(|due| due.max(now + SOONEST)).filter(|due| *due < next);
+        let soon = due.map(|due| due.max(now + MIN_TIMER_DELAY)).filter(|due| *due < next);
         self.0.extend(soon.map(|due| Reverse((due, session))));
     }
 
@@ -48,7 +48,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_due_before_the_next_look_comes_in_its_order() {
+    fn timers_due_before_the_next_sweep_fire_in_order() {
         let (mut deadlines, [a, b]) = (HandshakeTimers::default(), [1, 2].map(|number| SessionId::new(0, number)));
         let look = (at(0), at(1000));
         deadlines.note(look, a, Some(at(300)));

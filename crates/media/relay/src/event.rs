@@ -1,11 +1,11 @@
 //! Events from a session to its call: media started or stopped, and final statistics. Also the optional tap for
 //! forwarded RTCP.
 
-use crate::{Drops, Side};
-use dtls::Failure;
+use crate::{DropCounts, Side};
+use dtls::KeyExchangeError;
 use primitives::clock::Instant;
 use smallvec::SmallVec;
-use srtp::{Keys, Progress};
+use srtp::{IndexSnapshot, Keys};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ pub enum Event {
         /// The index of the stream's `m=` line.
         stream: u8,
     },
-    /// Whether the kernel forwards the audio both ways, and would do so for [`crate::AFTER_CRASH`] without this process.
+    /// Whether the kernel forwards the audio both ways, and would do so for [`crate::CRASH_FORWARDING_PERIOD`] without this process.
     /// Sent when that changes.
     SurvivesCrash(bool),
     /// Media timeout: no side that should send has sent RTP or RTCP for [`crate::Options::silence`]. The event repeats
@@ -30,7 +30,7 @@ pub enum Event {
     },
     /// The gaps in the audio from sides A and B. Sent when one has ended, has lasted for [`crate::Options::unheard`], or
     /// is open at the release.
-    Gaps([Gaps; 2]),
+    Gaps([AudioGaps; 2]),
     /// After a takeover, neither party sends its RTP here. They may have returned to the previous relay.
     Missing,
     /// The statistics so far, on request.
@@ -69,7 +69,7 @@ pub enum Event {
         /// The index of the stream's `m=` line.
         stream: u8,
         /// The failure reason.
-        reason: Failure,
+        reason: KeyExchangeError,
     },
     /// The SRTP packet indices of an encrypted side, which another node needs to continue with the same keys. Sent a
     /// few seconds after the first packet, then every five minutes.
@@ -79,7 +79,7 @@ pub enum Event {
         /// The index of the stream's `m=` line.
         stream: u8,
         /// The SRTP packet indices for sent and for received packets.
-        progress: Box<[Progress; 2]>,
+        progress: Box<[IndexSnapshot; 2]>,
     },
     /// The media engine has a digit for a side that receives digits in SIP INFO.
     Digit {
@@ -94,12 +94,12 @@ pub enum Event {
 
 /// The receiver of a session's events. It runs on the packet thread, so it must hand off the event and return
 /// immediately.
-pub type Events = Box<dyn Fn(Event) + Send + Sync>;
+pub type EventSink = Box<dyn Fn(Event) + Send + Sync>;
 
 /// An RTCP packet received from a party and forwarded, decrypted if it was encrypted. Its lengths are validated (RFC
 /// 3550 §6), but its content is not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Rtcp<'a> {
+pub struct RtcpPacket<'a> {
     /// The source address.
     pub from: SocketAddr,
     /// The local address on which the RTCP packet arrived.
@@ -110,11 +110,11 @@ pub struct Rtcp<'a> {
 
 /// The receiver of copies of a session's RTCP. It runs on the packet thread, so it must copy what it needs and return
 /// immediately, even if the consumer is not ready.
-pub type Tap = Box<dyn Fn(Rtcp<'_>) + Send + Sync>;
+pub type RtcpTap = Box<dyn Fn(RtcpPacket<'_>) + Send + Sync>;
 
 /// The time in which a side should have sent audio and none arrived, since the answer, takeover or last transfer.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Gaps {
+pub struct AudioGaps {
     /// The total of the gaps that have ended, in milliseconds.
     pub ended_ms: u32,
     /// The length of the current gap in milliseconds, or 0. The next packet may yet show it to be silence suppression.
@@ -127,7 +127,7 @@ pub struct Stats {
     /// The statistics of the packets received from side A and from side B, for each stream.
     pub streams: SmallVec<[[SideStats; 2]; 1]>,
     /// The gaps in the audio from sides A and B.
-    pub gaps: [Gaps; 2],
+    pub gaps: [AudioGaps; 2],
     /// For how long sides A and B sent only RTCP before a hold or the end, in milliseconds. That is either muting or a
     /// fault behind the party, so it is not in `gaps`.
     pub muted_ms: [u32; 2],
@@ -189,7 +189,7 @@ pub struct SideStats {
     /// RTCP packets received.
     pub rtcp_packets: u32,
     /// The packets from this side that were dropped, by reason.
-    pub dropped: Drops,
+    pub dropped: DropCounts,
     /// When the last media packet from this side arrived.
     pub last_media: Option<Instant>,
     /// The last audio payload type, for the CDR's codec.

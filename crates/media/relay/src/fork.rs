@@ -5,25 +5,25 @@
 
 use crate::handle::{ForkTargets, Handle};
 use crate::slots::Endpoint;
-use crate::{Component, Error, ForkTarget, Purpose, SessionId};
+use crate::{Component, Error, ForkTarget, ListenerPurpose, SessionId};
 use srtp::{Keys, Protector};
 use std::hash::{BuildHasher, RandomState};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use transcoder::{Frame, Output};
 
-struct Stream {
+struct ForkStream {
     endpoint: Endpoint,
     fork: transcoder::Fork,
     protector: Option<Protector>,
 }
 
 /// The listener's state. Dropping it frees the ports.
-struct Forked {
+struct ForkListener {
     handle: Handle,
     /// The session, and the recorder's name.
     key: (SessionId, String),
-    streams: Vec<Stream>,
+    streams: Vec<ForkStream>,
     targets: ForkTargets,
     packet: Vec<u8>,
 }
@@ -43,7 +43,7 @@ impl Handle {
         keys: Option<&[Keys; 2]>,
     ) -> Result<[SocketAddr; 2], Error> {
         let (endpoints, local) = self.bind_two(peer)?;
-        let stream = |(leg, endpoint): (usize, Endpoint)| Stream {
+        let stream = |(leg, endpoint): (usize, Endpoint)| ForkStream {
             endpoint,
             fork: transcoder::Fork::new(leg, RandomState::new().hash_one((id, leg))),
             protector: keys.map(|keys| Protector::new(&keys[leg])),
@@ -51,8 +51,8 @@ impl Handle {
         let (streams, targets) = (endpoints.enumerate().map(stream).collect(), ForkTargets::default());
         let key = (id, recorder.to_owned());
         self.shared.forks.lock().insert(key.clone(), Arc::clone(&targets));
-        let mut forked = Forked { handle: self.clone(), key, streams, targets, packet: Vec::new() };
-        self.listen(id, Purpose::Siprec(recorder.to_owned()), Some(Box::new(move |frame| forked.send(frame))));
+        let mut forked = ForkListener { handle: self.clone(), key, streams, targets, packet: Vec::new() };
+        self.listen(id, ListenerPurpose::Siprec(recorder.to_owned()), Some(Box::new(move |frame| forked.send(frame))));
         Ok(local)
     }
 
@@ -65,7 +65,7 @@ impl Handle {
 
     /// Ends the streams to a recorder and frees their ports.
     pub fn close_fork(&self, id: SessionId, recorder: &str) {
-        self.listen(id, Purpose::Siprec(recorder.to_owned()), None);
+        self.listen(id, ListenerPurpose::Siprec(recorder.to_owned()), None);
     }
 
     /// Ends the streams to all recorders of a session.
@@ -78,10 +78,10 @@ impl Handle {
     }
 }
 
-impl Forked {
+impl ForkListener {
     fn send(&mut self, frame: &Frame) {
         let targets = *self.targets.lock();
-        for (Stream { endpoint, fork, protector }, target) in self.streams.iter_mut().zip(targets) {
+        for (ForkStream { endpoint, fork, protector }, target) in self.streams.iter_mut().zip(targets) {
             let Some(target) = target else { continue };
             fork.send(frame, target.encoding, |output| {
                 let (is_rtcp, packet) = match output {
@@ -105,13 +105,13 @@ impl Forked {
 
 fn seal<'b>(protector: &mut Protector, is_rtcp: bool, packet: &[u8], buffer: &'b mut Vec<u8>) -> Option<&'b [u8]> {
     packet.clone_into(buffer);
-    buffer.resize(packet.len() + srtp::TRAILER, 0);
+    buffer.resize(packet.len() + srtp::MAX_TRAILER_BYTES, 0);
     let length =
         if is_rtcp { protector.seal_rtcp(buffer, packet.len()) } else { protector.seal_rtp(buffer, packet.len()) };
     buffer.get(..length.ok()?)
 }
 
-impl Drop for Forked {
+impl Drop for ForkListener {
     fn drop(&mut self) {
         let shared = &self.handle.shared;
         shared.give_back(self.streams.drain(..).map(|stream| stream.endpoint));

@@ -1,20 +1,20 @@
 //! The switch's handle to the relay: allocates ports and passes on SDP parameters.
 
-use crate::command::{Change, Changes, Command, Found, Opening, Queue};
-use crate::counters::{Counters, Gauges};
-use crate::event::{Event, Events, Tap};
+use crate::command::{Command, CommandQueue, EndpointChanges, OpenRequest, ResolvedHost, SessionChange};
+use crate::counters::{Gauges, WorkerCounters};
+use crate::event::{Event, EventSink, RtcpTap};
 use crate::interfaces::Interfaces;
 use crate::lease::Lease;
-use crate::null_relay::{NullRelay, Pairs, StillSession};
+use crate::null_relay::{NullRelay, NullSession, PortPairs};
 use crate::parked_ports::ParkedPorts;
-use crate::port_pool::{Pair, PortPool};
+use crate::port_pool::{PortPair, PortPool};
 use crate::session::MAX_STREAMS;
 use crate::slots::{Endpoint, Endpoints};
 use crate::socket::open_pair;
 use crate::sys::reserve_descriptors;
 use crate::{
-    EngineCommand, Error, ForkTarget, LinkSender, Listener, Options, Port, Purpose, Remote, SessionId, Side, Update,
-    strays,
+    EngineCommand, Error, ForkTarget, LinkSender, Listener, ListenerPurpose, Options, PortRequest, RemoteAddress,
+    SessionId, Side, Update, stray_media,
 };
 use dtls::Identity;
 use parking_lot::Mutex;
@@ -26,7 +26,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
-use transcoder::Budget;
+use transcoder::CpuBudget;
 
 /// The most port pairs that are tried for one allocation, when binding fails because another process uses them.
 const BIND_ATTEMPTS: usize = 16;
@@ -44,15 +44,15 @@ pub struct Allocation {
 pub type Ports = SmallVec<[[SocketAddr; 2]; 1]>;
 
 /// The newly allocated port pair or sockets for each side of each stream; `None` where the existing ones are kept.
-type Taken<T> = SmallVec<[[Option<T>; 2]; 1]>;
+type NewAllocations<T> = SmallVec<[[Option<T>; 2]; 1]>;
 
 /// The targets of a session's forked streams, which the call sets and the engine worker reads.
 pub(crate) type ForkTargets = Arc<Mutex<[Option<ForkTarget>; 2]>>;
 
 /// State shared between one worker and the handle.
 pub(crate) struct ShardState {
-    pub(crate) queue: Queue,
-    pub(crate) counters: Counters,
+    pub(crate) queue: CommandQueue,
+    pub(crate) counters: WorkerCounters,
     /// The values already reported to the metrics recorder. They are kept here so that they survive a restart of the
     /// worker's actor.
     pub(crate) published: Mutex<Gauges>,
@@ -61,7 +61,7 @@ pub(crate) struct ShardState {
     pub(crate) parked: Mutex<ParkedPorts>,
 }
 
-pub(crate) struct Shared {
+pub(crate) struct RelayState {
     pub(crate) options: Options,
     interfaces: Interfaces,
     pub(crate) pool: Mutex<PortPool>,
@@ -81,7 +81,7 @@ pub(crate) struct Shared {
 /// A cheaply cloneable handle to the relay.
 #[derive(Clone)]
 pub struct Handle {
-    pub(crate) shared: Arc<Shared>,
+    pub(crate) shared: Arc<RelayState>,
 }
 
 impl Handle {
@@ -94,9 +94,9 @@ impl Handle {
     pub fn prepare(options: Options) -> Result<Self, Error> {
         options.check()?;
         let shard = |_| {
-            let (counters, published) = (Counters::default(), Mutex::new(Gauges::default()));
+            let (counters, published) = (WorkerCounters::default(), Mutex::new(Gauges::default()));
             Ok(ShardState {
-                queue: Queue::new(options.queue)?,
+                queue: CommandQueue::new(options.queue)?,
                 counters,
                 published,
                 moved: Mutex::default(),
@@ -111,7 +111,7 @@ impl Handle {
         let interfaces = Interfaces::new(&options);
         let mut pool = PortPool::new(&options, &interfaces);
         if !options.still && !options.listens.is_zero() {
-            let strays = strays::find(&options, &pool.pairs());
+            let strays = stray_media::find(&options, &pool.pairs());
             if !strays.is_empty() {
                 tracing::info!(
                     ports = strays.len(),
@@ -123,7 +123,7 @@ impl Handle {
         let (pool, forks) = (Mutex::new(pool), Mutex::default());
         let (sequence, exhausted) = (AtomicU64::new(0), AtomicU64::new(0));
         let still = options.still.then(NullRelay::default);
-        let shared = Shared {
+        let shared = RelayState {
             options,
             interfaces,
             pool,
@@ -145,8 +145,8 @@ impl Handle {
     /// # Errors
     ///
     /// As [`Self::allocate_for`].
-    pub fn allocate(&self, streams: usize, events: Events) -> Result<Allocation, Error> {
-        let port = Port { peer: self.shared.options.addresses[0], held: None };
+    pub fn allocate(&self, streams: usize, events: EventSink) -> Result<Allocation, Error> {
+        let port = PortRequest { peer: self.shared.options.addresses[0], held: None };
         self.allocate_for(&vec![[port; 2]; streams], events, None)
     }
 
@@ -158,7 +158,12 @@ impl Handle {
     ///
     /// [`Error::PortsExhausted`], [`Error::DescriptorsExhausted`], [`Error::Streams`], [`Error::Busy`] or
     /// [`Error::Io`]. Nothing stays allocated, and `events` and `tap` are never called.
-    pub fn allocate_for(&self, ports: &[[Port; 2]], events: Events, tap: Option<Tap>) -> Result<Allocation, Error> {
+    pub fn allocate_for(
+        &self,
+        ports: &[[PortRequest; 2]],
+        events: EventSink,
+        tap: Option<RtcpTap>,
+    ) -> Result<Allocation, Error> {
         if ports.is_empty() || ports.len() > MAX_STREAMS {
             return Err(Error::Streams(ports.len()));
         }
@@ -176,7 +181,7 @@ impl Handle {
         let id = SessionId::new(shard, self.shared.sequence.fetch_add(1, Ordering::Relaxed));
         let state = &self.shared.shards[shard];
         state.counters.sessions.fetch_add(1, Ordering::Relaxed);
-        let opening = Box::new(Opening { id, endpoints, hosts: hosts(ports), events, tap });
+        let opening = Box::new(OpenRequest { id, endpoints, hosts: hosts(ports), events, tap });
         if let Err(refused) = state.queue.push(Command::Open(opening)) {
             state.counters.sessions.fetch_sub(1, Ordering::Relaxed);
             if let Command::Open(opening) = refused {
@@ -190,7 +195,7 @@ impl Handle {
     /// Whether the new ports among `ports` are available without those reserved for emergency calls. Allocation itself
     /// ignores the reserve, so ask this first for any other call.
     #[must_use]
-    pub fn has_spare(&self, ports: &[[Port; 2]]) -> bool {
+    pub fn has_spare(&self, ports: &[[PortRequest; 2]]) -> bool {
         let (pool, interfaces) = (self.shared.pool.lock(), &self.shared.interfaces);
         ports.iter().flatten().all(|port| pool.keeps(interfaces, port) || pool.has_spare(interfaces, port.peer))
     }
@@ -201,7 +206,7 @@ impl Handle {
     /// # Errors
     ///
     /// As [`Self::allocate_for`]; the session is then unchanged.
-    pub fn reallocate(&self, id: SessionId, ports: &[[Port; 2]]) -> Result<Ports, Error> {
+    pub fn reallocate(&self, id: SessionId, ports: &[[PortRequest; 2]]) -> Result<Ports, Error> {
         if ports.is_empty() || ports.len() > MAX_STREAMS {
             return Err(Error::Streams(ports.len()));
         }
@@ -212,7 +217,7 @@ impl Handle {
         }
         let (endpoints, local) = self.bind(ports, None)?;
         let Some(shard) = self.shared.shards.get(id.shard()) else { return Ok(local) };
-        match shard.queue.push(Command::Change(id, Box::new(Change { endpoints, hosts: hosts(ports) }))) {
+        match shard.queue.push(Command::Change(id, Box::new(SessionChange { endpoints, hosts: hosts(ports) }))) {
             Ok(()) => Ok(local),
             Err(Command::Change(_, change)) => {
                 self.shared.give_back(change.endpoints.into_iter().flatten().flatten());
@@ -232,7 +237,7 @@ impl Handle {
             still.update(id, &update);
         }
         let interfaces = &self.shared.interfaces;
-        if let Remote::At(address) = &mut update.remote {
+        if let RemoteAddress::At(address) = &mut update.remote {
             *address = interfaces.own(*address);
         }
         update.rtcp = update.rtcp.map(|rtcp| interfaces.own(rtcp));
@@ -242,12 +247,12 @@ impl Handle {
         }
     }
 
-    /// Supplies the resolved addresses, best first, of a host named in [`Remote::Unknown`]. Ignored if the side has
+    /// Supplies the resolved addresses, best first, of a host named in [`RemoteAddress::Unknown`]. Ignored if the side has
     /// since named another host.
     pub fn locate(&self, id: SessionId, side: Side, host: Arc<str>, addresses: SmallVec<[IpAddr; 2]>) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             // If rejected, the relay latches onto the party's packets instead. The rejection is counted.
-            let _ = shard.queue.push(Command::Locate(id, Box::new(Found { side, host, addresses })));
+            let _ = shard.queue.push(Command::Locate(id, Box::new(ResolvedHost { side, host, addresses })));
         }
     }
 
@@ -302,7 +307,7 @@ impl Handle {
 
     /// Sets or removes a listener to a session's audio. It receives frames while the session has an engine, and is
     /// dropped with the session.
-    pub fn listen(&self, id: SessionId, purpose: Purpose, listener: Option<Listener>) {
+    pub fn listen(&self, id: SessionId, purpose: ListenerPurpose, listener: Option<Listener>) {
         if let Some(shard) = self.shared.shards.get(id.shard()) {
             let _ = shard.queue.push(Command::Listen(id, Box::new((purpose, listener))));
         }
@@ -325,7 +330,7 @@ impl Handle {
 
     /// The CPU budget of the media engine.
     #[must_use]
-    pub fn budget(&self) -> &Arc<Budget> {
+    pub fn budget(&self) -> &Arc<CpuBudget> {
         &self.shared.options.budget
     }
 
@@ -349,7 +354,7 @@ impl Handle {
 
     /// The open sessions of a null relay ([`Options::still`]); empty for a real relay.
     #[must_use]
-    pub fn still_sessions(&self) -> Vec<StillSession> {
+    pub fn still_sessions(&self) -> Vec<NullSession> {
         self.shared.still.as_ref().map(NullRelay::list).unwrap_or_default()
     }
 
@@ -390,9 +395,9 @@ impl Handle {
     }
 
     /// Allocates ports without binding sockets.
-    fn take_pairs(&self, ports: &[[Port; 2]]) -> Result<(Pairs, Ports), Error> {
+    fn take_pairs(&self, ports: &[[PortRequest; 2]]) -> Result<(PortPairs, Ports), Error> {
         let take = |peer| self.shared.take(peer).map(|pair| (pair, pair)).ok_or(Error::PortsExhausted);
-        let give_back = |pairs: Taken<Pair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
+        let give_back = |pairs: NewAllocations<PortPair>| self.shared.put_back(pairs.into_iter().flatten().flatten());
         let (pairs, local) = self.fill(ports, take, give_back)?;
         Ok((pairs.into_iter().flatten().flatten().collect(), local))
     }
@@ -402,12 +407,12 @@ impl Handle {
         if self.shared.still.is_some() {
             return Err(Error::PortsExhausted);
         }
-        let (endpoints, local) = self.bind(&[[Port { peer, held: None }; 2]], None)?;
+        let (endpoints, local) = self.bind(&[[PortRequest { peer, held: None }; 2]], None)?;
         Ok((endpoints.into_iter().flatten().flatten(), local[0]))
     }
 
     /// Prefers the ports that are parked at `worker`.
-    fn bind(&self, ports: &[[Port; 2]], worker: Option<usize>) -> Result<(Changes, Ports), Error> {
+    fn bind(&self, ports: &[[PortRequest; 2]], worker: Option<usize>) -> Result<(EndpointChanges, Ports), Error> {
         let parked = |peer| self.shared.unpark(worker?, peer);
         let take =
             |peer| parked(peer).map_or_else(|| self.bind_endpoint(peer), Ok).map(|endpoint| (endpoint.pair, endpoint));
@@ -418,11 +423,11 @@ impl Handle {
     /// already allocated are passed to `give_back`.
     fn fill<T>(
         &self,
-        ports: &[[Port; 2]],
-        take: impl Fn(IpAddr) -> Result<(Pair, T), Error>,
-        give_back: impl FnOnce(Taken<T>),
-    ) -> Result<(Taken<T>, Ports), Error> {
-        let (mut taken, mut local) = (Taken::new(), Ports::new());
+        ports: &[[PortRequest; 2]],
+        take: impl Fn(IpAddr) -> Result<(PortPair, T), Error>,
+        give_back: impl FnOnce(NewAllocations<T>),
+    ) -> Result<(NewAllocations<T>, Ports), Error> {
+        let (mut taken, mut local) = (NewAllocations::new(), Ports::new());
         for sides in ports {
             taken.push([None, None]);
             local.push(sides.map(|port| port.held.unwrap_or(SocketAddr::new(port.peer, 0))));
@@ -468,7 +473,7 @@ impl Handle {
 }
 
 /// The IP addresses of parties A and B in a port request. They are the same for all streams.
-fn hosts(ports: &[[Port; 2]]) -> [IpAddr; 2] {
+fn hosts(ports: &[[PortRequest; 2]]) -> [IpAddr; 2] {
     ports[0].map(|port| port.peer)
 }
 
@@ -477,19 +482,19 @@ fn is_taken(error: &Error) -> bool {
     matches!(error, Error::Io(io) if io.kind() == io::ErrorKind::AddrInUse)
 }
 
-impl Shared {
+impl RelayState {
     /// Closes the endpoints' sockets, and only then returns their ports to the pool.
     pub(crate) fn give_back(&self, endpoints: impl IntoIterator<Item = Endpoint>) {
-        let pairs: SmallVec<[Pair; 4]> = endpoints.into_iter().map(|endpoint| endpoint.pair).collect();
+        let pairs: SmallVec<[PortPair; 4]> = endpoints.into_iter().map(|endpoint| endpoint.pair).collect();
         self.put_back(pairs);
     }
 
-    fn put_back(&self, pairs: impl IntoIterator<Item = Pair>) {
+    fn put_back(&self, pairs: impl IntoIterator<Item = PortPair>) {
         let mut pool = self.pool.lock();
         pairs.into_iter().for_each(|pair| pool.put(pair));
     }
 
-    pub(crate) fn take(&self, peer: IpAddr) -> Option<Pair> {
+    pub(crate) fn take(&self, peer: IpAddr) -> Option<PortPair> {
         let pair = self.pool.lock().take(&self.interfaces, peer)?;
         let is_scarce = !self.pool.lock().has_plenty(pair.address);
         if is_scarce {
@@ -512,12 +517,12 @@ impl Shared {
     }
 
     /// Handles a packet for a port that has no session, and may be parked at `worker`.
-    pub(crate) fn handle_stray(&self, now: primitives::clock::Instant, worker: usize, pair: Pair) {
+    pub(crate) fn handle_stray(&self, now: primitives::clock::Instant, worker: usize, pair: PortPair) {
         let noisy = self.shards[worker].parked.lock().handle_packet(now, pair);
         self.give_back(noisy);
     }
 
-    fn keeps(&self, port: &Port) -> bool {
+    fn keeps(&self, port: &PortRequest) -> bool {
         port.held.is_some() && self.pool.lock().keeps(&self.interfaces, port)
     }
 

@@ -8,7 +8,7 @@
 //! may route by source address.
 
 use crate::Options;
-use primitives::ip::{Network, Realm, Routes, common_bits};
+use primitives::ip::{AddressScope, Network, Routes, common_bits};
 use smallvec::SmallVec;
 use std::cmp::Reverse;
 use std::net::{IpAddr, SocketAddr};
@@ -104,7 +104,8 @@ impl Interfaces {
             return [suiting, routed];
         }
         // Further public addresses are often added for their ports, and need not be in the same subnet.
-        let is_spare = |index: &u8| route.is_default && Realm::of(self.advertised(*index, peer)) == Realm::Internet;
+        let is_spare =
+            |index: &u8| route.is_default && AddressScope::of(self.advertised(*index, peer)) == AddressScope::Internet;
         let spare = suiting.iter().copied().filter(|index| !routed.contains(index) && is_spare(index)).collect();
         [routed, spare]
     }
@@ -166,7 +167,7 @@ mod tests {
     }
 
     #[test]
-    fn a_network_holds_what_shares_its_first_bits() {
+    fn network_contains_the_addresses_with_its_prefix() {
         let network = Network { address: ip("10.1.0.0"), bits: 15 };
         assert!(network.holds(ip("10.0.255.1")) && !network.holds(ip("10.2.0.1")) && !network.holds(ip("::1")));
         assert!(Network { address: ip("fd00::"), bits: 8 }.holds(ip("fd12::1")));
@@ -210,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn an_advertised_address_speaks_for_its_family() {
+    fn advertised_address_applies_only_to_its_family() {
         let interfaces = interfaces("10.0.0.5 2001:db8::5", "203.0.113.5", "");
         assert_eq!(advertised(&interfaces, "198.51.100.9"), ips("203.0.113.5"));
         assert_eq!(advertised(&interfaces, "2001:db8:1::9"), ips("2001:db8::5"));
@@ -229,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn who_speaks_another_family_gets_what_there_is() {
+    fn peer_of_another_address_family_gets_an_available_address() {
         assert_eq!(advertised(&interfaces("192.0.2.1", "", ""), "::1"), ips("192.0.2.1"));
     }
 

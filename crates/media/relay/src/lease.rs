@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// How long the kernel forwards for a standalone node that has stalled.
-const STANDALONE: Duration = Duration::from_secs(1);
+const STANDALONE_LEASE: Duration = Duration::from_secs(1);
 /// The smallest extension of the deadline that is worth a system call.
-const STEP: Duration = Duration::from_millis(50);
+const MIN_LEASE_EXTENSION: Duration = Duration::from_millis(50);
 
 /// The end of the node's lease, in microseconds of [`fastpath::now`].
 pub(crate) struct Lease {
@@ -35,13 +35,13 @@ impl Lease {
         let Self { end, published } = self;
         let deadline = match remaining {
             Some(Duration::ZERO) => Duration::ZERO,
-            remaining => now + remaining.unwrap_or(STANDALONE),
+            remaining => now + remaining.unwrap_or(STANDALONE_LEASE),
         };
         end.store(remaining.map_or(u64::MAX, |_| micros(deadline)), Ordering::Relaxed);
         let Some(kernel) = kernel else { return };
         let known = Duration::from_micros(published.load(Ordering::Relaxed));
         // A deadline that has not moved still varies by the time between the two readings of the clock.
-        if deadline >= known + STEP || deadline + Duration::from_millis(1) < known {
+        if deadline >= known + MIN_LEASE_EXTENSION || deadline + Duration::from_millis(1) < known {
             kernel.set_deadline(deadline);
             published.store(micros(deadline), Ordering::Relaxed);
         }

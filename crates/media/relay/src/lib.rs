@@ -11,6 +11,7 @@
 
 mod command;
 mod counters;
+mod drop_reason;
 mod dtls_timers;
 mod ended_streams;
 mod error;
@@ -26,7 +27,6 @@ mod options;
 mod parked_ports;
 mod port_pool;
 mod probe;
-mod reason;
 pub mod session;
 mod shard;
 mod shared_sockets;
@@ -34,25 +34,25 @@ mod slots;
 mod socket;
 mod socket_poller;
 mod start;
-mod strays;
+mod stray_media;
 mod sys;
 mod worker;
 
 pub use counters::Gauges;
+pub use drop_reason::{DropCounts, DropReason};
 pub use error::Error;
-pub use event::{Event, Events, Gaps, Rtcp, SideStats, Stats, Tap};
-pub use fastpath::AFTER_CRASH;
+pub use event::{AudioGaps, Event, EventSink, RtcpPacket, RtcpTap, SideStats, Stats};
+pub use fastpath::CRASH_FORWARDING_PERIOD;
 pub use handle::{Allocation, Handle, Ports};
-pub use listeners::{LinkSender, Listener, Purpose};
+pub use listeners::{LinkSender, Listener, ListenerPurpose};
 pub use media::{
-    Component, EngineCommand, ForkTarget, Payload, PayloadKind, Port, Protection, Protocol, Remote, SessionId, Side,
-    Stage, Update,
+    Component, EngineCommand, ForkTarget, NegotiationStage, Payload, PayloadKind, PortRequest, Protection, Protocol,
+    RemoteAddress, SessionId, Side, Update,
 };
-pub use null_relay::StillSession;
+pub use null_relay::NullSession;
 pub use options::{AUDIO_DSCP, Options, VIDEO_DSCP, monotonic};
 pub use primitives::ip::Network;
 pub use probe::ProbePort;
-pub use reason::{Drops, Reason};
 pub use shard::{ShardMessage, spawn_shard};
 pub use shared_sockets::SharedSockets;
 pub use start::Relay;

@@ -10,7 +10,7 @@ pub type LinkSender = Box<dyn Fn(transcoder::LinkFrame) + Send + Sync>;
 
 /// What a listener uses the audio for. A session has at most one listener per purpose.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Purpose {
+pub enum ListenerPurpose {
     /// Tandem's own recording. It receives silence while all accounts have paused.
     Recording,
     /// The external recorder (RFC 7866) of this name. It receives silence while it is paused.
@@ -23,15 +23,15 @@ pub enum Purpose {
 
 /// A session's listeners.
 #[derive(Default)]
-pub(crate) struct Listeners(Vec<(Purpose, Listener)>);
+pub(crate) struct Listeners(Vec<(ListenerPurpose, Listener)>);
 
 impl Listeners {
-    pub(crate) fn set(&mut self, purpose: Purpose, listener: Option<Listener>) {
+    pub(crate) fn set(&mut self, purpose: ListenerPurpose, listener: Option<Listener>) {
         self.0.retain(|(known, _)| *known != purpose);
         self.0.extend(listener.map(|listener| (purpose, listener)));
     }
 
-    pub(crate) fn has_only(&self, purpose: &Purpose) -> bool {
+    pub(crate) fn has_only(&self, purpose: &ListenerPurpose) -> bool {
         self.0.iter().all(|(known, _)| known == purpose)
     }
 
@@ -43,12 +43,12 @@ impl Listeners {
         for (purpose, listener) in &mut self.0 {
             match &*purpose {
                 _ if !frame.is_paused => listener(frame),
-                Purpose::Stream | Purpose::Voicemail(_) => listener(frame),
-                Purpose::Recording if !frame.unpaused.accounts.is_empty() => listener(frame),
-                Purpose::Siprec(name) if frame.unpaused.recorders.contains(name) => {
+                ListenerPurpose::Stream | ListenerPurpose::Voicemail(_) => listener(frame),
+                ListenerPurpose::Recording if !frame.unpaused.accounts.is_empty() => listener(frame),
+                ListenerPurpose::Siprec(name) if frame.unpaused.recorders.contains(name) => {
                     listener(&Frame { is_paused: false, ..frame.clone() })
                 }
-                Purpose::Recording | Purpose::Siprec(_) => {
+                ListenerPurpose::Recording | ListenerPurpose::Siprec(_) => {
                     let silence = [[0; FRAME_SAMPLES]; 2];
                     listener(&Frame { samples: silence, voices: silence, ..frame.clone() });
                 }

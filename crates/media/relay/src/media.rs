@@ -1,8 +1,8 @@
 //! Types shared by the switch and the relay: sides, components, payloads and per-side SDP parameters.
 
-use dtls::Terms;
+use dtls::SdpParameters;
 use smallvec::SmallVec;
-use srtp::{Keys, Progress};
+use srtp::{IndexSnapshot, Keys};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -46,7 +46,7 @@ pub enum Component {
 
 /// A request for a port pair that one side's party can reach, for one stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Port {
+pub struct PortRequest {
     /// The party's host. Ports are allocated on an address that it can reach, if there is one.
     pub peer: IpAddr,
     /// Our RTP address previously advertised to the party, if any. It is kept as long as it still suits the party's
@@ -133,7 +133,7 @@ impl SessionId {
 
 /// Where an SDP's sender receives media.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Remote {
+pub enum RemoteAddress {
     /// The party receives media at this address.
     At(SocketAddr),
     /// No address for now: old-style hold (RFC 3264 §8.4) or a rejected stream. The party has not moved and may keep
@@ -149,7 +149,7 @@ pub enum Remote {
     },
 }
 
-impl From<Option<SocketAddr>> for Remote {
+impl From<Option<SocketAddr>> for RemoteAddress {
     fn from(address: Option<SocketAddr>) -> Self {
         address.map_or(Self::Nowhere, Self::At)
     }
@@ -157,7 +157,7 @@ impl From<Option<SocketAddr>> for Remote {
 
 /// The offer/answer state of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Stage {
+pub enum NegotiationStage {
     /// The offer has been answered, so the parameters are final.
     #[default]
     Agreed,
@@ -177,12 +177,12 @@ pub struct Update {
     /// The side whose SDP this is.
     pub side: Side,
     /// The offer/answer state.
-    pub stage: Stage,
+    pub stage: NegotiationStage,
     /// The current source address of the side's SIP messages, if known. Behind a NAT, its media usually comes from
     /// there too.
     pub host: Option<IpAddr>,
     /// The side's RTP address from `c=` and `m=`; meaningless with ICE.
-    pub remote: Remote,
+    pub remote: RemoteAddress,
     /// The side's RTCP address if `a=rtcp` gave one (RFC 3605); else the port after `remote`.
     pub rtcp: Option<SocketAddr>,
     /// RTP and RTCP share the RTP port (RFC 5761), negotiated with that side.
@@ -196,7 +196,7 @@ pub struct Update {
     /// How the side's packets are encrypted.
     pub protection: Protection,
     /// ICE and DTLS parameters, if the side uses either. After a takeover, these accompany the existing keys.
-    pub handshake: Option<Arc<Terms>>,
+    pub handshake: Option<Arc<SdpParameters>>,
     /// The stream whose port and keys this side also uses for this one (BUNDLE, RFC 8843). `protection` should be
     /// [`Protection::Awaited`], which closes this stream's own port.
     pub bundle: Option<u8>,
@@ -205,7 +205,7 @@ pub struct Update {
     pub resumes: bool,
     /// After a takeover: the SRTP packet indices that the previous node had reached with the same keys, for sent and
     /// for received packets.
-    pub progress: Option<Arc<[Progress; 2]>>,
+    pub progress: Option<Arc<[IndexSnapshot; 2]>>,
     /// The negotiated payload types and their kinds. Other types are forwarded too.
     pub payloads: SmallVec<[Payload; 8]>,
 }
@@ -217,7 +217,7 @@ impl Update {
         Self {
             stream,
             side,
-            stage: Stage::Agreed,
+            stage: NegotiationStage::Agreed,
             host: None,
             remote: remote.into(),
             rtcp: None,
@@ -250,7 +250,7 @@ pub struct ForkTarget {
 #[derive(Clone, Debug)]
 pub enum EngineCommand {
     /// Starts or reconfigures the engine. With `None` it stops, and packets are relayed unchanged again.
-    Configure(Option<transcoder::Plan>),
+    Configure(Option<transcoder::EnginePlan>),
     /// Passes on a digit that a side sent in SIP INFO.
     Info {
         /// The side that sent the digit.

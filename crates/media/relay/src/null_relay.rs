@@ -1,21 +1,21 @@
 //! A null relay without threads or sockets. It allocates and frees ports like the real one, but forwards nothing. For
 //! simulations, where everything must follow the simulated clock.
 
-use crate::event::Events;
-use crate::port_pool::Pair;
-use crate::{Event, Remote, SessionId, Stats, Update};
+use crate::event::EventSink;
+use crate::port_pool::PortPair;
+use crate::{Event, RemoteAddress, SessionId, Stats, Update};
 use parking_lot::Mutex;
 use smallvec::SmallVec;
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 /// A session's ports, unordered: one pair per side and stream.
-pub(crate) type Pairs = SmallVec<[Pair; 2]>;
+pub(crate) type PortPairs = SmallVec<[PortPair; 2]>;
 
 /// A session of the null relay (which forwards nothing), with the addresses of its first stream. A simulation derives
 /// the media paths from them.
 #[derive(Clone, Copy, Debug)]
-pub struct StillSession {
+pub struct NullSession {
     /// The session.
     pub id: SessionId,
     /// The RTP addresses advertised to sides A and B.
@@ -28,17 +28,17 @@ pub struct StillSession {
 
 /// The null relay's open sessions.
 #[derive(Default)]
-pub(crate) struct NullRelay(Mutex<BTreeMap<SessionId, (Pairs, Events, StillSession)>>);
+pub(crate) struct NullRelay(Mutex<BTreeMap<SessionId, (PortPairs, EventSink, NullSession)>>);
 
 impl NullRelay {
-    pub(crate) fn open(&self, id: SessionId, pairs: Pairs, local: [SocketAddr; 2], events: Events) {
+    pub(crate) fn open(&self, id: SessionId, pairs: PortPairs, local: [SocketAddr; 2], events: EventSink) {
         self.0
             .lock()
-            .insert(id, (pairs, events, StillSession { id, local, remote_ports: [None; 2], awaits_quiet: false }));
+            .insert(id, (pairs, events, NullSession { id, local, remote_ports: [None; 2], awaits_quiet: false }));
     }
 
     /// Adds port pairs to a session, and sets the addresses of its first stream to `local`.
-    pub(crate) fn extend(&self, id: SessionId, more: Pairs, local: [SocketAddr; 2]) {
+    pub(crate) fn extend(&self, id: SessionId, more: PortPairs, local: [SocketAddr; 2]) {
         if let Some((pairs, _, session)) = self.0.lock().get_mut(&id) {
             pairs.extend(more);
             session.local = local;
@@ -48,14 +48,14 @@ impl NullRelay {
     pub(crate) fn update(&self, id: SessionId, update: &Update) {
         if let Some((_, _, session)) = self.0.lock().get_mut(&id).filter(|_| update.stream == 0) {
             session.remote_ports[update.side.index()] = match update.remote {
-                Remote::At(address) => Some(address.port()),
-                Remote::Unknown { port, .. } => Some(port),
-                Remote::Nowhere => None,
+                RemoteAddress::At(address) => Some(address.port()),
+                RemoteAddress::Unknown { port, .. } => Some(port),
+                RemoteAddress::Nowhere => None,
             };
         }
     }
 
-    pub(crate) fn list(&self) -> Vec<StillSession> {
+    pub(crate) fn list(&self) -> Vec<NullSession> {
         self.0.lock().values().map(|(_, _, session)| *session).collect()
     }
 
@@ -73,7 +73,7 @@ impl NullRelay {
     }
 
     /// Ends a session. `give_back` receives its ports before the last event is emitted.
-    pub(crate) fn release(&self, id: SessionId, give_back: impl FnOnce(Pairs)) {
+    pub(crate) fn release(&self, id: SessionId, give_back: impl FnOnce(PortPairs)) {
         let Some((pairs, events, _)) = self.0.lock().remove(&id) else { return };
         give_back(pairs);
         events(Event::Released(Box::<Stats>::default()));
@@ -92,7 +92,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     #[test]
-    fn it_gives_ports_out_and_takes_them_back_without_a_thread() {
+    fn null_relay_allocates_and_frees_ports_without_a_thread() {
         let options = Options { still: true, ..Options::new(vec![Ipv4Addr::LOCALHOST.into()], 20000..=20007) };
         let relay = Handle::prepare(options).expect("good options");
         assert_eq!(relay.shards(), 0, "nothing to start");

@@ -10,14 +10,14 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::sync::{Arc, LazyLock};
 use std::time::Duration;
-use transcoder::Budget;
+use transcoder::CpuBudget;
 
 /// The default DSCP of audio: EF (RFC 4594 §4.1).
 pub const AUDIO_DSCP: u8 = 46;
 /// The default DSCP of video: AF41 (RFC 4594 §4.3).
 pub const VIDEO_DSCP: u8 = 34;
 /// With shared sockets, the streams for which descriptors are planned: those of video and of calls being set up.
-const UNSHARED: u64 = 2_500;
+const UNSHARED_STREAMS: u64 = 2_500;
 
 /// The relay's configuration.
 #[derive(Clone, Debug)]
@@ -54,7 +54,7 @@ pub struct Options {
     /// The number of threads for sessions that use the media engine: at least one.
     pub engine_workers: usize,
     /// The CPU budget of the engine workers, which they keep up to date.
-    pub budget: Arc<Budget>,
+    pub budget: Arc<CpuBudget>,
     /// The media timeout, after which [`crate::Event::Silence`] is emitted.
     pub silence: Duration,
     /// How long a gap in the audio lasts before it is reported with [`crate::Event::Gaps`].
@@ -159,7 +159,7 @@ impl Options {
     pub fn descriptors(&self) -> u64 {
         let pairs = u64::try_from(self.pairs().count()).unwrap_or(u64::MAX);
         let all = pairs * 2 * Interfaces::new(self).used().count() as u64 + self.descriptors_for(0);
-        if self.shared_sockets.is_some() { all.min(self.descriptors_for(UNSHARED)) } else { all }
+        if self.shared_sockets.is_some() { all.min(self.descriptors_for(UNSHARED_STREAMS)) } else { all }
     }
 
     /// File descriptors needed for `sessions` single-stream sessions: at most four per session, two per worker.
@@ -206,8 +206,8 @@ impl Options {
 /// The default clock: microseconds since its first use in this process.
 #[must_use]
 pub fn monotonic() -> Instant {
-    static ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
-    Instant::from_micros(u64::try_from(ORIGIN.elapsed().as_micros()).unwrap_or(u64::MAX))
+    static CLOCK_ORIGIN: LazyLock<std::time::Instant> = LazyLock::new(std::time::Instant::now);
+    Instant::from_micros(u64::try_from(CLOCK_ORIGIN.elapsed().as_micros()).unwrap_or(u64::MAX))
 }
 
 #[cfg(test)]
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn senseless_options_are_refused() {
+    fn invalid_options_are_rejected() {
         assert!(options(20000..=20007).check().is_ok());
         assert!(options(20000..=20001).check().is_err());
         let mut o = options(20000..=20007);

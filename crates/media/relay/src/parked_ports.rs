@@ -4,7 +4,7 @@
 //! A new call must never get the former party's audio. So the worker keeps reading a parked port, offers it only after
 //! a quarantine, and closes it if that party goes on sending.
 
-use crate::port_pool::Pair;
+use crate::port_pool::PortPair;
 use crate::slots::Endpoint;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
@@ -43,7 +43,7 @@ impl ParkedPorts {
     }
 
     /// Discards a packet that has arrived at `pair`. Returns its endpoint if that must be closed.
-    pub(crate) fn handle_packet(&mut self, now: Instant, pair: Pair) -> Option<Endpoint> {
+    pub(crate) fn handle_packet(&mut self, now: Instant, pair: PortPair) -> Option<Endpoint> {
         let at = self.endpoints.iter().rposition(|(_, endpoint)| endpoint.pair == pair)?;
         let (since, endpoint) = &self.endpoints[at];
         if now.since(*since) > LATE_PACKET_PERIOD {

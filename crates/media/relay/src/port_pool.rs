@@ -5,19 +5,19 @@
 
 use crate::ended_streams::EndedStreams;
 use crate::interfaces::Interfaces;
-use crate::{Options, Port};
+use crate::{Options, PortRequest};
 use rustc_hash::FxHashMap;
 use std::collections::{HashSet, VecDeque};
 use std::net::IpAddr;
 
 /// The most pairs per address that are reserved for emergency calls. A small range reserves 1% of its pairs.
-const RESERVED: usize = 20;
+const MAX_EMERGENCY_PAIRS: usize = 20;
 /// With fewer free pairs at an address, none is kept [parked](crate::parked_ports).
-const PLENTY: usize = 256;
+const PARKING_MIN_FREE_PAIRS: usize = 256;
 
 /// A pair of ports for RTP and RTCP: an even port and the odd one after it, on one of the local media addresses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(crate) struct Pair {
+pub(crate) struct PortPair {
     /// The index into [`Options::addresses`].
     pub(crate) address: u8,
     /// The even port.
@@ -26,10 +26,10 @@ pub(crate) struct Pair {
 
 /// The free RTP/RTCP port pairs, in one queue per local media address.
 pub(crate) struct PortPool {
-    free: Vec<VecDeque<Pair>>,
+    free: Vec<VecDeque<PortPair>>,
     /// The number of pairs per address that are reserved for emergency calls.
     reserved: usize,
-    pub(crate) ended_streams: FxHashMap<Pair, EndedStreams>,
+    pub(crate) ended_streams: FxHashMap<PortPair, EndedStreams>,
 }
 
 impl PortPool {
@@ -38,11 +38,15 @@ impl PortPool {
         let mut free = vec![VecDeque::new(); options.addresses.len()];
         for address in interfaces.used() {
             let row = &mut free[usize::from(address)];
-            row.extend(options.pairs().map(|port| Pair { address, port }));
+            row.extend(options.pairs().map(|port| PortPair { address, port }));
             let start = options.start.checked_rem(row.len()).unwrap_or(0);
             row.rotate_left(start);
         }
-        Self { free, reserved: (options.pairs().count() / 100).min(RESERVED), ended_streams: FxHashMap::default() }
+        Self {
+            free,
+            reserved: (options.pairs().count() / 100).min(MAX_EMERGENCY_PAIRS),
+            ended_streams: FxHashMap::default(),
+        }
     }
 
     /// Whether an address that `peer` can reach has a free pair besides the reserved ones.
@@ -61,12 +65,12 @@ impl PortPool {
 
     /// Whether an address has so many free pairs that no call will miss the parked ones.
     pub(crate) fn has_plenty(&self, address: u8) -> bool {
-        self.free[usize::from(address)].len() >= PLENTY
+        self.free[usize::from(address)].len() >= PARKING_MIN_FREE_PAIRS
     }
 
     /// Whether a side can keep the port that it already has, because that port's address is one that the party would
     /// still be given. A port that is requested for its own address is always kept.
-    pub(crate) fn keeps(&self, interfaces: &Interfaces, port: &Port) -> bool {
+    pub(crate) fn keeps(&self, interfaces: &Interfaces, port: &PortRequest) -> bool {
         let Some(held) = port.held else { return false };
         let [routed, spare] = interfaces.routed(port.peer);
         let is_held = |index: &u8| interfaces.advertised(*index, port.peer) == held.ip();
@@ -77,7 +81,7 @@ impl PortPool {
 
     /// Takes an RTP/RTCP port pair that `peer` can reach. Among the nearest addresses, it picks the one with the most
     /// free pairs, to spread the load.
-    pub(crate) fn take(&mut self, interfaces: &Interfaces, peer: IpAddr) -> Option<Pair> {
+    pub(crate) fn take(&mut self, interfaces: &Interfaces, peer: IpAddr) -> Option<PortPair> {
         let best = self.best_address(interfaces, peer)?;
         self.free[usize::from(best)].pop_front()
     }
@@ -92,21 +96,21 @@ impl PortPool {
         })
     }
 
-    pub(crate) fn put(&mut self, pair: Pair) {
+    pub(crate) fn put(&mut self, pair: PortPair) {
         if let Some(row) = self.free.get_mut(usize::from(pair.address)) {
             row.push_back(pair);
         }
     }
 
     /// All free port pairs, in allocation order.
-    pub(crate) fn pairs(&self) -> Vec<Pair> {
+    pub(crate) fn pairs(&self) -> Vec<PortPair> {
         self.free.iter().flatten().copied().collect()
     }
 
     /// Moves these port pairs to the back of their queues, so that they are allocated last.
-    pub(crate) fn put_last(&mut self, pairs: &HashSet<Pair>) {
+    pub(crate) fn put_last(&mut self, pairs: &HashSet<PortPair>) {
         for row in &mut self.free {
-            let (last, first): (Vec<Pair>, Vec<Pair>) = row.drain(..).partition(|pair| pairs.contains(pair));
+            let (last, first): (Vec<PortPair>, Vec<PortPair>) = row.drain(..).partition(|pair| pairs.contains(pair));
             row.extend(first.into_iter().chain(last));
         }
     }
@@ -135,7 +139,7 @@ mod tests {
         pool(&Options::new(addresses, 20000..=20007))
     }
 
-    fn drained((pool, interfaces): &mut (PortPool, Interfaces), peer: IpAddr) -> Vec<Pair> {
+    fn drained((pool, interfaces): &mut (PortPool, Interfaces), peer: IpAddr) -> Vec<PortPair> {
         std::iter::from_fn(|| pool.take(interfaces, peer)).collect()
     }
 
@@ -158,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn another_start_begins_elsewhere_and_leaves_nothing_out() {
+    fn start_offset_rotates_the_pool_without_losing_ports() {
         let addresses = vec![Ipv4Addr::LOCALHOST.into()];
         let options = Options { start: 4 * 7 + 3, ..Options::new(addresses, 20000..=20007) };
         let ports: Vec<_> = drained(&mut pool(&options), V4).iter().map(|pair| pair.port).collect();
@@ -166,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn each_address_has_the_whole_range_and_its_turn() {
+    fn addresses_are_used_round_robin_each_with_the_full_port_range() {
         let mut pool = with(3);
         assert_eq!(pool.0.len(), 12);
         let all = drained(&mut pool, V4);
@@ -197,8 +201,9 @@ mod tests {
         assert_eq!(given("198.51.100.9"), [2, 2], "a public address behind a private link");
         assert_eq!(given("198.18.0.9"), [4, 4, 3, 3]);
         let (ports, interfaces) = pool(&options);
-        let keeps =
-            |peer: &str| ports.keeps(&interfaces, &Port { peer: ip(peer), held: Some((addresses[2], 20000).into()) });
+        let keeps = |peer: &str| {
+            ports.keeps(&interfaces, &PortRequest { peer: ip(peer), held: Some((addresses[2], 20000).into()) })
+        };
         assert!(keeps("10.2.9.9") && !keeps("10.1.9.9"));
     }
 

@@ -4,10 +4,9 @@
 mod arrival;
 mod continuity;
 mod dtmf;
-mod guard;
 mod handshake;
 mod keepalive;
-mod learn;
+mod latch;
 mod monitor;
 mod mos;
 mod quality;
@@ -15,14 +14,15 @@ mod report;
 mod rtcp;
 mod rtcp_dtls;
 mod rtp;
+mod srtp_guard;
 mod stream;
 
 use crate::ended_streams::EndedStreams;
-use crate::{Component, Event, Reason, Side, Update};
-use arrival::Arrival;
+use crate::{Component, DropReason, Event, Side, Update};
+use arrival::ArrivalCheck;
 use dtls::Identity;
-use handshake::Outcome;
-use monitor::Monitor;
+use handshake::HandshakeOutcome;
+use monitor::AudioMonitor;
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
 use std::net::{IpAddr, SocketAddr};
@@ -50,7 +50,7 @@ pub enum Verdict {
         payload_type: Option<u8>,
     },
     /// Drop the packet; it is already counted.
-    Drop(Reason),
+    Drop(DropReason),
 }
 
 /// Where to send a packet that the relay has produced itself.
@@ -65,7 +65,7 @@ pub(crate) struct Route {
 
 /// RTP that is forwarded unchanged from one address to another, until the session's state changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Direct {
+pub(crate) struct DirectFlow {
     pub(crate) source: SocketAddr,
     pub(crate) to: SocketAddr,
     /// The payload types that this applies to, one bit each.
@@ -90,7 +90,7 @@ pub struct Transmit {
 /// The data that all streams of a session share: the node's clock, DTLS identity and latching networks, and the call's
 /// state.
 #[derive(Default)]
-struct Own {
+struct SessionContext {
     /// The wall time at the monotonic clock's origin.
     origin: Wall,
     identity: Option<Arc<Identity>>,
@@ -102,7 +102,7 @@ struct Own {
     is_resumed: bool,
 }
 
-impl Own {
+impl SessionContext {
     const fn wall(&self, now: Instant) -> Wall {
         Wall(self.origin.0.saturating_add(now.as_micros() / 1000))
     }
@@ -117,13 +117,13 @@ pub struct Session {
     /// When [`Event::Silence`] was last reported.
     silence_reported: Instant,
     lost_reported: u64,
-    monitor: Monitor,
-    arrival: Option<Box<Arrival>>,
+    monitor: AudioMonitor,
+    arrival: Option<Box<ArrivalCheck>>,
     /// The hosts from which the two parties are expected to send media.
     hosts: Option<[IpAddr; 2]>,
     /// Whether the relay terminates encryption for any side.
     is_guarded: bool,
-    own: Own,
+    own: SessionContext,
 }
 
 impl Session {
@@ -131,7 +131,7 @@ impl Session {
     #[must_use]
     pub fn new(now: Instant, streams: usize, silence: Duration) -> Self {
         let streams = (0..streams.clamp(1, MAX_STREAMS)).map(|_| Stream::default()).collect();
-        let (monitor, hosts, own) = (Monitor::default(), None, Own::default());
+        let (monitor, hosts, own) = (AudioMonitor::default(), None, SessionContext::default());
         Self {
             streams,
             silence,
@@ -150,7 +150,7 @@ impl Session {
     /// DTLS identity.
     pub fn introduce(&mut self, now: Instant, wall: Wall, identity: Option<Arc<Identity>>) {
         let origin = Wall(wall.0.saturating_sub(now.as_micros() / 1000));
-        self.own = Own { origin, identity, ..std::mem::take(&mut self.own) };
+        self.own = SessionContext { origin, identity, ..std::mem::take(&mut self.own) };
     }
 
     /// Sets the networks from which media is accepted even if the source host is not known to be a party's. Takes
@@ -185,7 +185,7 @@ impl Session {
         self.streams.iter_mut().for_each(|stream| stream.expect(hosts));
     }
 
-    /// Supplies the resolved address of a host named in [`crate::Remote::Unknown`]. Ignored if the side has since named
+    /// Supplies the resolved address of a host named in [`crate::RemoteAddress::Unknown`]. Ignored if the side has since named
     /// another host.
     ///
     /// Call [`Self::poll_transmit`] afterwards.
@@ -265,7 +265,7 @@ impl Session {
         stream: u8,
         component: Component,
         packet: &mut [u8],
-    ) -> Result<usize, Reason> {
+    ) -> Result<usize, DropReason> {
         match self.guarded(stream) {
             Some(stream) => stream.open(now, side, component, packet),
             None => Ok(packet.len()),
@@ -273,7 +273,7 @@ impl Session {
     }
 
     /// Encrypts the first `length` bytes of `buffer` if we terminate SRTP for that side, and returns the new length.
-    /// The buffer needs [`srtp::TRAILER`] spare bytes.
+    /// The buffer needs [`srtp::MAX_TRAILER_BYTES`] spare bytes.
     ///
     /// # Errors
     /// Returns the reason if the packet must not be sent.
@@ -284,7 +284,7 @@ impl Session {
         is_rtcp: bool,
         buffer: &mut [u8],
         length: usize,
-    ) -> Result<usize, Reason> {
+    ) -> Result<usize, DropReason> {
         match self.guarded(stream) {
             Some(stream) => stream.seal(side, is_rtcp, buffer, length),
             None => Ok(length),
@@ -306,7 +306,7 @@ impl Session {
     ) -> Verdict {
         match self.streams.get_mut(usize::from(stream)) {
             Some(stream) => stream.handle_packet(now, side, component, source, packet),
-            None => Verdict::Drop(Reason::Early),
+            None => Verdict::Drop(DropReason::Early),
         }
     }
 
@@ -329,7 +329,7 @@ impl Session {
     }
 
     /// The side's RTP that [`Self::handle_packet`] would forward unchanged to a single address.
-    pub(crate) fn direct(&self, side: Side, stream: u8) -> Option<Direct> {
+    pub(crate) fn direct(&self, side: Side, stream: u8) -> Option<DirectFlow> {
         self.streams.get(usize::from(stream)).filter(|_| !self.is_guarded)?.direct(side)
     }
 
@@ -385,14 +385,14 @@ impl Session {
     }
 
     /// Records that a packet from `source` could not be decrypted with the side's keys.
-    pub fn handle_undecrypted(&mut self, side: Side, stream: u8, source: SocketAddr, reason: Reason) {
+    pub fn handle_undecrypted(&mut self, side: Side, stream: u8, source: SocketAddr, reason: DropReason) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
             stream.note_dropped(side, source, reason);
         }
     }
 
     /// Counts a packet from that side that the worker dropped, because it was truncated or sending failed.
-    pub fn handle_drop(&mut self, side: Side, stream: u8, reason: Reason) {
+    pub fn handle_drop(&mut self, side: Side, stream: u8, reason: DropReason) {
         if let Some(stream) = self.streams.get_mut(usize::from(stream)) {
             stream.drop_packet(side, reason);
         }
@@ -406,9 +406,11 @@ impl Session {
                 return Some(Event::FirstPacket { side, stream: number });
             }
             Some(match stream.take_outcome()? {
-                (side, Outcome::Secured([ours, theirs])) => Event::Secured { side, stream: number, ours, theirs },
-                (side, Outcome::Renews) => Event::Renews { side, stream: number },
-                (side, Outcome::Failed(reason)) => Event::Insecure { side, stream: number, reason },
+                (side, HandshakeOutcome::Secured([ours, theirs])) => {
+                    Event::Secured { side, stream: number, ours, theirs }
+                }
+                (side, HandshakeOutcome::Renews) => Event::Renews { side, stream: number },
+                (side, HandshakeOutcome::Failed(reason)) => Event::Insecure { side, stream: number, reason },
             })
         };
         self.streams.iter_mut().enumerate().find_map(take)

@@ -4,20 +4,20 @@
 //! costs 5 KB against a session's 1.5 KB, and every update would need two hops. A session belongs to its call's actor,
 //! which gets [`crate::Event::Released`] if the worker loses the session.
 
-use crate::Reason;
+use crate::DropReason;
 use crate::counters::Gauges;
 use crate::handle::Handle;
-use crate::start::{Exit, start_worker};
+use crate::start::{WorkerExit, start_worker};
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
 use std::collections::VecDeque;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 /// The interval for publishing metrics.
-const PUBLISH_EVERY: Duration = Duration::from_secs(1);
+const PUBLISH_INTERVAL: Duration = Duration::from_secs(1);
 /// The most restarts of a worker thread within [`RESTART_WINDOW`]. If it dies more often, its supervising actor fails
 /// too.
-const RESTARTS: usize = 3;
+const MAX_RESTARTS: usize = 3;
 const RESTART_WINDOW: Duration = Duration::from_secs(60);
 
 /// A shard actor's internal messages.
@@ -32,12 +32,12 @@ pub enum ShardMessage {
 struct Shard;
 
 /// A shard actor's start arguments.
-struct Arguments {
+struct ShardArguments {
     handle: Handle,
     index: usize,
 }
 
-struct State {
+struct ShardActorState {
     handle: Handle,
     index: usize,
     thread: Option<JoinHandle<()>>,
@@ -55,7 +55,7 @@ pub async fn spawn_shard(
     index: usize,
     supervisor: ActorCell,
 ) -> Result<ActorRef<ShardMessage>, SpawnErr> {
-    let arguments = Arguments { handle: handle.clone(), index };
+    let arguments = ShardArguments { handle: handle.clone(), index };
     // No name: ractor's registry is global to the process, and two nodes may share one.
     let (actor, _) = Shard::spawn_linked(None, Shard, arguments, supervisor).await?;
     Ok(actor)
@@ -63,13 +63,18 @@ pub async fn spawn_shard(
 
 impl Actor for Shard {
     type Msg = ShardMessage;
-    type State = State;
-    type Arguments = Arguments;
+    type State = ShardActorState;
+    type Arguments = ShardArguments;
 
-    async fn pre_start(&self, myself: ActorRef<ShardMessage>, start: Arguments) -> Result<State, ActorProcessingErr> {
-        let mut state = State { handle: start.handle, index: start.index, thread: None, deaths: VecDeque::new() };
+    async fn pre_start(
+        &self,
+        myself: ActorRef<ShardMessage>,
+        start: ShardArguments,
+    ) -> Result<ShardActorState, ActorProcessingErr> {
+        let mut state =
+            ShardActorState { handle: start.handle, index: start.index, thread: None, deaths: VecDeque::new() };
         state.start(&myself)?;
-        myself.send_interval(PUBLISH_EVERY, || ShardMessage::Publish);
+        myself.send_interval(PUBLISH_INTERVAL, || ShardMessage::Publish);
         Ok(state)
     }
 
@@ -77,7 +82,7 @@ impl Actor for Shard {
         &self,
         myself: ActorRef<ShardMessage>,
         message: ShardMessage,
-        state: &mut State,
+        state: &mut ShardActorState,
     ) -> Result<(), ActorProcessingErr> {
         match message {
             ShardMessage::Publish => publish(&state.handle, state.index),
@@ -86,7 +91,11 @@ impl Actor for Shard {
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<ShardMessage>, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<ShardMessage>,
+        state: &mut ShardActorState,
+    ) -> Result<(), ActorProcessingErr> {
         state.handle.shared.shards[state.index].queue.stop();
         if let Some(thread) = state.thread.take() {
             // The thread exits within one sleep interval, but a runtime thread must not block on it.
@@ -97,11 +106,11 @@ impl Actor for Shard {
     }
 }
 
-impl State {
+impl ShardActorState {
     fn start(&mut self, myself: &ActorRef<ShardMessage>) -> std::io::Result<()> {
         let myself = myself.clone();
         let ended = move |exit| {
-            if exit == Exit::Failed {
+            if exit == WorkerExit::Failed {
                 // If the actor is gone, there is nothing to notify.
                 let _ = myself.cast(ShardMessage::WorkerDied);
             }
@@ -115,7 +124,7 @@ impl State {
         self.deaths.push_back(now);
         self.deaths.retain(|died| now.duration_since(*died) < RESTART_WINDOW);
         supervise::worker_failed("relay_worker");
-        if self.deaths.len() > RESTARTS {
+        if self.deaths.len() > MAX_RESTARTS {
             return Err("the relay worker keeps failing".into());
         }
         tracing::error!(shard = self.index, "relay: a worker died and is being restarted; its media sessions are lost");
@@ -133,7 +142,7 @@ fn publish(handle: &Handle, index: usize) {
     metrics::counter!("tandem_rtp_packets_total").increment(now.packets - before.packets);
     metrics::counter!("tandem_media_kernel_packets_total").increment(now.kernel_packets - before.kernel_packets);
     metrics::counter!("tandem_rtp_lost_packets_total").increment(now.lost - before.lost);
-    for reason in Reason::ALL {
+    for reason in DropReason::ALL {
         let new = now.dropped(reason) - before.dropped(reason);
         metrics::counter!("tandem_rtp_dropped_total", "reason" => reason.label()).increment(new);
     }
@@ -158,9 +167,9 @@ mod tests {
     use std::sync::mpsc::channel;
 
     /// A stand-in for the switch's supervisor.
-    struct Top;
+    struct TestSupervisor;
 
-    impl Actor for Top {
+    impl Actor for TestSupervisor {
         type Msg = ();
         type State = ();
         type Arguments = ();
@@ -177,7 +186,7 @@ mod tests {
     }
 
     async fn start(handle: &Handle) -> (ActorRef<ShardMessage>, ActorRef<()>) {
-        let (top, _) = Top::spawn(None, Top, ()).await.expect("spawned");
+        let (top, _) = TestSupervisor::spawn(None, TestSupervisor, ()).await.expect("spawned");
         (spawn_shard(handle, 0, top.get_cell()).await.expect("spawned"), top)
     }
 
@@ -217,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-    async fn what_waited_behind_the_command_that_broke_the_worker_is_released_too() {
+    async fn sessions_queued_behind_a_crashing_command_are_released() {
         let handle = prepare(3);
         let breaks = handle.allocate(1, Box::new(|_| panic!("this sink breaks its worker"))).expect("ports");
         handle.release(breaks.id);

@@ -7,7 +7,7 @@
 mod batch;
 mod wire;
 
-pub(crate) use batch::{BATCH, Inbox, Outbox};
+pub(crate) use batch::{Inbox, MAX_BATCH_PACKETS, Outbox};
 
 use crate::Component;
 use fastpath::{Error, Settings, Steering};
@@ -23,18 +23,18 @@ use wire::Envelope;
 const BUFFER_BYTES: usize = 8 << 20;
 /// The sockets are bound to addresses that nobody sends to (RFC 7600 §4.8, RFC 6666). Otherwise a raw socket would get
 /// a copy of every UDP packet.
-const NOWHERE: [IpAddr; 2] =
+const UNROUTABLE_ADDRESSES: [IpAddr; 2] =
     [IpAddr::V4(Ipv4Addr::new(192, 0, 0, 8)), IpAddr::V6(Ipv6Addr::new(0x100, 0, 0, 0, 0, 0, 0, 0))];
 
 /// The shared sockets of all workers.
 pub struct SharedSockets {
     steering: Steering,
     /// For each worker, a group per address family in use.
-    workers: Vec<Vec<Group>>,
+    workers: Vec<Vec<SocketGroup>>,
 }
 
 /// One worker's sockets for one address family.
-pub(crate) struct Group {
+pub(crate) struct SocketGroup {
     is_ipv4: bool,
     /// The index of the first receiver in [`Steering`].
     index: u32,
@@ -57,12 +57,12 @@ impl SharedSockets {
             return Err(Error::Other("a media address is a wildcard; list the machine's addresses instead".into()));
         }
         let mut workers = Vec::from_iter((0..settings.workers).map(|_| Vec::new()));
-        let mut steering = Steering::load((workers.len() * NOWHERE.len() * 2) as u32, settings.flows)?;
+        let mut steering = Steering::load((workers.len() * UNROUTABLE_ADDRESSES.len() * 2) as u32, settings.flows)?;
         let is_used = |family: &IpAddr| settings.addresses.iter().any(|ip| ip.is_ipv4() == family.is_ipv4());
         let mut index = 0;
         for groups in &mut workers {
-            for nowhere in NOWHERE.into_iter().filter(is_used) {
-                let group = Group::open(nowhere, index).map_err(|error| match error.raw_os_error() {
+            for nowhere in UNROUTABLE_ADDRESSES.into_iter().filter(is_used) {
+                let group = SocketGroup::open(nowhere, index).map_err(|error| match error.raw_os_error() {
                     Some(libc::EPERM) => Error::Other("the process lacks the capability CAP_NET_RAW".into()),
                     _ => Error::Other(format!("cannot open a socket: {error}")),
                 })?;
@@ -76,11 +76,11 @@ impl SharedSockets {
         Ok(Arc::new(Self { steering, workers }))
     }
 
-    pub(crate) fn groups(&self, worker: usize) -> &[Group] {
+    pub(crate) fn groups(&self, worker: usize) -> &[SocketGroup] {
         &self.workers[worker]
     }
 
-    fn group(&self, worker: usize, is_ipv4: bool) -> &Group {
+    fn group(&self, worker: usize, is_ipv4: bool) -> &SocketGroup {
         let found = self.groups(worker).iter().find(|group| group.is_ipv4 == is_ipv4);
         found.expect("each family of the media addresses has a group")
     }
@@ -98,7 +98,7 @@ impl std::fmt::Debug for SharedSockets {
     }
 }
 
-impl Group {
+impl SocketGroup {
     fn open(nowhere: IpAddr, index: u32) -> io::Result<Self> {
         let (local, is_ipv4) = (SocketAddr::new(nowhere, 0), nowhere.is_ipv4());
         let bind = |kind: Type| {
@@ -140,7 +140,7 @@ impl SharedPort {
         self.group().sender.sendmsg(&message, 0).map(|_| packet.len())
     }
 
-    fn group(&self) -> &Group {
+    fn group(&self) -> &SocketGroup {
         self.sockets.group(self.worker, self.rtp.is_ipv4())
     }
 }

@@ -1,9 +1,9 @@
 //! One worker's sessions, indexed by their sockets' tokens.
 
 use crate::ended_streams::EndedStreams;
-use crate::event::{Events, Tap};
+use crate::event::{EventSink, RtcpTap};
 use crate::listeners::Listeners;
-use crate::port_pool::{Pair, PortPool};
+use crate::port_pool::{PortPair, PortPool};
 use crate::session::Session;
 use crate::shared_sockets::SharedPort;
 use crate::socket::MediaSocket;
@@ -18,14 +18,14 @@ use transcoder::Engine;
 /// The sockets of one side of one stream.
 pub(crate) struct Endpoint {
     /// The kernel's rule for the RTP that arrives here.
-    pub(crate) offloaded: Option<Box<Offloaded>>,
+    pub(crate) offloaded: Option<Box<OffloadedRule>>,
     /// Replaces both sockets.
     pub(crate) shared: Option<Box<SharedPort>>,
     pub(crate) rtp: Option<MediaSocket>,
     /// Closed while the party multiplexes RTCP with RTP (RFC 5761).
     pub(crate) rtcp: Option<MediaSocket>,
     /// The port pair, returned to the pool when the sockets are closed.
-    pub(crate) pair: Pair,
+    pub(crate) pair: PortPair,
 }
 
 impl Endpoint {
@@ -71,7 +71,7 @@ impl Endpoint {
 }
 
 /// A rule that was handed to the kernel. Dropping it removes the rule.
-pub(crate) struct Offloaded {
+pub(crate) struct OffloadedRule {
     pub(crate) rule: fastpath::Rule,
     /// `None` if the kernel had no room. The rule is then not tried again for every packet.
     pub(crate) _flow: Option<fastpath::Flow>,
@@ -83,7 +83,7 @@ pub(crate) struct Offloaded {
 pub(crate) type Endpoints = SmallVec<[[Endpoint; 2]; 1]>;
 
 /// A session's engine.
-pub(crate) struct Service {
+pub(crate) struct SessionEngine {
     pub(crate) engine: Engine,
     /// The deadline under which the session is in its worker's timers.
     pub(crate) armed: Option<Instant>,
@@ -92,27 +92,27 @@ pub(crate) struct Service {
 }
 
 /// A session and its sockets.
-pub(crate) struct Slot {
+pub(crate) struct SessionSlot {
     pub(crate) id: SessionId,
     pub(crate) session: Session,
     pub(crate) endpoints: Endpoints,
-    pub(crate) events: Events,
+    pub(crate) events: EventSink,
     /// The receiver of RTCP copies, if any.
-    pub(crate) tap: Option<Tap>,
+    pub(crate) tap: Option<RtcpTap>,
     /// For each RTP and RTCP socket, the low bits of the loop iteration in which it was last readable. A socket that is
     /// readable in consecutive iterations is read in a burst.
     pub(crate) ready: SmallVec<[[[u16; 2]; 2]; 1]>,
     /// The next handshake deadline, as of the last handshake step.
     pub(crate) due: Option<Instant>,
     /// The media engine, if the call uses a media service.
-    pub(crate) service: Option<Box<Service>>,
+    pub(crate) service: Option<Box<SessionEngine>>,
     /// The receivers of the engine's tap. They outlive an engine that is stopped, as during a fax.
     pub(crate) listeners: Option<Box<Listeners>>,
     /// The last [`crate::Event::SurvivesCrash`].
     pub(crate) survives_crash: bool,
 }
 
-impl Slot {
+impl SessionSlot {
     /// Ignores the streams of earlier calls on the session's ports.
     pub(crate) fn ignore_ended_streams(&mut self, pool: &PortPool) {
         let ended = |endpoint: &Endpoint| pool.ended_streams.get(&endpoint.pair).copied().unwrap_or_default();
@@ -120,7 +120,7 @@ impl Slot {
     }
 
     /// The streams that the next call on each of the session's ports must ignore.
-    pub(crate) fn streams_after_release(&mut self) -> SmallVec<[(Pair, EndedStreams); 2]> {
+    pub(crate) fn streams_after_release(&mut self) -> SmallVec<[(PortPair, EndedStreams); 2]> {
         let pairs = self.endpoints.iter().flatten().map(|endpoint| endpoint.pair);
         pairs.zip(self.session.streams_after_release()).collect()
     }
@@ -128,14 +128,14 @@ impl Slot {
 
 /// Identifies one socket by slot, stream, side and component.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Token {
+pub(crate) struct SocketToken {
     pub(crate) slot: u32,
     pub(crate) stream: u8,
     pub(crate) side: Side,
     pub(crate) component: Component,
 }
 
-impl Token {
+impl SocketToken {
     /// The epoll token of the eventfd, which no socket can have.
     pub(crate) const WAKEUP: u64 = u64::MAX;
 
@@ -155,14 +155,14 @@ impl Token {
 
 /// A worker's sessions, stored in a slab so that each keeps its index as long as it lives.
 #[derive(Default)]
-pub(crate) struct Slots {
-    slots: Vec<Option<Box<Slot>>>,
+pub(crate) struct SessionSlots {
+    slots: Vec<Option<Box<SessionSlot>>>,
     free: Vec<u32>,
     by_id: FxHashMap<SessionId, u32>,
 }
 
-impl Slots {
-    pub(crate) fn insert(&mut self, slot: Box<Slot>) -> u32 {
+impl SessionSlots {
+    pub(crate) fn insert(&mut self, slot: Box<SessionSlot>) -> u32 {
         let index = self.free.pop().unwrap_or_else(|| {
             self.slots.push(None);
             u32::try_from(self.slots.len() - 1).unwrap_or(u32::MAX)
@@ -172,13 +172,13 @@ impl Slots {
         index
     }
 
-    pub(crate) fn remove(&mut self, id: SessionId) -> Option<Box<Slot>> {
+    pub(crate) fn remove(&mut self, id: SessionId) -> Option<Box<SessionSlot>> {
         let index = self.by_id.remove(&id)?;
         self.free.push(index);
         self.slots.get_mut(index as usize)?.take()
     }
 
-    pub(crate) fn at(&mut self, index: u32) -> Option<&mut Slot> {
+    pub(crate) fn at(&mut self, index: u32) -> Option<&mut SessionSlot> {
         self.slots.get_mut(index as usize)?.as_deref_mut()
     }
 
@@ -186,7 +186,7 @@ impl Slots {
         self.by_id.get(&id).copied()
     }
 
-    pub(crate) fn by_id(&mut self, id: SessionId) -> Option<&mut Slot> {
+    pub(crate) fn by_id(&mut self, id: SessionId) -> Option<&mut SessionSlot> {
         let index = *self.by_id.get(&id)?;
         self.at(index)
     }
@@ -195,12 +195,12 @@ impl Slots {
         self.by_id.is_empty()
     }
 
-    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut Slot> {
+    pub(crate) fn iter_mut(&mut self) -> impl Iterator<Item = &mut SessionSlot> {
         self.slots.iter_mut().flatten().map(|slot| &mut **slot)
     }
 
     /// Removes all sessions.
-    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Box<Slot>> {
+    pub(crate) fn drain(&mut self) -> impl Iterator<Item = Box<SessionSlot>> {
         self.by_id.clear();
         self.free.clear();
         std::mem::take(&mut self.slots).into_iter().flatten()
@@ -215,8 +215,8 @@ mod tests {
     fn a_token_survives_packing() {
         for side in Side::BOTH {
             for component in [Component::Rtp, Component::Rtcp] {
-                let token = Token { slot: 0xfedc_ba98, stream: 7, side, component };
-                assert_eq!(Token::unpack(token.pack()), token);
+                let token = SocketToken { slot: 0xfedc_ba98, stream: 7, side, component };
+                assert_eq!(SocketToken::unpack(token.pack()), token);
             }
         }
     }

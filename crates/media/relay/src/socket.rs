@@ -20,13 +20,13 @@ pub(crate) struct MediaSocket {
     /// The epoll set that has the socket, or 0.
     pub(crate) poller_id: Cell<u32>,
     /// Tracks the local address that the party sends to. Present only if the socket is bound to the wildcard address.
-    asked: Option<Box<Asked>>,
+    asked: Option<Box<ReplySource>>,
 }
 
 /// The local address to which a party sends its media, for use as the source of our packets to it. The kernel would
 /// pick the source address by route, but the party's firewall or NAT only accepts replies from this one.
 #[derive(Default)]
-struct Asked {
+struct ReplySource {
     /// The local address to which the last packet was sent, whatever its source.
     last: Cell<Option<IpAddr>>,
     party: Cell<Option<IpAddr>>,

@@ -1,7 +1,7 @@
 //! A worker's epoll set. Sockets are registered by descriptor, so that one passes to another call without a system call.
 
-use crate::port_pool::Pair;
-use crate::slots::Token;
+use crate::port_pool::PortPair;
+use crate::slots::SocketToken;
 use crate::socket::MediaSocket;
 use crate::sys::Poller;
 use rustc_hash::FxHashMap;
@@ -12,8 +12,8 @@ use std::sync::atomic::{AtomicU32, Ordering};
 /// What a socket is used for.
 #[derive(Clone, Copy)]
 pub(crate) enum SocketUser {
-    Session(Token),
-    Parked(Pair),
+    Session(SocketToken),
+    Parked(PortPair),
 }
 
 pub(crate) struct SocketPoller {

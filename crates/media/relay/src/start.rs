@@ -9,7 +9,7 @@ use std::thread::JoinHandle;
 
 /// How a worker thread ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Exit {
+pub(crate) enum WorkerExit {
     /// The thread was asked to stop.
     Stopped,
     /// The thread panicked or epoll failed; its sessions have been released.
@@ -67,7 +67,7 @@ impl Drop for Relay {
 pub(crate) fn start_worker(
     handle: &Handle,
     index: usize,
-    ended: impl FnOnce(Exit) + Send + 'static,
+    ended: impl FnOnce(WorkerExit) + Send + 'static,
 ) -> io::Result<JoinHandle<()>> {
     handle.shared.shards[index].queue.resume();
     let mut worker = Worker::new(handle.clone(), index)?;
@@ -78,15 +78,15 @@ pub(crate) fn start_worker(
     std::thread::Builder::new().name(name).spawn(move || ended(work(&mut worker)))
 }
 
-fn work(worker: &mut Worker) -> Exit {
+fn work(worker: &mut Worker) -> WorkerExit {
     let exit = match catch_unwind(AssertUnwindSafe(|| worker.run())) {
-        Ok(Ok(())) => Exit::Stopped,
+        Ok(Ok(())) => WorkerExit::Stopped,
         Ok(Err(error)) => {
             tracing::error!(%error, "a relay worker failed");
-            Exit::Failed
+            WorkerExit::Failed
         }
-        Err(_) => Exit::Failed,
+        Err(_) => WorkerExit::Failed,
     };
-    worker.abandon(exit == Exit::Failed);
+    worker.abandon(exit == WorkerExit::Failed);
     exit
 }

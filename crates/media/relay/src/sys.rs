@@ -39,7 +39,7 @@ impl Poller {
     }
 
     /// Waits until a source is readable or `timeout` has passed, rounded up to milliseconds.
-    pub(crate) fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> io::Result<()> {
+    pub(crate) fn wait(&self, ready: &mut ReadyEvents, timeout: Option<Duration>) -> io::Result<()> {
         let timeout = timeout.and_then(|timeout| Timespec::try_from(timeout).ok());
         ready.0.clear();
         match epoll::wait(&self.0, spare_capacity(&mut ready.0), timeout.as_ref()) {
@@ -56,9 +56,9 @@ pub(crate) fn yield_to_other_threads() {
 }
 
 /// The events of the last wait.
-pub(crate) struct Ready(Vec<epoll::Event>);
+pub(crate) struct ReadyEvents(Vec<epoll::Event>);
 
-impl Ready {
+impl ReadyEvents {
     pub(crate) fn with_capacity(capacity: usize) -> Self {
         Self(Vec::with_capacity(capacity))
     }
@@ -119,7 +119,7 @@ mod tests {
     #[test]
     fn wakeups_are_reported_once() {
         let (poller, wakeup) = (Poller::new().expect("epoll"), Wakeup::new().expect("eventfd"));
-        let mut ready = Ready::with_capacity(4);
+        let mut ready = ReadyEvents::with_capacity(4);
         poller.add_wakeup(&wakeup, 7).expect("added");
         poller.wait(&mut ready, Some(Duration::ZERO)).expect("waited");
         assert_eq!(ready.tokens().count(), 0);

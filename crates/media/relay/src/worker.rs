@@ -9,24 +9,24 @@
 //!
 //! The worker never logs or allocates per packet; only an RTCP tap or a media engine might.
 
+mod engines;
 mod offload;
 mod packets;
-mod services;
 mod sharing;
 
-use crate::command::{Change, Command, Found, Opening};
-use crate::counters::Tally;
+use crate::command::{Command, OpenRequest, ResolvedHost, SessionChange};
+use crate::counters::LocalCounters;
 use crate::dtls_timers::HandshakeTimers;
 use crate::handle::{Handle, ShardState};
 use crate::session::Session;
-use crate::slots::{Endpoint, Endpoints, Slot, Slots, Token};
+use crate::slots::{Endpoint, Endpoints, SessionSlot, SessionSlots, SocketToken};
 use crate::socket::PACKET_BYTES;
 use crate::socket_poller::{SocketPoller, SocketUser};
-use crate::sys::{Ready, thread_cpu, yield_to_other_threads};
-use crate::{Component, Event, Events, SessionId, Side, Stats, Update, socket};
+use crate::sys::{ReadyEvents, thread_cpu, yield_to_other_threads};
+use crate::{Component, Event, EventSink, SessionId, Side, Stats, Update, socket};
+use engines::EngineTimers;
 use primitives::clock::{Instant, Wall};
-use services::Timers;
-use sharing::Sharing;
+use sharing::SharedSocketState;
 use smallvec::{SmallVec, smallvec};
 use std::collections::VecDeque;
 use std::io;
@@ -36,16 +36,16 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, SystemTime};
 
 /// A worker that is this far behind has held up audio for longer than jitter buffers allow.
-const LATE: Duration = Duration::from_millis(200);
+const LAG_THRESHOLD: Duration = Duration::from_millis(200);
 
 /// A gap between two rounds that exceeds the longest tick. The process was then paused, for as long as other nodes wait
 /// before they take over its calls.
-const STALL: Duration = Duration::from_millis(1100);
+const STALL_THRESHOLD: Duration = Duration::from_millis(1100);
 
 /// The most sockets reported per epoll wait.
-const BATCH: usize = 512;
+const MAX_EPOLL_EVENTS: usize = 512;
 /// The most port pairs that all workers park, which serves about 300 CPS. They take at most a quarter of the open files.
-const MAX_PARKED: u64 = 4096;
+const MAX_PARKED_PAIRS: u64 = 4096;
 
 pub(crate) struct Worker {
     handle: Handle,
@@ -53,17 +53,17 @@ pub(crate) struct Worker {
     poller: SocketPoller,
     /// The most port pairs that this worker parks.
     parking_limit: usize,
-    sharing: Option<Sharing>,
-    slots: Slots,
+    sharing: Option<SharedSocketState>,
+    slots: SessionSlots,
     commands: VecDeque<Command>,
     /// When the next batch of commands must be taken.
     next_batch: Option<Instant>,
-    tally: Tally,
+    tally: LocalCounters,
     cpu: Duration,
     next_tick: Instant,
     /// The ICE and DTLS handshake deadlines that fall before `next_tick`.
     deadlines: HandshakeTimers,
-    timers: Timers,
+    timers: EngineTimers,
     /// This worker's part of the engine's CPU budget, in microseconds per second, and when it was last measured.
     load: u32,
     measured: Instant,
@@ -71,14 +71,15 @@ pub(crate) struct Worker {
 
 impl Worker {
     pub(crate) fn new(handle: Handle, index: usize) -> io::Result<Self> {
-        let parking_limit = MAX_PARKED.min(crate::sys::descriptor_limit() / 8) as usize / handle.shared.options.workers;
+        let parking_limit =
+            MAX_PARKED_PAIRS.min(crate::sys::descriptor_limit() / 8) as usize / handle.shared.options.workers;
         let poller = SocketPoller::new()?;
-        poller.epoll.add_wakeup(&handle.shared.shards[index].queue.wakeup, Token::WAKEUP)?;
-        let (slots, commands, tally) = (Slots::default(), VecDeque::new(), Tally::default());
+        poller.epoll.add_wakeup(&handle.shared.shards[index].queue.wakeup, SocketToken::WAKEUP)?;
+        let (slots, commands, tally) = (SessionSlots::default(), VecDeque::new(), LocalCounters::default());
         let (next_tick, deadlines) = (Instant::ORIGIN, HandshakeTimers::default());
-        let (cpu, timers, measured) = (Duration::ZERO, Timers::default(), Instant::ORIGIN);
+        let (cpu, timers, measured) = (Duration::ZERO, EngineTimers::default(), Instant::ORIGIN);
         let sockets = handle.shared.options.shared_sockets.clone();
-        let sharing = sockets.map(|sockets| Sharing::new(sockets, index, &poller.epoll)).transpose()?;
+        let sharing = sockets.map(|sockets| SharedSocketState::new(sockets, index, &poller.epoll)).transpose()?;
         Ok(Self {
             handle,
             index,
@@ -101,8 +102,8 @@ impl Worker {
     /// Runs until stopped.
     pub(crate) fn run(&mut self) -> io::Result<()> {
         let (clock, nap) = (self.handle.shared.options.clock, self.handle.shared.options.nap);
-        let mut ready = Ready::with_capacity(BATCH);
-        let mut buffer = [0; PACKET_BYTES + srtp::TRAILER];
+        let mut ready = ReadyEvents::with_capacity(MAX_EPOLL_EVENTS);
+        let mut buffer = [0; PACKET_BYTES + srtp::MAX_TRAILER_BYTES];
         let (mut round, mut last_round) = (0_u16, clock());
         if self.is_engine_worker() {
             yield_to_other_threads();
@@ -115,10 +116,12 @@ impl Worker {
             let now = clock();
             round = round.wrapping_add(1);
             self.drain_kernel();
-            if now.since(self.next_tick) > LATE || before.since(last_round) > LATE {
+            if now.since(self.next_tick) > LAG_THRESHOLD || before.since(last_round) > LAG_THRESHOLD {
                 self.slots.iter_mut().for_each(|slot| slot.session.handle_stall(now, last_round));
             }
-            if now.since(std::mem::replace(&mut last_round, now)) > STALL && self.handle.shared.lease.has_ended() {
+            if now.since(std::mem::replace(&mut last_round, now)) > STALL_THRESHOLD
+                && self.handle.shared.lease.has_ended()
+            {
                 self.skip_backlog(now, &mut buffer);
             }
 
@@ -198,7 +201,7 @@ impl Worker {
 
     /// Forwards packets from all ready sockets. A token may predate the commands just handled; its slot is then empty
     /// or reused, and reading the new session's socket early is harmless.
-    fn handle_ready(&mut self, now: Instant, round: u16, ready: &Ready, buffer: &mut [u8]) {
+    fn handle_ready(&mut self, now: Instant, round: u16, ready: &ReadyEvents, buffer: &mut [u8]) {
         for user in ready.tokens().filter_map(|token| self.poller.user(token)) {
             let token = match user {
                 SocketUser::Session(token) => token,
@@ -247,11 +250,11 @@ impl Worker {
         }
     }
 
-    fn open(&mut self, now: Instant, opening: Opening) {
+    fn open(&mut self, now: Instant, opening: OpenRequest) {
         if self.is_idle() {
             self.next_tick = now + self.tick();
         }
-        let Opening { id, endpoints, hosts, events, tap } = opening;
+        let OpenRequest { id, endpoints, hosts, events, tap } = opening;
         let mut session = Session::new(now, endpoints.len(), self.handle.shared.options.silence);
         session.introduce(now, calendar(), self.handle.shared.options.identity.clone());
         session.latch_from(self.handle.shared.options.latch_from.clone());
@@ -260,7 +263,7 @@ impl Worker {
             self.note_change(id);
         }
         let ready = smallvec![[[0; 2]; 2]; endpoints.len()];
-        let mut slot = Box::new(Slot {
+        let mut slot = Box::new(SessionSlot {
             id,
             session,
             endpoints,
@@ -288,8 +291,8 @@ impl Worker {
 
     /// Replaces a session's sockets, or adds those of new streams. If the session no longer exists, the new sockets are
     /// closed and their ports freed.
-    fn change(&mut self, id: SessionId, change: Change) {
-        let Change { endpoints: changes, hosts } = change;
+    fn change(&mut self, id: SessionId, change: SessionChange) {
+        let SessionChange { endpoints: changes, hosts } = change;
         self.note_change(id);
         let mut streams = SmallVec::new();
         if let Some(slot) = self.slots.by_id(id) {
@@ -374,7 +377,7 @@ impl Worker {
             *rtcp = None;
         } else if rtcp.is_none() && shared.is_none() {
             let local = SocketAddr::new(options.addresses[usize::from(pair.address)], pair.port | 1);
-            let token = Token { slot: index, stream, side, component: Component::Rtcp };
+            let token = SocketToken { slot: index, stream, side, component: Component::Rtcp };
             let opened = socket::open(local, options.dscp).and_then(|socket| {
                 self.poller.assign(&socket, SocketUser::Session(token))?;
                 Ok(socket)
@@ -385,7 +388,7 @@ impl Worker {
 
     /// Passes the DNS result for a host name in a side's SDP to its session, using the first address of the same family
     /// as that side's socket.
-    fn locate(&mut self, now: Instant, id: SessionId, found: &Found) {
+    fn locate(&mut self, now: Instant, id: SessionId, found: &ResolvedHost) {
         let Some(slot) = self.slots.by_id(id) else { return };
         let local = slot.endpoints.first().and_then(|sides| sides[found.side.index()].local(Component::Rtp));
         let is_ipv4 = local.is_none_or(|local| local.is_ipv4());
@@ -511,12 +514,12 @@ fn calendar() -> Wall {
 
 /// Registers an endpoint's sockets with epoll. Closing them deregisters them.
 fn hear(poller: &mut SocketPoller, slot: u32, stream: u8, side: Side, endpoint: &Endpoint) -> io::Result<()> {
-    let token = |component| SocketUser::Session(Token { slot, stream, side, component });
+    let token = |component| SocketUser::Session(SocketToken { slot, stream, side, component });
     endpoint.sockets().try_for_each(|(component, socket)| poller.assign(socket, token(component)))
 }
 
 /// Ends a session: closes its sockets and frees its ports, and then emits `Released` with its statistics.
-fn release(handle: &Handle, index: usize, endpoints: Endpoints, events: &Events, stats: Stats) {
+fn release(handle: &Handle, index: usize, endpoints: Endpoints, events: &EventSink, stats: Stats) {
     handle.shared.give_back(endpoints.into_iter().flatten());
     handle.shared.shards[index].counters.sessions.fetch_sub(1, Ordering::Relaxed);
     events(Event::Released(Box::new(stats)));

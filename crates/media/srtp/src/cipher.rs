@@ -11,14 +11,14 @@ use ring::aead::{AES_128_GCM, AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use sha1::Sha1;
 
 /// Key derivation labels (RFC 3711 §4.3.1). The RTCP labels are the RTP ones plus three.
-const RTP: u8 = 0;
-const RTCP: u8 = 3;
-const ENCRYPTION: u8 = 0;
-const AUTHENTICATION: u8 = 1;
-const SALTING: u8 = 2;
+const RTP_LABEL_BASE: u8 = 0;
+const RTCP_LABEL_BASE: u8 = 3;
+const ENCRYPTION_LABEL: u8 = 0;
+const AUTHENTICATION_LABEL: u8 = 1;
+const SALT_LABEL: u8 = 2;
 
 /// The GCM tag length.
-pub(crate) const GCM_TAG: usize = 16;
+pub(crate) const GCM_TAG_BYTES: usize = 16;
 
 /// A packet's SSRC and index. Two different packets must never share these under one key, or both could be decrypted.
 #[derive(Clone, Copy, Debug)]
@@ -38,21 +38,23 @@ impl PacketId {
 #[allow(clippy::large_enum_variant, reason = "both are large, and a direction has two")]
 pub(crate) enum Cipher {
     /// Counter mode with a separate authentication tag.
-    Counter(Counter),
+    Counter(CounterModeCipher),
     /// Authenticated encryption.
-    Gcm(Gcm),
+    Gcm(GcmCipher),
 }
 
 impl Cipher {
     /// The ciphers of RTP and of RTCP.
     pub(crate) fn both(keys: &Keys) -> [Self; 2] {
-        [RTP, RTCP].map(|purpose| {
-            let master = Master::new(keys, purpose);
+        [RTP_LABEL_BASE, RTCP_LABEL_BASE].map(|purpose| {
+            let master = MasterKey::new(keys, purpose);
             match keys.suite() {
-                Suite::AesCm128HmacSha1_80 => Self::Counter(Counter::new(&master, 10)),
+                Suite::AesCm128HmacSha1_80 => Self::Counter(CounterModeCipher::new(&master, 10)),
                 // The short tag is for RTP alone (RFC 4568 §6.2.2).
-                Suite::AesCm128HmacSha1_32 => Self::Counter(Counter::new(&master, if purpose == RTP { 4 } else { 10 })),
-                Suite::AeadAes128Gcm | Suite::AeadAes256Gcm => Self::Gcm(Gcm::new(&master)),
+                Suite::AesCm128HmacSha1_32 => {
+                    Self::Counter(CounterModeCipher::new(&master, if purpose == RTP_LABEL_BASE { 4 } else { 10 }))
+                }
+                Suite::AeadAes128Gcm | Suite::AeadAes256Gcm => Self::Gcm(GcmCipher::new(&master)),
             }
         })
     }
@@ -61,20 +63,20 @@ impl Cipher {
     pub(crate) const fn tag(&self) -> usize {
         match self {
             Self::Counter(counter) => counter.tag,
-            Self::Gcm(_) => GCM_TAG,
+            Self::Gcm(_) => GCM_TAG_BYTES,
         }
     }
 }
 
 /// A master key, from which the others are derived.
-struct Master<'k> {
+struct MasterKey<'k> {
     key: &'k [u8],
     /// The 112-bit master salt; a shorter one is padded at the end (RFC 7714 §11).
     salt: u128,
     purpose: u8,
 }
 
-impl<'k> Master<'k> {
+impl<'k> MasterKey<'k> {
     fn new(keys: &'k Keys, purpose: u8) -> Self {
         let (key, salt) = keys.key_and_salt();
         Self { key, salt: number(salt) << (8 * (14 - salt.len())), purpose }
@@ -105,7 +107,7 @@ fn number(bytes: &[u8]) -> u128 {
     bytes.iter().fold(0, |number, byte| number << 8 | u128::from(*byte))
 }
 
-pub(crate) struct Counter {
+pub(crate) struct CounterModeCipher {
     key: Aes128Enc,
     /// The 112-bit session salt.
     salt: u128,
@@ -114,12 +116,12 @@ pub(crate) struct Counter {
     tag: usize,
 }
 
-impl Counter {
-    fn new(master: &Master<'_>, tag: usize) -> Self {
-        let mac = <Hmac<Sha1> as Mac>::new_from_slice(&master.derive::<20>(AUTHENTICATION));
+impl CounterModeCipher {
+    fn new(master: &MasterKey<'_>, tag: usize) -> Self {
+        let mac = <Hmac<Sha1> as Mac>::new_from_slice(&master.derive::<20>(AUTHENTICATION_LABEL));
         Self {
-            key: Aes128Enc::new(&master.derive::<16>(ENCRYPTION).into()),
-            salt: number(&master.derive::<14>(SALTING)),
+            key: Aes128Enc::new(&master.derive::<16>(ENCRYPTION_LABEL).into()),
+            salt: number(&master.derive::<14>(SALT_LABEL)),
             mac: mac.expect("HMAC takes keys of any length"),
             tag,
         }
@@ -142,20 +144,20 @@ impl Counter {
     }
 }
 
-pub(crate) struct Gcm {
+pub(crate) struct GcmCipher {
     key: LessSafeKey,
     /// The 96-bit session salt.
     salt: u128,
 }
 
-impl Gcm {
-    fn new(master: &Master<'_>) -> Self {
+impl GcmCipher {
+    fn new(master: &MasterKey<'_>) -> Self {
         let key = match master.key.len() {
-            32 => UnboundKey::new(&AES_256_GCM, &master.derive::<32>(ENCRYPTION)),
-            _ => UnboundKey::new(&AES_128_GCM, &master.derive::<16>(ENCRYPTION)),
+            32 => UnboundKey::new(&AES_256_GCM, &master.derive::<32>(ENCRYPTION_LABEL)),
+            _ => UnboundKey::new(&AES_128_GCM, &master.derive::<16>(ENCRYPTION_LABEL)),
         };
         let key = LessSafeKey::new(key.expect("the key is as long as its cipher wants it"));
-        Self { key, salt: number(&master.derive::<12>(SALTING)) }
+        Self { key, salt: number(&master.derive::<12>(SALT_LABEL)) }
     }
 
     fn nonce(&self, place: PacketId) -> Nonce {
@@ -164,7 +166,7 @@ impl Gcm {
     }
 
     /// Encrypts `data` and returns the tag over it and the unencrypted `readable` part.
-    pub(crate) fn seal(&self, place: PacketId, readable: &[u8], data: &mut [u8]) -> Option<[u8; GCM_TAG]> {
+    pub(crate) fn seal(&self, place: PacketId, readable: &[u8], data: &mut [u8]) -> Option<[u8; GCM_TAG_BYTES]> {
         let tag = self.key.seal_in_place_separate_tag(self.nonce(place), Aad::from(readable), data).ok()?;
         tag.as_ref().try_into().ok()
     }
@@ -199,18 +201,21 @@ mod tests {
     fn keys_are_derived_as_in_rfc_3711_b_3() {
         let material = bytes("e1f97a0d3e018be0d64fa32c06de4139 0ec675ad498afeebb6960b3aabe6");
         let keys = Keys::from_bytes(Suite::AesCm128HmacSha1_80, &material).expect("30 bytes");
-        let master = Master::new(&keys, RTP);
-        assert_eq!(master.derive::<16>(ENCRYPTION).to_vec(), bytes("c61e7a93744f39ee10734afe3ff7a087"));
-        assert_eq!(master.derive::<20>(AUTHENTICATION).to_vec(), bytes("cebe321f6ff7716b6fd4ab49af256a156d38baa4"));
-        assert_eq!(master.derive::<14>(SALTING).to_vec(), bytes("30cbbc08863d8c85d49db34a9ae1"));
+        let master = MasterKey::new(&keys, RTP_LABEL_BASE);
+        assert_eq!(master.derive::<16>(ENCRYPTION_LABEL).to_vec(), bytes("c61e7a93744f39ee10734afe3ff7a087"));
+        assert_eq!(
+            master.derive::<20>(AUTHENTICATION_LABEL).to_vec(),
+            bytes("cebe321f6ff7716b6fd4ab49af256a156d38baa4")
+        );
+        assert_eq!(master.derive::<14>(SALT_LABEL).to_vec(), bytes("30cbbc08863d8c85d49db34a9ae1"));
     }
 
     /// The test vectors of RFC 7714 §16 and §17.
     #[test]
-    fn gcm_seals_as_in_rfc_7714() {
+    fn gcm_encrypts_as_in_rfc_7714() {
         let key = |algorithm, length: u8| {
             let key = UnboundKey::new(algorithm, &(0..length).collect::<Vec<u8>>()).expect("as long as it must be");
-            Gcm { key: LessSafeKey::new(key), salt: number(b"Quid pro quo") }
+            GcmCipher { key: LessSafeKey::new(key), salt: number(b"Quid pro quo") }
         };
         let rtp = PacketId { ssrc: 0x5501_a0b2, index: 0xf17b };
         let (header, text) = (bytes("8040f17b8041f8d35501a0b2"), b"Gallia est omnis divisa in partes tres");

@@ -1,7 +1,7 @@
 //! The packet fields that SRTP needs: SSRC, sequence number and the length of the unencrypted header.
 
 /// The first eight bytes of RTCP are not encrypted (RFC 3711 §3.4).
-pub(crate) const RTCP: usize = 8;
+pub(crate) const RTCP_HEADER_BYTES: usize = 8;
 
 /// The relevant fields of an RTP header (RFC 3550 §5.1).
 #[derive(Clone, Copy, Debug)]

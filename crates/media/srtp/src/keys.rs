@@ -13,49 +13,49 @@ static BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 /// The longest MKI that we accept, in bytes. Longer ones are allowed but not used in practice.
-pub(crate) const MAX_IDENTIFIER: usize = 8;
+pub(crate) const MAX_MKI_BYTES: usize = 8;
 
 /// The SRTP keys for one direction.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(try_from = "Stored")]
+#[serde(try_from = "StoredKeys")]
 pub struct Keys {
     suite: Suite,
     /// The master key, then the master salt.
     #[serde(with = "serde_bytes")]
     material: Vec<u8>,
-    identifier: Option<Identifier>,
+    identifier: Option<Mki>,
 }
 
 /// The master key identifier (MKI), included in each packet if negotiated: a value and its length of at most
-/// [`MAX_IDENTIFIER`] bytes.
+/// [`MAX_MKI_BYTES`] bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-struct Identifier {
+struct Mki {
     value: u64,
     length: u8,
 }
 
 /// Deserialised [`Keys`] before validation.
 #[derive(Deserialize)]
-struct Stored {
+struct StoredKeys {
     suite: Suite,
     #[serde(with = "serde_bytes")]
     material: Vec<u8>,
-    identifier: Option<Identifier>,
+    identifier: Option<Mki>,
 }
 
-impl TryFrom<Stored> for Keys {
+impl TryFrom<StoredKeys> for Keys {
     type Error = Error;
 
-    fn try_from(stored: Stored) -> Result<Self, Error> {
+    fn try_from(stored: StoredKeys) -> Result<Self, Error> {
         let keys = Self::from_bytes(stored.suite, &stored.material)?;
-        let identifier = stored.identifier.map(|id| Identifier::new(id.value, usize::from(id.length))).transpose()?;
+        let identifier = stored.identifier.map(|id| Mki::new(id.value, usize::from(id.length))).transpose()?;
         Ok(Self { identifier, ..keys })
     }
 }
 
-impl Identifier {
+impl Mki {
     fn new(value: u64, length: usize) -> Result<Self, Error> {
-        let fits = (1..=MAX_IDENTIFIER).contains(&length) && (length == MAX_IDENTIFIER || value >> (8 * length) == 0);
+        let fits = (1..=MAX_MKI_BYTES).contains(&length) && (length == MAX_MKI_BYTES || value >> (8 * length) == 0);
         let length = u8::try_from(length).ok().filter(|_| fits).ok_or(Error::Parameters)?;
         Ok(Self { value, length })
     }
@@ -96,7 +96,7 @@ impl Keys {
                 Some((value, length)) => {
                     let value = value.trim().parse().map_err(|_| Error::Parameters)?;
                     let length = length.trim().parse().map_err(|_| Error::Parameters)?;
-                    identifier = Some(Identifier::new(value, length)?);
+                    identifier = Some(Mki::new(value, length)?);
                 }
                 None if is_lifetime(part.trim()) => {}
                 None => return Err(Error::Parameters),
@@ -109,7 +109,7 @@ impl Keys {
     #[must_use]
     pub fn to_sdes(&self) -> String {
         let mut parameters = format!("inline:{}", BASE64.encode(&self.material));
-        if let Some(Identifier { value, length }) = self.identifier {
+        if let Some(Mki { value, length }) = self.identifier {
             parameters.push_str(&format!("|{value}:{length}"));
         }
         parameters
@@ -126,8 +126,8 @@ impl Keys {
     }
 
     /// The MKI as big-endian bytes, and how many trailing bytes of it go in each packet.
-    pub(crate) fn identifier(&self) -> ([u8; MAX_IDENTIFIER], usize) {
-        self.identifier.map_or(([0; MAX_IDENTIFIER], 0), |id| (id.value.to_be_bytes(), usize::from(id.length)))
+    pub(crate) fn identifier(&self) -> ([u8; MAX_MKI_BYTES], usize) {
+        self.identifier.map_or(([0; MAX_MKI_BYTES], 0), |id| (id.value.to_be_bytes(), usize::from(id.length)))
     }
 }
 
@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_key_is_refused() {
+    fn invalid_key_is_rejected() {
         let long = Error::Length { wanted: 28, given: 30 };
         assert_eq!(Keys::from_sdes(Suite::AeadAes128Gcm, KEY), Err(long));
         for text in ["", "inline", "outline:AAAA", "inline:!", "KEY|never", "KEY|1:0", "KEY|256:1", "KEY|1:4;KEY|2:4"] {
@@ -189,8 +189,7 @@ mod tests {
         let stored = postcard::to_allocvec(&keys).expect("written");
         assert_eq!(postcard::from_bytes::<Keys>(&stored).expect("read"), keys);
         assert_eq!(format!("{keys:?}"), "Keys(AES_CM_128_HMAC_SHA1_80, ..)");
-        let short =
-            postcard::to_allocvec(&(SUITE, serde_bytes::Bytes::new(&[1; 3]), None::<Identifier>)).expect("written");
+        let short = postcard::to_allocvec(&(SUITE, serde_bytes::Bytes::new(&[1; 3]), None::<Mki>)).expect("written");
         assert!(postcard::from_bytes::<Keys>(&short).is_err(), "a damaged one is an error, and no panic later");
     }
 

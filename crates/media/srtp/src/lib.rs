@@ -9,8 +9,8 @@
 
 mod cipher;
 mod header;
+mod index_snapshot;
 mod keys;
-mod progress;
 mod protector;
 mod rtcp;
 mod streams;
@@ -19,11 +19,11 @@ mod transform;
 mod unprotector;
 mod window;
 
+pub use index_snapshot::IndexSnapshot;
 pub use keys::Keys;
-pub use progress::Progress;
 pub use protector::Protector;
 pub use suite::Suite;
-pub use transform::TRAILER;
+pub use transform::MAX_TRAILER_BYTES;
 pub use unprotector::Unprotector;
 
 /// Keys that cannot be used.
@@ -51,7 +51,7 @@ pub enum Error {
 
 /// Why a packet could not be protected or unprotected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum Refused {
+pub enum PacketError {
     /// It is truncated, or not RTP or RTCP.
     #[error("the SRTP packet is truncated")]
     Malformed,

@@ -1,10 +1,10 @@
 //! Protects outgoing packets.
 
-use crate::header::{Header, RTCP, sender};
+use crate::header::{Header, RTCP_HEADER_BYTES, sender};
 use crate::streams::{Stream, Streams};
-use crate::transform::{LAST_REPORT, Transform};
-use crate::window::{ROUND, low, nearest};
-use crate::{Keys, Progress, Refused, rtcp};
+use crate::transform::{MAX_SRTCP_INDEX, Transform};
+use crate::window::{ROLLOVER_PACKETS, low, nearest};
+use crate::{IndexSnapshot, Keys, PacketError, rtcp};
 use primitives::clock::Wall;
 use ring::digest;
 
@@ -46,13 +46,13 @@ impl Protector {
     }
 
     /// Protects the RTP packet in the first `length` bytes of `buffer` and returns its new length. The buffer needs
-    /// [`crate::TRAILER`] spare bytes.
+    /// [`crate::MAX_TRAILER_BYTES`] spare bytes.
     ///
     /// # Errors
     ///
-    /// [`Refused`]; the buffer must then not be sent.
-    pub fn seal_rtp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, Refused> {
-        let header = buffer.get(..length).and_then(Header::parse).ok_or(Refused::Malformed)?;
+    /// [`PacketError`]; the buffer must then not be sent.
+    pub fn seal_rtp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, PacketError> {
+        let header = buffer.get(..length).and_then(Header::parse).ok_or(PacketError::Malformed)?;
         let stream = self.stream(header.ssrc);
         let index = stream.number(header.sequence)?;
         let header = Header { ssrc: stream.sent_as, sequence: low(index), ..header };
@@ -65,12 +65,12 @@ impl Protector {
     ///
     /// # Errors
     ///
-    /// [`Refused`]; the buffer must then not be sent.
-    pub fn seal_rtcp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, Refused> {
-        let packet = buffer.get(..length).filter(|packet| packet.len() >= RTCP);
-        let ssrc = packet.and_then(sender).ok_or(Refused::Malformed)?;
-        if self.reports >= LAST_REPORT {
-            return Err(Refused::Full);
+    /// [`PacketError`]; the buffer must then not be sent.
+    pub fn seal_rtcp(&mut self, buffer: &mut [u8], length: usize) -> Result<usize, PacketError> {
+        let packet = buffer.get(..length).filter(|packet| packet.len() >= RTCP_HEADER_BYTES);
+        let ssrc = packet.and_then(sender).ok_or(PacketError::Malformed)?;
+        if self.reports >= MAX_SRTCP_INDEX {
+            return Err(PacketError::Full);
         }
         self.reports += 1;
         let sent_as = self.stream(ssrc).sent_as;
@@ -98,19 +98,19 @@ impl Protector {
     /// Whether the roll-over counter of some stream is above 0. A receiver that resets its context loses that stream.
     #[must_use]
     pub fn has_rolled_over(&self) -> bool {
-        self.streams.iter().any(|stream| stream.rtp.highest() >= ROUND)
+        self.streams.iter().any(|stream| stream.rtp.highest() >= ROLLOVER_PACKETS)
     }
 
     /// Whether a stream has started that no [`Self::progress`] report has included.
     #[must_use]
     pub fn has_news(&self) -> bool {
-        Progress::lacks_one(&self.streams)
+        IndexSnapshot::lacks_one(&self.streams)
     }
 
     /// The packet indexes of the streams that kept their SSRC. Only a node with inter-node protocol version 7 or older
     /// continues from them after a takeover.
-    pub fn progress(&mut self, now: Wall) -> Progress {
-        Progress::of(now, self.reports, &mut self.streams)
+    pub fn progress(&mut self, now: Wall) -> IndexSnapshot {
+        IndexSnapshot::of(now, self.reports, &mut self.streams)
     }
 
     /// The state of the stream that arrives with this SSRC; created on first use.
@@ -129,7 +129,7 @@ impl Protector {
 
 impl Stream {
     /// Assigns the index under which a packet is encrypted.
-    fn number(&mut self, sequence: u16) -> Result<u64, Refused> {
+    fn number(&mut self, sequence: u16) -> Result<u64, PacketError> {
         let found = if self.rtp.is_empty() {
             if self.sent_as != self.ssrc {
                 // Start below 2^15 (RFC 4568 §6.4): a receiver that misses the first packets must not miss a roll-over.
@@ -149,7 +149,7 @@ impl Stream {
             }
             None => {
                 self.restart = Some(sequence.wrapping_add(1));
-                return Err(Refused::Repeated);
+                return Err(PacketError::Repeated);
             }
         };
         self.restart = None;

@@ -5,11 +5,11 @@ use crate::header::four;
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 /// Transport-layer and payload-specific feedback (RFC 4585 §6.1).
-const FEEDBACK: [u8; 2] = [205, 206];
+const FEEDBACK_TYPES: [u8; 2] = [205, 206];
 /// The packet type and format of a Full Intra Request, whose entries name their streams (RFC 5104 §4.3.1.1).
 const FULL_INTRA_REQUEST: (u8, usize) = (206, 4);
 /// Length of a report block, in bytes.
-const BLOCK: usize = 24;
+const REPORT_BLOCK_BYTES: usize = 24;
 
 /// Replaces the sender's SSRC. It is the second word in every packet type: reports, SDES, BYE, APP, feedback and XR.
 pub(crate) fn replace_sender(compound: &mut [u8], from: u32, to: u32) {
@@ -25,10 +25,10 @@ pub(crate) fn replace_sources(compound: &mut [u8], map: impl Fn(u32) -> Option<u
     for packet in packets(compound) {
         let blocks = usize::from(packet[0] & 0x1f);
         let (first, count, size) = match packet[1] {
-            SENDER_REPORT => (28, blocks, BLOCK),
-            RECEIVER_REPORT => (8, blocks, BLOCK),
+            SENDER_REPORT => (28, blocks, REPORT_BLOCK_BYTES),
+            RECEIVER_REPORT => (8, blocks, REPORT_BLOCK_BYTES),
             kind if (kind, blocks) == FULL_INTRA_REQUEST => (12, packet.len().saturating_sub(12) / 8, 8),
-            kind if FEEDBACK.contains(&kind) => (8, 1, 0),
+            kind if FEEDBACK_TYPES.contains(&kind) => (8, 1, 0),
             _ => continue,
         };
         (0..count).for_each(|block| replace(packet, first + block * size, &map));

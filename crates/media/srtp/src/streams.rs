@@ -1,13 +1,13 @@
 //! Per-SSRC state under one key.
 
-use crate::window::Window;
+use crate::window::ReplayWindow;
 use smallvec::SmallVec;
 
 /// The most streams tracked, so that a party that changes its SSRC with every announcement cannot fill the memory. An
 /// evicted stream that returns is treated as a new one.
-const MOST: usize = 32;
+const MAX_STREAMS: usize = 32;
 /// The default packet rate per second: audio in 20 ms packets.
-const USUAL_RATE: u16 = 50;
+const DEFAULT_PACKET_RATE: u16 = 50;
 
 /// One SSRC.
 #[derive(Clone, Copy, Debug)]
@@ -15,8 +15,8 @@ pub(crate) struct Stream {
     pub(crate) ssrc: u32,
     /// The SSRC under which the stream is sent.
     pub(crate) sent_as: u32,
-    pub(crate) rtp: Window,
-    pub(crate) rtcp: Window,
+    pub(crate) rtp: ReplayWindow,
+    pub(crate) rtcp: ReplayWindow,
     /// The estimated index of the next packet, used until a packet confirms the real one.
     pub(crate) expected: Option<u64>,
     /// The sender has sent a new SDP since its last packet, and may restart its rollover counter at 0 under the same
@@ -35,7 +35,7 @@ pub(crate) struct Stream {
 
 impl Stream {
     pub(crate) fn new(ssrc: u32) -> Self {
-        let (rtp, rtcp) = (Window::default(), Window::default());
+        let (rtp, rtcp) = (ReplayWindow::default(), ReplayWindow::default());
         Self {
             ssrc,
             sent_as: ssrc,
@@ -45,7 +45,7 @@ impl Stream {
             is_renewed: false,
             shift: 0,
             restart: None,
-            rate: USUAL_RATE,
+            rate: DEFAULT_PACKET_RATE,
             looked: None,
             is_reported: false,
         }
@@ -68,13 +68,13 @@ impl Streams {
     /// The stream with this SSRC. `make` creates a missing one; its argument says whether that evicts another.
     pub(crate) fn get_or_add(&mut self, ssrc: u32, make: impl FnOnce(bool) -> Stream) -> &mut Stream {
         if self.get(ssrc).is_none() {
-            self.add(make(self.0.len() == MOST));
+            self.add(make(self.0.len() == MAX_STREAMS));
         }
         &mut self.0[0]
     }
 
     pub(crate) fn add(&mut self, stream: Stream) {
-        self.0.truncate(MOST - 1);
+        self.0.truncate(MAX_STREAMS - 1);
         self.0.insert(0, stream);
     }
 
@@ -89,6 +89,6 @@ impl Streams {
 
 impl FromIterator<Stream> for Streams {
     fn from_iter<I: IntoIterator<Item = Stream>>(streams: I) -> Self {
-        Self(streams.into_iter().take(MOST).collect())
+        Self(streams.into_iter().take(MAX_STREAMS).collect())
     }
 }

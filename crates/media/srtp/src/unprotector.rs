@@ -1,15 +1,15 @@
 //! Unprotects incoming packets.
 
-use crate::header::{Header, RTCP, sender};
+use crate::header::{Header, RTCP_HEADER_BYTES, sender};
 use crate::streams::{Stream, Streams};
 use crate::transform::Transform;
-use crate::window::{ROUND, Window, nearest};
-use crate::{Keys, Progress, Refused};
+use crate::window::{ROLLOVER_PACKETS, ReplayWindow, nearest};
+use crate::{IndexSnapshot, Keys, PacketError};
 use primitives::clock::Wall;
 use smallvec::SmallVec;
 
 /// The roll-over counters that are searched: three days of packets every 20 ms.
-const SEARCHED_ROUNDS: u8 = 198;
+const MAX_SEARCHED_ROLLOVERS: u8 = 198;
 
 /// Decrypts and authenticates the packets of one direction, rejecting replays.
 pub struct Unprotector {
@@ -24,7 +24,7 @@ pub struct Unprotector {
 impl Unprotector {
     /// Creates a context for these keys. It resumes from `progress`, or starts afresh if that is empty.
     #[must_use]
-    pub fn new(keys: &Keys, progress: &Progress, now: Wall) -> Self {
+    pub fn new(keys: &Keys, progress: &IndexSnapshot, now: Wall) -> Self {
         Self { transform: Transform::new(keys), streams: progress.streams(now), was_reset: false, search: None }
     }
 
@@ -55,9 +55,9 @@ impl Unprotector {
     ///
     /// # Errors
     ///
-    /// [`Refused`]; the packet's content is then unusable.
-    pub fn open_rtp(&mut self, packet: &mut [u8]) -> Result<usize, Refused> {
-        let header = Header::parse(packet).ok_or(Refused::Malformed)?;
+    /// [`PacketError`]; the packet's content is then unusable.
+    pub fn open_rtp(&mut self, packet: &mut [u8]) -> Result<usize, PacketError> {
+        let header = Header::parse(packet).ok_or(PacketError::Malformed)?;
         let Some(stream) = self.streams.get(header.ssrc) else {
             let mut stream = Stream::new(header.ssrc);
             let length = begin(&self.transform, &mut self.search, &mut stream, packet, header)?;
@@ -75,7 +75,7 @@ impl Unprotector {
             return Ok(length);
         }
         let index = nearest(stream.rtp.highest(), header.sequence).filter(|index| stream.rtp.is_new(*index));
-        let index = index.ok_or(Refused::Repeated)?;
+        let index = index.ok_or(PacketError::Repeated)?;
         let length = self.transform.open_rtp(packet, header, index)?;
         stream.rtp.take(index);
         Ok(length)
@@ -85,13 +85,13 @@ impl Unprotector {
     ///
     /// # Errors
     ///
-    /// [`Refused`]; the packet's content is then unusable.
-    pub fn open_rtcp(&mut self, packet: &mut [u8]) -> Result<usize, Refused> {
-        let whole = Some(&*packet).filter(|packet| packet.len() >= RTCP);
-        let ssrc = whole.and_then(sender).ok_or(Refused::Malformed)?;
-        let index = self.transform.index_of(packet).ok_or(Refused::Malformed)?;
+    /// [`PacketError`]; the packet's content is then unusable.
+    pub fn open_rtcp(&mut self, packet: &mut [u8]) -> Result<usize, PacketError> {
+        let whole = Some(&*packet).filter(|packet| packet.len() >= RTCP_HEADER_BYTES);
+        let ssrc = whole.and_then(sender).ok_or(PacketError::Malformed)?;
+        let index = self.transform.index_of(packet).ok_or(PacketError::Malformed)?;
         if self.streams.get(ssrc).is_some_and(|stream| !stream.rtcp.is_new(index.into())) {
-            return Err(Refused::Repeated);
+            return Err(PacketError::Repeated);
         }
         let length = self.transform.open_rtcp(packet, ssrc, index)?;
         if let Some(stream) = self.streams.get(ssrc) {
@@ -118,12 +118,12 @@ impl Unprotector {
     /// Whether a stream has started that no [`Self::progress`] report has included, or has run far ahead of it.
     #[must_use]
     pub fn has_news(&self) -> bool {
-        Progress::lacks_one(&self.streams) || Progress::is_outrun(&self.streams)
+        IndexSnapshot::lacks_one(&self.streams) || IndexSnapshot::is_outrun(&self.streams)
     }
 
     /// A snapshot of the packet indices.
-    pub fn progress(&mut self, now: Wall) -> Progress {
-        Progress::of(now, 0, &mut self.streams)
+    pub fn progress(&mut self, now: Wall) -> IndexSnapshot {
+        IndexSnapshot::of(now, 0, &mut self.streams)
     }
 }
 
@@ -134,36 +134,37 @@ fn begin(
     stream: &mut Stream,
     packet: &mut [u8],
     header: Header,
-) -> Result<usize, Refused> {
-    stream.expected = search.map(|round| u64::from(round) * ROUND + u64::from(header.sequence));
+) -> Result<usize, PacketError> {
+    stream.expected = search.map(|round| u64::from(round) * ROLLOVER_PACKETS + u64::from(header.sequence));
     let opened = settle(transform, stream, packet, header);
     stream.expected = None;
     // One try covers three counters.
-    *search = search.map(|round| if opened.is_ok() { 0 } else { (round + 3) % SEARCHED_ROUNDS });
+    *search = search.map(|round| if opened.is_ok() { 0 } else { (round + 3) % MAX_SEARCHED_ROLLOVERS });
     opened
 }
 
 /// Unprotects a packet whose rollover counter is uncertain, by trying candidates until one authenticates. A stream's
 /// first packets may be lost just before its sequence number wraps.
-fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header: Header) -> Result<usize, Refused> {
+fn settle(transform: &Transform, stream: &mut Stream, packet: &mut [u8], header: Header) -> Result<usize, PacketError> {
     let begin = u64::from(header.sequence);
     let has_come = stream.rtp.highest() > 0;
     let near = stream.expected.unwrap_or(if has_come { stream.rtp.highest() } else { begin });
     let first = nearest(near, header.sequence).unwrap_or(begin);
     // Allow a restart only after the first rollover; before that it would permit replays.
-    let restarted =
-        Some(begin).filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROUND));
+    let restarted = Some(begin)
+        .filter(|_| stream.is_renewed && (stream.rtp.is_empty() || stream.rtp.highest() >= ROLLOVER_PACKETS));
     // Video may have paused soon after its snapshot, and is then far behind the extrapolation.
-    let paused = nearest(stream.rtp.highest() + ROUND / 2, header.sequence).filter(|at| has_come && at + ROUND < first);
+    let paused = nearest(stream.rtp.highest() + ROLLOVER_PACKETS / 2, header.sequence)
+        .filter(|at| has_come && at + ROLLOVER_PACKETS < first);
     let guesses = [
         (stream.rtp, Some(first)),
-        (stream.rtp, first.checked_add(ROUND)),
-        (stream.rtp, first.checked_sub(ROUND)),
+        (stream.rtp, first.checked_add(ROLLOVER_PACKETS)),
+        (stream.rtp, first.checked_sub(ROLLOVER_PACKETS)),
         (stream.rtp, paused),
-        (Window::default(), restarted),
+        (ReplayWindow::default(), restarted),
     ];
     let sealed: SmallVec<[u8; 512]> = SmallVec::from_slice(packet);
-    let mut refused = Refused::Repeated;
+    let mut refused = PacketError::Repeated;
     for (mut window, index) in guesses {
         let Some(index) = index.filter(|index| window.is_new(*index)) else { continue };
         match transform.open_rtp(packet, header, index) {

@@ -1,21 +1,21 @@
 //! The replay window (RFC 3711 §3.3.2), and estimation of a packet's index from its sequence number (§3.3.1).
 
 /// The window size in packets. RFC 3711 requires at least 64.
-const SIZE: u64 = 128;
+const WINDOW_PACKETS: u64 = 128;
 /// The highest index: 32 bits of the roll-over counter, 16 of the sequence number.
-const LAST: u64 = (1 << 48) - 1;
+const MAX_INDEX: u64 = (1 << 48) - 1;
 /// The number of packets between two sequence number roll-overs.
-pub(crate) const ROUND: u64 = 1 << 16;
+pub(crate) const ROLLOVER_PACKETS: u64 = 1 << 16;
 
 /// The recently seen packet indices.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Window {
+pub(crate) struct ReplayWindow {
     highest: u64,
     /// A bit mask of the packet indices seen, from the highest downwards.
     seen: u128,
 }
 
-impl Window {
+impl ReplayWindow {
     /// A window in which all indices up to `highest` count as seen.
     pub(crate) const fn after(highest: u64) -> Self {
         Self { highest, seen: u128::MAX }
@@ -33,8 +33,8 @@ impl Window {
 
     pub(crate) const fn is_new(&self, index: u64) -> bool {
         match self.highest.checked_sub(index) {
-            None => index <= LAST,
-            Some(behind) => behind < SIZE && self.seen >> behind & 1 == 0,
+            None => index <= MAX_INDEX,
+            Some(behind) => behind < WINDOW_PACKETS && self.seen >> behind & 1 == 0,
         }
     }
 
@@ -45,7 +45,7 @@ impl Window {
             return;
         }
         let ahead = index - self.highest;
-        self.seen = if ahead < SIZE { self.seen << ahead | 1 } else { 1 };
+        self.seen = if ahead < WINDOW_PACKETS { self.seen << ahead | 1 } else { 1 };
         self.highest = index;
     }
 }
@@ -53,7 +53,7 @@ impl Window {
 /// The index nearest to `near` with this sequence number; `None` if it would be out of range.
 pub(crate) fn nearest(near: u64, sequence: u16) -> Option<u64> {
     let ahead = sequence.wrapping_sub(low(near)).cast_signed();
-    near.checked_add_signed(i64::from(ahead)).filter(|index| *index <= LAST)
+    near.checked_add_signed(i64::from(ahead)).filter(|index| *index <= MAX_INDEX)
 }
 
 /// The sequence number of an index.
@@ -78,17 +78,17 @@ mod tests {
         assert_eq!(nearest(65_536, 65_535), Some(65_535), "late, from before the end");
         assert_eq!(nearest(3 << 16 | 100, 200), Some(3 << 16 | 200));
         assert_eq!(nearest(5, 65_000), None, "before the first");
-        assert_eq!(nearest(LAST, 0), None, "the last is the last");
+        assert_eq!(nearest(MAX_INDEX, 0), None, "the last is the last");
     }
 
     proptest! {
         #[test]
-        fn a_window_remembers_as_a_set_does(steps in proptest::collection::vec(-200_i64..200, 1..200)) {
-            let (mut window, mut taken, mut index) = (Window::default(), BTreeSet::new(), 1_000_u64);
+        fn replay_window_behaves_like_a_set(steps in proptest::collection::vec(-200_i64..200, 1..200)) {
+            let (mut window, mut taken, mut index) = (ReplayWindow::default(), BTreeSet::new(), 1_000_u64);
             for step in steps {
                 index = index.saturating_add_signed(step);
                 let highest = taken.last().copied().unwrap_or(0);
-                let is_new = !taken.contains(&index) && index + SIZE > highest;
+                let is_new = !taken.contains(&index) && index + WINDOW_PACKETS > highest;
                 prop_assert_eq!(window.is_new(index), is_new);
                 if is_new {
                     window.take(index);

@@ -2,7 +2,7 @@
 
 use primitives::clock::Wall;
 use proptest::prelude::*;
-use srtp::{Keys, Progress, Protector, Refused, Suite, TRAILER, Unprotector};
+use srtp::{IndexSnapshot, Keys, MAX_TRAILER_BYTES, PacketError, Protector, Suite, Unprotector};
 
 const NOW: Wall = Wall(1_790_000_000_000);
 
@@ -25,7 +25,7 @@ fn keys(suite: Suite) -> Keys {
 }
 
 fn pair(suite: Suite) -> (Protector, Unprotector) {
-    let begin = Progress::default();
+    let begin = IndexSnapshot::default();
     (Protector::new(&keys(suite)), Unprotector::new(&keys(suite), &begin, NOW))
 }
 
@@ -42,10 +42,10 @@ fn rtp(sequence: u16) -> Vec<u8> {
     rtp_of(7, sequence)
 }
 
-const REPORT: [u8; 16] = [0x81, 200, 0, 3, 0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7, 8];
+const SENDER_REPORT: [u8; 16] = [0x81, 200, 0, 3, 0, 0, 0, 7, 1, 2, 3, 4, 5, 6, 7, 8];
 
-fn seal(protector: &mut Protector, packet: &[u8]) -> Result<Vec<u8>, Refused> {
-    let mut buffer = [packet, &[0; TRAILER]].concat();
+fn seal(protector: &mut Protector, packet: &[u8]) -> Result<Vec<u8>, PacketError> {
+    let mut buffer = [packet, &[0; MAX_TRAILER_BYTES]].concat();
     let is_rtcp = packet[1] == 200;
     let length = match is_rtcp {
         true => protector.seal_rtcp(&mut buffer, packet.len())?,
@@ -55,7 +55,7 @@ fn seal(protector: &mut Protector, packet: &[u8]) -> Result<Vec<u8>, Refused> {
     Ok(buffer)
 }
 
-fn open(unprotector: &mut Unprotector, sealed: &[u8]) -> Result<Vec<u8>, Refused> {
+fn open(unprotector: &mut Unprotector, sealed: &[u8]) -> Result<Vec<u8>, PacketError> {
     let mut buffer = sealed.to_vec();
     let length =
         if sealed[1] == 200 { unprotector.open_rtcp(&mut buffer)? } else { unprotector.open_rtp(&mut buffer)? };
@@ -64,7 +64,7 @@ fn open(unprotector: &mut Unprotector, sealed: &[u8]) -> Result<Vec<u8>, Refused
 }
 
 #[test]
-fn packets_are_sealed_as_others_seal_them() {
+fn protected_packets_match_another_implementation() {
     let plain = bytes("800f1234decafbadcafebabeabababababababababababababababab");
     let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
     let sealed = seal(&mut protector, &plain).expect("sealed");
@@ -79,7 +79,7 @@ fn packets_are_sealed_as_others_seal_them() {
 
 /// Sealed with the roll-over counter 1, as if the first packets of the stream had been lost.
 #[test]
-fn what_others_have_sealed_is_opened_in_every_suite() {
+fn packets_of_another_implementation_are_decrypted_in_every_suite() {
     let plain = bytes("800f1234decafbadcafebabeabababababababababababababababab");
     for (suite, sealed) in [
         (Suite::AesCm128HmacSha1_32, "179265c8bf303e4c24e7279f739bb5a6f8b3916f"),
@@ -107,7 +107,7 @@ fn what_others_have_sealed_is_opened_in_every_suite() {
 }
 
 #[test]
-fn a_stream_goes_on_over_the_end_of_its_numbers_with_loss_and_disorder() {
+fn stream_survives_a_rollover_with_loss_and_reordering() {
     for suite in Suite::ALL {
         let (mut protector, mut unprotector) = pair(suite);
         for round in 0..3_u32 {
@@ -121,19 +121,19 @@ fn a_stream_goes_on_over_the_end_of_its_numbers_with_loss_and_disorder() {
         for (sealed, sequence) in late.iter().zip([5, 3, 4, 1]) {
             assert_eq!(open(&mut unprotector, sealed), Ok(rtp(sequence)));
         }
-        assert_eq!(open(&mut unprotector, &late[1]), Err(Refused::Repeated), "{suite}");
+        assert_eq!(open(&mut unprotector, &late[1]), Err(PacketError::Repeated), "{suite}");
     }
 }
 
 #[test]
-fn nothing_is_opened_twice_or_with_other_keys_or_changed() {
+fn replayed_wrongly_keyed_or_modified_packets_are_rejected() {
     for suite in Suite::ALL {
         let (mut protector, mut unprotector) = pair(suite);
-        for packet in [rtp(1), REPORT.to_vec()] {
+        for packet in [rtp(1), SENDER_REPORT.to_vec()] {
             let sealed = seal(&mut protector, &packet).expect("sealed");
             let other = Keys::from_bytes(suite, &vec![9; suite.key_len() + suite.salt_len()]).expect("long enough");
-            let mut stranger = Unprotector::new(&other, &Progress::default(), NOW);
-            assert_eq!(open(&mut stranger, &sealed), Err(Refused::Forged), "{suite}");
+            let mut stranger = Unprotector::new(&other, &IndexSnapshot::default(), NOW);
+            assert_eq!(open(&mut stranger, &sealed), Err(PacketError::Forged), "{suite}");
             for at in [5, 9, sealed.len() - 1] {
                 let mut changed = sealed.clone();
                 changed[at] ^= 1;
@@ -141,7 +141,7 @@ fn nothing_is_opened_twice_or_with_other_keys_or_changed() {
             }
             assert!(open(&mut unprotector, &packet).is_err(), "{suite}: a plain packet");
             assert_eq!(open(&mut unprotector, &sealed), Ok(packet));
-            assert_eq!(open(&mut unprotector, &sealed), Err(Refused::Repeated), "{suite}");
+            assert_eq!(open(&mut unprotector, &sealed), Err(PacketError::Repeated), "{suite}");
         }
     }
 }
@@ -149,18 +149,18 @@ fn nothing_is_opened_twice_or_with_other_keys_or_changed() {
 #[test]
 fn reports_that_are_signed_and_not_encrypted_are_refused() {
     let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
-    let mut sealed = seal(&mut protector, &REPORT).expect("sealed");
-    sealed[REPORT.len()] &= 0x7f;
-    assert_eq!(open(&mut unprotector, &sealed), Err(Refused::Malformed));
+    let mut sealed = seal(&mut protector, &SENDER_REPORT).expect("sealed");
+    sealed[SENDER_REPORT.len()] &= 0x7f;
+    assert_eq!(open(&mut unprotector, &sealed), Err(PacketError::Malformed));
 }
 
 #[test]
-fn the_identifier_of_a_key_stands_in_each_packet() {
+fn mki_is_included_in_each_packet() {
     for suite in Suite::ALL {
         let named = Keys::from_sdes(suite, &format!("{}|2^20|513:4", keys(suite).to_sdes())).expect("valid");
-        let begin = Progress::default();
+        let begin = IndexSnapshot::default();
         let (mut protector, mut unprotector) = (Protector::new(&named), Unprotector::new(&named, &begin, NOW));
-        for packet in [rtp(1), REPORT.to_vec()] {
+        for packet in [rtp(1), SENDER_REPORT.to_vec()] {
             let sealed = seal(&mut protector, &packet).expect("sealed");
             assert!(sealed.windows(4).any(|bytes| bytes == [0, 0, 2, 1]), "{suite}");
             assert!(open(&mut pair(suite).1, &sealed).is_err(), "{suite}");
@@ -179,14 +179,14 @@ fn talk(protector: &mut Protector, unprotector: &mut Unprotector, sequences: imp
 }
 
 #[test]
-fn another_node_goes_on_where_the_first_one_was() {
+fn another_node_resumes_from_the_index_snapshot() {
     for suite in Suite::ALL {
         let (mut protector, mut unprotector) = pair(suite);
         talk(&mut protector, &mut unprotector, 60_000..60_100);
         let reported = [protector.progress(NOW), unprotector.progress(NOW)];
         let stored = postcard::to_allocvec(&reported).expect("written");
         assert!(stored.len() < 60, "{} bytes", stored.len());
-        let [_, opened]: [Progress; 2] = postcard::from_bytes(&stored).expect("read");
+        let [_, opened]: [IndexSnapshot; 2] = postcard::from_bytes(&stored).expect("read");
         // Five minutes of audio on, or of silence, the numbers have begun again or not.
         for (minutes, next) in [(5, 75_100), (5, 60_100), (0, 60_100), (9, 66_000)] {
             let now = Wall(NOW.0 + minutes * 60_000);
@@ -206,7 +206,7 @@ fn a_stream_restarted_under_the_same_keys_is_accepted_once_signalled() {
     talk(&mut protector, &mut unprotector, (60_001..70_000).step_by(100));
     let mut restarted = Protector::new(&keys(suite));
     let sealed = seal(&mut restarted, &rtp(5_000)).expect("sealed");
-    assert_eq!(open(&mut unprotector, &sealed), Err(Refused::Forged));
+    assert_eq!(open(&mut unprotector, &sealed), Err(PacketError::Forged));
     unprotector.renew();
     assert_eq!(open(&mut unprotector, &sealed), Ok(rtp(5_000)));
     talk(&mut restarted, &mut unprotector, 5_001..5_010);
@@ -215,7 +215,7 @@ fn a_stream_restarted_under_the_same_keys_is_accepted_once_signalled() {
     talk(&mut protector, &mut unprotector, (60_000..70_000).step_by(100));
     unprotector.renew();
     talk(&mut protector, &mut unprotector, 70_000..70_010);
-    assert_eq!(open(&mut unprotector, &first), Err(Refused::Repeated));
+    assert_eq!(open(&mut unprotector, &first), Err(PacketError::Repeated));
 }
 
 #[test]
@@ -231,7 +231,7 @@ fn a_stream_under_a_new_ssrc_starts_far_from_a_roll_over() {
 fn a_sender_that_resets_its_sequence_under_the_same_ssrc_is_accepted() {
     let (mut protector, mut unprotector) = pair(Suite::AeadAes128Gcm);
     talk(&mut protector, &mut unprotector, 1_000..1_100);
-    assert_eq!(seal(&mut protector, &rtp(50)), Err(Refused::Repeated), "it might be a late one");
+    assert_eq!(seal(&mut protector, &rtp(50)), Err(PacketError::Repeated), "it might be a late one");
     for n in 0..100 {
         let sealed = seal(&mut protector, &rtp(51 + n)).expect("sealed");
         assert_eq!(open(&mut unprotector, &sealed), Ok(rtp(1_100 + n)), "its numbers go on");
@@ -239,7 +239,7 @@ fn a_sender_that_resets_its_sequence_under_the_same_ssrc_is_accepted() {
 }
 
 #[test]
-fn many_senders_in_turn_are_heard_and_not_all_remembered() {
+fn many_successive_ssrcs_are_accepted_with_bounded_state() {
     let (mut protector, mut unprotector) = pair(Suite::AesCm128HmacSha1_80);
     for ssrc in 0..1_000 {
         let sealed = seal(&mut protector, &rtp_of(ssrc, 9)).expect("sealed");
@@ -251,20 +251,20 @@ fn many_senders_in_turn_are_heard_and_not_all_remembered() {
 }
 
 #[test]
-fn without_room_nothing_is_sealed() {
+fn protect_fails_without_room_for_the_trailer() {
     for suite in Suite::ALL {
         let mut packet = rtp(1);
         let length = packet.len();
-        assert_eq!(pair(suite).0.seal_rtp(&mut packet, length), Err(Refused::Full));
-        assert_eq!(pair(suite).0.seal_rtp(&mut packet, length + 1), Err(Refused::Malformed));
-        assert_eq!(pair(suite).0.seal_rtcp(&mut packet, 7), Err(Refused::Malformed));
+        assert_eq!(pair(suite).0.seal_rtp(&mut packet, length), Err(PacketError::Full));
+        assert_eq!(pair(suite).0.seal_rtp(&mut packet, length + 1), Err(PacketError::Malformed));
+        assert_eq!(pair(suite).0.seal_rtcp(&mut packet, 7), Err(PacketError::Malformed));
     }
 }
 
 proptest! {
     /// Each step is a packet, or with kind 0 the start of another sealer for the same key.
     #[test]
-    fn no_ssrc_and_index_is_sealed_twice(
+    fn no_ssrc_and_index_is_used_twice(
         steps in proptest::collection::vec((0_u8..40, prop_oneof![0_u32..2, 0_u32..60], 0_u16..12), 1..600),
     ) {
         let keys = keys(Suite::AesCm128HmacSha1_80);
@@ -275,7 +275,7 @@ proptest! {
                     protector = Protector::with_new_ssrcs(&keys, &[step]);
                     continue;
                 }
-                1..=5 => [&REPORT[..4], &ssrc.to_be_bytes(), &REPORT[8..]].concat(),
+                1..=5 => [&SENDER_REPORT[..4], &ssrc.to_be_bytes(), &SENDER_REPORT[8..]].concat(),
                 _ => rtp_of(ssrc, sequence),
             };
             // All payloads are equal, so equal ciphertext means an equal key stream.
@@ -286,7 +286,7 @@ proptest! {
     }
 
     #[test]
-    fn no_bytes_panic(mut packet in proptest::collection::vec(any::<u8>(), 0..90), suite in 0_usize..4) {
+    fn arbitrary_bytes_never_panic(mut packet in proptest::collection::vec(any::<u8>(), 0..90), suite in 0_usize..4) {
         let (mut protector, mut unprotector) = pair(Suite::ALL[suite]);
         if let Some(first) = packet.first_mut() {
             *first = *first & 0x3f | 0x80;
@@ -294,7 +294,7 @@ proptest! {
         prop_assert!(unprotector.open_rtp(&mut packet.clone()).is_err());
         prop_assert!(unprotector.open_rtcp(&mut packet.clone()).is_err());
         let length = packet.len();
-        packet.extend_from_slice(&[0; TRAILER]);
+        packet.extend_from_slice(&[0; MAX_TRAILER_BYTES]);
         let _ = (protector.seal_rtp(&mut packet.clone(), length), protector.seal_rtcp(&mut packet, length));
     }
 }
@@ -307,7 +307,7 @@ fn rollover_counter_of_a_running_stream_is_found_only_on_request() {
             unprotector.search_rollover();
         }
         let packets = (0..50_u16).map(|step| step.wrapping_mul(10_000)).chain(40_000..40_010).map(|sequence| {
-            let mut packet = [rtp(sequence), vec![0; TRAILER]].concat();
+            let mut packet = [rtp(sequence), vec![0; MAX_TRAILER_BYTES]].concat();
             let length = protector.seal_rtp(&mut packet, rtp(sequence).len()).expect("a new index");
             packet[..length].to_vec()
         });
@@ -321,7 +321,7 @@ fn rollover_counter_of_a_running_stream_is_found_only_on_request() {
 fn video_is_resumed_although_its_rate_has_changed() {
     let (mut protector, mut unprotector) = pair(Suite::AeadAes128Gcm);
     let mut next = (1_u32..).map(|step| seal(&mut protector, &rtp((step * 20_000) as u16)).expect("sealed"));
-    let mut progress = Progress::default();
+    let mut progress = IndexSnapshot::default();
     for second in [0, 40, 80] {
         for packet in next.by_ref().take(2) {
             open(&mut unprotector, &packet).expect("opened");

@@ -8,9 +8,9 @@ mod payload;
 
 pub use payload::{AmrFormat, Band};
 
-use crate::native::{Destroy, Raw, State};
+use crate::native::{CodecPtr, DestroyFn, NativeCodec};
 use libloading::Library;
-use payload::{Frame, LOST};
+use payload::{Frame, LOST_FRAME};
 use std::ffi::c_int;
 use std::sync::LazyLock;
 
@@ -18,19 +18,19 @@ use std::sync::LazyLock;
 const FRAMES_PER_SECOND: u32 = 50;
 
 /// The constructor of an encoder. That of AMR takes a flag for discontinuous transmission.
-enum Create {
-    Narrow(unsafe extern "C" fn(c_int) -> Raw),
-    Wide(unsafe extern "C" fn() -> Raw),
+enum EncoderConstructor {
+    Narrow(unsafe extern "C" fn(c_int) -> CodecPtr),
+    Wide(unsafe extern "C" fn() -> CodecPtr),
 }
 
 /// The functions of one band: interf_enc.h and interf_dec.h, or enc_if.h and dec_if.h.
 struct Api {
-    encoder_create: Create,
-    encode: unsafe extern "C" fn(Raw, c_int, *mut i16, *mut u8, c_int) -> c_int,
-    encoder_destroy: Destroy,
-    decoder_create: unsafe extern "C" fn() -> Raw,
-    decode: unsafe extern "C" fn(Raw, *const u8, *mut i16, c_int),
-    decoder_destroy: Destroy,
+    encoder_create: EncoderConstructor,
+    encode: unsafe extern "C" fn(CodecPtr, c_int, *mut i16, *mut u8, c_int) -> c_int,
+    encoder_destroy: DestroyFn,
+    decoder_create: unsafe extern "C" fn() -> CodecPtr,
+    decode: unsafe extern "C" fn(CodecPtr, *const u8, *mut i16, c_int),
+    decoder_destroy: DestroyFn,
     /// Keeps the functions valid.
     _libraries: Vec<Library>,
 }
@@ -40,7 +40,7 @@ fn load_narrow() -> Result<Api, libloading::Error> {
     unsafe {
         let library = Library::new("libopencore-amrnb.so.0")?;
         Ok(Api {
-            encoder_create: Create::Narrow(*library.get(b"Encoder_Interface_init\0")?),
+            encoder_create: EncoderConstructor::Narrow(*library.get(b"Encoder_Interface_init\0")?),
             encode: *library.get(b"Encoder_Interface_Encode\0")?,
             encoder_destroy: *library.get(b"Encoder_Interface_exit\0")?,
             decoder_create: *library.get(b"Decoder_Interface_init\0")?,
@@ -56,7 +56,7 @@ fn load_wide() -> Result<Api, libloading::Error> {
     unsafe {
         let (encoder, decoder) = (Library::new("libvo-amrwbenc.so.0")?, Library::new("libopencore-amrwb.so.0")?);
         Ok(Api {
-            encoder_create: Create::Wide(*encoder.get(b"E_IF_init\0")?),
+            encoder_create: EncoderConstructor::Wide(*encoder.get(b"E_IF_init\0")?),
             encode: *encoder.get(b"E_IF_encode\0")?,
             encoder_destroy: *encoder.get(b"E_IF_exit\0")?,
             decoder_create: *decoder.get(b"D_IF_init\0")?,
@@ -69,9 +69,9 @@ fn load_wide() -> Result<Api, libloading::Error> {
 
 impl Band {
     fn api(self) -> Option<&'static Api> {
-        static NARROW: LazyLock<Option<Api>> = LazyLock::new(|| load_narrow().ok());
-        static WIDE: LazyLock<Option<Api>> = LazyLock::new(|| load_wide().ok());
-        if self == Self::Narrow { NARROW.as_ref() } else { WIDE.as_ref() }
+        static NARROWBAND_API: LazyLock<Option<Api>> = LazyLock::new(|| load_narrow().ok());
+        static WIDEBAND_API: LazyLock<Option<Api>> = LazyLock::new(|| load_wide().ok());
+        if self == Self::Narrow { NARROWBAND_API.as_ref() } else { WIDEBAND_API.as_ref() }
     }
 
     pub(crate) fn is_available(self) -> bool {
@@ -95,7 +95,7 @@ impl Band {
 /// An encoder without discontinuous transmission.
 pub(crate) struct Encoder {
     api: &'static Api,
-    state: State,
+    state: NativeCodec,
     format: AmrFormat,
     /// The highest mode that the receiver's SDP allows, and the mode in use.
     highest: u8,
@@ -109,10 +109,10 @@ impl Encoder {
         // SAFETY: the constructor and the destructor are a pair.
         let state = unsafe {
             let pointer = match api.encoder_create {
-                Create::Narrow(create) => create(0),
-                Create::Wide(create) => create(),
+                EncoderConstructor::Narrow(create) => create(0),
+                EncoderConstructor::Wide(create) => create(),
             };
-            State::new(pointer, api.encoder_destroy)
+            NativeCodec::new(pointer, api.encoder_destroy)
         }?;
         Some(Self { api, state, format, highest, mode: highest })
     }
@@ -124,7 +124,7 @@ impl Encoder {
 
     pub(crate) fn encode(&mut self, samples: &[i16], payload: &mut [u8]) -> Option<usize> {
         let encode = |audio: &mut [i16]| {
-            let mut frame = LOST;
+            let mut frame = LOST_FRAME;
             // SAFETY: the mode exists, and both buffers hold one frame.
             unsafe { (self.api.encode)(self.state.raw(), self.mode.into(), audio.as_mut_ptr(), frame.as_mut_ptr(), 0) };
             frame
@@ -138,7 +138,7 @@ impl Encoder {
 /// A decoder.
 pub(crate) struct Decoder {
     api: &'static Api,
-    state: State,
+    state: NativeCodec,
     format: AmrFormat,
 }
 
@@ -146,7 +146,7 @@ impl Decoder {
     pub(crate) fn new(format: AmrFormat) -> Option<Self> {
         let api = format.band.api()?;
         // SAFETY: the two functions are a pair.
-        Some(Self { api, state: unsafe { State::new((api.decoder_create)(), api.decoder_destroy) }?, format })
+        Some(Self { api, state: unsafe { NativeCodec::new((api.decoder_create)(), api.decoder_destroy) }?, format })
     }
 
     pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
@@ -165,7 +165,7 @@ impl Decoder {
     /// Fills as many whole frames of `gap` as fit with the codec's own concealment, and returns their samples.
     pub(crate) fn conceal(&mut self, gap: &mut [i16]) -> usize {
         let length = self.format.band.samples();
-        gap.chunks_exact_mut(length).for_each(|audio| self.run(&LOST, audio));
+        gap.chunks_exact_mut(length).for_each(|audio| self.run(&LOST_FRAME, audio));
         gap.len() / length * length
     }
 

@@ -6,12 +6,12 @@ use std::sync::atomic::{AtomicI64, Ordering};
 ///
 /// The threads that run engines report their use, and new calls check it. Established calls are never cut off.
 #[derive(Debug)]
-pub struct Budget {
+pub struct CpuBudget {
     limit: i64,
     used: AtomicI64,
 }
 
-impl Budget {
+impl CpuBudget {
     /// Creates a budget of this many CPU cores.
     #[must_use]
     pub fn of_cores(cores: f64) -> Self {
@@ -37,7 +37,7 @@ impl Budget {
 }
 
 /// One core.
-impl Default for Budget {
+impl Default for CpuBudget {
     fn default() -> Self {
         Self::of_cores(1.0)
     }

@@ -1,6 +1,6 @@
 //! Recorded audio, and its playback. A clip is encoded once per codec, however many calls play it.
 
-use crate::codec::{Decoder, Encoder, MAX_ENCODED, NARROWBAND, WIDEBAND};
+use crate::codec::{Decoder, Encoder, MAX_ENCODED_BYTES, NARROWBAND_HZ, WIDEBAND_HZ};
 use crate::resample::Resampler;
 use crate::{Codec, Encoding};
 use parking_lot::Mutex;
@@ -18,11 +18,11 @@ pub(crate) const MAX_LAG: Duration = Duration::from_millis(200);
 pub struct Clip {
     rate: u32,
     ulaw: Arc<[u8]>,
-    encodings: Mutex<Vec<Encoded>>,
+    encodings: Mutex<Vec<EncodedClip>>,
 }
 
 /// A clip's frames in one encoding. The player that is furthest ahead extends them.
-struct Encoded {
+struct EncodedClip {
     encoder: ClipEncoder,
     frames: Vec<Box<[u8]>>,
 }
@@ -31,7 +31,7 @@ impl Clip {
     /// Creates a clip from µ-law samples at 16 kHz if `is_wideband`, and otherwise at 8 kHz.
     #[must_use]
     pub fn new(ulaw: Arc<[u8]>, is_wideband: bool) -> Self {
-        Self { rate: if is_wideband { WIDEBAND } else { NARROWBAND }, ulaw, encodings: Mutex::default() }
+        Self { rate: if is_wideband { WIDEBAND_HZ } else { NARROWBAND_HZ }, ulaw, encodings: Mutex::default() }
     }
 
     /// The samples in a frame of this encoding, at the clip's rate.
@@ -46,7 +46,7 @@ impl Clip {
         let mut encodings = self.encodings.lock();
         let known = encodings.iter().position(|encoded| encoded.encoder.encoding == key);
         if known.is_none() && index == 0 && encodings.len() < MAX_ENCODINGS {
-            encodings.extend(ClipEncoder::new(self, key).map(|encoder| Encoded { encoder, frames: Vec::new() }));
+            encodings.extend(ClipEncoder::new(self, key).map(|encoder| EncodedClip { encoder, frames: Vec::new() }));
         }
         let Some(encoded) = encodings.iter_mut().find(|encoded| encoded.encoder.encoding == key) else { return false };
         if index == encoded.frames.len() {
@@ -88,7 +88,7 @@ impl ClipEncoder {
         let ulaw = clip.ulaw.chunks(samples.len()).nth(index).unwrap_or_default();
         self.decoder.decode(ulaw, &mut samples);
         self.resampler.convert((clip.rate, self.encoding.codec.sample_rate(clip.rate)), &samples, &mut converted);
-        self.encoder.encode(&converted, &mut [0; MAX_ENCODED]).unwrap_or_default().clone_into(payload);
+        self.encoder.encode(&converted, &mut [0; MAX_ENCODED_BYTES]).unwrap_or_default().clone_into(payload);
     }
 }
 

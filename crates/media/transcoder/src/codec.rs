@@ -7,15 +7,15 @@ use audio_codec::pcma::{PcmaDecoder, PcmaEncoder};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
 
 /// The sample rate of G.711, in hertz.
-pub(crate) const NARROWBAND: u32 = 8000;
+pub(crate) const NARROWBAND_HZ: u32 = 8000;
 /// The sample rate of G.722, and the highest at which the engine processes audio.
-pub(crate) const WIDEBAND: u32 = 16_000;
+pub(crate) const WIDEBAND_HZ: u32 = 16_000;
 /// The longest audio in one received packet, in milliseconds (RFC 3551 §4.2).
-const LONGEST_PACKET_MS: usize = 200;
+const MAX_PACKET_MS: usize = 200;
 /// The most samples that one packet decodes to.
-pub(crate) const MAX_SAMPLES: usize = LONGEST_PACKET_MS * WIDEBAND as usize / 1000;
+pub(crate) const MAX_SAMPLES: usize = MAX_PACKET_MS * WIDEBAND_HZ as usize / 1000;
 /// The largest payload that the engine encodes, in bytes.
-pub(crate) const MAX_ENCODED: usize = 1200;
+pub(crate) const MAX_ENCODED_BYTES: usize = 1200;
 
 /// An audio codec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,7 +102,7 @@ impl Codec {
     pub const fn clock_hz(self) -> u32 {
         match self {
             Self::Pcma | Self::Pcmu | Self::G722 | Self::G729 => 8000,
-            Self::Amr(_) => self.sample_rate(NARROWBAND),
+            Self::Amr(_) => self.sample_rate(NARROWBAND_HZ),
             Self::Opus => 48_000,
         }
     }
@@ -133,8 +133,8 @@ impl Codec {
     /// The sample rate in hertz. Opus works at any rate, so it uses `preferred`, which saves resampling.
     pub(crate) const fn sample_rate(self, preferred: u32) -> u32 {
         match self {
-            Self::Pcma | Self::Pcmu | Self::G729 | Self::Amr(AmrFormat { band: Band::Narrow, .. }) => NARROWBAND,
-            Self::G722 | Self::Amr(AmrFormat { band: Band::Wide, .. }) => WIDEBAND,
+            Self::Pcma | Self::Pcmu | Self::G729 | Self::Amr(AmrFormat { band: Band::Narrow, .. }) => NARROWBAND_HZ,
+            Self::G722 | Self::Amr(AmrFormat { band: Band::Wide, .. }) => WIDEBAND_HZ,
             Self::Opus => preferred,
         }
     }
@@ -221,7 +221,7 @@ impl Encoder {
     }
 
     /// Encodes one frame of [`Encoding::frame_ms`] into `buffer` and returns the payload.
-    pub(crate) fn encode<'b>(&mut self, samples: &[i16], buffer: &'b mut [u8; MAX_ENCODED]) -> Option<&'b [u8]> {
+    pub(crate) fn encode<'b>(&mut self, samples: &[i16], buffer: &'b mut [u8; MAX_ENCODED_BYTES]) -> Option<&'b [u8]> {
         let length = match self {
             Self::Waveform(encoder) => encoder.encode_into(samples, buffer).ok(),
             Self::Opus(encoder) => encoder.encode(samples, buffer),

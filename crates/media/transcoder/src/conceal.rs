@@ -8,9 +8,9 @@ use crate::resample::dot;
 /// The audio kept for the pitch search, in milliseconds: the longest period and the window that is compared.
 const HISTORY_MS: usize = 35;
 const WINDOW_MS: usize = 20;
-/// The repeated audio keeps its level this long, and then fades to silence at `SILENT_MS`.
-const LEVEL_MS: usize = 10;
-const SILENT_MS: usize = 60;
+/// The repeated audio keeps its level this long, and then fades to silence at `FADE_END_MS`.
+const FADE_START_MS: usize = 10;
+const FADE_END_MS: usize = 60;
 
 /// The concealment state of one stream.
 pub(crate) struct Concealer {
@@ -49,8 +49,8 @@ impl Concealer {
         let sample = |index: usize| {
             let phase = index % period;
             let correction = step * ramp.saturating_sub(phase + 1) as f32 / ramp as f32;
-            let left = (SILENT_MS * self.per_ms).saturating_sub(index) as f32;
-            let gain = (left / ((SILENT_MS - LEVEL_MS) * self.per_ms) as f32).min(1.0);
+            let left = (FADE_END_MS * self.per_ms).saturating_sub(index) as f32;
+            let gain = (left / ((FADE_END_MS - FADE_START_MS) * self.per_ms) as f32).min(1.0);
             ((history[end - period + phase] + correction) * gain) as i16
         };
         gap.iter_mut().enumerate().for_each(|(index, slot)| *slot = sample(index));

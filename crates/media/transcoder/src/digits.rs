@@ -6,19 +6,19 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The keys in the order of their RFC 4733 event codes.
-const KEYS: &[u8; 16] = b"0123456789*#ABCD";
+const DTMF_KEYS: &[u8; 16] = b"0123456789*#ABCD";
 /// A digit ends after this time without a packet, in case its end was lost.
 const END_TIMEOUT: Duration = Duration::from_millis(300);
 /// The same digit by another method within this time is a copy. Some phones send both INFO and RFC 4733.
-const COPY_WINDOW: Duration = Duration::from_secs(1);
+const DUPLICATE_WINDOW: Duration = Duration::from_secs(1);
 /// The most digits that wait to be sent to a party. Further ones are dropped.
-const MAX_WAITING: usize = 64;
+const MAX_QUEUED_DIGITS: usize = 64;
 /// How many RFC 4733 events are remembered, to recognise their late packets.
-const KNOWN_EVENTS: usize = 8;
+const MAX_RECENT_EVENTS: usize = 8;
 /// The limits of a sent digit's duration, and the pause after it, in milliseconds. Q.24 requires at least 40.
-const SHORTEST_MS: u32 = 60;
-const LONGEST_MS: u32 = 10_000;
-const PAUSE_MS: u32 = 60;
+const MIN_DIGIT_MS: u32 = 60;
+const MAX_DIGIT_MS: u32 = 10_000;
+const INTER_DIGIT_MS: u32 = 60;
 
 /// A complete DTMF digit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,28 +33,28 @@ impl Digit {
     /// The event code of a key: `0`–`9`, `*`, `#` or `A`–`D` in either case.
     #[must_use]
     pub fn code_of(key: u8) -> Option<u8> {
-        KEYS.iter().position(|known| *known == key.to_ascii_uppercase()).map(|code| code as u8)
+        DTMF_KEYS.iter().position(|known| *known == key.to_ascii_uppercase()).map(|code| code as u8)
     }
 
     /// The digit's key; `None` for an event that is not a digit.
     #[must_use]
     pub fn key(self) -> Option<char> {
-        KEYS.get(usize::from(self.code)).copied().map(char::from)
+        DTMF_KEYS.get(usize::from(self.code)).copied().map(char::from)
     }
 }
 
 /// How a digit arrived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Source {
+pub(crate) enum DigitSource {
     Events,
     Info,
     Tones,
 }
 
 /// A key press that has not been sent completely.
-struct Press {
+struct KeyPress {
     digit: Digit,
-    source: Source,
+    source: DigitSource,
     /// When its last packet arrived; `None` once it has ended.
     heard: Option<Instant>,
 }
@@ -76,12 +76,12 @@ pub(crate) struct DigitAction {
     pub(crate) code: u8,
     /// The part of the digit that was sent before, in milliseconds.
     pub(crate) offset_ms: u32,
-    pub(crate) phase: Phase,
+    pub(crate) phase: DigitPhase,
 }
 
 /// The part of a digit that a [`DigitAction`] belongs to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum DigitPhase {
     Pressed,
     /// The last step of the digit.
     Released,
@@ -91,31 +91,31 @@ pub(crate) enum Phase {
 
 /// The digits on their way from one party to the other.
 #[derive(Default)]
-pub(crate) struct Digits {
-    presses: VecDeque<Press>,
+pub(crate) struct DigitQueue {
+    presses: VecDeque<KeyPress>,
     /// Recent digits whose copy by another method may still arrive.
-    recent: VecDeque<(u8, Source, Instant)>,
+    recent: VecDeque<(u8, DigitSource, Instant)>,
     /// The last RFC 4733 events, the latest first.
     events: VecDeque<ReceivedEvent>,
     /// The progress of the first press: when its next step is due, the milliseconds sent, and where its pause began.
     sending: Option<(Instant, u32, Option<u32>)>,
 }
 
-impl Digits {
+impl DigitQueue {
     /// Records the start of a digit, unless it is a copy of one that arrived by another method.
-    pub(crate) fn start(&mut self, now: Instant, source: Source, code: u8) {
+    pub(crate) fn start(&mut self, now: Instant, source: DigitSource, code: u8) {
         self.end(source);
-        self.recent.retain(|(_, _, at)| now.since(*at) < COPY_WINDOW);
+        self.recent.retain(|(_, _, at)| now.since(*at) < DUPLICATE_WINDOW);
         if let Some(at) = self.recent.iter().position(|(known, by, _)| *known == code && *by != source) {
             self.recent.remove(at);
-        } else if self.presses.len() < MAX_WAITING && self.recent.len() < MAX_WAITING {
+        } else if self.presses.len() < MAX_QUEUED_DIGITS && self.recent.len() < MAX_QUEUED_DIGITS {
             self.recent.push_back((code, source, now));
-            self.presses.push_back(Press { digit: Digit { code, duration_ms: 0 }, source, heard: Some(now) });
+            self.presses.push_back(KeyPress { digit: Digit { code, duration_ms: 0 }, source, heard: Some(now) });
         }
     }
 
     /// Records that the current digit from `source` has lasted `duration_ms` so far.
-    pub(crate) fn extend(&mut self, now: Instant, source: Source, duration_ms: u32) {
+    pub(crate) fn extend(&mut self, now: Instant, source: DigitSource, duration_ms: u32) {
         let Some(press) = self.presses.iter_mut().find(|press| press.source == source && press.heard.is_some()) else {
             return;
         };
@@ -126,7 +126,7 @@ impl Digits {
     }
 
     /// Records the end of the current digit from `source`.
-    pub(crate) fn end(&mut self, source: Source) {
+    pub(crate) fn end(&mut self, source: DigitSource) {
         self.presses.iter_mut().filter(|press| press.source == source).for_each(|press| press.heard = None);
     }
 
@@ -156,21 +156,21 @@ impl Digits {
             self.events.pop_front();
         }
         let (ssrc, timestamp, is_open) = (Some(packet.ssrc), packet.timestamp, !is_end && (is_new || was_open));
-        self.events.truncate(KNOWN_EVENTS - 1);
+        self.events.truncate(MAX_RECENT_EVENTS - 1);
         self.events.push_front(ReceivedEvent { ssrc, timestamp, code, duration, is_open });
         if is_new {
-            self.start(now, Source::Events, code);
+            self.start(now, DigitSource::Events, code);
         }
-        self.extend(now, Source::Events, u32::from(duration) * 1000 / clock_hz.max(1));
+        self.extend(now, DigitSource::Events, u32::from(duration) * 1000 / clock_hz.max(1));
         if is_end {
-            self.end(Source::Events);
+            self.end(DigitSource::Events);
         }
     }
 
     /// Records an event that has reached the receiver by other means.
     pub(crate) fn note_relayed_event(&mut self, at: Instant, code: u8, timestamp: u32) {
         self.events = [ReceivedEvent { ssrc: None, timestamp, code, duration: 0, is_open: false }].into();
-        self.recent = [(code, Source::Events, at)].into();
+        self.recent = [(code, DigitSource::Events, at)].into();
     }
 
     /// Ends the digits whose sender has gone silent.
@@ -184,7 +184,7 @@ impl Digits {
     pub(crate) fn take_complete(&mut self) -> Option<Digit> {
         self.sending = None;
         let Digit { code, duration_ms } = self.presses.pop_front_if(|press| press.heard.is_none())?.digit;
-        Some(Digit { code, duration_ms: duration_ms.clamp(SHORTEST_MS, LONGEST_MS) })
+        Some(Digit { code, duration_ms: duration_ms.clamp(MIN_DIGIT_MS, MAX_DIGIT_MS) })
     }
 
     /// The next step of `step_ms` milliseconds that is due, for a receiver of events or tones. A digit is sent while
@@ -196,19 +196,19 @@ impl Digits {
             return None;
         }
         let sent_ms = offset_ms + step_ms;
-        let is_complete = press.heard.is_none() && sent_ms >= press.digit.duration_ms.max(SHORTEST_MS);
+        let is_complete = press.heard.is_none() && sent_ms >= press.digit.duration_ms.max(MIN_DIGIT_MS);
         let phase = match paused {
-            Some(since_ms) if offset_ms - since_ms >= PAUSE_MS => {
+            Some(since_ms) if offset_ms - since_ms >= INTER_DIGIT_MS => {
                 self.presses.pop_front();
                 self.sending = None;
                 return self.poll_step(now, step_ms);
             }
-            Some(_) => Phase::Pause,
-            None if is_complete || sent_ms >= LONGEST_MS => {
+            Some(_) => DigitPhase::Pause,
+            None if is_complete || sent_ms >= MAX_DIGIT_MS => {
                 paused = Some(sent_ms);
-                Phase::Released
+                DigitPhase::Released
             }
-            None => Phase::Pressed,
+            None => DigitPhase::Pressed,
         };
         self.sending = Some((due + Duration::from_millis(step_ms.into()), sent_ms, paused));
         Some(DigitAction { code: press.digit.code, offset_ms, phase })

@@ -1,9 +1,9 @@
 //! One channel of the tap as an RTP stream of its own, for an external recorder.
 
-use crate::codec::NARROWBAND;
+use crate::codec::NARROWBAND_HZ;
 use crate::packetizer::Packetizer;
 use crate::reception::Reception;
-use crate::sender::Sender;
+use crate::sender::RtpSender;
 use crate::{Encoding, Frame, Output};
 use primitives::clock::{Instant, Wall};
 
@@ -16,7 +16,7 @@ pub struct Fork {
     leg: usize,
     seed: u64,
     /// Created with the first frame, whose time it needs.
-    sender: Option<Sender>,
+    sender: Option<RtpSender>,
     packetizer: Option<Packetizer>,
     /// The time of the last frame that was sent.
     last: Wall,
@@ -35,13 +35,13 @@ impl Fork {
             return;
         }
         let now = Instant::from_micros(frame.at.0.saturating_mul(1_000));
-        let sender = self.sender.get_or_insert_with(|| Sender::new(now, self.seed));
+        let sender = self.sender.get_or_insert_with(|| RtpSender::new(now, self.seed));
         let is_new = self.packetizer.take_if(|known| known.encoding != encoding).is_some();
-        let packetizer = self.packetizer.get_or_insert_with(|| Packetizer::new(encoding, NARROWBAND));
+        let packetizer = self.packetizer.get_or_insert_with(|| Packetizer::new(encoding, NARROWBAND_HZ));
         if std::mem::replace(&mut self.last, frame.at).0.abs_diff(frame.at.0) >= 2 * FRAME_MS || is_new {
             packetizer.restart(sender.resume_at(now));
         }
-        packetizer.push(now, NARROWBAND, &frame.samples[self.leg], sender, &mut out);
+        packetizer.push(now, NARROWBAND_HZ, &frame.samples[self.leg], sender, &mut out);
         sender.report_if_due(now, frame.at, &mut Reception::default(), &mut out);
     }
 }

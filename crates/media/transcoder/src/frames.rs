@@ -1,44 +1,44 @@
 //! Buffers and sums of 20 ms frames, for bridges and rooms.
 
 use crate::FRAME_SAMPLES;
-use crate::tap::{QUIET, Samples};
+use crate::tap::{QUIET_THRESHOLD, Samples};
 use std::collections::VecDeque;
 
-pub(crate) const SILENCE: Samples = [0; FRAME_SAMPLES];
+pub(crate) const SILENT_FRAME: Samples = [0; FRAME_SAMPLES];
 /// The frames that a source collects before it starts, and again after it has run dry.
 const MIN_FRAMES: usize = 2;
 /// Beyond this many waiting frames a source catches up by skipping quiet ones, and beyond `MAX_FRAMES` by skipping any.
-const USUAL_FRAMES: usize = 3;
+const TARGET_FRAMES: usize = 3;
 const MAX_FRAMES: usize = 10;
 
 /// The jitter buffer of a source. Its frames arrive in order.
 #[derive(Default)]
-pub(crate) struct Buffer {
+pub(crate) struct JitterBuffer {
     frames: VecDeque<Samples>,
     is_running: bool,
 }
 
-impl Buffer {
+impl JitterBuffer {
     pub(crate) fn push(&mut self, frame: Samples) {
-        if self.frames.len() < USUAL_FRAMES || frame.iter().any(|sample| sample.unsigned_abs() >= QUIET) {
+        if self.frames.len() < TARGET_FRAMES || frame.iter().any(|sample| sample.unsigned_abs() >= QUIET_THRESHOLD) {
             self.frames.push_back(frame);
         }
         if self.frames.len() > MAX_FRAMES {
-            self.frames.drain(..self.frames.len() - USUAL_FRAMES);
+            self.frames.drain(..self.frames.len() - TARGET_FRAMES);
         }
     }
 
     pub(crate) fn take(&mut self) -> Samples {
         self.is_running = self.frames.len() >= if self.is_running { 1 } else { MIN_FRAMES };
-        self.frames.pop_front_if(|_| self.is_running).unwrap_or(SILENCE)
+        self.frames.pop_front_if(|_| self.is_running).unwrap_or(SILENT_FRAME)
     }
 }
 
 /// A sum of frames. It is clipped only when it is read, so that a source can be taken out again exactly.
 #[derive(Clone, Copy)]
-pub(crate) struct Sum([i32; FRAME_SAMPLES]);
+pub(crate) struct FrameSum([i32; FRAME_SAMPLES]);
 
-impl Sum {
+impl FrameSum {
     pub(crate) const ZERO: Self = Self([0; FRAME_SAMPLES]);
 
     pub(crate) fn plus(self, frame: &Samples) -> Self {

@@ -4,24 +4,24 @@
 
 #![allow(unsafe_code, reason = "calls into a C library")]
 
-use crate::native::{Destroy, Raw, State};
+use crate::native::{CodecPtr, DestroyFn, NativeCodec};
 use libloading::Library;
 use std::sync::LazyLock;
 
 /// The samples and bytes of a frame of 10 ms.
-const SAMPLES: usize = 80;
-const BYTES: usize = 10;
+const SAMPLES_PER_FRAME: usize = 80;
+const BYTES_PER_FRAME: usize = 10;
 /// The bytes of an Annex B comfort noise frame, which may end a payload (RFC 3551 §4.5.6).
 const NOISE_BYTES: usize = 2;
 
 /// The functions of bcg729's encoder.h and decoder.h.
 struct Api {
-    encoder_create: unsafe extern "C" fn(u8) -> Raw,
-    encode: unsafe extern "C" fn(Raw, *const i16, *mut u8, *mut u8),
-    encoder_destroy: Destroy,
-    decoder_create: unsafe extern "C" fn() -> Raw,
-    decode: unsafe extern "C" fn(Raw, *const u8, u8, u8, u8, u8, *mut i16),
-    decoder_destroy: Destroy,
+    encoder_create: unsafe extern "C" fn(u8) -> CodecPtr,
+    encode: unsafe extern "C" fn(CodecPtr, *const i16, *mut u8, *mut u8),
+    encoder_destroy: DestroyFn,
+    decoder_create: unsafe extern "C" fn() -> CodecPtr,
+    decode: unsafe extern "C" fn(CodecPtr, *const u8, u8, u8, u8, u8, *mut i16),
+    decoder_destroy: DestroyFn,
     /// Keeps the functions valid.
     _library: Library,
 }
@@ -33,7 +33,7 @@ fn load() -> Result<Api, libloading::Error> {
     unsafe {
         let library = Library::new("libbcg729.so.0")?;
         // Earlier releases have the same soname and fewer arguments, and lack this function.
-        library.get::<Raw>(b"bcg729GetRFC3389Payload\0")?;
+        library.get::<CodecPtr>(b"bcg729GetRFC3389Payload\0")?;
         Ok(Api {
             encoder_create: *library.get(b"initBcg729EncoderChannel\0")?,
             encode: *library.get(b"bcg729Encoder\0")?,
@@ -53,57 +53,67 @@ pub(crate) fn is_available() -> bool {
 /// An encoder without voice activity detection.
 pub(crate) struct Encoder {
     api: &'static Api,
-    state: State,
+    state: NativeCodec,
 }
 
 impl Encoder {
     pub(crate) fn new() -> Option<Self> {
         let api = API.as_ref()?;
         // SAFETY: the two functions are a pair.
-        Some(Self { api, state: unsafe { State::new((api.encoder_create)(0), api.encoder_destroy) }? })
+        Some(Self { api, state: unsafe { NativeCodec::new((api.encoder_create)(0), api.encoder_destroy) }? })
     }
 
     pub(crate) fn encode(&mut self, samples: &[i16], payload: &mut [u8]) -> Option<usize> {
-        let frames = samples.as_chunks::<SAMPLES>().0;
-        for (frame, bytes) in frames.iter().zip(payload.as_chunks_mut::<BYTES>().0.get_mut(..frames.len())?) {
+        let frames = samples.as_chunks::<SAMPLES_PER_FRAME>().0;
+        for (frame, bytes) in frames.iter().zip(payload.as_chunks_mut::<BYTES_PER_FRAME>().0.get_mut(..frames.len())?) {
             // SAFETY: both buffers hold one frame.
             unsafe { (self.api.encode)(self.state.raw(), frame.as_ptr(), bytes.as_mut_ptr(), &mut 0) };
         }
-        Some(frames.len() * BYTES)
+        Some(frames.len() * BYTES_PER_FRAME)
     }
 }
 
 /// A decoder that skips comfort noise.
 pub(crate) struct Decoder {
     api: &'static Api,
-    state: State,
+    state: NativeCodec,
 }
 
 impl Decoder {
     pub(crate) fn new() -> Option<Self> {
         let api = API.as_ref()?;
         // SAFETY: the two functions are a pair.
-        Some(Self { api, state: unsafe { State::new((api.decoder_create)(), api.decoder_destroy) }? })
+        Some(Self { api, state: unsafe { NativeCodec::new((api.decoder_create)(), api.decoder_destroy) }? })
     }
 
     pub(crate) fn decode(&mut self, payload: &[u8], samples: &mut [i16]) -> Option<usize> {
-        let (frames, rest) = payload.as_chunks::<BYTES>();
+        let (frames, rest) = payload.as_chunks::<BYTES_PER_FRAME>();
         let audio = samples.as_chunks_mut().0.get_mut(..frames.len())?;
         matches!(rest.len(), 0 | NOISE_BYTES).then(|| {
             frames.iter().zip(audio).for_each(|(frame, audio)| self.run(Some(frame), audio));
-            frames.len() * SAMPLES
+            frames.len() * SAMPLES_PER_FRAME
         })
     }
 
     /// Fills as many whole frames of `gap` as fit with the codec's own concealment, and returns their samples.
     pub(crate) fn conceal(&mut self, gap: &mut [i16]) -> usize {
         gap.as_chunks_mut().0.iter_mut().for_each(|audio| self.run(None, audio));
-        gap.len() / SAMPLES * SAMPLES
+        gap.len() / SAMPLES_PER_FRAME * SAMPLES_PER_FRAME
     }
 
-    fn run(&mut self, frame: Option<&[u8; BYTES]>, audio: &mut [i16; SAMPLES]) {
-        let (bytes, is_lost) = (frame.unwrap_or(&[0; BYTES]), u8::from(frame.is_none()));
+    fn run(&mut self, frame: Option<&[u8; BYTES_PER_FRAME]>, audio: &mut [i16; SAMPLES_PER_FRAME]) {
+        let (bytes, is_lost) = (frame.unwrap_or(&[0; BYTES_PER_FRAME]), u8::from(frame.is_none()));
         // SAFETY: both buffers hold one frame.
-        unsafe { (self.api.decode)(self.state.raw(), bytes.as_ptr(), BYTES as u8, is_lost, 0, 0, audio.as_mut_ptr()) };
+        unsafe {
+            (self.api.decode)(
+                self.state.raw(),
+                bytes.as_ptr(),
+                BYTES_PER_FRAME as u8,
+                is_lost,
+                0,
+                0,
+                audio.as_mut_ptr(),
+            )
+        };
     }
 }

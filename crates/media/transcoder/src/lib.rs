@@ -3,7 +3,7 @@
 //! Decrypted packets and the time go in; RTP, RTCP and digits come out. The engine has no sockets, threads or clock.
 //! Unless it only listens, it sends one RTP stream of its own to each party, whatever the source of the audio, so a
 //! party sees no change of SSRC and no jump in sequence numbers. None of its state is replicated: after a takeover a
-//! new engine starts new streams from the same [`Plan`].
+//! new engine starts new streams from the same [`EnginePlan`].
 
 mod amr;
 mod budget;
@@ -30,21 +30,23 @@ mod tones;
 mod transcoder;
 
 pub use amr::{AmrFormat, Band};
-pub use budget::Budget;
+pub use budget::CpuBudget;
 pub use clip::{Clip, Playback};
 pub use codec::{Codec, Encoding};
 pub use digits::Digit;
 pub use fork::Fork;
 pub use mixer::LinkFrame;
-pub use plan::{Content, DigitMethod, EventFormat, Format, Leg, Link, Plan, RoomLeg, Unpaused};
+pub use plan::{
+    BridgeLink, DigitMethod, EnginePlan, EventFormat, Format, Leg, PayloadContent, RoomLeg, UnpausedRecordings,
+};
 pub use playout::Playout;
 pub use room::{RoomFrame, Rooms};
 pub use tap::{FRAME_SAMPLES, Frame, from_ulaw, to_ulaw};
 
 use mixer::Mixer;
-use path::Path;
+use path::SendPath;
 use primitives::clock::{Instant, Now};
-use reception::{Order, Reception, is_event};
+use reception::{PacketOrder, Reception, is_event};
 use room::Seat;
 use std::sync::Arc;
 use tap::Tap;
@@ -80,16 +82,16 @@ pub enum Output<'a> {
 }
 
 /// The receiver of one party's output.
-type Sink<'s> = dyn FnMut(Output<'_>) + 's;
+type OutputSink<'s> = dyn FnMut(Output<'_>) + 's;
 
-/// The engine of one call. Parties are identified by their index in [`Plan::legs`], 0 or 1. Each method that takes
+/// The engine of one call. Parties are identified by their index in [`EnginePlan::legs`], 0 or 1. Each method that takes
 /// `out` calls it with the index of the receiving party and its output.
 pub struct Engine {
-    plan: Plan,
+    plan: EnginePlan,
     /// The statistics of the stream received from each party.
     receptions: [Reception; 2],
     /// The processing towards each party.
-    paths: [Path; 2],
+    paths: [SendPath; 2],
     /// A moment on both clocks, from which the wall time in RTCP is derived.
     origin: Now,
     tap: Option<Box<Tap>>,
@@ -104,8 +106,8 @@ pub struct Engine {
 impl Engine {
     /// Creates an engine. `seed` determines the SSRCs and initial numbers, and must differ between calls and nodes.
     #[must_use]
-    pub fn new(now: Now, seed: u64, plan: Plan) -> Self {
-        let paths = [0, 1].map(|to| Path::new(now.mono, primitives::splitmix::mix(seed) ^ to as u64, &plan, to));
+    pub fn new(now: Now, seed: u64, plan: EnginePlan) -> Self {
+        let paths = [0, 1].map(|to| SendPath::new(now.mono, primitives::splitmix::mix(seed) ^ to as u64, &plan, to));
         Self {
             plan,
             receptions: Default::default(),
@@ -121,18 +123,18 @@ impl Engine {
 
     /// The current plan.
     #[must_use]
-    pub const fn plan(&self) -> &Plan {
+    pub const fn plan(&self) -> &EnginePlan {
         &self.plan
     }
 
     /// Whether the engine sends nothing, so that the parties' RTP and RTCP must be relayed as if it did not exist.
     #[must_use]
     pub fn is_passive(&self) -> bool {
-        self.plan.is_passive && !self.keeps_streams && !self.paths.iter().any(Path::is_playing)
+        self.plan.is_passive && !self.keeps_streams && !self.paths.iter().any(SendPath::is_playing)
     }
 
     /// Applies a new plan. The streams to the parties continue.
-    pub fn set_plan(&mut self, plan: Plan) {
+    pub fn set_plan(&mut self, plan: EnginePlan) {
         if plan != self.plan {
             self.tap.iter_mut().filter(|_| self.plan.is_paused).for_each(|tap| tap.resume(&self.plan));
         }
@@ -188,19 +190,26 @@ impl Engine {
         if self.is_passive() {
             return self.note_relayed(now, from, packet, format, order);
         }
-        if let Some(Format { content: Content::Audio(Codec::Amr(_)), .. }) = format {
+        if let Some(Format { content: PayloadContent::Audio(Codec::Amr(_)), .. }) = format {
             self.paths[from].follow_mode_request(packet.payload);
         }
         self.paths[1 - from].handle_packet(now, packet, format, order, &mut |output| out(1 - from, output));
     }
 
     /// Follows a relayed stream, so that a stream of the engine can replace it at any time.
-    fn note_relayed(&mut self, now: Instant, from: usize, packet: &Packet<'_>, format: Option<Format>, order: Order) {
+    fn note_relayed(
+        &mut self,
+        now: Instant,
+        from: usize,
+        packet: &Packet<'_>,
+        format: Option<Format>,
+        order: PacketOrder,
+    ) {
         if self.paths[1 - from].sender.is_used() {
             self.seed = self.seed.wrapping_add(1);
-            self.paths[1 - from] = Path::new(now, primitives::splitmix::mix(self.seed), &self.plan, 1 - from);
+            self.paths[1 - from] = SendPath::new(now, primitives::splitmix::mix(self.seed), &self.plan, 1 - from);
         }
-        if order != Order::Late {
+        if order != PacketOrder::Late {
             self.note_relayed_sequence(from, packet.sequence);
         }
         if let Some(code) = packet.payload.first().filter(|_| is_event(format)) {

@@ -4,11 +4,11 @@
 //! party and every link receives the sum of all others. The links form a tree, so no audio returns to its source.
 
 use crate::clip::MAX_LAG;
-use crate::frames::{Buffer, SILENCE, Sum};
-use crate::path::Path;
+use crate::frames::{FrameSum, JitterBuffer, SILENT_FRAME};
+use crate::path::SendPath;
 use crate::room::Seat;
 use crate::tap::Tap;
-use crate::{Output, Plan, from_ulaw, to_ulaw};
+use crate::{EnginePlan, Output, from_ulaw, to_ulaw};
 use primitives::clock::{Instant, Now};
 use std::collections::{BTreeMap, VecDeque};
 
@@ -25,7 +25,7 @@ pub struct LinkFrame {
 pub(crate) struct Mixer {
     /// Decodes the call's own parties. It is not the listeners' tap, which must have no effect on the parties.
     pub(crate) parties: Tap,
-    buffers: BTreeMap<u128, Buffer>,
+    buffers: BTreeMap<u128, JitterBuffer>,
     /// The frames of the latest [`Self::handle_timeout`].
     pub(crate) outgoing: VecDeque<LinkFrame>,
 }
@@ -35,7 +35,7 @@ impl Mixer {
         Self { parties: Tap::new(origin), buffers: BTreeMap::new(), outgoing: VecDeque::new() }
     }
 
-    pub(crate) fn set_plan(&mut self, plan: &Plan) {
+    pub(crate) fn set_plan(&mut self, plan: &EnginePlan) {
         let mut former = std::mem::take(&mut self.buffers);
         let heard = plan.links.iter().filter(|link| !link.is_listener);
         self.buffers.extend(heard.map(|link| (link.call, former.remove(&link.call).unwrap_or_default())));
@@ -52,8 +52,8 @@ impl Mixer {
     pub(crate) fn handle_timeout(
         &mut self,
         now: Instant,
-        plan: &Plan,
-        paths: &mut [Path; 2],
+        plan: &EnginePlan,
+        paths: &mut [SendPath; 2],
         seat: Option<&Seat>,
         mut tap: Option<&mut Tap>,
         out: &mut dyn FnMut(usize, Output<'_>),
@@ -61,7 +61,7 @@ impl Mixer {
         self.outgoing.clear();
         while let Some(mut frame) = self.parties.poll_frame(now, plan) {
             if now.since(self.parties.poll_timeout()) > MAX_LAG {
-                paths.iter_mut().for_each(Path::skip_live);
+                paths.iter_mut().for_each(SendPath::skip_live);
                 continue;
             }
             // A room is the party of its leg.
@@ -69,10 +69,10 @@ impl Mixer {
             if let Some((seat, room)) = room {
                 frame.voices[room.leg] = seat.hear(self.parties.poll_timeout());
             }
-            let mut take = |call| self.buffers.get_mut(&call).map_or(SILENCE, Buffer::take);
+            let mut take = |call| self.buffers.get_mut(&call).map_or(SILENT_FRAME, JitterBuffer::take);
             let linked: Vec<_> = plan.links.iter().map(|link| (link, take(link.call))).collect();
-            let others = linked.iter().map(|(_, samples)| samples).fold(Sum::ZERO, Sum::plus);
-            let mut all = frame.voices.iter().fold(others, Sum::plus);
+            let others = linked.iter().map(|(_, samples)| samples).fold(FrameSum::ZERO, FrameSum::plus);
+            let mut all = frame.voices.iter().fold(others, FrameSum::plus);
             for (to, path) in paths.iter_mut().enumerate() {
                 let clip = path.take_clip_frame(now);
                 let played = clip.or_else(|| path.take_live_frame(now));
@@ -81,15 +81,20 @@ impl Mixer {
                 let room = room.filter(|(_, room)| room.leg == to);
                 match room {
                     // The ringback of a participant's transfer would disturb everybody.
-                    Some((seat, room)) if room.is_muted || path.is_repeating() => seat.speak(SILENCE),
+                    Some((seat, room)) if room.is_muted || path.is_repeating() => seat.speak(SILENT_FRAME),
                     Some((seat, _)) => seat.speak(heard.clipped()),
                     None => path.send_live(now, &heard.clipped(), &mut |output| out(to, output)),
                 }
-                all = played.iter().filter(|_| clip.is_none() || plan.shares_clips[to]).fold(all, Sum::plus);
+                all = played.iter().filter(|_| clip.is_none() || plan.shares_clips[to]).fold(all, FrameSum::plus);
                 if let Some(tap) = &mut tap {
                     let beside = linked.iter().filter(|(link, _)| link.leg == to).map(|(_, samples)| samples);
                     let beside = beside.chain(room.map(|_| &frame.voices[to]));
-                    tap.hear_mixed(now, to, &played.unwrap_or(SILENCE), &beside.fold(Sum::ZERO, Sum::plus).clipped());
+                    tap.hear_mixed(
+                        now,
+                        to,
+                        &played.unwrap_or(SILENT_FRAME),
+                        &beside.fold(FrameSum::ZERO, FrameSum::plus).clipped(),
+                    );
                 }
             }
             for (link, own) in &linked {

@@ -4,7 +4,7 @@
 
 #![allow(unsafe_code, reason = "calls into a C library")]
 
-use crate::native::{Destroy, Raw, State};
+use crate::native::{CodecPtr, DestroyFn, NativeCodec};
 use libloading::Library;
 use std::ffi::c_int;
 use std::ptr;
@@ -18,21 +18,21 @@ const SET_INBAND_FEC: c_int = 4012;
 const SET_PACKET_LOSS_PERC: c_int = 4014;
 
 /// The encoder's effort, 0–10. Higher values double the CPU time for no audible gain on telephone speech.
-const COMPLEXITY: c_int = 4;
+const ENCODER_COMPLEXITY: c_int = 4;
 /// The bit rate, unless the receiver asks for less.
-const BITRATE: u32 = 32_000;
+const DEFAULT_BITRATE: u32 = 32_000;
 /// The packet loss for which the encoder adds forward error correction.
 const EXPECTED_LOSS_PERCENT: c_int = 5;
 
 /// The functions of opus.h that the engine uses.
 struct Api {
-    encoder_create: unsafe extern "C" fn(i32, c_int, c_int, *mut c_int) -> Raw,
-    encoder_ctl: unsafe extern "C" fn(Raw, c_int, ...) -> c_int,
-    encode: unsafe extern "C" fn(Raw, *const i16, c_int, *mut u8, i32) -> i32,
-    encoder_destroy: Destroy,
-    decoder_create: unsafe extern "C" fn(i32, c_int, *mut c_int) -> Raw,
-    decode: unsafe extern "C" fn(Raw, *const u8, i32, *mut i16, c_int, c_int) -> c_int,
-    decoder_destroy: Destroy,
+    encoder_create: unsafe extern "C" fn(i32, c_int, c_int, *mut c_int) -> CodecPtr,
+    encoder_ctl: unsafe extern "C" fn(CodecPtr, c_int, ...) -> c_int,
+    encode: unsafe extern "C" fn(CodecPtr, *const i16, c_int, *mut u8, i32) -> i32,
+    encoder_destroy: DestroyFn,
+    decoder_create: unsafe extern "C" fn(i32, c_int, *mut c_int) -> CodecPtr,
+    decode: unsafe extern "C" fn(CodecPtr, *const u8, i32, *mut i16, c_int, c_int) -> c_int,
+    decoder_destroy: DestroyFn,
     /// Keeps the functions valid.
     _library: Library,
 }
@@ -63,7 +63,7 @@ pub(crate) fn is_available() -> bool {
 /// A mono encoder.
 pub(crate) struct Encoder {
     api: &'static Api,
-    state: State,
+    state: NativeCodec,
 }
 
 impl Encoder {
@@ -71,15 +71,15 @@ impl Encoder {
         let api = API.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
         let mut state = unsafe {
-            State::new(
+            NativeCodec::new(
                 (api.encoder_create)(rate.cast_signed(), 1, APPLICATION_VOIP, ptr::null_mut()),
                 api.encoder_destroy,
             )
         }?;
-        let bitrate = max_bitrate.unwrap_or(BITRATE).clamp(6_000, BITRATE).cast_signed();
+        let bitrate = max_bitrate.unwrap_or(DEFAULT_BITRATE).clamp(6_000, DEFAULT_BITRATE).cast_signed();
         for (request, value) in [
             (SET_BITRATE, bitrate),
-            (SET_COMPLEXITY, COMPLEXITY),
+            (SET_COMPLEXITY, ENCODER_COMPLEXITY),
             (SET_INBAND_FEC, 1),
             (SET_PACKET_LOSS_PERC, EXPECTED_LOSS_PERCENT),
         ] {
@@ -101,15 +101,16 @@ impl Encoder {
 /// A decoder that mixes stereo down to mono.
 pub(crate) struct Decoder {
     api: &'static Api,
-    state: State,
+    state: NativeCodec,
 }
 
 impl Decoder {
     pub(crate) fn new(rate: u32) -> Option<Self> {
         let api = API.as_ref()?;
         // SAFETY: the error pointer may be null, and invalid arguments return null.
-        let state =
-            unsafe { State::new((api.decoder_create)(rate.cast_signed(), 1, ptr::null_mut()), api.decoder_destroy) }?;
+        let state = unsafe {
+            NativeCodec::new((api.decoder_create)(rate.cast_signed(), 1, ptr::null_mut()), api.decoder_destroy)
+        }?;
         Some(Self { api, state })
     }
 

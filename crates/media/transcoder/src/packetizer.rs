@@ -1,9 +1,9 @@
 //! Collects audio into frames of the receiver's packet time, and encodes and sends them.
 
-use crate::codec::{Encoder, MAX_ENCODED};
+use crate::codec::{Encoder, MAX_ENCODED_BYTES};
 use crate::resample::Resampler;
-use crate::sender::{Header, Position, Sender};
-use crate::{Encoding, Sink};
+use crate::sender::{ClockAnchor, Header, RtpSender};
+use crate::{Encoding, OutputSink};
 use primitives::clock::Instant;
 
 /// The encoder and the unsent audio of one stream.
@@ -39,13 +39,27 @@ impl Packetizer {
     }
 
     /// Adds audio at `rate` hertz, and sends all complete frames.
-    pub(crate) fn push(&mut self, now: Instant, rate: u32, samples: &[i16], sender: &mut Sender, out: &mut Sink<'_>) {
+    pub(crate) fn push(
+        &mut self,
+        now: Instant,
+        rate: u32,
+        samples: &[i16],
+        sender: &mut RtpSender,
+        out: &mut OutputSink<'_>,
+    ) {
         self.resampler.convert((rate, self.rate), samples, &mut self.pending);
         self.flush(now, sender, out);
     }
 
     /// Skips a pause in the source, given in samples at `rate` hertz. An incomplete frame is filled with silence.
-    pub(crate) fn skip(&mut self, now: Instant, rate: u32, samples: usize, sender: &mut Sender, out: &mut Sink<'_>) {
+    pub(crate) fn skip(
+        &mut self,
+        now: Instant,
+        rate: u32,
+        samples: usize,
+        sender: &mut RtpSender,
+        out: &mut OutputSink<'_>,
+    ) {
         let pause = samples * self.rate as usize / rate as usize;
         let padding = pause.min((self.frame() - self.pending.len()) % self.frame());
         self.pending.resize(self.pending.len() + padding, 0);
@@ -55,19 +69,19 @@ impl Packetizer {
     }
 
     /// Sends one frame that is already encoded.
-    pub(crate) fn send(&mut self, now: Instant, payload: &[u8], sender: &mut Sender, out: &mut Sink<'_>) {
+    pub(crate) fn send(&mut self, now: Instant, payload: &[u8], sender: &mut RtpSender, out: &mut OutputSink<'_>) {
         let (timestamp, marker) = (self.timestamp, std::mem::take(&mut self.marker));
         let (length_ms, clock_hz) = (self.encoding.frame_ms(), self.encoding.codec.clock_hz());
-        sender.position = Position { at: now, timestamp, length_ms, clock_hz };
+        sender.position = ClockAnchor { at: now, timestamp, length_ms, clock_hz };
         sender.send(Header { payload_type: self.encoding.number, marker, timestamp }, payload, out);
         self.timestamp = timestamp.wrapping_add(self.ticks(self.frame()));
     }
 
-    fn flush(&mut self, now: Instant, sender: &mut Sender, out: &mut Sink<'_>) {
+    fn flush(&mut self, now: Instant, sender: &mut RtpSender, out: &mut OutputSink<'_>) {
         if self.encoder.is_none() {
             self.encoder = Encoder::new(&self.encoding, self.rate);
         }
-        let (frame, mut buffer) = (self.frame(), [0; MAX_ENCODED]);
+        let (frame, mut buffer) = (self.frame(), [0; MAX_ENCODED_BYTES]);
         while self.pending.len() >= frame {
             let payload = self.encoder.as_mut().and_then(|encoder| encoder.encode(&self.pending[..frame], &mut buffer));
             self.pending.drain(..frame);

@@ -4,27 +4,30 @@
 //! party's audio. In a bridge, the mixer reads the last three and sends their mix with the other calls.
 
 use crate::clip::{MAX_LAG, Playback, Player};
-use crate::codec::{Encoder, NARROWBAND, WIDEBAND};
-use crate::digits::{DigitAction, Digits, Phase, Source};
+use crate::codec::{Encoder, NARROWBAND_HZ, WIDEBAND_HZ};
+use crate::digits::{DigitAction, DigitPhase, DigitQueue, DigitSource};
 use crate::packetizer::Packetizer;
-use crate::reception::Order;
-use crate::sender::{Header, Position, Sender};
+use crate::reception::PacketOrder;
+use crate::sender::{ClockAnchor, Header, RtpSender};
 use crate::tap::Samples;
-use crate::tones::{self, Detected};
+use crate::tones::{self, ToneEvent};
 use crate::transcoder::{Gap, Transcoder};
-use crate::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Output, Packet, Plan, Playout, Sink};
+use crate::{
+    Codec, Digit, DigitMethod, Encoding, EnginePlan, EventFormat, Format, Output, OutputSink, Packet, PayloadContent,
+    Playout,
+};
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between the packets of an RFC 4733 event, and the assumed length of a forwarded packet.
-const USUAL_PTIME_MS: u32 = 20;
+const DEFAULT_PTIME_MS: u32 = 20;
 /// The level of sent events, in -dBm0.
 const EVENT_VOLUME: u8 = 10;
 
 /// The source of the last packet.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Feed {
+enum PacketSource {
     Idle,
     /// The other party's packets, whose timestamps and sequence numbers are shifted by these offsets. The latter is
     /// unknown after a packet that was not forwarded.
@@ -41,9 +44,9 @@ enum Feed {
 }
 
 /// The processing towards one party.
-pub(crate) struct Path {
-    pub(crate) sender: Sender,
-    feed: Feed,
+pub(crate) struct SendPath {
+    pub(crate) sender: RtpSender,
+    feed: PacketSource,
     method: DigitMethod,
     /// The RTP clock rate of the receiver's audio.
     clock_hz: u32,
@@ -51,7 +54,7 @@ pub(crate) struct Path {
     /// `None` if audio cannot be encoded for the receiver.
     packetizer: Option<Packetizer>,
     transcoder: Option<Transcoder>,
-    digits: Digits,
+    digits: DigitQueue,
     player: Option<Player>,
     /// Live audio, and when its next frame is due.
     live: Option<(Arc<Playout>, Instant)>,
@@ -59,17 +62,17 @@ pub(crate) struct Path {
     pub(crate) is_mixed: bool,
 }
 
-impl Path {
-    pub(crate) fn new(now: Instant, seed: u64, plan: &Plan, to: usize) -> Self {
+impl SendPath {
+    pub(crate) fn new(now: Instant, seed: u64, plan: &EnginePlan, to: usize) -> Self {
         let mut path = Self {
-            sender: Sender::new(now, seed),
-            feed: Feed::Idle,
+            sender: RtpSender::new(now, seed),
+            feed: PacketSource::Idle,
             method: DigitMethod::default(),
             clock_hz: 0,
             detects_tones: false,
             packetizer: None,
             transcoder: None,
-            digits: Digits::default(),
+            digits: DigitQueue::default(),
             player: None,
             live: None,
             is_mixed: false,
@@ -79,22 +82,25 @@ impl Path {
         path
     }
 
-    pub(crate) fn set_plan(&mut self, plan: &Plan, to: usize) {
+    pub(crate) fn set_plan(&mut self, plan: &EnginePlan, to: usize) {
         let (receiver, source) = (&plan.legs[to], &plan.legs[1 - to]);
-        let source_rate = source.encoding.map_or(NARROWBAND, |encoding| encoding.codec.sample_rate(WIDEBAND));
+        let source_rate = source.encoding.map_or(NARROWBAND_HZ, |encoding| encoding.codec.sample_rate(WIDEBAND_HZ));
         self.packetizer = receiver.encoding.map(|encoding| Packetizer::new(encoding, source_rate));
         (self.method, self.clock_hz, self.detects_tones) = (receiver.digits, receiver.clock_hz(), source.detects_tones);
         self.transcoder = None;
         self.feed = match self.feed {
             // An event keeps its timestamp, or the receiver would count it twice.
-            Feed::Event(_) => self.feed,
+            PacketSource::Event(_) => self.feed,
             // A new offset would turn the jitter of the next packet into a hole in the audio.
-            Feed::Forwarded { timestamp, .. } if self.sender.position.clock_hz == self.clock_hz => {
-                Feed::Forwarded { timestamp, sequence: None }
+            PacketSource::Forwarded { timestamp, .. } if self.sender.position.clock_hz == self.clock_hz => {
+                PacketSource::Forwarded { timestamp, sequence: None }
             }
-            Feed::Idle | Feed::Forwarded { .. } | Feed::Transcoded | Feed::Tones | Feed::Clip | Feed::Live => {
-                Feed::Idle
-            }
+            PacketSource::Idle
+            | PacketSource::Forwarded { .. }
+            | PacketSource::Transcoded
+            | PacketSource::Tones
+            | PacketSource::Clip
+            | PacketSource::Live => PacketSource::Idle,
         };
     }
 
@@ -103,34 +109,36 @@ impl Path {
         now: Instant,
         packet: &Packet<'_>,
         format: Option<Format>,
-        order: Order,
-        out: &mut Sink<'_>,
+        order: PacketOrder,
+        out: &mut OutputSink<'_>,
     ) {
-        if order == Order::First {
+        if order == PacketOrder::First {
             self.sender.start_at(packet.sequence);
-            if let Feed::Forwarded { .. } = self.feed {
-                self.feed = Feed::Idle;
+            if let PacketSource::Forwarded { .. } = self.feed {
+                self.feed = PacketSource::Idle;
             }
         }
         self.transcoder.iter_mut().for_each(|transcoder| transcoder.note(order));
         let Some(format) = format else { return self.skip_sequence(order) };
         let can_encode = self.packetizer.is_some();
         match (format.content, format.forward_as) {
-            (Content::Events, _) => {
+            (PayloadContent::Events, _) => {
                 self.skip_sequence(order);
                 self.digits.handle_event(now, packet, format.clock_hz);
                 self.send_digits(now, out);
             }
-            (Content::Audio(_), _) if self.is_mixed && !self.detects_tones => self.skip_sequence(order),
-            (Content::Audio(codec), forward_as) if can_encode && (forward_as.is_none() || self.detects_tones) => {
-                if order != Order::Late {
+            (PayloadContent::Audio(_), _) if self.is_mixed && !self.detects_tones => self.skip_sequence(order),
+            (PayloadContent::Audio(codec), forward_as)
+                if can_encode && (forward_as.is_none() || self.detects_tones) =>
+            {
+                if order != PacketOrder::Late {
                     self.transcode(now, packet, codec, out);
                 }
             }
-            (Content::Auxiliary, _) if self.feed == Feed::Transcoded => {}
+            (PayloadContent::Auxiliary, _) if self.feed == PacketSource::Transcoded => {}
             (_, Some(number)) => self.forward(now, packet, (number, format.clock_hz), order, out),
-            (Content::Auxiliary, None) => self.skip_sequence(order),
-            (Content::Audio(_) | Content::Opaque, None) => out(Output::Undecodable),
+            (PayloadContent::Auxiliary, None) => self.skip_sequence(order),
+            (PayloadContent::Audio(_) | PayloadContent::Opaque, None) => out(Output::Undecodable),
         }
     }
 
@@ -141,10 +149,10 @@ impl Path {
         }
     }
 
-    pub(crate) fn handle_info(&mut self, now: Instant, digit: Digit, out: &mut Sink<'_>) {
-        self.digits.start(now, Source::Info, digit.code);
-        self.digits.extend(now, Source::Info, digit.duration_ms);
-        self.digits.end(Source::Info);
+    pub(crate) fn handle_info(&mut self, now: Instant, digit: Digit, out: &mut OutputSink<'_>) {
+        self.digits.start(now, DigitSource::Info, digit.code);
+        self.digits.extend(now, DigitSource::Info, digit.duration_ms);
+        self.digits.end(DigitSource::Info);
         self.send_digits(now, out);
     }
 
@@ -157,12 +165,12 @@ impl Path {
             self.sender.start_at((playback.offset.as_millis() / u128::from(packetizer.encoding.frame_ms())) as u16);
         }
         self.player = playback.map(|playback| Player::new(now, playback));
-        if self.feed == Feed::Clip {
-            self.feed = Feed::Idle;
+        if self.feed == PacketSource::Clip {
+            self.feed = PacketSource::Idle;
         }
     }
 
-    pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut Sink<'_>) {
+    pub(crate) fn handle_timeout(&mut self, now: Instant, out: &mut OutputSink<'_>) {
         self.digits.expire(now);
         self.send_digits(now, out);
         if self.is_mixed {
@@ -189,8 +197,8 @@ impl Path {
 
     /// Notes a gap in the live or mixed audio.
     pub(crate) fn skip_live(&mut self) {
-        if self.feed == Feed::Live {
-            self.feed = Feed::Idle;
+        if self.feed == PacketSource::Live {
+            self.feed = PacketSource::Idle;
         }
     }
 
@@ -210,35 +218,45 @@ impl Path {
     }
 
     /// Closes the gap that a packet leaves in the sequence numbers if it is not forwarded.
-    fn skip_sequence(&mut self, order: Order) {
-        if let (Feed::Forwarded { sequence, .. }, false) = (&mut self.feed, order == Order::Late) {
+    fn skip_sequence(&mut self, order: PacketOrder) {
+        if let (PacketSource::Forwarded { sequence, .. }, false) = (&mut self.feed, order == PacketOrder::Late) {
             *sequence = None;
         }
     }
 
-    fn forward(&mut self, now: Instant, packet: &Packet<'_>, format: (u8, u32), order: Order, out: &mut Sink<'_>) {
+    fn forward(
+        &mut self,
+        now: Instant,
+        packet: &Packet<'_>,
+        format: (u8, u32),
+        order: PacketOrder,
+        out: &mut OutputSink<'_>,
+    ) {
         let (payload_type, clock_hz) = format;
         if self.is_dialling() || self.is_playing() {
             return self.skip_sequence(order);
         }
         let (timestamp, sequence, is_new) = match self.feed {
-            Feed::Forwarded { timestamp, sequence } => (timestamp, sequence, false),
-            Feed::Idle | Feed::Transcoded | Feed::Event(_) | Feed::Tones | Feed::Clip | Feed::Live => {
-                (self.sender.resume_at(now).wrapping_sub(packet.timestamp), None, true)
-            }
+            PacketSource::Forwarded { timestamp, sequence } => (timestamp, sequence, false),
+            PacketSource::Idle
+            | PacketSource::Transcoded
+            | PacketSource::Event(_)
+            | PacketSource::Tones
+            | PacketSource::Clip
+            | PacketSource::Live => (self.sender.resume_at(now).wrapping_sub(packet.timestamp), None, true),
         };
         let offset = sequence.unwrap_or_else(|| self.sender.sequence.wrapping_sub(packet.sequence));
         let number = packet.sequence.wrapping_add(offset);
-        if order == Order::Late && (sequence.is_none() || !self.sender.may_fill(number)) {
+        if order == PacketOrder::Late && (sequence.is_none() || !self.sender.may_fill(number)) {
             return;
         }
         if sequence.is_none() {
             self.sender.close_gaps();
         }
-        self.feed = Feed::Forwarded { timestamp, sequence: Some(offset) };
+        self.feed = PacketSource::Forwarded { timestamp, sequence: Some(offset) };
         let timestamp = packet.timestamp.wrapping_add(timestamp);
-        if order != Order::Late {
-            self.sender.position = Position { at: now, timestamp, length_ms: USUAL_PTIME_MS, clock_hz };
+        if order != PacketOrder::Late {
+            self.sender.position = ClockAnchor { at: now, timestamp, length_ms: DEFAULT_PTIME_MS, clock_hz };
         }
         self.sender.send_as(
             number,
@@ -248,7 +266,7 @@ impl Path {
         );
     }
 
-    fn transcode(&mut self, now: Instant, packet: &Packet<'_>, codec: Codec, out: &mut Sink<'_>) {
+    fn transcode(&mut self, now: Instant, packet: &Packet<'_>, codec: Codec, out: &mut OutputSink<'_>) {
         let is_replaced = self.is_dialling() || self.is_playing();
         let Some(packetizer) = &mut self.packetizer else { return };
         if self.transcoder.as_ref().is_none_or(|transcoder| transcoder.codec != codec) {
@@ -257,20 +275,20 @@ impl Path {
         let Some(transcoder) = &mut self.transcoder else { return out(Output::Undecodable) };
         let (rate, digits) = (transcoder.rate, &mut self.digits);
         let found = &mut |detected| match detected {
-            Detected::Start(code) => digits.start(now, Source::Tones, code),
-            Detected::Continues(duration_ms) => digits.extend(now, Source::Tones, duration_ms),
-            Detected::End => digits.end(Source::Tones),
+            ToneEvent::Start(code) => digits.start(now, DigitSource::Tones, code),
+            ToneEvent::Continues(duration_ms) => digits.extend(now, DigitSource::Tones, duration_ms),
+            ToneEvent::End => digits.end(DigitSource::Tones),
         };
         let Some((gap, samples)) = transcoder.decode(packet, found) else { return out(Output::Undecodable) };
         if !is_replaced {
             match gap {
-                Gap::Pause(0) if self.feed == Feed::Transcoded => {}
-                Gap::Pause(pause) if self.feed == Feed::Transcoded => {
+                Gap::Pause(0) if self.feed == PacketSource::Transcoded => {}
+                Gap::Pause(pause) if self.feed == PacketSource::Transcoded => {
                     packetizer.skip(now, rate, pause, &mut self.sender, out);
                 }
                 Gap::Pause(_) | Gap::Restart => packetizer.restart(self.sender.resume_at(now)),
             }
-            self.feed = Feed::Transcoded;
+            self.feed = PacketSource::Transcoded;
             packetizer.push(now, rate, samples, &mut self.sender, out);
         }
         if self.detects_tones {
@@ -279,10 +297,10 @@ impl Path {
     }
 
     /// Sends whatever is due of the waiting digits.
-    fn send_digits(&mut self, now: Instant, out: &mut Sink<'_>) {
+    fn send_digits(&mut self, now: Instant, out: &mut OutputSink<'_>) {
         match (self.method, self.packetizer.as_ref().map(|packetizer| packetizer.encoding.frame_ms())) {
             (DigitMethod::Events(format), _) => {
-                while let Some(step) = self.digits.poll_step(now, USUAL_PTIME_MS) {
+                while let Some(step) = self.digits.poll_step(now, DEFAULT_PTIME_MS) {
                     self.send_event(now, step, format, out);
                 }
             }
@@ -300,55 +318,55 @@ impl Path {
         }
     }
 
-    fn send_event(&mut self, now: Instant, step: DigitAction, format: EventFormat, out: &mut Sink<'_>) {
+    fn send_event(&mut self, now: Instant, step: DigitAction, format: EventFormat, out: &mut OutputSink<'_>) {
         // The final packet is sent three times (RFC 4733 §2.5.1.4).
         let (end, copies) = match step.phase {
-            Phase::Pressed => (0, 1),
-            Phase::Released => (0x80, 3),
-            Phase::Pause => return,
+            DigitPhase::Pressed => (0, 1),
+            DigitPhase::Released => (0x80, 3),
+            DigitPhase::Pause => return,
         };
         let timestamp = match self.feed {
-            Feed::Event(timestamp) if step.offset_ms > 0 => timestamp,
-            Feed::Event(_)
-            | Feed::Idle
-            | Feed::Forwarded { .. }
-            | Feed::Transcoded
-            | Feed::Tones
-            | Feed::Clip
-            | Feed::Live => self.sender.resume_at(now),
+            PacketSource::Event(timestamp) if step.offset_ms > 0 => timestamp,
+            PacketSource::Event(_)
+            | PacketSource::Idle
+            | PacketSource::Forwarded { .. }
+            | PacketSource::Transcoded
+            | PacketSource::Tones
+            | PacketSource::Clip
+            | PacketSource::Live => self.sender.resume_at(now),
         };
-        self.feed = Feed::Event(timestamp);
+        self.feed = PacketSource::Event(timestamp);
         let ticks = |ms: u32, clock_hz: u32| u64::from(ms) * u64::from(clock_hz) / 1000;
-        let duration = u16::try_from(ticks(step.offset_ms + USUAL_PTIME_MS, format.clock_hz)).unwrap_or(u16::MAX);
+        let duration = u16::try_from(ticks(step.offset_ms + DEFAULT_PTIME_MS, format.clock_hz)).unwrap_or(u16::MAX);
         let [high, low] = duration.to_be_bytes();
         let reached = timestamp.wrapping_add(ticks(step.offset_ms, self.clock_hz) as u32);
         self.sender.position =
-            Position { at: now, timestamp: reached, length_ms: USUAL_PTIME_MS, clock_hz: self.clock_hz };
+            ClockAnchor { at: now, timestamp: reached, length_ms: DEFAULT_PTIME_MS, clock_hz: self.clock_hz };
         let header = Header { payload_type: format.number, marker: step.offset_ms == 0, timestamp };
         for _ in 0..copies {
             self.sender.send(header, &[step.code, end | EVENT_VOLUME, high, low], out);
         }
     }
 
-    fn send_tone(&mut self, now: Instant, step: DigitAction, out: &mut Sink<'_>) {
+    fn send_tone(&mut self, now: Instant, step: DigitAction, out: &mut OutputSink<'_>) {
         let Some(packetizer) = &mut self.packetizer else { return };
-        if std::mem::replace(&mut self.feed, Feed::Tones) != Feed::Tones || step.offset_ms == 0 {
+        if std::mem::replace(&mut self.feed, PacketSource::Tones) != PacketSource::Tones || step.offset_ms == 0 {
             packetizer.restart(self.sender.resume_at(now));
         }
         let (rate, mut samples) = (packetizer.rate, vec![0; packetizer.frame()]);
-        if step.phase != Phase::Pause {
+        if step.phase != DigitPhase::Pause {
             tones::generate(step.code, rate, (step.offset_ms * rate / 1000) as usize, &mut samples);
         }
         packetizer.push(now, rate, &samples, &mut self.sender, out);
     }
 
-    fn send_live_frames(&mut self, now: Instant, out: &mut Sink<'_>) {
+    fn send_live_frames(&mut self, now: Instant, out: &mut OutputSink<'_>) {
         let is_interrupted = self.is_dialling() || self.player.is_some() || self.packetizer.is_none();
         while let Some((playout, due)) = self.live.as_mut().filter(|(_, due)| *due <= now) {
             if now.since(*due) > MAX_LAG {
-                (*due, self.feed) = (now, Feed::Idle);
+                (*due, self.feed) = (now, PacketSource::Idle);
             }
-            *due = *due + Duration::from_millis(USUAL_PTIME_MS.into());
+            *due = *due + Duration::from_millis(DEFAULT_PTIME_MS.into());
             if !is_interrupted {
                 let samples = crate::from_ulaw(&playout.next_frame());
                 self.send_live(now, &samples, out);
@@ -357,13 +375,13 @@ impl Path {
     }
 
     /// Sends a frame of live or mixed audio, unless a digit replaces it.
-    pub(crate) fn send_live(&mut self, now: Instant, samples: &[i16], out: &mut Sink<'_>) {
+    pub(crate) fn send_live(&mut self, now: Instant, samples: &[i16], out: &mut OutputSink<'_>) {
         let is_dialling = self.is_dialling();
         let Some(packetizer) = self.packetizer.as_mut().filter(|_| !is_dialling) else { return };
-        if std::mem::replace(&mut self.feed, Feed::Live) != Feed::Live {
+        if std::mem::replace(&mut self.feed, PacketSource::Live) != PacketSource::Live {
             packetizer.restart(self.sender.resume_at(now));
         }
-        packetizer.push(now, NARROWBAND, samples, &mut self.sender, out);
+        packetizer.push(now, NARROWBAND_HZ, samples, &mut self.sender, out);
     }
 
     /// The next frame of the live audio, for the mixer.
@@ -376,19 +394,20 @@ impl Path {
     /// The next frame of the clip, for the mixer.
     pub(crate) fn take_clip_frame(&mut self, now: Instant) -> Option<Samples> {
         let codec = Codec::Pcmu;
-        let ulaw = Encoding { codec, number: 0, ptime_ms: USUAL_PTIME_MS as u16, max_bitrate: codec.max_bitrate(None) };
+        let ulaw =
+            Encoding { codec, number: 0, ptime_ms: DEFAULT_PTIME_MS as u16, max_bitrate: codec.max_bitrate(None) };
         let samples = self.player.as_mut()?.next_frame(now, &ulaw).map(crate::from_ulaw);
         self.player.take_if(|_| samples.is_none());
         samples?.try_into().ok()
     }
 
     /// Sends the clip's next frame. Returns `None` if the playback is over.
-    fn send_clip_frame(&mut self, now: Instant, out: &mut Sink<'_>) -> Option<()> {
+    fn send_clip_frame(&mut self, now: Instant, out: &mut OutputSink<'_>) -> Option<()> {
         let is_dialling = self.is_dialling();
         let (player, packetizer) = (self.player.as_mut()?, self.packetizer.as_mut()?);
         let payload = player.next_frame(now, &packetizer.encoding)?;
         if !is_dialling {
-            if std::mem::replace(&mut self.feed, Feed::Clip) != Feed::Clip {
+            if std::mem::replace(&mut self.feed, PacketSource::Clip) != PacketSource::Clip {
                 packetizer.restart(self.sender.resume_at(now));
             }
             packetizer.send(now, payload, &mut self.sender, out);

@@ -4,7 +4,7 @@ use crate::{Codec, Encoding};
 
 /// The configuration of an engine.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Plan {
+pub struct EnginePlan {
     /// The index of the audio stream's `m=` line.
     pub stream: u8,
     /// The caller's leg and the callee's.
@@ -14,9 +14,9 @@ pub struct Plan {
     /// Whether recording is paused: see [`crate::Frame::is_paused`].
     pub is_paused: bool,
     /// The recordings that the pause does not apply to.
-    pub unpaused: Unpaused,
+    pub unpaused: UnpausedRecordings,
     /// The other calls of the bridge. With any, the engine mixes, and the plan must not be passive.
-    pub links: Vec<Link>,
+    pub links: Vec<BridgeLink>,
     /// Whether those calls hear the clips for legs A and B too, as they do the prompts of a menu.
     pub shares_clips: [bool; 2],
     /// The conference room that takes the place of one party.
@@ -39,7 +39,7 @@ pub struct RoomLeg {
 
 /// The exchange of audio with another call of the bridge.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Link {
+pub struct BridgeLink {
     /// The ID of this call.
     pub own_call: u128,
     /// The ID of the other call.
@@ -52,14 +52,14 @@ pub struct Link {
 
 /// The recordings that continue while another account has paused its own.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Unpaused {
+pub struct UnpausedRecordings {
     /// The accounts that have not paused.
     pub accounts: Vec<String>,
     /// The trunks of their external recorders.
     pub recorders: Vec<String>,
 }
 
-impl Unpaused {
+impl UnpausedRecordings {
     /// The recordings that continue through both pauses.
     pub(crate) fn intersection(mut self, other: Self) -> Self {
         self.accounts.retain(|account| other.accounts.contains(account));
@@ -89,14 +89,14 @@ pub struct Format {
     /// The RTP clock rate in hertz.
     pub clock_hz: u32,
     /// What the packets carry.
-    pub content: Content,
+    pub content: PayloadContent,
     /// The payload type of the same format on the other leg; `None` if the other party does not accept it.
     pub forward_as: Option<u8>,
 }
 
 /// What the packets of a format carry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Content {
+pub enum PayloadContent {
     /// Audio that the engine can decode.
     Audio(Codec),
     /// RFC 4733 events.
@@ -134,7 +134,7 @@ impl Leg {
     pub(crate) fn format(&self, number: u8) -> Option<Format> {
         self.formats.iter().find(|format| format.number == number).copied().or_else(|| {
             let codec = Codec::STANDARD.into_iter().find(|codec| codec.static_number() == Some(number))?;
-            Some(Format { number, clock_hz: codec.clock_hz(), content: Content::Audio(codec), forward_as: None })
+            Some(Format { number, clock_hz: codec.clock_hz(), content: PayloadContent::Audio(codec), forward_as: None })
         })
     }
 
@@ -144,17 +144,17 @@ impl Leg {
     }
 }
 
-impl Plan {
+impl EnginePlan {
     /// Whether the mixer supplies the parties' audio.
     pub(crate) const fn mixes(&self) -> bool {
         self.is_echo || self.room.is_some() || !self.links.is_empty()
     }
 
     /// An estimate of the engine's CPU time for this plan, in microseconds per second. It counts against the
-    /// [`crate::Budget`] until the real use has been measured.
+    /// [`crate::CpuBudget`] until the real use has been measured.
     #[must_use]
     pub fn estimated_load(&self) -> u32 {
-        const FORWARDING: u32 = 1_000;
+        const FORWARDING_LOAD: u32 = 1_000;
         let coding = |leg: &Leg| match (leg.formats.first(), leg.encoding.map(|encoding| encoding.codec)) {
             (Some(Format { forward_as: Some(_), .. }), _) if !self.mixes() => 0,
             (_, None | Some(Codec::Pcma | Codec::Pcmu)) => 0,
@@ -162,6 +162,6 @@ impl Plan {
             (_, Some(Codec::G729)) => 5_000,
             (_, Some(Codec::Opus | Codec::Amr(_))) => 10_000,
         };
-        FORWARDING * (1 + self.links.len() as u32) + self.legs.iter().map(coding).sum::<u32>()
+        FORWARDING_LOAD * (1 + self.links.len() as u32) + self.legs.iter().map(coding).sum::<u32>()
     }
 }

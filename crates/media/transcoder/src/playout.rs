@@ -1,7 +1,7 @@
 //! Live audio that arrives at any pace, in pieces of any size, and is played in real time.
 
 use crate::FRAME_SAMPLES;
-use crate::codec::NARROWBAND;
+use crate::codec::NARROWBAND_HZ;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
 use std::fmt;
@@ -9,18 +9,18 @@ use std::time::Duration;
 
 /// The most audio that waits to be played. Speech synthesis sends a whole answer at once.
 const MAX_BUFFERED: Duration = Duration::from_secs(120);
-const MAX_SAMPLES: usize = MAX_BUFFERED.as_secs() as usize * NARROWBAND as usize;
+const MAX_SAMPLES: usize = MAX_BUFFERED.as_secs() as usize * NARROWBAND_HZ as usize;
 /// The most marks that wait: one per frame of a full buffer.
 const MAX_MARKS: usize = MAX_SAMPLES / FRAME_SAMPLES;
 /// Silence in µ-law.
-const SILENCE: u8 = 0xff;
+const ULAW_SILENCE: u8 = 0xff;
 
 /// A bounded buffer of µ-law audio at 8 kHz, with named marks in it. Its producer and an engine share it.
 #[derive(Default)]
-pub struct Playout(Mutex<Buffer>);
+pub struct Playout(Mutex<PlayoutBuffer>);
 
 #[derive(Default)]
-struct Buffer {
+struct PlayoutBuffer {
     ulaw: VecDeque<u8>,
     /// The samples that were played or discarded.
     position: u64,
@@ -68,13 +68,13 @@ impl Playout {
 
     /// The length of the waiting audio.
     pub fn buffered(&self) -> Duration {
-        Duration::from_secs(self.0.lock().ulaw.len() as u64) / NARROWBAND
+        Duration::from_secs(self.0.lock().ulaw.len() as u64) / NARROWBAND_HZ
     }
 
     /// Takes the next 20 ms, filled with silence. An incomplete frame first waits once for its rest, so that late audio
     /// causes one gap instead of two.
     pub(crate) fn next_frame(&self) -> [u8; FRAME_SAMPLES] {
-        let (mut buffer, mut frame) = (self.0.lock(), [SILENCE; FRAME_SAMPLES]);
+        let (mut buffer, mut frame) = (self.0.lock(), [ULAW_SILENCE; FRAME_SAMPLES]);
         let count = buffer.ulaw.len().min(FRAME_SAMPLES);
         buffer.has_waited = (1..FRAME_SAMPLES).contains(&count) && !buffer.has_waited;
         if !buffer.has_waited {
@@ -106,9 +106,9 @@ mod tests {
         assert!(playout.mark("end".into()));
         assert_eq!(marks(&playout), ["idle"]);
         assert_eq!(playout.next_frame()[..], [&[1; 100][..], &[2; 60]].concat());
-        assert_eq!(playout.next_frame(), [SILENCE; FRAME_SAMPLES], "the rest may still come");
+        assert_eq!(playout.next_frame(), [ULAW_SILENCE; FRAME_SAMPLES], "the rest may still come");
         assert!(marks(&playout).is_empty());
-        assert_eq!(playout.next_frame()[..], [&[2; 10][..], &[SILENCE; 150]].concat());
+        assert_eq!(playout.next_frame()[..], [&[2; 10][..], &[ULAW_SILENCE; 150]].concat());
         assert_eq!(marks(&playout), ["end"]);
     }
 

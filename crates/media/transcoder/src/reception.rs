@@ -1,17 +1,17 @@
 //! Sequence numbers and statistics of the stream received from a party (RFC 3550 A.1, A.3, A.8).
 
-use crate::{Content, Format, Packet};
+use crate::{Format, Packet, PayloadContent};
 use primitives::clock::Instant;
 
 /// A sequence number further ahead than this, or further behind than `MAX_MISORDER`, starts a new stream.
 const MAX_DROPOUT: u16 = 3000;
 const MAX_MISORDER: u16 = 100;
 /// Two consecutive packets that are further behind than this are a restart, and not reordering.
-const USUAL_MISORDER: u16 = 10;
+const RESTART_MISORDER: u16 = 10;
 
 /// Where a packet falls in its stream.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Order {
+pub(crate) enum PacketOrder {
     /// The first packet of a stream.
     First,
     /// The packet follows the latest one.
@@ -44,42 +44,42 @@ pub(crate) struct Reception {
 }
 
 pub(crate) fn is_event(format: Option<Format>) -> bool {
-    format.is_some_and(|format| format.content == Content::Events)
+    format.is_some_and(|format| format.content == PayloadContent::Events)
 }
 
 impl Reception {
     /// Where a packet's numbers place it, without recording it.
-    pub(crate) fn order(&self, packet: &Packet<'_>, format: Option<Format>) -> Order {
+    pub(crate) fn order(&self, packet: &Packet<'_>, format: Option<Format>) -> PacketOrder {
         let ahead = packet.sequence.wrapping_sub(self.highest as u16);
         let (behind, is_same_source) = (ahead.wrapping_neg(), self.ssrc == Some(packet.ssrc));
         let is_newer = self.timestamp.is_some_and(|latest| packet.timestamp.wrapping_sub(latest).cast_signed() > 0);
-        let has_restarted = is_newer || (behind > USUAL_MISORDER && self.after_late == Some(packet.sequence));
+        let has_restarted = is_newer || (behind > RESTART_MISORDER && self.after_late == Some(packet.sequence));
         match ahead {
-            1 if is_same_source => Order::Next,
-            2..MAX_DROPOUT if is_same_source => Order::AfterLoss,
-            _ if is_event(format) && self.ssrc.is_some() => Order::Late,
-            _ if is_same_source && behind < MAX_MISORDER && !has_restarted => Order::Late,
-            _ => Order::First,
+            1 if is_same_source => PacketOrder::Next,
+            2..MAX_DROPOUT if is_same_source => PacketOrder::AfterLoss,
+            _ if is_event(format) && self.ssrc.is_some() => PacketOrder::Late,
+            _ if is_same_source && behind < MAX_MISORDER && !has_restarted => PacketOrder::Late,
+            _ => PacketOrder::First,
         }
     }
 
-    pub(crate) fn record(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> Order {
+    pub(crate) fn record(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> PacketOrder {
         let (order, ahead) = (self.order(packet, format), packet.sequence.wrapping_sub(self.highest as u16));
         match order {
-            Order::First => {
+            PacketOrder::First => {
                 let first = u32::from(packet.sequence);
                 *self = Self { ssrc: Some(packet.ssrc), first, highest: first, ..Self::default() };
             }
-            Order::Next | Order::AfterLoss => self.highest = self.highest.wrapping_add(ahead.into()),
-            Order::Late if self.ssrc != Some(packet.ssrc) => return order,
-            Order::Late => {}
+            PacketOrder::Next | PacketOrder::AfterLoss => self.highest = self.highest.wrapping_add(ahead.into()),
+            PacketOrder::Late if self.ssrc != Some(packet.ssrc) => return order,
+            PacketOrder::Late => {}
         }
-        self.after_late = (order == Order::Late).then_some(packet.sequence.wrapping_add(1));
-        if order != Order::Late && !is_event(format) {
+        self.after_late = (order == PacketOrder::Late).then_some(packet.sequence.wrapping_add(1));
+        if order != PacketOrder::Late && !is_event(format) {
             self.timestamp = Some(packet.timestamp);
         }
         self.received = self.received.wrapping_add(1);
-        if let Some(format) = format.filter(|format| format.content != Content::Events) {
+        if let Some(format) = format.filter(|format| format.content != PayloadContent::Events) {
             let arrival = (now.as_micros() / 125).wrapping_mul(format.clock_hz.into()) / 8000;
             let transit = (arrival as u32).wrapping_sub(packet.timestamp);
             let change = transit.wrapping_sub(self.transit.replace(transit).unwrap_or(transit));

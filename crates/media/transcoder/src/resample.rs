@@ -1,21 +1,21 @@
 //! Converts a stream between 8 and 16 kHz.
 
-use crate::codec::{NARROWBAND, WIDEBAND};
+use crate::codec::{NARROWBAND_HZ, WIDEBAND_HZ};
 use std::f32::consts::PI;
 use std::sync::LazyLock;
 
 /// The length of the low-pass filter at 16 kHz. It delays the audio by 2 ms.
-const TAPS: usize = 64;
+const FILTER_TAPS: usize = 64;
 /// The filter passes 3.4 kHz, and attenuates by more than 70 dB whatever would alias below that.
 const CUTOFF_HZ: f32 = 3900.0;
 
 /// The filter, and its two phases for upsampling.
-static FILTER: LazyLock<([f32; TAPS], [[f32; TAPS / 2]; 2])> = LazyLock::new(|| {
+static LOW_PASS_FILTER: LazyLock<([f32; FILTER_TAPS], [[f32; FILTER_TAPS / 2]; 2])> = LazyLock::new(|| {
     let tap = |index: usize| {
-        let x = index as f32 - (TAPS - 1) as f32 / 2.0;
-        let turn = 2.0 * PI * x / TAPS as f32;
+        let x = index as f32 - (FILTER_TAPS - 1) as f32 / 2.0;
+        let turn = 2.0 * PI * x / FILTER_TAPS as f32;
         let blackman = 0.42 + 0.5 * turn.cos() + 0.08 * (2.0 * turn).cos();
-        (2.0 * PI * CUTOFF_HZ / WIDEBAND as f32 * x).sin() / (PI * x) * blackman
+        (2.0 * PI * CUTOFF_HZ / WIDEBAND_HZ as f32 * x).sin() / (PI * x) * blackman
     };
     (std::array::from_fn(tap), [1, 0].map(|phase| std::array::from_fn(|index| 2.0 * tap(2 * index + phase))))
 });
@@ -33,8 +33,8 @@ impl Resampler {
         if from == to {
             return output.extend_from_slice(samples);
         }
-        let (filter, phases) = &*FILTER;
-        let (window, step) = if from == NARROWBAND { (TAPS / 2, 1) } else { (TAPS, 2) };
+        let (filter, phases) = &*LOW_PASS_FILTER;
+        let (window, step) = if from == NARROWBAND_HZ { (FILTER_TAPS / 2, 1) } else { (FILTER_TAPS, 2) };
         if self.input.is_empty() {
             self.input.resize(window - step, 0.0);
         }
@@ -42,11 +42,11 @@ impl Resampler {
         let (start, steps) = (output.len(), (self.input.len() + step - window) / step);
         if step == 1 {
             output.resize(start + 2 * steps, 0);
-            for (pair, input) in output[start..].chunks_exact_mut(2).zip(self.input.windows(TAPS / 2)) {
+            for (pair, input) in output[start..].chunks_exact_mut(2).zip(self.input.windows(FILTER_TAPS / 2)) {
                 pair.copy_from_slice(&[dot(&phases[0], input) as i16, dot(&phases[1], input) as i16]);
             }
         } else {
-            output.extend((0..steps).map(|index| dot(filter, &self.input[2 * index..][..TAPS]) as i16));
+            output.extend((0..steps).map(|index| dot(filter, &self.input[2 * index..][..FILTER_TAPS]) as i16));
         }
         self.input.drain(..steps * step);
     }

@@ -4,7 +4,7 @@
 //! speaker. No node is central, so the loss of one silences only its own participants. A room has no thread: the first
 //! engine that needs a frame mixes it for all.
 
-use crate::frames::{Buffer, SILENCE, Sum};
+use crate::frames::{FrameSum, JitterBuffer, SILENT_FRAME};
 use crate::tap::Samples;
 use crate::{FRAME_SAMPLES, from_ulaw, to_ulaw};
 use parking_lot::Mutex;
@@ -17,7 +17,7 @@ const FRAME_MICROS: u64 = 20_000;
 /// The most participants of a node that are heard at once. The noise of hundreds of lines would drown the speech.
 const MAX_SPEAKERS: usize = 6;
 /// The mixes that are kept for engines on a thread that is behind.
-const KEPT_FRAMES: u64 = 10;
+const MIX_HISTORY_FRAMES: u64 = 10;
 /// One frame in this many goes to all nodes, which is how the nodes of a room find each other.
 const BEACON_FRAMES: u64 = 25;
 /// A node that has sent nothing for this many frames has no participants left.
@@ -52,7 +52,7 @@ impl Rooms {
     /// Processes a frame from another `node`. It is dropped if the room has no participant here.
     pub fn handle_frame(&self, room: &str, node: u64, ulaw: &[u8]) {
         let Some(room) = self.open.lock().get(room).cloned() else { return };
-        let samples = from_ulaw(ulaw).try_into().unwrap_or(SILENCE);
+        let samples = from_ulaw(ulaw).try_into().unwrap_or(SILENT_FRAME);
         let mut room = room.lock();
         let node = room.nodes.entry(node).or_default();
         node.buffer.push(samples);
@@ -62,21 +62,21 @@ impl Rooms {
 
 #[derive(Default)]
 struct Speaker {
-    buffer: Buffer,
+    buffer: JitterBuffer,
     /// The recent peak of the mean amplitude. It decays slowly, so that a pause between words costs no syllable.
     level: u32,
 }
 
 #[derive(Default)]
-struct Node {
-    buffer: Buffer,
+struct RemoteNode {
+    buffer: JitterBuffer,
     silent_frames: u64,
 }
 
 /// One frame of a room, with the seats that it contains.
-struct Mix {
+struct MixedFrame {
     number: u64,
-    sum: Sum,
+    sum: FrameSum,
     voices: Vec<(u64, Samples)>,
 }
 
@@ -84,8 +84,8 @@ struct Mix {
 struct Room {
     speakers: BTreeMap<u64, Speaker>,
     last_seat: u64,
-    nodes: BTreeMap<u64, Node>,
-    mixes: VecDeque<Mix>,
+    nodes: BTreeMap<u64, RemoteNode>,
+    mixes: VecDeque<MixedFrame>,
     next_beacon: u64,
 }
 
@@ -99,14 +99,14 @@ impl Room {
         }
         let frames = self.speakers.iter_mut().map(|(seat, speaker)| (*seat, speaker.buffer.take()));
         let voices: Vec<_> = frames.filter(|(seat, _)| loudest.iter().any(|(_, loud)| loud == seat)).collect();
-        let local = voices.iter().map(|(_, voice)| voice).fold(Sum::ZERO, Sum::plus);
+        let local = voices.iter().map(|(_, voice)| voice).fold(FrameSum::ZERO, FrameSum::plus);
         let sum = self.nodes.values_mut().fold(local, |sum, node| sum.plus(&node.buffer.take()));
         self.nodes.retain(|_, node| {
             node.silent_frames += 1;
             node.silent_frames < SILENT_NODE_FRAMES
         });
-        self.mixes.retain(|mix| mix.number + KEPT_FRAMES > number);
-        self.mixes.push_back(Mix { number, sum, voices });
+        self.mixes.retain(|mix| mix.number + MIX_HISTORY_FRAMES > number);
+        self.mixes.push_back(MixedFrame { number, sum, voices });
         local.clipped()
     }
 
@@ -146,11 +146,11 @@ impl Seat {
             let local = room.mix(number);
             // Under the lock, so that the frames leave in order.
             if let Some(send) = self.rooms.sender.get() {
-                let ulaw = if local == SILENCE { Vec::new() } else { to_ulaw(&local) };
+                let ulaw = if local == SILENT_FRAME { Vec::new() } else { to_ulaw(&local) };
                 send(RoomFrame { room: self.name.clone(), to: room.receivers(number), ulaw });
             }
         }
-        let Some(mix) = room.mixes.iter().rfind(|mix| mix.number == number) else { return SILENCE };
+        let Some(mix) = room.mixes.iter().rfind(|mix| mix.number == number) else { return SILENT_FRAME };
         let own = mix.voices.iter().find(|(seat, _)| *seat == self.id);
         own.map_or(mix.sum, |(_, voice)| mix.sum.minus(voice)).clipped()
     }

@@ -1,17 +1,17 @@
 //! The engine's RTP stream to one party, and its RTCP (RFC 3550).
 
 use crate::reception::Reception;
-use crate::{Output, Sink};
+use crate::{Output, OutputSink};
 use primitives::clock::{Instant, Wall};
 use std::time::Duration;
 
 /// The time until the first RTCP report, and between later ones (RFC 3550 §6.2).
-const FIRST_REPORT: Duration = Duration::from_millis(2500);
+const FIRST_REPORT_DELAY: Duration = Duration::from_millis(2500);
 const REPORT_INTERVAL: Duration = Duration::from_secs(5);
 /// An SRTP receiver that misses the first packets must not miss a roll-over (RFC 4568 §6.4), so no stream starts later.
-const LAST_START: u16 = u16::MAX - 500;
+const MAX_INITIAL_SEQUENCE: u16 = u16::MAX - 500;
 /// The seconds from 1900, where NTP time begins, to 1970.
-const NTP_TO_UNIX: u64 = 2_208_988_800;
+const NTP_TO_UNIX_SECONDS: u64 = 2_208_988_800;
 
 /// The header fields of an outgoing packet that depend on its source.
 #[derive(Clone, Copy)]
@@ -23,7 +23,7 @@ pub(crate) struct Header {
 
 /// The latest audio that was sent, which ties the stream's timestamps to the clock.
 #[derive(Clone, Copy)]
-pub(crate) struct Position {
+pub(crate) struct ClockAnchor {
     pub(crate) at: Instant,
     pub(crate) timestamp: u32,
     pub(crate) length_ms: u32,
@@ -31,7 +31,7 @@ pub(crate) struct Position {
 }
 
 /// The numbering of one outgoing stream.
-pub(crate) struct Sender {
+pub(crate) struct RtpSender {
     ssrc: u32,
     /// The sequence number after the highest one sent.
     pub(crate) sequence: u16,
@@ -39,7 +39,7 @@ pub(crate) struct Sender {
     has_start: bool,
     /// The last 64 sequence numbers that were skipped and may still be used, as bits; the lowest is the latest number.
     gaps: u64,
-    pub(crate) position: Position,
+    pub(crate) position: ClockAnchor,
     packets: u32,
     octets: u32,
     has_sent_since_report: bool,
@@ -47,7 +47,7 @@ pub(crate) struct Sender {
     packet: Vec<u8>,
 }
 
-impl Sender {
+impl RtpSender {
     pub(crate) fn new(now: Instant, mut seed: u64) -> Self {
         let mut random = || primitives::splitmix::next(&mut seed) as u32;
         Self {
@@ -55,11 +55,11 @@ impl Sender {
             sequence: random() as u16 >> 1,
             has_start: false,
             gaps: 0,
-            position: Position { at: now, timestamp: random() >> 1, length_ms: 0, clock_hz: 8000 },
+            position: ClockAnchor { at: now, timestamp: random() >> 1, length_ms: 0, clock_hz: 8000 },
             packets: 0,
             octets: 0,
             has_sent_since_report: false,
-            report_due: now + FIRST_REPORT,
+            report_due: now + FIRST_REPORT_DELAY,
             packet: Vec::new(),
         }
     }
@@ -70,7 +70,7 @@ impl Sender {
     /// lower than the previous one's. A stream therefore starts about where the relay or the previous node stopped.
     pub(crate) const fn start_at(&mut self, sequence: u16) {
         if !std::mem::replace(&mut self.has_start, true) && self.packets == 0 {
-            self.sequence = if sequence > LAST_START { 0 } else { sequence };
+            self.sequence = if sequence > MAX_INITIAL_SEQUENCE { 0 } else { sequence };
         }
     }
 
@@ -95,12 +95,12 @@ impl Sender {
     }
 
     /// Sends the stream's next packet.
-    pub(crate) fn send(&mut self, header: Header, payload: &[u8], out: &mut Sink<'_>) {
+    pub(crate) fn send(&mut self, header: Header, payload: &[u8], out: &mut OutputSink<'_>) {
         self.send_as(self.sequence, header, payload, out);
     }
 
     /// Sends a packet with this sequence number, which preserves a forwarded stream's loss and reordering.
-    pub(crate) fn send_as(&mut self, sequence: u16, header: Header, payload: &[u8], out: &mut Sink<'_>) {
+    pub(crate) fn send_as(&mut self, sequence: u16, header: Header, payload: &[u8], out: &mut OutputSink<'_>) {
         if let Ok(skipped) = u32::try_from(sequence.wrapping_sub(self.sequence).cast_signed()) {
             self.gaps = (self.gaps.unbounded_shl(skipped) | !u64::MAX.unbounded_shl(skipped)) << 1;
             self.sequence = sequence.wrapping_add(1);
@@ -132,7 +132,13 @@ impl Sender {
     }
 
     /// Sends a sender or receiver report with a CNAME, if one is due. `reception` is the stream from the same party.
-    pub(crate) fn report_if_due(&mut self, now: Instant, wall: Wall, reception: &mut Reception, out: &mut Sink<'_>) {
+    pub(crate) fn report_if_due(
+        &mut self,
+        now: Instant,
+        wall: Wall,
+        reception: &mut Reception,
+        out: &mut OutputSink<'_>,
+    ) {
         if now < self.report_due {
             return;
         }
@@ -143,7 +149,7 @@ impl Sender {
         self.packet.extend([0x80 | blocks, 201 - u8::from(is_sender), 0, 1 + 5 * u8::from(is_sender) + 6 * blocks]);
         self.extend([self.ssrc]);
         if is_sender {
-            let (seconds, fraction) = (wall.0 / 1000 + NTP_TO_UNIX, ((wall.0 % 1000) << 32) / 1000);
+            let (seconds, fraction) = (wall.0 / 1000 + NTP_TO_UNIX_SECONDS, ((wall.0 % 1000) << 32) / 1000);
             let timestamp = self.timestamp_after(now.since(self.position.at).as_millis() as u64);
             self.extend([seconds as u32, fraction as u32, timestamp, self.packets, self.octets]);
         }

@@ -3,11 +3,11 @@
 //! A channel is a leg, not an RTP stream. Timestamps order the audio within a stream, but the clock places each stream,
 //! so hold, transfer and SSRC changes leave the channels in step.
 
-use crate::codec::NARROWBAND;
-use crate::reception::{Order, Reception};
+use crate::codec::NARROWBAND_HZ;
+use crate::reception::{PacketOrder, Reception};
 use crate::resample::Resampler;
 use crate::transcoder::{Gap, Transcoder};
-use crate::{Content, Format, Leg, Output, Packet, Plan, Unpaused};
+use crate::{EnginePlan, Format, Leg, Output, Packet, PayloadContent, UnpausedRecordings};
 use audio_codec::pcmu::{PcmuDecoder, PcmuEncoder};
 use audio_codec::{Decoder as _, Encoder as _};
 use primitives::clock::{Instant, Now, Wall};
@@ -16,17 +16,17 @@ use std::time::Duration;
 
 /// The samples per channel in a [`Frame`]: 20 ms at 8 kHz.
 pub const FRAME_SAMPLES: usize = 160;
-const SAMPLE_MICROS: u64 = 1_000_000 / NARROWBAND as u64;
+const SAMPLE_MICROS: u64 = 1_000_000 / NARROWBAND_HZ as u64;
 /// How long a frame waits for late packets, from its start.
-const DELAY: Duration = Duration::from_millis(60);
+const JITTER_DELAY: Duration = Duration::from_millis(60);
 /// After a burst of packets, a channel runs ahead of the clock. Beyond this many samples it catches up by skipping
-/// quiet packets, and beyond `MAX_LEAD` by skipping any.
-const USUAL_LEAD: u64 = 800;
-const MAX_LEAD: u64 = 8000;
+/// quiet packets, and beyond `MAX_LEAD_SAMPLES` by skipping any.
+const TARGET_LEAD_SAMPLES: u64 = 800;
+const MAX_LEAD_SAMPLES: u64 = 8000;
 /// The highest sample of a quiet packet, about -42 dBFS.
-pub(crate) const QUIET: u16 = 256;
+pub(crate) const QUIET_THRESHOLD: u16 = 256;
 /// The most packets of a channel that wait for an earlier one.
-const MAX_HELD: usize = 16;
+const MAX_HELD_PACKETS: usize = 16;
 
 /// One channel of a [`Frame`].
 pub(crate) type Samples = [i16; FRAME_SAMPLES];
@@ -43,7 +43,7 @@ pub struct Frame {
     /// The audio was received while recording was paused.
     pub is_paused: bool,
     /// The recordings that the pause does not apply to.
-    pub unpaused: Unpaused,
+    pub unpaused: UnpausedRecordings,
 }
 
 /// Encodes samples as G.711 µ-law.
@@ -97,23 +97,23 @@ impl Channel {
     /// Adds a packet. `next` is the position of the next frame.
     fn hear(&mut self, arrival: Arrival, packet: &Packet<'_>, next: u64) {
         let order = self.reception.order(packet, arrival.format);
-        if order == Order::AfterLoss {
+        if order == PacketOrder::AfterLoss {
             let is_earlier = |held: &HeldPacket| packet.sequence.wrapping_sub(held.header.sequence).cast_signed() > 0;
             let Packet { payload_type, marker, sequence, timestamp, ssrc, payload } = *packet;
             let header = Packet { payload_type, marker, sequence, timestamp, ssrc, payload: &[] };
             let index = self.held.partition_point(is_earlier);
             self.held.insert(index, HeldPacket { arrival, header, payload: payload.to_vec() });
         } else {
-            self.release(next, |_| order == Order::First);
+            self.release(next, |_| order == PacketOrder::First);
             self.add(arrival, packet, next);
         }
-        self.release(next, |channel| channel.held.len() > MAX_HELD);
+        self.release(next, |channel| channel.held.len() > MAX_HELD_PACKETS);
     }
 
     /// Decodes the held packets that are next in order, and gives up on missing ones while it `is_urgent`.
     fn release(&mut self, next: u64, is_urgent: impl Fn(&Self) -> bool) {
         while let Some(first) = self.held.front()
-            && (is_urgent(self) || self.reception.order(&first.header, first.arrival.format) != Order::AfterLoss)
+            && (is_urgent(self) || self.reception.order(&first.header, first.arrival.format) != PacketOrder::AfterLoss)
             && let Some(HeldPacket { arrival, header, payload }) = self.held.pop_front()
         {
             self.add(arrival, &Packet { payload: &payload, ..header }, next);
@@ -136,17 +136,17 @@ impl Channel {
     fn decode(&mut self, now: Instant, packet: &Packet<'_>, format: Option<Format>) -> Option<Gap> {
         let order = self.reception.record(now, packet, format);
         self.transcoder.iter_mut().for_each(|transcoder| transcoder.note(order));
-        let Content::Audio(codec) = format.filter(|_| order != Order::Late)?.content else { return None };
+        let PayloadContent::Audio(codec) = format.filter(|_| order != PacketOrder::Late)?.content else { return None };
         if self.transcoder.as_ref().is_none_or(|transcoder| transcoder.codec != codec) {
-            (self.transcoder, self.resampler) = (Transcoder::new(codec, NARROWBAND, false), Resampler::default());
+            (self.transcoder, self.resampler) = (Transcoder::new(codec, NARROWBAND_HZ, false), Resampler::default());
         }
         let transcoder = self.transcoder.as_mut()?;
         let rate = transcoder.rate;
         let (gap, samples) = transcoder.decode(packet, &mut |_| {})?;
         self.decoded.clear();
-        self.resampler.convert((rate, NARROWBAND), samples, &mut self.decoded);
+        self.resampler.convert((rate, NARROWBAND_HZ), samples, &mut self.decoded);
         Some(match gap {
-            Gap::Pause(samples) => Gap::Pause(samples * NARROWBAND as usize / rate as usize),
+            Gap::Pause(samples) => Gap::Pause(samples * NARROWBAND_HZ as usize / rate as usize),
             Gap::Restart => Gap::Restart,
         })
     }
@@ -159,10 +159,11 @@ impl Channel {
             Gap::Restart => latest,
         };
         // Audio that has missed its frame is delayed, unless that is only the concealment of a loss.
-        let concealed = self.transcoder.as_ref().map_or(0, Transcoder::concealed_ms) * NARROWBAND as usize / 1000;
+        let concealed = self.transcoder.as_ref().map_or(0, Transcoder::concealed_ms) * NARROWBAND_HZ as usize / 1000;
         let start = if follows + concealed as u64 >= next { follows } else { latest.max(next) };
-        let (lead, is_quiet) = (start.saturating_sub(now), || self.decoded.iter().all(|s| s.unsigned_abs() < QUIET));
-        if lead > MAX_LEAD || (lead > USUAL_LEAD && is_quiet()) {
+        let (lead, is_quiet) =
+            (start.saturating_sub(now), || self.decoded.iter().all(|s| s.unsigned_abs() < QUIET_THRESHOLD));
+        if lead > MAX_LEAD_SAMPLES || (lead > TARGET_LEAD_SAMPLES && is_quiet()) {
             return;
         }
         self.waiting.resize(start.saturating_sub(next) as usize, 0);
@@ -181,12 +182,12 @@ pub(crate) struct Tap {
     /// The end of the audio that was received during a pause.
     paused_until: u64,
     /// The recordings that may have that audio.
-    unpaused: Unpaused,
+    unpaused: UnpausedRecordings,
 }
 
 impl Tap {
     pub(crate) fn new(origin: Now) -> Self {
-        Self { origin, channels: Default::default(), next: 0, paused_until: 0, unpaused: Unpaused::default() }
+        Self { origin, channels: Default::default(), next: 0, paused_until: 0, unpaused: UnpausedRecordings::default() }
     }
 
     /// Adds a packet in one of `leg`'s formats to a channel.
@@ -218,23 +219,26 @@ impl Tap {
     }
 
     /// The recordings that may have the next frame; `None` if no pause applies to it.
-    fn pause(&self, plan: &Plan) -> Option<Unpaused> {
+    fn pause(&self, plan: &EnginePlan) -> Option<UnpausedRecordings> {
         let earlier = (self.next < self.paused_until).then(|| self.unpaused.clone());
-        earlier.into_iter().chain(plan.is_paused.then(|| plan.unpaused.clone())).reduce(Unpaused::intersection)
+        earlier
+            .into_iter()
+            .chain(plan.is_paused.then(|| plan.unpaused.clone()))
+            .reduce(UnpausedRecordings::intersection)
     }
 
     /// Ends the pause of `plan`. The audio in the buffers still belongs to it.
-    pub(crate) fn resume(&mut self, plan: &Plan) {
+    pub(crate) fn resume(&mut self, plan: &EnginePlan) {
         self.unpaused = self.pause(plan).unwrap_or_default();
         self.channels.iter_mut().for_each(|channel| channel.release(self.next, |_| true));
         self.paused_until = self.channels.iter().fold(0, |end, channel| channel.end.max(end));
     }
 
     pub(crate) fn poll_timeout(&self) -> Instant {
-        self.origin.mono + self.elapsed() + DELAY
+        self.origin.mono + self.elapsed() + JITTER_DELAY
     }
 
-    pub(crate) fn poll_frame(&mut self, now: Instant, plan: &Plan) -> Option<Frame> {
+    pub(crate) fn poll_frame(&mut self, now: Instant, plan: &EnginePlan) -> Option<Frame> {
         (self.poll_timeout() <= now).then(|| {
             let (at, pause) = (self.origin.after(self.elapsed()).wall, self.pause(plan));
             let [a, b, to_a, to_b, with_a, with_b] =
@@ -248,7 +252,7 @@ impl Tap {
     }
 
     /// The next frame, without waiting until it is due, as long as any audio is buffered.
-    pub(crate) fn flush_frame(&mut self, plan: &Plan) -> Option<Frame> {
+    pub(crate) fn flush_frame(&mut self, plan: &EnginePlan) -> Option<Frame> {
         let has_audio = self.channels.iter().any(|channel| !channel.waiting.is_empty() || !channel.held.is_empty());
         if has_audio { self.poll_frame(self.poll_timeout(), plan) } else { None }
     }

@@ -5,14 +5,14 @@
 
 use crate::codec::{Decoder, MAX_SAMPLES};
 use crate::conceal::Concealer;
-use crate::reception::Order;
-use crate::tones::{Detected, Detector};
+use crate::reception::PacketOrder;
+use crate::tones::{DtmfDetector, ToneEvent};
 use crate::{Codec, Packet};
 
 /// The longest loss that is concealed, in milliseconds. A longer one is passed on as a pause.
-const LONGEST_LOSS_MS: usize = 120;
+const MAX_CONCEALED_MS: usize = 120;
 /// The longest pause that is taken from the sender's timestamps. After a longer one the stream starts again.
-const LONGEST_PAUSE_MS: usize = 60_000;
+const MAX_PAUSE_MS: usize = 60_000;
 /// The shortest pause that ends an in-band digit.
 const DIGIT_PAUSE_MS: usize = 30;
 
@@ -32,7 +32,7 @@ pub(crate) struct Transcoder {
     pub(crate) rate: u32,
     decoder: Decoder,
     concealer: Concealer,
-    detector: Option<Detector>,
+    detector: Option<DtmfDetector>,
     /// The timestamp that follows the last decoded audio.
     expected: Option<u32>,
     /// Audio is missing since the last decoded packet.
@@ -53,33 +53,33 @@ impl Transcoder {
             rate,
             decoder: Decoder::new(codec, rate)?,
             concealer: Concealer::new(rate, fade_ms),
-            detector: detects_tones.then(|| Detector::new(rate)),
+            detector: detects_tones.then(|| DtmfDetector::new(rate)),
             expected: None,
             has_loss: false,
             concealed: 0,
-            samples: vec![0; MAX_SAMPLES + LONGEST_LOSS_MS * rate as usize / 1000],
+            samples: vec![0; MAX_SAMPLES + MAX_CONCEALED_MS * rate as usize / 1000],
         })
     }
 
     /// Records a packet's place in the stream. Must be called for every packet, also those that are not audio.
-    pub(crate) fn note(&mut self, order: Order) {
-        self.has_loss |= order == Order::AfterLoss;
-        self.expected.take_if(|_| order == Order::First);
+    pub(crate) fn note(&mut self, order: PacketOrder) {
+        self.has_loss |= order == PacketOrder::AfterLoss;
+        self.expected.take_if(|_| order == PacketOrder::First);
     }
 
     /// Decodes a packet. Returns what precedes its audio, and the audio including any concealed loss; `None` if the
     /// payload is corrupt.
-    pub(crate) fn decode(&mut self, packet: &Packet<'_>, found: &mut impl FnMut(Detected)) -> Option<(Gap, &[i16])> {
+    pub(crate) fn decode(&mut self, packet: &Packet<'_>, found: &mut impl FnMut(ToneEvent)) -> Option<(Gap, &[i16])> {
         let (rate, clock_hz) = (u64::from(self.rate), u64::from(self.codec.clock_hz()));
         let per_ms = self.rate as usize / 1000;
         let ticks = self.expected.map(|expected| packet.timestamp.wrapping_sub(expected));
         let missing = ticks.map(|ticks| (u64::from(ticks) * rate / clock_hz) as usize);
         let (gap, concealed) = match missing {
-            Some(missing @ 1..) if self.has_loss && missing <= LONGEST_LOSS_MS * per_ms => {
+            Some(missing @ 1..) if self.has_loss && missing <= MAX_CONCEALED_MS * per_ms => {
                 self.conceal(packet.payload, missing);
                 (Gap::Pause(0), missing)
             }
-            Some(missing) if missing <= LONGEST_PAUSE_MS * per_ms => (Gap::Pause(missing), 0),
+            Some(missing) if missing <= MAX_PAUSE_MS * per_ms => (Gap::Pause(missing), 0),
             Some(_) | None => (Gap::Restart, 0),
         };
         let (lost, rest) = self.samples.split_at_mut(concealed);

@@ -7,16 +7,16 @@ use std::f32::consts::TAU;
 use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{
-    Clip, Codec, Content, Digit, DigitMethod, Encoding, Engine, EventFormat, Format, Leg, Output, Packet, Plan,
-    Playback,
+    Clip, Codec, Digit, DigitMethod, Encoding, Engine, EnginePlan, EventFormat, Format, Leg, Output, Packet,
+    PayloadContent, Playback,
 };
 
-const EVENTS: DigitMethod = DigitMethod::Events(EventFormat { number: 101, clock_hz: 8000 });
+const RFC4733_METHOD: DigitMethod = DigitMethod::Events(EventFormat { number: 101, clock_hz: 8000 });
 
 fn leg(codec: Codec, ptime_ms: u16, digits: DigitMethod) -> Leg {
     let number = codec.static_number().unwrap_or(111);
-    let audio = Format { number, clock_hz: codec.clock_hz(), content: Content::Audio(codec), forward_as: None };
-    let events = Format { number: 101, clock_hz: 8000, content: Content::Events, forward_as: None };
+    let audio = Format { number, clock_hz: codec.clock_hz(), content: PayloadContent::Audio(codec), forward_as: None };
+    let events = Format { number: 101, clock_hz: 8000, content: PayloadContent::Events, forward_as: None };
     let encoding = Some(Encoding { codec, number, ptime_ms, max_bitrate: None });
     Leg { formats: vec![audio, events], encoding, digits, detects_tones: false }
 }
@@ -55,7 +55,11 @@ struct Call {
 
 impl Call {
     fn new(from: Leg, to: Leg) -> Self {
-        let engine = Engine::new(Now { mono: at(0), wall: Wall(0) }, 7, Plan { legs: [from, to], ..Plan::default() });
+        let engine = Engine::new(
+            Now { mono: at(0), wall: Wall(0) },
+            7,
+            EnginePlan { legs: [from, to], ..EnginePlan::default() },
+        );
         Self { engine, ms: 0, rtp: Vec::new(), rtcp: Vec::new(), infos: String::new(), undecodable: 0 }
     }
 
@@ -191,13 +195,14 @@ fn audio_survives_each_codec_and_packet_time() {
     assert!(Codec::Opus.is_available(), "install libopus0");
     let input = packets(&waves(&[440.0], 8000.0, 1200));
     for (codec, ptime) in Codec::STANDARD.into_iter().flat_map(|codec| [10, 20, 40, 60].map(|ptime| (codec, ptime))) {
-        let there = convert(leg(Codec::Pcmu, 20, EVENTS), leg(codec, ptime, EVENTS), &input);
+        let there = convert(leg(Codec::Pcmu, 20, RFC4733_METHOD), leg(codec, ptime, RFC4733_METHOD), &input);
         there.assert_one_stream();
         assert_eq!(there.rtp.len(), 1200 / usize::from(ptime), "{codec:?} {ptime}");
         let step = there.rtp[1].timestamp - there.rtp[0].timestamp;
         assert_eq!(step, u32::from(ptime) * codec.clock_hz() / 1000);
         assert!(ptime > 20 || there.rtp[0].ms == 0, "a packet is sent as soon as its audio is there");
-        let back = audio(&convert(leg(codec, ptime, EVENTS), leg(Codec::Pcmu, 20, EVENTS), &there.rtp).rtp);
+        let back =
+            audio(&convert(leg(codec, ptime, RFC4733_METHOD), leg(Codec::Pcmu, 20, RFC4733_METHOD), &there.rtp).rtp);
         let level = level(&back[1600..], 440.0);
         assert!((6500.0..9500.0).contains(&level), "{codec:?} {ptime}: {level}");
     }
@@ -207,9 +212,9 @@ fn audio_survives_each_codec_and_packet_time() {
 fn lost_packets_are_concealed() {
     for codec in Codec::STANDARD {
         let input = packets(&waves(&[150.0, 450.0], 5000.0, 1000));
-        let mut coded = convert(leg(Codec::Pcmu, 20, EVENTS), leg(codec, 20, EVENTS), &input).rtp;
+        let mut coded = convert(leg(Codec::Pcmu, 20, RFC4733_METHOD), leg(codec, 20, RFC4733_METHOD), &input).rtp;
         coded.remove(30);
-        let back = convert(leg(codec, 20, EVENTS), leg(Codec::Pcmu, 20, EVENTS), &coded);
+        let back = convert(leg(codec, 20, RFC4733_METHOD), leg(Codec::Pcmu, 20, RFC4733_METHOD), &coded);
         back.assert_one_stream();
         assert_eq!(back.rtp.len(), 50);
         assert!(level(&audio(&back.rtp[30..31]), 450.0) > 3000.0, "{codec:?}");
@@ -222,19 +227,22 @@ fn pause_of_the_sender_is_passed_on_and_not_filled() {
     for packet in &mut input[5..] {
         (packet.ms, packet.timestamp) = (packet.ms + 100, packet.timestamp.wrapping_add(800));
     }
-    let sent = convert(leg(Codec::Pcmu, 20, EVENTS), leg(Codec::Opus, 20, EVENTS), &input).rtp;
+    let sent = convert(leg(Codec::Pcmu, 20, RFC4733_METHOD), leg(Codec::Opus, 20, RFC4733_METHOD), &input).rtp;
     assert_eq!((sent.len(), sent[5].marker, sent[5].timestamp - sent[4].timestamp), (10, true, 120 * 48));
 }
 
 #[test]
 fn stream_continues_when_the_source_or_the_plan_changes() {
-    let mut call = Call::new(leg(Codec::Pcmu, 20, EVENTS), leg(Codec::Pcma, 20, EVENTS));
+    let mut call = Call::new(leg(Codec::Pcmu, 20, RFC4733_METHOD), leg(Codec::Pcma, 20, RFC4733_METHOD));
     let mut input = packets(&waves(&[440.0], 8000.0, 600));
     input[10..]
         .iter_mut()
         .for_each(|packet| (packet.ssrc, packet.timestamp) = (2, packet.timestamp.wrapping_add(0x5000_0000)));
     call.receive(&input[..20]);
-    call.engine.set_plan(Plan { legs: [forwarding(EVENTS), forwarding(EVENTS)], ..Plan::default() });
+    call.engine.set_plan(EnginePlan {
+        legs: [forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD)],
+        ..EnginePlan::default()
+    });
     call.receive(&input[20..]);
     call.assert_one_stream();
     assert_eq!(call.rtp[29].timestamp - call.rtp[0].timestamp, 29 * 160);
@@ -243,10 +251,11 @@ fn stream_continues_when_the_source_or_the_plan_changes() {
 
 #[test]
 fn late_packet_after_a_change_of_plan_leaves_no_hole_in_the_audio() {
-    let forwarded = || Call::new(forwarding(EVENTS), forwarding(EVENTS));
-    let transcoded = || Call::new(leg(Codec::Pcmu, 20, EVENTS), leg(Codec::Pcma, 20, EVENTS));
-    let renegotiated = Plan { legs: [forwarding(EVENTS), forwarding(DigitMethod::Info)], ..Plan::default() };
-    let paused = Plan { is_paused: true, ..transcoded().engine.plan().clone() };
+    let forwarded = || Call::new(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD));
+    let transcoded = || Call::new(leg(Codec::Pcmu, 20, RFC4733_METHOD), leg(Codec::Pcma, 20, RFC4733_METHOD));
+    let renegotiated =
+        EnginePlan { legs: [forwarding(RFC4733_METHOD), forwarding(DigitMethod::Info)], ..EnginePlan::default() };
+    let paused = EnginePlan { is_paused: true, ..transcoded().engine.plan().clone() };
     for (mut call, plan) in [(forwarded(), renegotiated), (transcoded(), paused)] {
         let mut input = packets(&waves(&[440.0], 8000.0, 200));
         input[5].ms += 18;
@@ -263,7 +272,7 @@ fn forwarded_packets_keep_their_order_and_no_number_is_used_twice() {
     let mut input = packets(&waves(&[440.0], 8000.0, 120));
     input.swap(2, 3);
     input.push(input[3].clone());
-    let sent = convert(forwarding(EVENTS), forwarding(EVENTS), &input).rtp;
+    let sent = convert(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD), &input).rtp;
     let numbers: Vec<u16> = sent.iter().map(|packet| packet.sequence.wrapping_sub(sent[0].sequence)).collect();
     assert_eq!(numbers, [0, 1, 3, 2, 4, 5]);
 }
@@ -273,7 +282,7 @@ fn arbitrary_packets_never_panic() {
     let mut seed = 1;
     let mut random = move || primitives::splitmix::next(&mut seed);
     for (from, to) in [(Codec::Opus, Codec::G722), (Codec::G722, Codec::Opus), (Codec::Pcma, Codec::G722)] {
-        let from = Leg { detects_tones: true, ..leg(from, 20, EVENTS) };
+        let from = Leg { detects_tones: true, ..leg(from, 20, RFC4733_METHOD) };
         let packet = |index: u64| Sent {
             ms: index * 20,
             payload_type: [from.formats[0].number, from.formats[0].number, 101, 9, 77][random() as usize % 5],
@@ -292,17 +301,20 @@ fn arbitrary_packets_never_panic() {
 #[test]
 fn digits_arrive_once_by_every_pair_of_methods() {
     const KEYS: &str = "1123456789*0#ABCDD";
-    let (as_events, as_tones) = (dialled(KEYS, EVENTS), dialled(KEYS, DigitMethod::Tones));
+    let (as_events, as_tones) = (dialled(KEYS, RFC4733_METHOD), dialled(KEYS, DigitMethod::Tones));
     assert_eq!(events(&as_events), KEYS);
     assert_eq!(detected(&as_tones).infos, KEYS);
-    assert_eq!(convert(forwarding(EVENTS), forwarding(DigitMethod::Info), &as_events).infos, KEYS);
-    assert_eq!(events(&convert(forwarding(EVENTS), leg(Codec::Opus, 20, EVENTS), &as_events).rtp), KEYS);
+    assert_eq!(convert(forwarding(RFC4733_METHOD), forwarding(DigitMethod::Info), &as_events).infos, KEYS);
+    assert_eq!(
+        events(&convert(forwarding(RFC4733_METHOD), leg(Codec::Opus, 20, RFC4733_METHOD), &as_events).rtp),
+        KEYS
+    );
     let from_tones = || Leg { detects_tones: true, ..forwarding(DigitMethod::Tones) };
-    let call = convert(from_tones(), forwarding(EVENTS), &as_tones);
+    let call = convert(from_tones(), forwarding(RFC4733_METHOD), &as_tones);
     call.assert_one_stream();
     assert_eq!(events(&call.rtp), KEYS);
     for codec in Codec::STANDARD {
-        let coded = convert(forwarding(EVENTS), leg(codec, 20, DigitMethod::Tones), &as_events).rtp;
+        let coded = convert(forwarding(RFC4733_METHOD), leg(codec, 20, DigitMethod::Tones), &as_events).rtp;
         let from = Leg { detects_tones: true, ..leg(codec, 20, DigitMethod::Tones) };
         assert_eq!(convert(from, leg(Codec::Pcmu, 20, DigitMethod::Info), &coded).infos, KEYS, "{codec:?}");
     }
@@ -333,7 +345,7 @@ fn detector_meets_the_limits_of_q24() {
 
 #[test]
 fn loss_neither_drops_nor_repeats_a_digit() {
-    for method in [EVENTS, DigitMethod::Tones] {
+    for method in [RFC4733_METHOD, DigitMethod::Tones] {
         let sent = dialled("551", method);
         for lost in 0..sent.len() {
             let mut input = sent.clone();
@@ -341,7 +353,7 @@ fn loss_neither_drops_nor_repeats_a_digit() {
             assert_eq!(detected(&input).infos, "551", "{method:?} without packet {lost}");
         }
     }
-    let mut endless = dialled("551", EVENTS);
+    let mut endless = dialled("551", RFC4733_METHOD);
     endless.retain(|packet| packet.payload[1] < 0x80);
     assert_eq!(detected(&endless).infos, "551");
 }
@@ -361,8 +373,8 @@ fn events_with_their_own_numbering_arrive_once() {
             input.push(Sent { ms, payload_type: 101, marker: step == 1, sequence, timestamp, ssrc, payload });
         }
         input.sort_by_key(|packet| packet.ms);
-        assert_eq!(convert(forwarding(EVENTS), forwarding(DigitMethod::Info), &input).infos, "1123", "{index}");
-        let call = convert(forwarding(EVENTS), forwarding(EVENTS), &input);
+        assert_eq!(convert(forwarding(RFC4733_METHOD), forwarding(DigitMethod::Info), &input).infos, "1123", "{index}");
+        let call = convert(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD), &input);
         assert_eq!(events(&call.rtp), "1123", "{index}");
         call.assert_one_stream();
     }
@@ -376,8 +388,8 @@ fn audio_continues_when_the_sender_restarts_its_numbers() {
             packet.sequence = packet.sequence.wrapping_sub(40);
             packet.timestamp = packet.timestamp.wrapping_sub(rewound);
         }
-        for from in [forwarding(EVENTS), leg(Codec::Pcmu, 20, EVENTS)] {
-            let call = convert(from, forwarding(EVENTS), &input);
+        for from in [forwarding(RFC4733_METHOD), leg(Codec::Pcmu, 20, RFC4733_METHOD)] {
+            let call = convert(from, forwarding(RFC4733_METHOD), &input);
             call.assert_one_stream();
             assert_eq!(call.rtp.len(), 80 - lost);
         }
@@ -388,8 +400,8 @@ fn audio_continues_when_the_sender_restarts_its_numbers() {
 
 #[test]
 fn digit_sent_as_both_event_and_info_counts_once() {
-    let sent = dialled("77", EVENTS);
-    let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
+    let sent = dialled("77", RFC4733_METHOD);
+    let mut call = Call::new(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD));
     call.info(b'7');
     call.receive(&sent);
     call.info(b'7');
@@ -400,7 +412,7 @@ fn digit_sent_as_both_event_and_info_counts_once() {
 #[test]
 fn clip_replaces_the_audio_until_it_ends() {
     let clip = Arc::new(Clip::new(ulaw(&waves(&[1000.0], 8000.0, 200)).into(), false));
-    let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
+    let mut call = Call::new(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD));
     let input = packets(&waves(&[400.0], 8000.0, 600));
     call.receive(&input[..10]);
     call.wait_until(200);
@@ -413,16 +425,16 @@ fn clip_replaces_the_audio_until_it_ends() {
 
 #[test]
 fn passive_engine_sends_nothing_and_can_take_over_the_relayed_stream() {
-    let mut call = Call::new(forwarding(EVENTS), forwarding(EVENTS));
+    let mut call = Call::new(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD));
     let input = packets(&[0; 64_000]);
     for (part, is_passive) in input.chunks(100).zip([true, false, true, false]) {
-        call.engine.set_plan(Plan { is_passive, ..call.engine.plan().clone() });
+        call.engine.set_plan(EnginePlan { is_passive, ..call.engine.plan().clone() });
         call.receive(part);
     }
     assert_eq!(call.rtp.len(), 200);
     assert_eq!([call.rtp[0].sequence, call.rtp[100].sequence], [input[100].sequence, input[300].sequence]);
     assert_ne!(call.rtp[0].ssrc, call.rtp[100].ssrc);
-    call.engine.set_plan(Plan { is_passive: true, ..call.engine.plan().clone() });
+    call.engine.set_plan(EnginePlan { is_passive: true, ..call.engine.plan().clone() });
     assert_eq!(call.rtcp.len(), call.finish().rtcp.len());
 }
 
@@ -431,10 +443,11 @@ fn clip_resumes_at_its_offset_and_repeats() {
     let samples = [waves(&[500.0], 8000.0, 400), waves(&[1000.0], 8000.0, 400)].concat();
     for codec in Codec::STANDARD {
         let clip = Arc::new(Clip::new(ulaw(&samples).into(), false));
-        let mut call = Call::new(Leg::default(), leg(codec, 20, EVENTS));
+        let mut call = Call::new(Leg::default(), leg(codec, 20, RFC4733_METHOD));
         call.engine.play(at(0), 1, Some(Playback { clip, offset: Duration::from_millis(400), repeats: true }));
         call.wait_until(1190);
-        let heard = audio(&convert(leg(codec, 20, EVENTS), leg(Codec::Pcmu, 20, EVENTS), &call.rtp).rtp);
+        let heard =
+            audio(&convert(leg(codec, 20, RFC4733_METHOD), leg(Codec::Pcmu, 20, RFC4733_METHOD), &call.rtp).rtp);
         let levels = [(0, 1000.0), (1, 500.0), (2, 1000.0)].map(|(at, hz)| level(&heard[at * 3200..][800..3200], hz));
         assert!(levels.iter().all(|level| *level > 6000.0), "{codec:?}: {levels:?}");
     }
@@ -442,7 +455,7 @@ fn clip_resumes_at_its_offset_and_repeats() {
 
 #[test]
 fn rtcp_reports_the_sent_stream_and_continues_in_silence() {
-    let mut call = convert(forwarding(EVENTS), forwarding(EVENTS), &packets(&[0; 1600]));
+    let mut call = convert(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD), &packets(&[0; 1600]));
     call.wait_until(8000);
     let ([sender, receiver], ssrc) = (&call.rtcp[..], call.rtp[0].ssrc.to_be_bytes()) else { panic!("two reports") };
     assert_eq!((sender.len(), sender[1], &sender[4..8], sender[23]), (48, 200, &ssrc[..], 10));
@@ -457,9 +470,9 @@ fn licensed_codecs_carry_audio_conceal_a_loss_and_survive_random_payloads() {
     if !has_licensed_codecs() {
         return;
     }
-    let (pcmu, mut seed) = (|| leg(Codec::Pcmu, 20, EVENTS), 1);
+    let (pcmu, mut seed) = (|| leg(Codec::Pcmu, 20, RFC4733_METHOD), 1);
     for (codec, ptime) in Codec::LICENSED.into_iter().flat_map(|codec| [(codec, 20), (codec, 60)]) {
-        let coded = || leg(codec, ptime, EVENTS);
+        let coded = || leg(codec, ptime, RFC4733_METHOD);
         let mut sent = convert(pcmu(), coded(), &packets(&waves(&[400.0], 8000.0, 1200))).rtp;
         assert_eq!(sent.len(), 1200 / usize::from(ptime), "{codec:?}");
         sent.remove(sent.len() / 2);
@@ -484,9 +497,9 @@ fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
         return;
     }
     let codec = Codec::described("AMR", Some("octet-align=1")).expect("supported");
-    let mut to = leg(codec, 20, EVENTS);
+    let mut to = leg(codec, 20, RFC4733_METHOD);
     to.encoding.as_mut().expect("set").max_bitrate = codec.max_bitrate(Some("mode-set=0,2,4"));
-    let mut call = Call::new(leg(Codec::Pcmu, 20, EVENTS), to);
+    let mut call = Call::new(leg(Codec::Pcmu, 20, RFC4733_METHOD), to);
     for (packet, request) in packets(&waves(&[400.0], 8000.0, 80)).into_iter().zip([2_u8, 7, 15, 15]) {
         let (sequence, timestamp) = (packet.sequence, packet.timestamp);
         call.receive(&[packet]);
@@ -500,7 +513,7 @@ fn amr_mode_follows_the_mode_set_and_the_receivers_requests() {
 
 /// The frames of the tap while party 0 sends `packets`. `act` runs before each millisecond.
 fn tapped(packets: &[Sent], until_ms: u64, mut act: impl FnMut(&mut Engine, u64)) -> Vec<transcoder::Frame> {
-    let (mut call, mut frames) = (Call::new(forwarding(EVENTS), forwarding(EVENTS)), Vec::new());
+    let (mut call, mut frames) = (Call::new(forwarding(RFC4733_METHOD), forwarding(RFC4733_METHOD)), Vec::new());
     call.engine.set_tapped(at(0), true);
     for ms in 0..until_ms {
         act(&mut call.engine, ms);
@@ -549,7 +562,7 @@ fn tap_places_streams_by_the_clock_and_absorbs_jitter_and_loss() {
 }
 
 #[test]
-fn tap_puts_overtaken_packets_back_in_order() {
+fn tap_restores_the_order_of_reordered_packets() {
     let tone = waves(&[440.0, 613.0], 8000.0, 1000);
     for late_ms in [21, 55] {
         let mut sent = packets(&tone);
@@ -564,7 +577,7 @@ fn tap_marks_all_audio_that_arrived_during_a_pause() {
     // A burst just before the pause ends, which is played out after it.
     sent.iter_mut().filter(|packet| (980..1200).contains(&packet.ms)).for_each(|packet| packet.ms = 980);
     let frames = tapped(&sent, 1500, |engine, ms| {
-        engine.set_plan(Plan { is_paused: (500..1000).contains(&ms), ..engine.plan().clone() });
+        engine.set_plan(EnginePlan { is_paused: (500..1000).contains(&ms), ..engine.plan().clone() });
     });
     let paused: Vec<_> = frames.iter().filter(|frame| frame.is_paused).map(|frame| frame.at.0).collect();
     assert_eq!(paused, Vec::from_iter((440..1200).step_by(20)));
@@ -574,8 +587,8 @@ fn tap_marks_all_audio_that_arrived_during_a_pause() {
 fn buffered_audio_stays_paused_for_an_account_that_resumes() {
     let frames = tapped(&packets(&waves(&[440.0], 8000.0, 200)), 200, |engine, ms| {
         let accounts = vec![if ms < 100 { "a" } else { "b" }.to_owned()];
-        let unpaused = transcoder::Unpaused { accounts, recorders: Vec::new() };
-        engine.set_plan(Plan { is_paused: true, unpaused, ..engine.plan().clone() });
+        let unpaused = transcoder::UnpausedRecordings { accounts, recorders: Vec::new() };
+        engine.set_plan(EnginePlan { is_paused: true, unpaused, ..engine.plan().clone() });
     });
     let accounts: Vec<_> = frames.iter().map(|frame| frame.unpaused.accounts.concat()).collect();
     assert_eq!(accounts, ["a", "a", "", "", "", "b", "b"]);

@@ -4,8 +4,8 @@ use primitives::clock::{Instant, Now, Wall};
 use std::sync::Arc;
 use std::time::Duration;
 use transcoder::{
-    Clip, Codec, Encoding, Engine, Frame, Leg, Link, LinkFrame, Output, Packet, Plan, Playback, RoomLeg, Rooms,
-    from_ulaw, to_ulaw,
+    BridgeLink, Clip, Codec, Encoding, Engine, EnginePlan, Frame, Leg, LinkFrame, Output, Packet, Playback, RoomLeg,
+    Rooms, from_ulaw, to_ulaw,
 };
 
 /// The call and the leg of each party. Calls 1 and 2 have joined call 0.
@@ -15,8 +15,10 @@ const LEVELS: [i16; 4] = [1000, 2000, 4000, 8000];
 fn engines() -> [Engine; 3] {
     let encoding = Some(Encoding { codec: Codec::Pcmu, number: 0, ptime_ms: 20, max_bitrate: None });
     [(0, &[1, 2][..]), (1, &[0]), (2, &[0])].map(|(own_call, others)| {
-        let links = others.iter().map(|call| Link { own_call, call: *call, leg: 1, is_listener: false }).collect();
-        let plan = Plan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), links, ..Plan::default() };
+        let links =
+            others.iter().map(|call| BridgeLink { own_call, call: *call, leg: 1, is_listener: false }).collect();
+        let plan =
+            EnginePlan { legs: [(); 2].map(|()| Leg { encoding, ..Leg::default() }), links, ..EnginePlan::default() };
         Engine::new(Now { mono: Instant::ORIGIN, wall: Wall(0) }, 7, plan)
     })
 }
@@ -66,7 +68,7 @@ fn heard(received: &[Vec<Vec<u8>>; 4]) -> [i32; 4] {
 fn echo_returns_each_party_its_own_audio() {
     let mut engines = engines();
     for engine in &mut engines {
-        engine.set_plan(Plan { is_echo: true, links: Vec::new(), ..engine.plan().clone() });
+        engine.set_plan(EnginePlan { is_echo: true, links: Vec::new(), ..engine.plan().clone() });
     }
     assert_eq!(heard(&talk(engines, LEVELS).0), [1, 2, 4, 8]);
 }
@@ -78,7 +80,7 @@ fn each_party_hears_the_sum_of_the_others() {
 }
 
 #[test]
-fn call_that_only_listens_is_heard_by_nobody() {
+fn listen_only_call_is_excluded_from_the_mix() {
     let mut engines = engines();
     let mut plan = engines[0].plan().clone();
     plan.links[1].is_listener = true;
@@ -87,7 +89,7 @@ fn call_that_only_listens_is_heard_by_nobody() {
 }
 
 #[test]
-fn listener_hears_everybody_and_changes_no_packet() {
+fn listener_gets_all_parties_and_changes_no_packet() {
     let mut tapped = engines();
     tapped[0].set_tapped(Instant::ORIGIN, true);
     let (received, frame) = talk(tapped, LEVELS);
@@ -99,7 +101,7 @@ fn listener_hears_everybody_and_changes_no_packet() {
 fn other_calls_hear_a_clip_only_if_it_is_shared() {
     for (is_shared, expected) in [(false, [9, 13, 11, 7]), (true, [9, 13, 8, 4])] {
         let (mut engines, clip) = (engines(), Arc::new(Clip::new(to_ulaw(&[-3000; 160]).into(), false)));
-        engines[0].set_plan(Plan { shares_clips: [is_shared, false], ..engines[0].plan().clone() });
+        engines[0].set_plan(EnginePlan { shares_clips: [is_shared, false], ..engines[0].plan().clone() });
         engines[0].play(Instant::ORIGIN, 0, Some(Playback { clip, offset: Duration::ZERO, repeats: true }));
         assert_eq!(heard(&talk(engines, LEVELS).0), expected);
     }
@@ -120,7 +122,7 @@ fn conference(levels: &[i16], step: u16) -> Vec<i32> {
     let join = |(level, node): (&i16, &Arc<Rooms>)| {
         let [mut engine, ..] = engines();
         let room = Some(RoomLeg { name: "board".to_owned(), leg: 1, is_muted: *level < 0 });
-        engine.set_plan(Plan { room, links: Vec::new(), ..engine.plan().clone() });
+        engine.set_plan(EnginePlan { room, links: Vec::new(), ..engine.plan().clone() });
         engine.enter_room(node);
         engine
     };

@@ -17,59 +17,59 @@ pub mod message;
 pub(crate) mod recording;
 mod redirect;
 mod send_permission;
-mod shard;
 pub mod slot;
 pub mod span;
+mod supervisor;
 mod turn;
 pub(crate) mod visits;
 pub mod voicemail;
 
 use crate::cluster::Cluster;
-use crate::contexts::Contexts;
+use crate::contexts::ContextFactory;
 use crate::effects::CallEffects;
 use crate::error::Error;
 use crate::forward_invite::InviteForwarder;
 use crate::overload::Overload;
 use crate::random;
 use crate::replication::Replication;
-use crate::replication::store::Store;
-use crate::supervise::{Child, Plan, Strategy};
+use crate::replication::store::ReplicaStore;
+use crate::supervise::{Child, Strategy, SupervisorSpec};
 use crate::takeover::Takeover;
 use crate::timers::TimerWheels;
-use crate::transport::Handling;
-use crate::transport::stall::Stall;
-use ::call::{CallId, Line};
+use crate::transport::DispatchMode;
+use crate::transport::stall::StallDetector;
+use ::call::{BlfUser, CallId};
 use actor::{CallActor, CallContext, CallStart};
 use bytes::Bytes;
 use call_ref::{CallRef, DirectoryEntry};
-use directory::{Directory, InviteKey, Keys, Vacant};
+use directory::{Directory, DirectoryKeys, InviteKey, VacantInvite};
 use message::CallMessage;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use ractor::{ActorCell, ActorRuntime, RpcReplyPort};
 use sip::Flow;
-use slot::{CallSlot, Stage};
+use slot::{CallSlot, CallStage};
 use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tokio::task::coop::unconstrained;
-use trace::{CallTrace, Ladder, LiveCalls};
+use trace::{CallTrace, DecodedTrace, LiveCalls};
 
 /// The number of call supervisors per node.
-const SHARDS: usize = 16;
+const SUPERVISOR_COUNT: usize = 16;
 
 /// All calls of this node, and the components that they use. Code that works on calls refers to it as `here`.
 pub struct Calls {
     /// The thread that runs [`Self::lines`], which any call may block.
-    pub(crate) scanning: crate::subscriptions::OneThread,
+    pub(crate) scanning: crate::subscriptions::SerialExecutor,
     /// Maps messages to calls.
     pub directory: Directory,
     /// The timers of all calls on this node.
     pub(crate) timers: TimerWheels<CallId>,
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) contexts: Arc<Contexts>,
+    pub(crate) contexts: Arc<ContextFactory>,
     pub(crate) effects: Arc<CallEffects>,
     /// Checkpoints sent to standby nodes, and those held for other nodes.
     pub(crate) replication: Replication,
@@ -78,7 +78,7 @@ pub struct Calls {
     /// New calls that were passed to other nodes.
     pub(crate) elsewhere: Arc<InviteForwarder>,
     /// Detects whether the process has just stalled.
-    pub(crate) stall: Arc<Stall>,
+    pub(crate) stall: Arc<StallDetector>,
     /// Decides which new requests to reject while the node is overloaded.
     pub(crate) overload: Overload,
     /// The node is shutting down and accepts no new calls.
@@ -92,7 +92,7 @@ pub struct Calls {
 
 /// Why an INVITE does not create a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum NoCall {
+pub enum NewCallError {
     /// The node's call limit is reached.
     Full,
     /// The call's supervisor is restarting.
@@ -112,9 +112,9 @@ impl Calls {
     /// nodes.
     pub(crate) fn new(
         limit: usize,
-        contexts: Arc<Contexts>,
+        contexts: Arc<ContextFactory>,
         effects: Arc<CallEffects>,
-        (kept, stall): (Arc<Store>, Arc<Stall>),
+        (kept, stall): (Arc<ReplicaStore>, Arc<StallDetector>),
     ) -> Self {
         Self {
             scanning: Default::default(),
@@ -131,7 +131,7 @@ impl Calls {
             overload: Overload::default(),
             stopping: AtomicBool::new(false),
             closing: AtomicBool::new(false),
-            shards: (0..SHARDS).map(|_| Mutex::new(None)).collect(),
+            shards: (0..SUPERVISOR_COUNT).map(|_| Mutex::new(None)).collect(),
             limit,
         }
     }
@@ -235,18 +235,18 @@ impl Calls {
     /// Creates the call for an initial INVITE. `request` identifies the INVITE regardless of its path.
     ///
     /// # Errors
-    /// [`NoCall`].
+    /// [`NewCallError`].
     pub(crate) fn invite(
         self: &Arc<Self>,
-        (place, request): (Vacant<'_>, InviteKey),
+        (place, request): (VacantInvite<'_>, InviteKey),
         (bytes, flow): (Bytes, Flow),
-        handling: Handling,
-    ) -> Result<(), NoCall> {
+        handling: DispatchMode,
+    ) -> Result<(), NewCallError> {
         if self.directory.len() >= self.limit {
-            return Err(NoCall::Full);
+            return Err(NewCallError::Full);
         }
-        let (id, call) = place.begin::<NoCall>(request, |keys| {
-            let id = random::with(|random| self.cluster.mint(random)).ok_or(NoCall::NoShard)?;
+        let (id, call) = place.begin::<NewCallError>(request, |keys| {
+            let id = random::with(|random| self.cluster.mint(random)).ok_or(NewCallError::NoShard)?;
             Ok((id, self.spawn(id, Some(keys))?))
         })?;
         // A dropped message is retransmitted.
@@ -254,8 +254,8 @@ impl Calls {
         Ok(())
     }
 
-    fn spawn(self: &Arc<Self>, id: CallId, keys: Option<Keys>) -> Result<CallRef, NoCall> {
-        let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NoCall::NoSupervisor)?;
+    fn spawn(self: &Arc<Self>, id: CallId, keys: Option<DirectoryKeys>) -> Result<CallRef, NewCallError> {
+        let supervisor = self.shards[shard_of(id)].lock().clone().ok_or(NewCallError::NoSupervisor)?;
         let call = ::call::Call::new(id, random::seed(), supervise::now());
         let slot = Arc::new(CallSlot::beginning(keys, call));
         let context = CallContext { id, slot: Arc::clone(&slot), here: Arc::clone(self) };
@@ -264,7 +264,7 @@ impl Calls {
             pin!(unconstrained(ActorRuntime::spawn_linked(None, CallActor, (context, CallStart::Invite), supervisor)));
         match begun.poll(&mut Context::from_waker(Waker::noop())) {
             Poll::Ready(Ok((actor, _))) => Ok(CallRef { actor, slot }),
-            Poll::Ready(Err(_)) | Poll::Pending => Err(NoCall::NoSupervisor),
+            Poll::Ready(Err(_)) | Poll::Pending => Err(NewCallError::NoSupervisor),
         }
     }
 
@@ -278,7 +278,7 @@ impl Calls {
         let mut count = 0;
         self.directory.each(|slot| {
             let holds = || slot.try_turn().is_none_or(|turn| !turn.memory.held_rows.is_empty());
-            count += usize::from(slot.stage() == Stage::Ended && holds());
+            count += usize::from(slot.stage() == CallStage::Ended && holds());
         });
         count
     }
@@ -308,9 +308,9 @@ impl Calls {
 
     /// Runs `see` with the name and BLF state of each SIP user in a call on this node. Waits for calls that are
     /// processing an input, so use a thread that may block.
-    pub(crate) fn lines(&self, mut see: impl FnMut(Line)) {
+    pub(crate) fn lines(&self, mut see: impl FnMut(BlfUser)) {
         for (_, call) in (0..self.directory.parts()).flat_map(|part| self.directory.part(part)) {
-            if matches!(call.slot.stage(), Stage::Live | Stage::Leaving) {
+            if matches!(call.slot.stage(), CallStage::Live | CallStage::Leaving) {
                 let lines = call.slot.turn().lines();
                 lines.into_iter().for_each(&mut see);
             }
@@ -344,7 +344,7 @@ impl Calls {
 
     /// The SIP trace of a local call, if one is kept.
     #[must_use]
-    pub fn ladder(&self, id: CallId) -> Option<Ladder> {
+    pub fn ladder(&self, id: CallId) -> Option<DecodedTrace> {
         self.effects.traces.live(&self.directory.find(id)?.slot().turn().memory.trace)
     }
 
@@ -396,27 +396,27 @@ async fn ask(call: &CallRef) -> Option<::call::Summary> {
 }
 
 fn shard_of(id: CallId) -> usize {
-    usize::try_from(id.call >> 32).unwrap_or(0) % SHARDS
+    usize::try_from(id.call >> 32).unwrap_or(0) % SUPERVISOR_COUNT
 }
 
 /// The supervision plan: the timer task and the call supervisors.
-pub(crate) fn plan(here: &Arc<Calls>) -> Plan {
+pub(crate) fn plan(here: &Arc<Calls>) -> SupervisorSpec {
     let mut children = Vec::new();
     let shared = Arc::clone(here);
-    children.push(Child::new("alarms", move |supervisor| shard::spawn_clock(Arc::clone(&shared), supervisor)));
+    children.push(Child::new("alarms", move |supervisor| supervisor::spawn_clock(Arc::clone(&shared), supervisor)));
     let shared = Arc::clone(here);
     children.push(Child::new("ladders", move |supervisor| {
         let calls: Arc<dyn LiveCalls> = Arc::clone(&shared) as _;
         trace::sweep(Arc::clone(&shared.effects.traces), calls, supervisor)
     }));
-    for index in 0..SHARDS {
+    for index in 0..SUPERVISOR_COUNT {
         let here = Arc::clone(here);
         children.push(Child::new("calls", move |supervisor| {
             let here = Arc::clone(&here);
-            async move { shard::spawn(here, index, supervisor).await }
+            async move { supervisor::spawn(here, index, supervisor).await }
         }));
     }
-    Plan { name: "calls", strategy: Strategy::OneForOne, children }
+    SupervisorSpec { name: "calls", strategy: Strategy::OneForOne, children }
 }
 
 /// Registers one of the call supervisors, so that new calls can be started under it.
@@ -432,4 +432,4 @@ pub(crate) fn hangup_all(calls: &Calls, reason: &'static str) {
 }
 
 /// The result of starting a call supervisor.
-type Spawned = Result<ActorCell, Error>;
+type SpawnResult = Result<ActorCell, Error>;

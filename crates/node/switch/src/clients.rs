@@ -1,9 +1,9 @@
 //! Requests that we originate outside any call: OPTIONS to gateways, REGISTER to carriers, INVITE to lookup servers,
 //! and NOTIFY and MESSAGE to phones.
 
-use crate::contexts::Contexts;
-use crate::outlet::Outlet;
-use crate::transport::Sent;
+use crate::contexts::ContextFactory;
+use crate::sip_sender::SipSender;
+use crate::transport::SendOutcome;
 use ::call::input::Hop;
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -18,32 +18,32 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 /// The Via branch prefix of the requests that we send outside calls. No call's branch has it.
-const PREFIX: &str = "z9hG4bKc-";
+const BRANCH_PREFIX: &str = "z9hG4bKc-";
 /// Maximum queued responses per request, for provisionals and retransmissions.
-const RESPONSES: usize = 8;
+const MAX_QUEUED_RESPONSES: usize = 8;
 
 /// The client transactions for requests outside calls.
-pub(crate) struct Clients {
+pub(crate) struct ClientTransactions {
     /// The requests awaiting a response, by branch.
     waiting: Mutex<FxHashMap<Box<str>, mpsc::Sender<Message>>>,
     last: AtomicU64,
-    pub(crate) outlet: Arc<Outlet>,
-    contexts: Arc<Contexts>,
+    pub(crate) outlet: Arc<SipSender>,
+    contexts: Arc<ContextFactory>,
 }
 
 /// The error for a request outside a call that got no final response or could not be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct NoAnswer;
+pub(crate) struct NoResponseError;
 
-impl Clients {
+impl ClientTransactions {
     /// Creates an instance with no pending requests.
-    pub(crate) fn new(outlet: Arc<Outlet>, contexts: Arc<Contexts>) -> Self {
+    pub(crate) fn new(outlet: Arc<SipSender>, contexts: Arc<ContextFactory>) -> Self {
         Self { waiting: Mutex::default(), last: AtomicU64::new(0), outlet, contexts }
     }
 
     /// A branch that is unique within this process. `seed` makes it unguessable.
     pub(crate) fn branch(&self, seed: u64) -> String {
-        format!("{PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
+        format!("{BRANCH_PREFIX}{:x}-{seed:x}", self.last.fetch_add(1, Ordering::Relaxed))
     }
 
     /// Like [`Self::branch`], for a request that may leave through another node, which then forwards the response.
@@ -53,12 +53,12 @@ impl Clients {
 
     /// The node in a [`Self::routed_branch`].
     pub(crate) fn sender(branch: &[u8]) -> Option<NodeId> {
-        NodeId::from_str_radix(str::from_utf8(branch).ok()?.strip_prefix(PREFIX)?.split_once('.')?.1, 16).ok()
+        NodeId::from_str_radix(str::from_utf8(branch).ok()?.strip_prefix(BRANCH_PREFIX)?.split_once('.')?.1, 16).ok()
     }
 
     /// This node's `host:port` for the peer of a flow, which may use another node's socket.
     pub(crate) fn host(&self, flow: &Flow) -> String {
-        let Outlet { locals, cluster, .. } = &*self.outlet;
+        let SipSender { locals, cluster, .. } = &*self.outlet;
         let own = locals.pick(flow.transport, flow.remote).filter(|_| cluster.is_elsewhere(flow));
         locals.advertised(&Flow { local: own.map_or(flow.local, |own| own.bound), ..*flow }).into_owned()
     }
@@ -91,7 +91,7 @@ impl Clients {
 
     /// Whether a response with this Via branch answers a request that we sent outside a call.
     pub(crate) fn is_ours(branch: &[u8]) -> bool {
-        branch.starts_with(PREFIX.as_bytes())
+        branch.starts_with(BRANCH_PREFIX.as_bytes())
     }
 
     /// Passes a response to its pending request; returns `false` if there is none.
@@ -102,10 +102,10 @@ impl Clients {
     }
 
     /// Receives the responses with this branch, until the returned guard is dropped.
-    pub(crate) fn listen<'a>(&'a self, branch: &'a str) -> (mpsc::Receiver<Message>, Waiting<'a>) {
-        let (sender, responses) = mpsc::channel(RESPONSES);
+    pub(crate) fn listen<'a>(&'a self, branch: &'a str) -> (mpsc::Receiver<Message>, PendingRequestGuard<'a>) {
+        let (sender, responses) = mpsc::channel(MAX_QUEUED_RESPONSES);
         self.waiting.lock().insert(branch.into(), sender);
-        (responses, Waiting { clients: self, branch })
+        (responses, PendingRequestGuard { clients: self, branch })
     }
 
     /// The SIP timers of this node.
@@ -116,19 +116,19 @@ impl Clients {
     /// Sends a request and waits for its final response, retransmitting by RFC 3261 §17.1.2.
     ///
     /// # Errors
-    /// [`NoAnswer`].
-    pub(crate) async fn request(&self, branch: &str, bytes: Bytes, to: Flow) -> Result<Message, NoAnswer> {
+    /// [`NoResponseError`].
+    pub(crate) async fn request(&self, branch: &str, bytes: Bytes, to: Flow) -> Result<Message, NoResponseError> {
         let ((mut responses, _waiting), timers) = (self.listen(branch), self.timers());
         let mut transaction =
             ClientNonInvite::new(supervise::now().mono, bytes.clone(), to.transport.is_reliable(), timers);
-        if self.outlet.send(bytes, &to) == Sent::Unreachable {
-            return Err(NoAnswer);
+        if self.outlet.send(bytes, &to) == SendOutcome::Unreachable {
+            return Err(NoResponseError);
         }
         loop {
             let pause = transaction.poll_timeout().map_or(Duration::ZERO, |at| at.since(supervise::now().mono));
             tokio::select! {
                 response = responses.recv() => {
-                    let Some(response) = response else { return Err(NoAnswer) };
+                    let Some(response) = response else { return Err(NoResponseError) };
                     let code = response.code().unwrap_or(0);
                     let _ = transaction.handle_response(supervise::now().mono, code);
                     if code >= 200 {
@@ -139,7 +139,7 @@ impl Clients {
                     Action::Send(again) => {
                         self.outlet.send(again, &to);
                     }
-                    Action::Timeout | Action::Over => return Err(NoAnswer),
+                    Action::Timeout | Action::Over => return Err(NoResponseError),
                     Action::Nothing | Action::Deliver | Action::SendAndDeliver(_) => {}
                 },
             }
@@ -149,12 +149,12 @@ impl Clients {
 
 /// A guard that removes a request from the table of pending requests when the wait for its response ends, for any
 /// reason.
-pub(crate) struct Waiting<'a> {
-    clients: &'a Clients,
+pub(crate) struct PendingRequestGuard<'a> {
+    clients: &'a ClientTransactions,
     branch: &'a str,
 }
 
-impl Drop for Waiting<'_> {
+impl Drop for PendingRequestGuard<'_> {
     fn drop(&mut self) {
         self.clients.waiting.lock().remove(self.branch);
     }

@@ -7,37 +7,37 @@ mod absence;
 mod auth_events;
 pub(crate) mod body;
 pub(crate) mod callbacks;
-pub(crate) mod carried;
 pub(crate) mod deliveries;
-mod follower;
+pub(crate) mod forwarded_sip;
 mod isolation;
 mod message_receiver;
-mod minting;
-pub(crate) mod reach;
+pub(crate) mod reachability;
+mod shard_picker;
 pub(crate) mod sip_probe;
 mod time;
+mod watcher;
 
-pub(crate) use body::Wire;
-pub(crate) use carried::Carried;
-pub(crate) use follower::spawn as spawn_follower;
+pub(crate) use body::WireFormat;
+pub(crate) use forwarded_sip::ForwardedMessage;
 pub(crate) use message_receiver::MessageReceiver;
 pub use message_receiver::QueryHandler;
-pub(crate) use sip_probe::Probe as SipProbe;
+pub(crate) use sip_probe::OptionsProbe as SipProbe;
 pub use time::majority_time;
+pub(crate) use watcher::spawn as spawn_follower;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use call::CallId;
 use isolation::IsolationDetector;
-use mesh::liveness::State;
-use mesh::{Kind, NodeMessage};
-use minting::Minting;
+use mesh::liveness::PeerState;
+use mesh::{MessageKind, NodeMessage};
 use parking_lot::Mutex;
-use placement::{Cluster as Replicated, Liveness, Member, NodeId, SHARDS};
+use placement::{Cluster as Replicated, Liveness, Member, NodeId, SHARD_COUNT};
 use primitives::clock::Instant;
 use proto::Encoding;
 use rand::Rng;
 use rustc_hash::FxHasher;
+use shard_picker::ShardPicker;
 use sip::Flow;
 use std::hash::Hasher;
 use std::sync::Arc;
@@ -49,13 +49,13 @@ pub struct Cluster {
     tables: raft_store::Handle,
     mesh: Option<mesh::Handle>,
     /// The shards that this node owns, in which it may generate IDs for new calls.
-    minting: ArcSwap<Minting>,
+    minting: ArcSwap<ShardPicker>,
     /// The last non-empty value of `minting`: the shards in which this node last generated call IDs. An isolated node
     /// keeps using them, which is safe because no other node ever generates IDs with those shards' epochs.
-    minted: ArcSwap<Minting>,
+    minted: ArcSwap<ShardPicker>,
     /// When this view of the cluster was created, at node startup.
     began: Instant,
-    epochs: absence::Epochs,
+    epochs: absence::ShardEpochs,
     /// This node's ID and the version of the cluster state when the shards for new call IDs were last computed.
     refreshed: Mutex<Option<(NodeId, u64)>>,
     /// Whether the node has served a shard since it started.
@@ -64,12 +64,12 @@ pub struct Cluster {
     /// monotonic clock.
     doubtful_until: AtomicU64,
     isolation: IsolationDetector,
-    pub(crate) reach: reach::Reach,
+    pub(crate) reach: reachability::ReachabilityState,
 }
 
 /// The state of this node's lease: its time-limited permission from the Raft leader to serve its shards.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Lease {
+pub(crate) enum LeaseState {
     /// The lease is held, so the node serves its shards.
     Held,
     /// The lease was lost a moment ago. Work that can be deferred waits for it to return.
@@ -80,11 +80,11 @@ pub(crate) enum Lease {
 
 /// How long this node treats its lease (its permission to serve shards) as invalid after the machine may have been
 /// paused. No lease lasts longer than this.
-const DOUBT: Duration = Duration::from_secs(1);
+const LEASE_DISTRUST_PERIOD: Duration = Duration::from_secs(1);
 
 /// How long a starting node waits for its lease (its permission to serve shards). After that it finishes starting
 /// anyway, and continues with its last configuration tables.
-pub(crate) const SETTLE: Duration = Duration::from_secs(10);
+pub(crate) const STARTUP_LEASE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Which node handles a call, registration or trunk, according to its shard.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -105,7 +105,7 @@ impl Cluster {
         let cluster = Self {
             tables,
             mesh,
-            epochs: absence::Epochs::new(&replicated, returned, began),
+            epochs: absence::ShardEpochs::new(&replicated, returned, began),
             minting: ArcSwap::default(),
             minted: ArcSwap::default(),
             refreshed: Mutex::default(),
@@ -113,7 +113,7 @@ impl Cluster {
             settled: AtomicBool::new(false),
             doubtful_until: AtomicU64::new(0),
             isolation: IsolationDetector::default(),
-            reach: reach::Reach::default(),
+            reach: reachability::ReachabilityState::default(),
         };
         cluster.refresh();
         cluster
@@ -181,7 +181,7 @@ impl Cluster {
             let shard = replicated.shard(number);
             (carries && shard.owner == Some(me)).then_some((shard.backup, (number, shard.epoch)))
         };
-        let minting = Arc::new(Minting::new((0..SHARDS).filter_map(own).collect()));
+        let minting = Arc::new(ShardPicker::new((0..SHARD_COUNT).filter_map(own).collect()));
         if !minting.shards().is_empty() {
             self.minted.store(Arc::clone(&minting));
         } else if self.minted.load().shards().is_empty() {
@@ -189,7 +189,7 @@ impl Cluster {
                 let (epoch, _) = replicated.shard(number).past.iter().rfind(|(_, owner)| *owner == me)?;
                 Some((None, (number, *epoch)))
             };
-            self.minted.store(Arc::new(Minting::new((0..SHARDS).filter_map(had).collect())));
+            self.minted.store(Arc::new(ShardPicker::new((0..SHARD_COUNT).filter_map(had).collect())));
         }
         self.minting.store(minting);
         self.epochs.follow(replicated, now);
@@ -202,7 +202,7 @@ impl Cluster {
         if !self.settled.load(Ordering::Relaxed) {
             let (now, minting) = (supervise::now().mono, self.minting.load());
             let acts = minting.shards().iter().any(|(shard, _)| self.acts_for(*shard, now));
-            let settled = acts || (now.since(self.began) > SETTLE && self.names_calls());
+            let settled = acts || (now.since(self.began) > STARTUP_LEASE_TIMEOUT && self.names_calls());
             self.settled.store(settled, Ordering::Relaxed);
         }
         self.settled.load(Ordering::Relaxed) || self.rests()
@@ -210,14 +210,15 @@ impl Cluster {
 
     /// Whether this node is still in its startup period and has not served a shard yet.
     pub(crate) fn is_starting(&self) -> bool {
-        !self.is_settled() && supervise::now().mono.since(self.began) <= SETTLE
+        !self.is_settled() && supervise::now().mono.since(self.began) <= STARTUP_LEASE_TIMEOUT
     }
 
     /// Whether this node is drained and its startup period is over. It then counts as started although it has no
     /// shards, so that the calls from before its restart are still closed and charged.
     fn rests(&self) -> bool {
         let is_drained = |member: &Member| member.liveness == Liveness::Draining;
-        self.replicated().member(self.me()).is_some_and(is_drained) && supervise::now().mono.since(self.began) > SETTLE
+        self.replicated().member(self.me()).is_some_and(is_drained)
+            && supervise::now().mono.since(self.began) > STARTUP_LEASE_TIMEOUT
     }
 
     /// The next node to try for a call that is not in this node's directory: each node that may have it, and finally
@@ -228,7 +229,8 @@ impl Cluster {
         let other = |node: &NodeId| *node != me && self.is_up(*node);
         let is_untried = |node: &NodeId| other(node) && !tried.contains(node);
         // The last hop is kept for the owner.
-        let host = || self.reach.hosts().into_iter().find(is_untried).filter(|_| tried.len() + 1 < Carried::MAX_TRIED);
+        let host =
+            || self.reach.hosts().into_iter().find(is_untried).filter(|_| tried.len() + 1 < ForwardedMessage::MAX_HOPS);
         shard.owners_since(id.epoch).find(is_untried).or_else(host).or_else(|| shard.owner.filter(other))
     }
 
@@ -258,11 +260,11 @@ impl Cluster {
     }
 
     /// The current state of this node's lease.
-    pub(crate) fn lease(&self, now: Instant) -> Lease {
+    pub(crate) fn lease(&self, now: Instant) -> LeaseState {
         match self.holds_lease(now) {
-            true => Lease::Held,
-            false if self.is_alone() => Lease::Alone,
-            false => Lease::Lost,
+            true => LeaseState::Held,
+            false if self.is_alone() => LeaseState::Alone,
+            false => LeaseState::Lost,
         }
     }
 
@@ -290,7 +292,7 @@ impl Cluster {
     /// node's lease, with shard ownership, and when the wait for a previous owner ends.
     pub(crate) fn acting(&self, now: Instant) -> u64 {
         let mut sum = FxHasher::default();
-        (0..SHARDS).filter(|shard| self.acts_for(*shard, now)).for_each(|shard| sum.write_u16(shard));
+        (0..SHARD_COUNT).filter(|shard| self.acts_for(*shard, now)).for_each(|shard| sum.write_u16(shard));
         sum.finish()
     }
 
@@ -359,11 +361,11 @@ impl Cluster {
     #[must_use]
     pub fn is_dead(&self, node: NodeId) -> bool {
         let Some(mesh) = &self.mesh else { return node != 1 };
-        mesh.peers().iter().any(|peer| peer.id == node && peer.state == State::Dead)
+        mesh.peers().iter().any(|peer| peer.id == node && peer.state == PeerState::Dead)
     }
 
     /// Sends a message to node `to` without waiting; returns `false` if it could not be queued.
-    pub(crate) fn cast(&self, to: NodeId, kind: Kind, message: impl Wire) -> bool {
+    pub(crate) fn cast(&self, to: NodeId, kind: MessageKind, message: impl WireFormat) -> bool {
         let body = message.encode(self.encoding(to));
         self.mesh.as_ref().is_some_and(|mesh| mesh.cast(to, NodeMessage { kind, body }).is_ok())
     }
@@ -374,12 +376,24 @@ impl Cluster {
     }
 
     /// Sends a query to another node and waits for the response.
-    pub(crate) async fn ask(&self, to: NodeId, kind: Kind, query: impl Wire, timeout: Duration) -> Option<Bytes> {
+    pub(crate) async fn ask(
+        &self,
+        to: NodeId,
+        kind: MessageKind,
+        query: impl WireFormat,
+        timeout: Duration,
+    ) -> Option<Bytes> {
         self.ask_encoded(to, kind, query.encode(self.encoding(to)), timeout).await
     }
 
     /// Like [`Self::ask`], for a query that already has the node's [`Self::encoding`].
-    pub(crate) async fn ask_encoded(&self, to: NodeId, kind: Kind, body: Bytes, timeout: Duration) -> Option<Bytes> {
+    pub(crate) async fn ask_encoded(
+        &self,
+        to: NodeId,
+        kind: MessageKind,
+        body: Bytes,
+        timeout: Duration,
+    ) -> Option<Bytes> {
         self.mesh.as_ref()?.ask(to, NodeMessage { kind, body }, timeout).await.ok()
     }
 
@@ -388,9 +402,9 @@ impl Cluster {
     pub(crate) fn carry(&self, to: NodeId, bytes: &[u8], flow: Flow, tried: &[NodeId]) -> bool {
         let edge = if flow.edge == 0 { self.me() } else { flow.edge };
         let tried: Vec<NodeId> = tried.iter().copied().chain([self.me()]).collect();
-        let again = tried.len() <= Carried::MAX_TRIED;
-        let carried = Carried { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
-        again && self.cast(to, Kind::Sip, carried)
+        let again = tried.len() <= ForwardedMessage::MAX_HOPS;
+        let carried = ForwardedMessage { bytes: Bytes::copy_from_slice(bytes), flow: Flow { edge, ..flow }, tried };
+        again && self.cast(to, MessageKind::Sip, carried)
     }
 
     /// Whether a flow uses another node's socket.
@@ -414,7 +428,7 @@ impl Cluster {
     /// Sends a message through another node's socket. Returns `false` if that node is unreachable or has no uplink.
     pub(crate) fn send_through(&self, bytes: Bytes, flow: Flow) -> bool {
         !self.reach.is_unreachable(flow.edge)
-            && self.cast(flow.edge, Kind::SipReply, Carried { bytes, flow, tried: Vec::new() })
+            && self.cast(flow.edge, MessageKind::SipReply, ForwardedMessage { bytes, flow, tried: Vec::new() })
     }
 
     /// The remaining lease time; `None` for a standalone node, which needs no lease.
@@ -437,7 +451,7 @@ impl Cluster {
     /// Treats this node's lease as invalid for a while. The machine and its clock may have been paused, so the other
     /// nodes may already consider the lease expired.
     pub(crate) fn doubt_lease(&self, now: Instant) {
-        self.doubtful_until.store((now + DOUBT).as_micros(), Ordering::Release);
+        self.doubtful_until.store((now + LEASE_DISTRUST_PERIOD).as_micros(), Ordering::Release);
     }
 
     fn is_doubtful(&self, now: Instant) -> bool {

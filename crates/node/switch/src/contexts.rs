@@ -1,6 +1,6 @@
 //! The inputs for call decisions: the tables, the cluster-wide settings and our addresses.
 
-use ::call::{Call, Context, Error, Locals, Settings, TestCalls};
+use ::call::{Call, Context, Error, LocalListeners, Settings, TestCalls};
 use primitives::clock::Now;
 use protection::auth::Monitor;
 use routing::View;
@@ -8,18 +8,18 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 /// Builds the `Context` in which calls run.
-pub(crate) struct Contexts {
+pub(crate) struct ContextFactory {
     pub(crate) tables: raft_store::Handle,
     /// The authentication monitor, which tracks banned sources and the digest responses already used.
     pub(crate) auth: Arc<Monitor>,
     pub(crate) test_calls: Arc<TestCalls>,
     pub(crate) settings: OnceLock<Settings>,
-    pub(crate) locals: Arc<Locals>,
+    pub(crate) locals: Arc<LocalListeners>,
 }
 
-impl Contexts {
+impl ContextFactory {
     /// Creates the context builder. This happens before the node joins its cluster, so the settings are set later.
-    pub(crate) fn new(tables: raft_store::Handle, locals: Arc<Locals>) -> Self {
+    pub(crate) fn new(tables: raft_store::Handle, locals: Arc<LocalListeners>) -> Self {
         Self {
             tables,
             auth: Arc::new(Monitor::new(supervise::now())),

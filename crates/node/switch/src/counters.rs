@@ -34,25 +34,26 @@ const METHODS: [Method; 15] = [
     Method::Other,
 ];
 /// The number of counter slots per method. Code 0 denotes a request; responses are 100–699.
-const CODES: usize = 700;
-const WAYS: usize = 2;
+const CODE_SLOTS: usize = 700;
+const DIRECTION_COUNT: usize = 2;
 
 /// The counters behind the metric `sip_messages_total{method,code,way}`.
-pub struct Messages {
+pub struct MessageCounters {
     counts: Vec<AtomicU64>,
 }
 
-impl Default for Messages {
+impl Default for MessageCounters {
     fn default() -> Self {
-        Self { counts: (0..WAYS * METHODS.len() * CODES).map(|_| AtomicU64::new(0)).collect() }
+        Self { counts: (0..DIRECTION_COUNT * METHODS.len() * CODE_SLOTS).map(|_| AtomicU64::new(0)).collect() }
     }
 }
 
-impl Messages {
+impl MessageCounters {
     /// Counts a message. `code` is `None` for a request.
     pub fn count(&self, way: TrafficDirection, method: Method, code: Option<u16>) {
         let row = METHODS.iter().position(|m| *m == method).unwrap_or(METHODS.len() - 1);
-        let index = ((way as usize) * METHODS.len() + row) * CODES + usize::from(code.unwrap_or(0)).min(CODES - 1);
+        let index =
+            ((way as usize) * METHODS.len() + row) * CODE_SLOTS + usize::from(code.unwrap_or(0)).min(CODE_SLOTS - 1);
         self.counts[index].fetch_add(1, Ordering::Relaxed);
     }
 
@@ -67,7 +68,7 @@ impl Messages {
         for (index, count) in self.counts.iter().enumerate() {
             let count = count.load(Ordering::Relaxed);
             if count > 0 {
-                let (rest, code) = (index / CODES, index % CODES);
+                let (rest, code) = (index / CODE_SLOTS, index % CODE_SLOTS);
                 let (way, method) = (rest / METHODS.len(), METHODS[rest % METHODS.len()]);
                 let way = if way == 0 { "in" } else { "out" };
                 let method = if method == Method::Other { "other" } else { method.token() };
@@ -90,7 +91,7 @@ pub(crate) fn rejections(reason: &'static str) -> metrics::Counter {
 }
 
 /// The searcher for the CSeq header. It is built once, because building it costs as much as a search.
-static CSEQ: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"\r\nCSeq:"));
+static CSEQ_FINDER: LazyLock<Finder<'_>> = LazyLock::new(|| Finder::new(b"\r\nCSeq:"));
 
 /// The method and status code of a SIP message that we built. A CSeq line that we wrote has the canonical form, but one
 /// copied from a request may not.
@@ -99,7 +100,7 @@ fn describe(bytes: &[u8]) -> (Method, Option<u16>) {
     if word != b"SIP/2.0" {
         return (Method::of(word), None);
     }
-    let method = CSEQ.find(bytes).and_then(|at| {
+    let method = CSEQ_FINDER.find(bytes).and_then(|at| {
         let line = bytes[at + 7..].split(|b| *b == b'\r').next()?;
         line.trim_ascii().rsplit(|b| *b == b' ').next().map(Method::of)
     });
@@ -116,7 +117,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_we_send_is_counted_by_method_and_code() {
+    fn sent_messages_are_counted_by_method_and_code() {
         assert_eq!(describe(b"BYE sip:h SIP/2.0\r\n"), (Method::Bye, None));
         assert_eq!(describe(b"SIP/2.0 180 Ringing\r\nVia: x\r\nCSeq: 1 INVITE\r\n\r\n"), (Method::Invite, Some(180)));
     }

@@ -1,6 +1,6 @@
 //! Account credit on this node: reservations by calls, and requests for more from the ledger.
 //!
-//! A call reserves from the node's allocation ([`ledger::credit::Member`]) and waits only if that is too small. One task
+//! A call reserves from the node's allocation ([`ledger::credit::NodeCredit`]) and waits only if that is too small. One task
 //! ([`desk`]) submits the requests of all accounts together, so only one proposal is in flight however many calls wait.
 //!
 //! While any cluster member runs a release without a ledger, no credit limits are enforced.
@@ -8,15 +8,15 @@
 mod calls;
 mod requests;
 mod reservations;
-pub(crate) mod settling;
+pub(crate) mod settlement;
 mod unbilled;
 
 use crate::cluster::Cluster;
 use ledger::bundle_book::BundleBook;
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    Calendar, CreditRequest, Day, Funds, Member, Money, Refusal, Reservation, Reserve, Run, Terms, Ticket, Want,
-    book_of,
+    Calendar, CreditRefusal, CreditRequest, CreditTerms, Day, Funds, Money, NodeCredit, NodeRun, Reservation,
+    ReservationRequest, ReservationResult, WaitTicket, book_of,
 };
 use metrics::{Counter, counter};
 use parking_lot::{Mutex, RwLock};
@@ -27,29 +27,29 @@ use rustc_hash::FxHashMap;
 use schema::{Account, Name, WithoutLedger};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::Notify;
-pub(crate) use unbilled::Unbilled;
+pub(crate) use unbilled::UnbilledLegs;
 
 /// The first inter-node protocol whose ledger allocates bundles, and moves credit away from failed nodes.
-const BUNDLE_BOOKS: u32 = 15;
+const BUNDLE_LEDGER_PROTOCOL: u32 = 15;
 /// The first whose ledger also moves what calls within a bundle have used of a daily limit.
-const INHERITED_BUNDLED: u32 = 16;
+const BUNDLE_TAKEOVER_PROTOCOL: u32 = 16;
 
 /// A party waiting for credit.
-pub(crate) trait Waiter: Send {
+pub(crate) trait CreditWaiter: Send {
     /// The credit is reserved. Returns the reservation if the waiter is gone.
     fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation>;
     /// The credit was refused.
-    fn refused(self: Box<Self>, why: Refusal);
+    fn refused(self: Box<Self>, why: CreditRefusal);
 }
 
 /// The result of a credit request.
-pub(crate) enum Reserved {
+pub(crate) enum ReserveOutcome {
     /// The credit is reserved.
     Now(Reservation),
     /// This account has no credit control, so its calls proceed.
     Uncounted,
     /// The credit was refused.
-    Refused(Refusal),
+    Refused(CreditRefusal),
     /// More was requested from the ledger, and the waiter will be notified.
     Later,
 }
@@ -58,7 +58,7 @@ pub(crate) enum Reserved {
 pub struct Credit {
     tables: raft_store::Handle,
     cluster: Arc<Cluster>,
-    run: OnceLock<Run>,
+    run: OnceLock<NodeRun>,
     wallets: RwLock<FxHashMap<Name, Arc<Wallet>>>,
     /// The accounts whose credit state has a timer pending. This lock is taken while the account's `Wallet` lock is
     /// held.
@@ -66,11 +66,11 @@ pub struct Credit {
     /// The credit requests waiting to be submitted to the ledger.
     requests: Mutex<Vec<(Arc<Wallet>, CreditRequest)>>,
     wake: Notify,
-    begun: Begun,
+    begun: AttemptCounters,
 }
 
 /// Counts chargeable attempts by whether credit was available locally or had to be requested.
-struct Begun {
+struct AttemptCounters {
     kept: Counter,
     asked: Counter,
 }
@@ -78,27 +78,27 @@ struct Begun {
 /// This node's credit state for one account or [bundle](ledger::bundle_book).
 struct Wallet {
     name: Name,
-    state: Mutex<State>,
+    state: Mutex<WalletState>,
 }
 
-struct State {
-    member: Member,
+struct WalletState {
+    member: NodeCredit,
     row: Arc<Account>,
     calendar: Calendar,
     /// The last result of [`Credit::today`].
     today: Day,
-    waiting: FxHashMap<Ticket, Box<dyn Waiter>>,
+    waiting: FxHashMap<WaitTicket, Box<dyn CreditWaiter>>,
     /// Whether the account is listed in [`Credit::busy`] as having a timer pending.
     is_busy: bool,
 }
 
 /// Actions to perform after an account's credit lock is released.
 #[derive(Default)]
-struct Todo {
+struct CreditActions {
     requests: Vec<CreditRequest>,
-    granted: Vec<(Box<dyn Waiter>, Reservation)>,
+    granted: Vec<(Box<dyn CreditWaiter>, Reservation)>,
     unclaimed: Vec<Reservation>,
-    denied: Vec<(Box<dyn Waiter>, Refusal)>,
+    denied: Vec<(Box<dyn CreditWaiter>, CreditRefusal)>,
     /// Whether the account's credit state has a timer pending; `None` if that has not changed.
     is_busy: Option<bool>,
 }
@@ -114,7 +114,7 @@ impl Credit {
             busy: Mutex::default(),
             requests: Mutex::default(),
             wake: Notify::new(),
-            begun: Begun {
+            begun: AttemptCounters {
                 kept: counter!("tandem_credit_attempts_total", "money" => "kept"),
                 asked: counter!("tandem_credit_attempts_total", "money" => "asked"),
             },
@@ -124,7 +124,7 @@ impl Credit {
     /// The ID by which the ledger knows this process of the node; `None` until the node has joined its cluster. It
     /// stays the same if the node rejoins, because the process's calls and their charges continue.
     #[must_use]
-    pub fn run(&self) -> Option<Run> {
+    pub fn run(&self) -> Option<NodeRun> {
         let node = self.cluster.me();
         (node > 0).then(|| *self.run.get_or_init(|| self.tables.books().next_run(node, supervise::now().wall)))
     }
@@ -132,11 +132,11 @@ impl Credit {
     /// The row of a book's account, if the account is subject to credit control.
     fn held(&self, book: &str) -> Option<Arc<Account>> {
         let account = BundleBook::named(book).map_or(book, |bundle| bundle.account);
-        self.tables.load().account(account).filter(|row| Terms::may_hold(row)).map(Arc::clone)
+        self.tables.load().account(account).filter(|row| CreditTerms::may_hold(row)).map(Arc::clone)
     }
 
     /// The account's current day. The ledger's day never goes back, so a new one is checked against the other clocks.
-    fn today(&self, state: &mut State, now: Now) -> Day {
+    fn today(&self, state: &mut WalletState, now: Now) -> Day {
         if state.calendar.day(now.wall) != state.today {
             state.today = state.calendar.day(self.cluster.corrected_time(now.wall));
         }
@@ -158,7 +158,7 @@ impl Credit {
     fn wallet(&self, book: &str, row: &Arc<Account>) -> Option<Arc<Wallet>> {
         let bundle = BundleBook::named(book);
         // This also covers a member that has since been downgraded.
-        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_support(BUNDLE_BOOKS) {
+        if self.tables.keeps_ledger().is_err() || bundle.is_some() && !self.all_support(BUNDLE_LEDGER_PROTOCOL) {
             return None;
         }
         if let Some(wallet) = self.wallets.read().get(book) {
@@ -171,8 +171,8 @@ impl Credit {
             wallets.retain(|name, _| !bundle.supersedes(name));
         }
         let wallet = wallets.entry(book.into()).or_insert_with(|| {
-            let state = State {
-                member: Member::new(run, terms, trusts(book, row)),
+            let state = WalletState {
+                member: NodeCredit::new(run, terms, trusts(book, row)),
                 row: Arc::clone(row),
                 calendar: Calendar::of(row.timezone.as_deref()),
                 today: Day::default(),
@@ -186,16 +186,21 @@ impl Credit {
 
     /// Reserves credit for an account, locally if possible. Otherwise it requests more from the ledger, and `wait`
     /// creates the waiter to notify.
-    pub(crate) fn reserve(&self, account: &str, want: Want, wait: impl FnOnce() -> Box<dyn Waiter>) -> Reserved {
+    pub(crate) fn reserve(
+        &self,
+        account: &str,
+        want: ReservationRequest,
+        wait: impl FnOnce() -> Box<dyn CreditWaiter>,
+    ) -> ReserveOutcome {
         let account = book_of(account);
-        let Some(row) = self.held(account) else { return Reserved::Uncounted };
+        let Some(row) = self.held(account) else { return ReserveOutcome::Uncounted };
         let wallet = self.wallet(account, &row);
         if BundleBook::named(account)
             .is_some_and(|bundle| wallet.is_none() || !self.may_cover(&row, bundle, want.least))
         {
-            return Reserved::Refused(Refusal::Empty);
+            return ReserveOutcome::Refused(CreditRefusal::Empty);
         }
-        let Some(wallet) = wallet else { return Reserved::Uncounted };
+        let Some(wallet) = wallet else { return ReserveOutcome::Uncounted };
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             self.follow(account, state, &row, now);
@@ -205,11 +210,11 @@ impl Credit {
             }
             let day = self.today(state, now);
             match state.member.reserve(now.mono, day, want) {
-                Reserve::Taken(reservation) => Reserved::Now(reservation),
-                Reserve::Refused(why) => Reserved::Refused(why),
-                Reserve::Ask(ticket) => {
+                ReservationResult::Taken(reservation) => ReserveOutcome::Now(reservation),
+                ReservationResult::Refused(why) => ReserveOutcome::Refused(why),
+                ReservationResult::Ask(ticket) => {
                     state.waiting.insert(ticket, wait());
-                    Reserved::Later
+                    ReserveOutcome::Later
                 }
             }
         })
@@ -222,7 +227,8 @@ impl Credit {
         let Some(wallet) = self.held(account).and_then(|row| self.wallet(account, &row)) else {
             return Reservation::default();
         };
-        let inherited = inherited.filter(|(_, spent)| *spent != Funds::default() && self.all_support(BUNDLE_BOOKS));
+        let inherited =
+            inherited.filter(|(_, spent)| *spent != Funds::default() && self.all_support(BUNDLE_LEDGER_PROTOCOL));
         let now = supervise::now();
         self.work(&wallet, now, |state| {
             let day = self.today(state, now);
@@ -266,7 +272,7 @@ impl Credit {
 
     /// Reloads an account's credit state if `row` differs from the account row that it is based on, so that a lowered
     /// limit applies to the very next reservation.
-    fn follow(&self, book: &str, state: &mut State, row: &Arc<Account>, now: Now) {
+    fn follow(&self, book: &str, state: &mut WalletState, row: &Arc<Account>, now: Now) {
         if !Arc::ptr_eq(&state.row, row) {
             self.refresh(book, state, now);
         }
@@ -274,7 +280,7 @@ impl Credit {
 
     /// Reads the account's row and balance. Both are read under the account's credit lock, so an older state never
     /// overwrites a newer one.
-    fn refresh(&self, book: &str, state: &mut State, now: Now) {
+    fn refresh(&self, book: &str, state: &mut WalletState, now: Now) {
         let Some(run) = self.run() else { return };
         let row = self.tables.load().account(&state.row.name).map(Arc::clone);
         if let Some(row) = row.as_ref().filter(|row| !Arc::ptr_eq(&state.row, row)) {
@@ -291,7 +297,7 @@ impl Credit {
     }
 
     /// Runs `work` on an account's credit state, then performs the resulting actions after releasing its lock.
-    fn work<R>(&self, wallet: &Arc<Wallet>, now: Now, work: impl FnOnce(&mut State) -> R) -> R {
+    fn work<R>(&self, wallet: &Arc<Wallet>, now: Now, work: impl FnOnce(&mut WalletState) -> R) -> R {
         let (result, todo) = {
             let mut state = wallet.state.lock();
             let result = work(&mut state);
@@ -309,7 +315,7 @@ impl Credit {
         result
     }
 
-    fn follow_up(&self, wallet: &Arc<Wallet>, now: Now, todo: Todo) {
+    fn follow_up(&self, wallet: &Arc<Wallet>, now: Now, todo: CreditActions) {
         if todo.is_busy == Some(true) || !todo.requests.is_empty() {
             self.requests.lock().extend(todo.requests.into_iter().map(|request| (Arc::clone(wallet), request)));
             self.wake.notify_one();
@@ -333,9 +339,9 @@ fn trusts(book: &str, row: &Account) -> bool {
     row.without_ledger == WithoutLedger::Allow && *row.name == *book
 }
 
-impl State {
-    fn todo(&mut self) -> Todo {
-        let mut todo = Todo::default();
+impl WalletState {
+    fn todo(&mut self) -> CreditActions {
+        let mut todo = CreditActions::default();
         while let Some(effect) = self.member.poll_effect() {
             match effect {
                 Effect::Enter(request) => todo.requests.push(request),

@@ -6,12 +6,12 @@ use std::path::Path;
 
 /// An exclusive lock on a directory, held until the value is dropped or the process exits.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub(crate) struct DataDirLock {
     #[allow(dead_code, reason = "the lock is held by the open file")]
     file: File,
 }
 
-impl Claim {
+impl DataDirLock {
     /// Creates the data directory if it is missing, and locks it.
     ///
     /// # Errors
@@ -35,21 +35,21 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_folder_is_claimed_once_and_free_afterwards() {
+    fn directory_lock_is_exclusive_until_dropped() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("a").join("b");
-        let claim = Claim::new(&path).expect("free");
-        assert!(matches!(Claim::new(&path), Err(Error::DataDirTaken { .. })));
+        let claim = DataDirLock::new(&path).expect("free");
+        assert!(matches!(DataDirLock::new(&path), Err(Error::DataDirTaken { .. })));
         drop(claim);
-        Claim::new(&path).expect("free again");
+        DataDirLock::new(&path).expect("free again");
     }
 
     #[test]
-    fn a_file_is_no_folder() {
+    fn file_is_rejected_as_data_directory() {
         let folder = tempfile::tempdir().expect("a folder");
         let path = folder.path().join("file");
         std::fs::write(&path, "").expect("written");
-        let error = Claim::new(&path.join("data")).expect_err("no folder").to_string();
+        let error = DataDirLock::new(&path.join("data")).expect_err("no folder").to_string();
         assert!(error.contains("file"), "{error}");
     }
 }

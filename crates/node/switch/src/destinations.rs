@@ -1,7 +1,7 @@
 //! Applies the node's destination rules to outgoing SIP messages and to the media addresses in SDP.
 
-use protection::destinations::Destinations;
-use relay::{Remote, Update};
+use protection::destinations::DestinationPolicy;
+use relay::{RemoteAddress, Update};
 use routing::View;
 use schema::Trunk;
 use sip::Flow;
@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 /// The rules that decide to which addresses this node may send SIP and media.
 #[derive(Debug)]
-pub(crate) struct Guard {
-    sip: Destinations,
-    media: Destinations,
+pub(crate) struct DestinationGuard {
+    sip: DestinationPolicy,
+    media: DestinationPolicy,
 }
 
-impl Guard {
+impl DestinationGuard {
     /// Creates the destination rules from the configured `rules`, adding the node's own SIP listeners (bound and
     /// advertised) and media addresses.
-    pub(crate) fn new(mut rules: Destinations, listeners: &[SocketAddr], media: &relay::Options) -> Self {
+    pub(crate) fn new(mut rules: DestinationPolicy, listeners: &[SocketAddr], media: &relay::Options) -> Self {
         let addresses = media.addresses.iter().chain(&media.advertise).copied();
         rules.own.extend(listeners.iter().map(SocketAddr::ip).chain(addresses));
         // Such a node can only serve peers on its own machine.
@@ -30,7 +30,7 @@ impl Guard {
         }
         // Relayed datagrams would reach a SIP listener from the node's own address, which a trunk may trust.
         let closed = [&rules.closed, listeners].concat();
-        Self { media: Destinations { closed, ..rules.clone() }, sip: rules }
+        Self { media: DestinationPolicy { closed, ..rules.clone() }, sip: rules }
     }
 
     /// Whether a SIP message may be sent on `flow`. A refusal is counted.
@@ -62,18 +62,18 @@ impl Guard {
         let host = update.host;
         update.rtcp = update.rtcp.filter(|rtcp| counted(self.media.permits(*rtcp, host), "media"));
         let (named, port) = match update.remote {
-            Remote::At(named) => (Some(named), named.port()),
-            Remote::Unknown { port, .. } => (None, port),
-            Remote::Nowhere => return,
+            RemoteAddress::At(named) => (Some(named), named.port()),
+            RemoteAddress::Unknown { port, .. } => (None, port),
+            RemoteAddress::Nowhere => return,
         };
         let permits = |ip| self.permits_media((ip, port), host);
         if named.is_some_and(|named| named.ip().is_unspecified() || permits(named.ip())) {
             return;
         }
         if !host.is_none_or(permits) {
-            update.remote = Remote::Nowhere;
+            update.remote = RemoteAddress::Nowhere;
         } else if named.is_some() {
-            update.remote = Remote::Unknown { host: None, port };
+            update.remote = RemoteAddress::Unknown { host: None, port };
         }
     }
 }
@@ -109,12 +109,12 @@ mod tests {
         text.parse().unwrap()
     }
 
-    fn guard(own: &str) -> Guard {
-        let rules = Destinations { closed: vec![at("127.0.0.1:8060")], ..Destinations::default() };
-        Guard::new(rules, &[at(own)], &relay::Options::new(vec![at(own).ip()], 20_000..=20_099))
+    fn guard(own: &str) -> DestinationGuard {
+        let rules = DestinationPolicy { closed: vec![at("127.0.0.1:8060")], ..DestinationPolicy::default() };
+        DestinationGuard::new(rules, &[at(own)], &relay::Options::new(vec![at(own).ip()], 20_000..=20_099))
     }
 
-    fn restricted(guard: &Guard, named: &str, host: &str) -> Remote {
+    fn restricted(guard: &DestinationGuard, named: &str, host: &str) -> RemoteAddress {
         let mut update = Update { host: host.parse().ok(), ..Update::new(0, Side::A, Some(at(named))) };
         update.rtcp = Some(at("169.254.7.7:80"));
         guard.restrict(&mut update);
@@ -126,17 +126,17 @@ mod tests {
     fn a_forbidden_media_address_is_replaced_by_the_source_of_the_sip() {
         let (guard, peer) = (guard("192.0.2.1:5060"), "198.51.100.7");
         for named in ["127.0.0.1:4000", "169.254.7.7:4000", "192.0.2.1:5060", "192.0.2.1:5059"] {
-            assert_eq!(restricted(&guard, named, peer), Remote::Unknown { host: None, port: at(named).port() });
+            assert_eq!(restricted(&guard, named, peer), RemoteAddress::Unknown { host: None, port: at(named).port() });
         }
         for (named, host) in [("203.0.113.9:4000", peer), ("192.0.2.1:20000", peer), ("127.0.0.1:4000", "127.0.0.1")] {
-            assert_eq!(restricted(&guard, named, host), Remote::At(at(named)));
+            assert_eq!(restricted(&guard, named, host), RemoteAddress::At(at(named)));
         }
-        assert_eq!(restricted(&guard, "127.0.0.1:8060", "127.0.0.1"), Remote::Nowhere);
+        assert_eq!(restricted(&guard, "127.0.0.1:8060", "127.0.0.1"), RemoteAddress::Nowhere);
     }
 
     #[test]
     fn a_node_on_loopback_sends_to_loopback() {
-        assert_eq!(restricted(&guard("127.0.1.1:5060"), "127.0.9.1:4000", ""), Remote::At(at("127.0.9.1:4000")));
+        assert_eq!(restricted(&guard("127.0.1.1:5060"), "127.0.9.1:4000", ""), RemoteAddress::At(at("127.0.9.1:4000")));
     }
 
     #[test]

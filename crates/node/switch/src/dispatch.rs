@@ -7,19 +7,19 @@ mod nat_probes;
 mod shedding;
 
 use crate::calls::call_ref::DirectoryEntry;
-use crate::calls::directory::{Entry, InviteKey};
+use crate::calls::directory::{InviteEntry, InviteKey};
 use crate::calls::message::CallMessage;
-use crate::calls::{Calls, NoCall, inter_call};
-use crate::clients::Clients;
-use crate::cluster::{Carried, reach};
+use crate::calls::{Calls, NewCallError, inter_call};
+use crate::clients::ClientTransactions;
+use crate::cluster::{ForwardedMessage, reachability};
 use crate::counters::{self, TrafficDirection};
 use crate::forward_invite::InviteForwarder;
 use crate::hops;
 use crate::random;
 use crate::registrations::{self, Registrations};
 use crate::subscriptions::Subscriptions;
-use crate::transport::gate::Gate;
-use crate::transport::{Handling, Inbox, Sender};
+use crate::transport::rate_limiter::RateLimiter;
+use crate::transport::{DispatchMode, Inbox, SenderToken};
 use ::call::{CallId, Input};
 use bytes::Bytes;
 use placement::NodeId;
@@ -36,17 +36,17 @@ use std::time::Duration;
 const ALLOW: &str =
     "INVITE, ACK, BYE, CANCEL, OPTIONS, REGISTER, PRACK, UPDATE, INFO, MESSAGE, REFER, NOTIFY, SUBSCRIBE, PUBLISH";
 /// The methods supported outside a dialog, for the Allow header of a 405 or 501 response.
-const ALLOW_ALONE: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE, PUBLISH";
+const ALLOW_OUT_OF_DIALOG: &str = "INVITE, ACK, CANCEL, OPTIONS, REGISTER, MESSAGE, SUBSCRIBE, PUBLISH";
 
 /// The extensions that a REGISTER may require: Path (RFC 3327), outbound (RFC 5626) and bulk PBX registration (RFC
 /// 6140).
-const REGISTRATION: [&str; 3] = ["path", "outbound", "gin"];
+const REGISTER_EXTENSIONS: [&str; 3] = ["path", "outbound", "gin"];
 
 /// How a SIP message arrived: its flow, and whether it may be handled on the receiving thread.
 #[derive(Clone, Copy)]
 struct Arrival {
     flow: Flow,
-    handling: Handling,
+    handling: DispatchMode,
     /// How long the message waited in the socket's receive queue.
     waited: Duration,
 }
@@ -55,29 +55,29 @@ struct Arrival {
 pub(crate) struct Dispatcher {
     calls: Arc<Calls>,
     registrations: Registrations,
-    clients: Arc<Clients>,
+    clients: Arc<ClientTransactions>,
     /// BLF, MWI and presence.
     pub(crate) subscriptions: Arc<Subscriptions>,
-    gate: Gate,
+    gate: RateLimiter,
     elsewhere: Arc<InviteForwarder>,
 }
 
 impl Dispatcher {
     /// Creates a dispatcher for these components.
-    pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(calls: Arc<Calls>, registrations: Registrations, clients: Arc<ClientTransactions>) -> Self {
         let subscriptions = Arc::new(Subscriptions::new(Arc::clone(&calls), Arc::clone(&clients)));
         let elsewhere = Arc::clone(&calls.elsewhere);
-        Self { calls, registrations, clients, subscriptions, gate: Gate::default(), elsewhere }
+        Self { calls, registrations, clients, subscriptions, gate: RateLimiter::default(), elsewhere }
     }
 
     /// Handles a message forwarded by another node, for a call that is expected here or should be created here.
-    pub(crate) fn carried(&self, carried: Carried) {
-        let Carried { bytes, flow, tried } = carried;
+    pub(crate) fn carried(&self, carried: ForwardedMessage) {
+        let ForwardedMessage { bytes, flow, tried } = carried;
         if flow.is_between_calls() {
             return inter_call::deliver(&self.calls, bytes, &tried);
         }
         let Some(peek) = Peek::of(&bytes) else { return counters::reject("not_sip") };
-        let arrival = Arrival { flow, handling: Handling::Inline, waited: Duration::ZERO };
+        let arrival = Arrival { flow, handling: DispatchMode::Inline, waited: Duration::ZERO };
         match peek.method {
             Some(method @ (Method::Invite | Method::Message | Method::Cancel))
                 if peek.to_tag().is_empty() && peek.replaced_tag().is_empty() =>
@@ -103,12 +103,13 @@ impl Dispatcher {
         if id.is_some_and(|id| self.pass_on(id, bytes, arrival.flow, tried)) {
             return;
         }
-        let sender = Clients::sender(branch).filter(|node| tried.is_empty() && *node != self.calls.cluster.me());
+        let sender =
+            ClientTransactions::sender(branch).filter(|node| tried.is_empty() && *node != self.calls.cluster.me());
         if sender.is_some_and(|node| self.calls.cluster.carry(node, bytes, arrival.flow, tried)) {
             return;
         }
         let ours = registrations::is_answer(branch)
-            || Clients::is_ours(branch)
+            || ClientTransactions::is_ours(branch)
                 && Message::parse(Bytes::copy_from_slice(bytes)).is_ok_and(|message| self.clients.deliver(message));
         if !ours {
             counters::reject("stray_response");
@@ -135,7 +136,7 @@ impl Dispatcher {
         if method == Method::Subscribe && Subscriptions::is_ours(tag) {
             return self.alone(method, bytes, flow);
         }
-        if method == Method::Ack && tag.starts_with(shedding::TAG.as_bytes()) {
+        if method == Method::Ack && tag.starts_with(shedding::TO_TAG_PREFIX.as_bytes()) {
             return;
         }
         if !tag.is_empty() {
@@ -209,8 +210,8 @@ impl Dispatcher {
         let (calls, flow) = (&self.calls, arrival.flow);
         let key = calls.directory.key(peek);
         let place = match calls.directory.entry(key) {
-            Entry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
-            Entry::Vacant(place) => place,
+            InviteEntry::Call(id, call) => return self.hand(id, &call, bytes, arrival),
+            InviteEntry::Vacant(place) => place,
         };
         if self.elsewhere.follow_invite(calls, key, peek, bytes, flow)
             || calls.takeover.invites.absorbs(peek, bytes, flow)
@@ -256,7 +257,7 @@ impl Dispatcher {
         let message = (Bytes::copy_from_slice(bytes), flow);
         match calls.invite((place, request), message, arrival.handling) {
             Ok(()) => calls.takeover.invites.note_forwarded(key, peek, flow),
-            Err(NoCall::Full | NoCall::NoSupervisor | NoCall::NoShard) => {
+            Err(NewCallError::Full | NewCallError::NoSupervisor | NewCallError::NoShard) => {
                 counters::reject("overload");
                 self.busy(bytes, flow);
             }
@@ -299,7 +300,7 @@ impl Dispatcher {
     /// rate limit.
     fn admitted(&self, method: Method, bytes: &[u8], flow: Flow) {
         match method {
-            Method::Register => self.parsed(bytes, flow, |request| match unsupported(&request, &REGISTRATION) {
+            Method::Register => self.parsed(bytes, flow, |request| match unsupported(&request, &REGISTER_EXTENSIONS) {
                 Some(extensions) => self.refuse_extensions(&request, flow, extensions),
                 None => self.registrations.register(request, flow),
             }),
@@ -323,12 +324,13 @@ impl Dispatcher {
                 if Subscriptions::is_mwi(&request) {
                     return self.subscriptions.serve(&request, flow);
                 }
-                let refusal = Builder::response(&request, 405, None, &self.tag()).header(Name::Allow, ALLOW_ALONE);
+                let refusal =
+                    Builder::response(&request, 405, None, &self.tag()).header(Name::Allow, ALLOW_OUT_OF_DIALOG);
                 self.calls.effects.outlet.send_back(refusal.finish(), &request, &flow);
             }),
             Method::Other | Method::Invite | Method::Message | Method::Ack | Method::Cancel => {
                 self.answer(bytes, flow, |request| {
-                    Builder::response(request, 501, None, &self.tag()).header(Name::Allow, ALLOW_ALONE).finish()
+                    Builder::response(request, 501, None, &self.tag()).header(Name::Allow, ALLOW_OUT_OF_DIALOG).finish()
                 })
             }
         }
@@ -418,14 +420,14 @@ impl Dispatcher {
     }
 
     /// Determines what an incoming message proves about this node's connectivity to its SIP peers.
-    fn sender(&self, bytes: &[u8], flow: Flow) -> reach::Sender {
+    fn sender(&self, bytes: &[u8], flow: Flow) -> reachability::SenderKind {
         if bytes.starts_with(b"SIP/2.0 ") || !self.calls.contexts.tables.load().trunks_from(flow.remote.ip()).is_empty()
         {
-            reach::Sender::Partner(flow)
+            reachability::SenderKind::Partner(flow)
         } else if bytes.starts_with(b"OPTIONS ") {
-            reach::Sender::Irrelevant
+            reachability::SenderKind::Irrelevant
         } else {
-            reach::Sender::Unknown
+            reachability::SenderKind::Unknown
         }
     }
 
@@ -449,7 +451,7 @@ fn unsupported(request: &Message, known: &[&str]) -> Option<String> {
 }
 
 impl Inbox for Dispatcher {
-    fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling, waited: Duration) {
+    fn receive(&self, bytes: &[u8], flow: Flow, handling: DispatchMode, waited: Duration) {
         if flow.is_between_calls() {
             // Messages from the network must not use the internal call-to-call flow.
             return counters::reject("malformed");
@@ -495,11 +497,11 @@ impl Inbox for Dispatcher {
         self.registrations.closed(flow);
     }
 
-    fn unreachable(&self, Sender { who, mark }: Sender, tls: Option<sip::TlsFault>) {
+    fn unreachable(&self, SenderToken { who, mark }: SenderToken, tls: Option<sip::TlsFault>) {
         let id = CallId::of_bits(who);
         if let Some(call) = self.calls.directory.find(id) {
             let message = CallMessage::Input(Box::new(Input::Unreachable { mark, tls }));
-            call.hand(&self.calls, id, message, Handling::Queued);
+            call.hand(&self.calls, id, message, DispatchMode::Queued);
         }
     }
 }

@@ -4,24 +4,24 @@
 //! media are recorded in the call's slot, so they are released even if the call fails.
 
 use crate::calls::call_ref::CallRef;
-use crate::calls::message::{CallMessage, Mail};
+use crate::calls::message::{CallActorMessage, CallMessage};
 use crate::calls::slot::CallSlot;
 use crate::cluster::deliveries::{self, Deliveries};
 use crate::credit::Credit;
-use crate::feed::{Feed, Report};
+use crate::feed::{EventFeed, EventReport};
 use crate::fraud_feed::FraudFeed;
 use crate::hops::{self, Hops};
 use crate::media::Media;
-use crate::outlet::Outlet;
-use crate::pools::Refusal;
+use crate::pools::ChannelDirection;
 use crate::registrations::{self, Registrar, trunk_aor, user_aor};
-use crate::transport::{Sender, Sent};
-use crate::trunks::{self, Acquired, Trunks, Waiter};
-use ::call::effect::Delivery;
-use ::call::effect::{Absent, AttemptFlags, Direction, Event, Reservations};
-use ::call::input::{Hop, Refused};
-use ::call::inquiry::{Inquiry, Reply};
-use ::call::record::Record;
+use crate::sip_sender::SipSender;
+use crate::transport::{SendOutcome, SenderToken};
+use crate::trunks::{self, ChannelAcquisition, ChannelWaiter, Trunks};
+use ::call::effect::CallDelivery;
+use ::call::effect::{AbsentParty, AttemptFlags, Direction, MetricEvent, Reservations};
+use ::call::input::{ChannelRefusal, Hop};
+use ::call::inquiry::{Inquiry, InquiryReply};
+use ::call::record::CdrOperation;
 use ::call::{CallId, Effect, Input};
 use bytes::Bytes;
 use memchr::memmem;
@@ -37,13 +37,13 @@ use trace::{CallTrace, Traces};
 
 /// The executor of call effects, with the components it needs.
 pub(crate) struct CallEffects {
-    pub(crate) outlet: Arc<Outlet>,
+    pub(crate) outlet: Arc<SipSender>,
     pub(crate) trunks: Arc<Trunks>,
     pub(crate) registrar: Arc<Registrar>,
     pub(crate) media: Media,
     pub(crate) credit: Arc<Credit>,
     pub(crate) records: cdr_log::Handle,
-    pub(crate) feed: Arc<Feed>,
+    pub(crate) feed: Arc<EventFeed>,
     pub(crate) fraud: Arc<FraudFeed>,
     pub(crate) deliveries: Deliveries,
     pub(crate) probes: crate::takeover::Probes,
@@ -57,7 +57,7 @@ pub(crate) struct CallEffects {
 
 /// The channel request of a call: which leg it is for, and what is needed to continue once it is granted.
 #[derive(Clone)]
-pub(crate) enum Purpose {
+pub(crate) enum ChannelPurpose {
     /// The channel is for the ingress leg.
     Admit {
         /// The ingress trunk or SIP user.
@@ -92,11 +92,11 @@ pub(crate) enum AdmissionStage {
 }
 
 /// The result of a request for a channel or credit that a call had to wait for.
-pub struct Waited {
-    pub(crate) purpose: Purpose,
+pub struct AdmissionResult {
+    pub(crate) purpose: ChannelPurpose,
     /// The resource that the call waited for. It has already acquired all earlier ones.
     pub(crate) step: AdmissionStage,
-    pub(crate) result: Result<(), Refused>,
+    pub(crate) result: Result<(), ChannelRefusal>,
 }
 
 /// The result of executing an effect.
@@ -104,7 +104,7 @@ pub struct Waited {
     clippy::large_enum_variant,
     reason = "it lives on the stack for one turn; boxing would cost an allocation an effect"
 )]
-pub(crate) enum Performed {
+pub(crate) enum EffectOutcome {
     /// The effect is done, or its result comes later.
     Done,
     /// The result is available immediately.
@@ -112,27 +112,27 @@ pub(crate) enum Performed {
 }
 
 /// A call that waits for a channel.
-struct Waiting {
+struct WaitingCall {
     call: CallRef,
-    purpose: Purpose,
+    purpose: ChannelPurpose,
 }
 
-impl Waiting {
-    fn notify(call: &CallRef, purpose: Purpose, trunk: &str, result: Result<(), Refused>) -> bool {
+impl WaitingCall {
+    fn notify(call: &CallRef, purpose: ChannelPurpose, trunk: &str, result: Result<(), ChannelRefusal>) -> bool {
         let step = if pool_of(trunk).is_some() { AdmissionStage::Pool } else { AdmissionStage::Channel };
-        let waited = Waited { purpose, step, result };
+        let waited = AdmissionResult { purpose, step, result };
         call.cast(CallMessage::Channel(Box::new(waited)))
     }
 }
 
-impl Waiter for Waiting {
+impl ChannelWaiter for WaitingCall {
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool {
         let Self { call, purpose } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
         call.slot.took(trunk) && (Self::notify(&call, purpose, trunk, Ok(())) || !call.slot.gave(trunk))
     }
 
-    fn refused(self: Box<Self>, trunk: &Arc<str>, why: Refused) {
+    fn refused(self: Box<Self>, trunk: &Arc<str>, why: ChannelRefusal) {
         Self::notify(&self.call, self.purpose, trunk, Err(why));
     }
 }
@@ -153,22 +153,24 @@ impl CallEffects {
         self: &Arc<Self>,
         id: CallId,
         (slot, trace): (&Arc<CallSlot>, &mut CallTrace),
-        actor: Option<&ActorRef<Mail>>,
+        actor: Option<&ActorRef<CallActorMessage>>,
         now: Now,
         call: &::call::Call,
         effect: Effect,
-    ) -> Performed {
+    ) -> EffectOutcome {
         match effect {
             Effect::Send { bytes, to, mark, outline } => self.send(id, trace, now, (bytes, outline), &to, mark),
             Effect::AcquireIngress { from } => match me(slot, actor) {
                 Some(me) => self.admit(&me, &from, now),
-                None => Performed::Answer(Input::Admitted(Err(Refused::Gone))),
+                None => EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Gone))),
             },
             Effect::AcquireEgress { attempt, target, seed, flags, payers, wants } => match me(slot, actor) {
-                Some(me) => {
-                    self.acquire_egress(&me, now, Purpose::Egress { attempt, target, seed, flags, payers, wants })
-                }
-                None => Performed::Answer(Input::EgressAcquired { attempt, result: Err(Refused::Gone) }),
+                Some(me) => self.acquire_egress(
+                    &me,
+                    now,
+                    ChannelPurpose::Egress { attempt, target, seed, flags, payers, wants },
+                ),
+                None => EffectOutcome::Answer(Input::EgressAcquired { attempt, result: Err(ChannelRefusal::Gone) }),
             },
             Effect::Watch { attempt, leg } => self.done(|| {
                 slot.set_watched();
@@ -195,7 +197,7 @@ impl CallEffects {
             Effect::Anchor { ports } => {
                 let tap = || self.traces.hep().and_then(|hep| hep.tap(id, trace.correlation()));
                 let given = me(slot, actor).and_then(|me| self.media.anchor(id, &me, &ports, call.is_emergency(), tap));
-                Performed::Answer(Input::Anchored(given))
+                EffectOutcome::Answer(Input::Anchored(given))
             }
             Effect::UpdateMedia(update) => self.done(|| self.media.update_media(slot, &update)),
             Effect::Engine(request) => self.done(|| self.media.command_engine(slot, *request)),
@@ -207,51 +209,53 @@ impl CallEffects {
             Effect::Stream(request) => self.done(|| self.streams.perform(id, me(slot, actor), *request)),
             Effect::FreeMedia => match self.media.free(slot) {
                 // The result follows when the worker has closed the session.
-                true => Performed::Done,
-                false => Performed::Answer(Input::MediaFreed(Box::default())),
+                true => EffectOutcome::Done,
+                false => EffectOutcome::Answer(Input::MediaFreed(Box::default())),
             },
             Effect::Record(record) => {
                 check_stored(self.records.put(&record));
                 self.done(|| self.account((slot, trace), now, &record))
             }
-            Effect::Event(Event::TooManyTransactions) => {
+            Effect::Event(MetricEvent::TooManyTransactions) => {
                 metrics::counter!("tandem_queue_full_total", "queue" => "transactions").increment(1);
-                Performed::Done
+                EffectOutcome::Done
             }
             Effect::Event(event) => self.done(|| self.on_call_event(slot, &event)),
-            Effect::ActionEnded(action) => self.done(|| self.feed.report(|| [Report::Action(id, action, now.wall)])),
+            Effect::ActionEnded(action) => {
+                self.done(|| self.feed.report(|| [EventReport::Action(id, action, now.wall)]))
+            }
             Effect::Note(note) => self.done(|| self.traces.decided(trace, now, note)),
             // These are handled by the calling code.
-            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Visit(_) | Effect::Ended => Performed::Done,
+            Effect::Checkpoint(_) | Effect::Bridge(_) | Effect::Visit(_) | Effect::Ended => EffectOutcome::Done,
         }
     }
 
     /// Counts an event, and tells the relay of those that change how it judges the audio.
-    fn on_call_event(&self, slot: &CallSlot, event: &Event) {
-        if matches!(event, Event::Answered { direction: Direction::Ingress, .. }) {
+    fn on_call_event(&self, slot: &CallSlot, event: &MetricEvent) {
+        if matches!(event, MetricEvent::Answered { direction: Direction::Ingress, .. }) {
             self.media.watch(slot);
-        } else if matches!(event, Event::Transferring) {
+        } else if matches!(event, MetricEvent::Transferring) {
             self.media.measure(slot);
-        } else if let Event::Transferred { side } = event {
+        } else if let MetricEvent::Transferred { side } = event {
             self.media.transfer(slot, *side);
         }
         self.trunks.count(event);
     }
 
-    fn done(&self, act: impl FnOnce()) -> Performed {
+    fn done(&self, act: impl FnOnce()) -> EffectOutcome {
         act();
-        Performed::Done
+        EffectOutcome::Done
     }
 
     /// Applies a CDR operation to the call's SIP trace, the trunk statistics, the event log and the call's credit.
-    pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &Record) {
+    pub(crate) fn account(&self, (slot, trace): (&CallSlot, &mut CallTrace), now: Now, record: &CdrOperation) {
         self.traces.recorded(trace, now, record);
         self.trunks.measure(record);
         self.trunks.observe_route(now.wall, record);
         self.trunks.outages.observe(now.wall, record);
         self.trunks.emergency_calls.observe(record, || self.trunks.view());
-        if let Record::Open(row) = record {
-            self.feed.report(|| row.is_final.then(|| Report::Answered(row.clone())));
+        if let CdrOperation::Open(row) = record {
+            self.feed.report(|| row.is_final.then(|| EventReport::Answered(row.clone())));
         }
         slot.unbilled(|legs| legs.follow(record, now.mono));
         if self.fraud.follow(now.mono, record, slot.is_watched()) {
@@ -268,92 +272,107 @@ impl CallEffects {
         (bytes, outline): (Bytes, Outline),
         to: &Flow,
         mark: u32,
-    ) -> Performed {
+    ) -> EffectOutcome {
         // The only other secret is a digest response, which need not be hidden in transit.
         if outline.has_secret && !to.transport.is_secure() && memmem::find(&bytes, b"a=crypto:").is_some() {
             metrics::counter!("tandem_keys_readable_total").increment(1);
             self.outlet.transports.warn_of_keys(to);
         }
         let copy = self.traces.listens().then(|| bytes.clone());
-        let sent = self.outlet.send_for(Sender { who: id.to_bits(), mark }, bytes, outline, to);
+        let sent = self.outlet.send_for(SenderToken { who: id.to_bits(), mark }, bytes, outline, to);
         if let Some(bytes) = copy {
-            self.traces.sent(id, trace, now, trace::Sent { bytes: &bytes, to, outline, handed: sent == Sent::Handed });
+            self.traces.sent(
+                id,
+                trace,
+                now,
+                trace::OutgoingMessage { bytes: &bytes, to, outline, handed: sent == SendOutcome::Handed },
+            );
         }
         match sent {
-            Sent::Handed => Performed::Done,
-            Sent::Unreachable => Performed::Answer(Input::Unreachable { mark, tls: None }),
+            SendOutcome::Handed => EffectOutcome::Done,
+            SendOutcome::Unreachable => EffectOutcome::Answer(Input::Unreachable { mark, tls: None }),
         }
     }
 
-    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: Delivery) -> Performed {
+    fn check_delivery(&self, me: Option<CallRef>, now: Now, delivery: CallDelivery) -> EffectOutcome {
         if self.deliveries.contains(now.mono, &delivery) {
-            return Performed::Answer(Input::DeliveryChecked(Some(delivery.caller)));
+            return EffectOutcome::Answer(Input::DeliveryChecked(Some(delivery.caller)));
         }
-        let Some(me) = me else { return Performed::Answer(Input::DeliveryChecked(None)) };
+        let Some(me) = me else { return EffectOutcome::Answer(Input::DeliveryChecked(None)) };
         let cluster = Arc::clone(&self.outlet.cluster);
         supervise::spawn(async move {
             let original = deliveries::query_peers(cluster, &delivery).await.then_some(delivery.caller);
             me.cast(CallMessage::Input(Box::new(Input::DeliveryChecked(original))));
         });
-        Performed::Done
+        EffectOutcome::Done
     }
 
     /// Starts an inquiry. Its reply is returned at once if it is known, and otherwise sent to the call later.
-    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: Inquiry) -> Performed {
-        let Some(me) = me else { return Performed::Done };
+    fn inquire(&self, me: Option<CallRef>, id: u32, inquiry: Inquiry) -> EffectOutcome {
+        let Some(me) = me else { return EffectOutcome::Done };
         let input = move |reply| Input::Replied { id, reply: Box::new(reply) };
         let later = move |reply| _ = me.cast(CallMessage::Input(Box::new(input(reply))));
         let known = match inquiry {
             Inquiry::Certificates(urls) => {
-                self.repositories.fetch(urls, move || later(Reply::Certificates));
+                self.repositories.fetch(urls, move || later(InquiryReply::Certificates));
                 None
             }
             Inquiry::Messaging(change) => {
                 let tables = self.outlet.tables.clone();
-                supervise::spawn(async move { later(Reply::Messaging(crate::texts::commit(&tables, change).await)) });
+                supervise::spawn(
+                    async move { later(InquiryReply::Messaging(crate::texts::commit(&tables, change).await)) },
+                );
                 None
             }
             Inquiry::Push(push) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
                     if let Some(hop) = registrations::wake(&registrar, &push).await {
-                        later(Reply::Woken(hop.into()));
+                        later(InquiryReply::Woken(hop.into()));
                     }
                 });
                 None
             }
-            Inquiry::Lookup(request) => {
-                self.lookups.start(request, move |outcome| later(Reply::Lookup(outcome))).map(Reply::Lookup)
-            }
+            Inquiry::Lookup(request) => self
+                .lookups
+                .start(request, move |outcome| later(InquiryReply::Lookup(outcome)))
+                .map(InquiryReply::Lookup),
         };
-        known.map_or(Performed::Done, |reply| Performed::Answer(input(reply)))
+        known.map_or(EffectOutcome::Done, |reply| EffectOutcome::Answer(input(reply)))
     }
 
-    fn admit(self: &Arc<Self>, me: &CallRef, from: &Target, now: Now) -> Performed {
-        let purpose = Purpose::Admit { from: from.clone() };
+    fn admit(self: &Arc<Self>, me: &CallRef, from: &Target, now: Now) -> EffectOutcome {
+        let purpose = ChannelPurpose::Admit { from: from.clone() };
         let trunk = match from {
             Target::Trunk(trunk) | Target::Registered(trunk) => trunk,
             Target::User(user) => {
                 if !self.trunks.acquire_line(user) {
-                    return Performed::Answer(Input::Admitted(Err(Refused::Channels)));
+                    return EffectOutcome::Answer(Input::Admitted(Err(ChannelRefusal::Channels)));
                 }
                 me.slot.took(&trunks::noted(user));
                 return self.on_acquired(me, now, purpose);
             }
         };
         match self.acquire(me, trunk, now, &purpose) {
-            Acquired::Now => self.on_acquired(me, now, purpose),
-            Acquired::Refused(refused) => Performed::Answer(Input::Admitted(Err(refused))),
-            Acquired::Later => Performed::Done,
+            ChannelAcquisition::Now => self.on_acquired(me, now, purpose),
+            ChannelAcquisition::Refused(refused) => EffectOutcome::Answer(Input::Admitted(Err(refused))),
+            ChannelAcquisition::Later => EffectOutcome::Done,
         }
     }
 
     /// Requests a channel of `trunk` for the call. A granted channel is recorded in the call's slot, so that it is
     /// released even if the call's actor fails.
-    pub(crate) fn acquire(&self, me: &CallRef, trunk: &Trunk, now: Now, purpose: &Purpose) -> Acquired {
-        let wait = || -> Box<dyn Waiter> { Box::new(Waiting { call: me.clone(), purpose: purpose.clone() }) };
+    pub(crate) fn acquire(
+        &self,
+        me: &CallRef,
+        trunk: &Trunk,
+        now: Now,
+        purpose: &ChannelPurpose,
+    ) -> ChannelAcquisition {
+        let wait =
+            || -> Box<dyn ChannelWaiter> { Box::new(WaitingCall { call: me.clone(), purpose: purpose.clone() }) };
         let acquired = self.trunks.acquire(trunk, now.mono, wait);
-        if let Acquired::Now = acquired {
+        if let ChannelAcquisition::Now = acquired {
             me.slot.took(&trunk.name);
         }
         acquired
@@ -375,13 +394,13 @@ impl CallEffects {
 
     /// Acquires an attempt's egress channel and credit, then resolves its next hops. The result is returned at once if
     /// it is known locally, and otherwise sent to the call later.
-    fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+    fn acquire_egress(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         let trunk = match purpose.leg() {
             Target::User(_) => return self.on_acquired(me, now, purpose),
             // A local party has no trunk channel.
             Target::Trunk(trunk) if trunk.is_local_party() => return self.on_acquired(me, now, purpose),
             Target::Trunk(trunk) if purpose.has_others() && self.trunks.is_down(trunk, now.mono) => {
-                return Performed::Answer(purpose.refusal().input(Refused::Down));
+                return EffectOutcome::Answer(purpose.refusal().input(ChannelRefusal::Down));
             }
             Target::Trunk(trunk) | Target::Registered(trunk) => Arc::clone(trunk),
         };
@@ -392,15 +411,15 @@ impl CallEffects {
             return self.on_acquired(me, now, purpose);
         }
         match self.acquire(me, &trunk, now, &purpose) {
-            Acquired::Now => self.on_acquired(me, now, purpose),
-            Acquired::Refused(refused) => Performed::Answer(purpose.refusal().input(refused)),
-            Acquired::Later => Performed::Done,
+            ChannelAcquisition::Now => self.on_acquired(me, now, purpose),
+            ChannelAcquisition::Refused(refused) => EffectOutcome::Answer(purpose.refusal().input(refused)),
+            ChannelAcquisition::Later => EffectOutcome::Done,
         }
     }
 
     /// Continues after a call's wait for a channel or credit.
-    pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: Waited) -> Performed {
-        let Waited { purpose, step, result } = waited;
+    pub(crate) fn waited(self: &Arc<Self>, me: &CallRef, now: Now, waited: AdmissionResult) -> EffectOutcome {
+        let AdmissionResult { purpose, step, result } = waited;
         match result {
             Ok(()) if step == AdmissionStage::Money => self.admitted(me, now, purpose),
             Ok(()) => self.on_acquired(me, now, purpose),
@@ -410,10 +429,10 @@ impl CallEffects {
             }
             Err(why) => {
                 if step != AdmissionStage::Channel {
-                    self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
+                    self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
                 }
                 let refusal = purpose.refusal();
-                Performed::Answer(if step == AdmissionStage::Pool {
+                EffectOutcome::Answer(if step == AdmissionStage::Pool {
                     refusal.of_account(why)
                 } else {
                     refusal.input(why)
@@ -424,7 +443,7 @@ impl CallEffects {
 
     /// Continues a call's admission after it has the channel of its trunk or SIP user, by acquiring the account's
     /// channel.
-    fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+    fn on_acquired(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         match self.enter_pools(me, now, purpose) {
             ControlFlow::Continue(purpose) => self.admitted(me, now, purpose),
             ControlFlow::Break(performed) => performed,
@@ -433,7 +452,7 @@ impl CallEffects {
 
     /// Continues a call's admission after it has all its channels, by reserving credit from the remaining paying
     /// accounts.
-    fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
+    fn admitted(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
         match self.enter_credit(me, purpose) {
             ControlFlow::Continue(purpose) => self.placed(me, now, purpose),
             ControlFlow::Break(performed) => performed,
@@ -441,16 +460,16 @@ impl CallEffects {
     }
 
     /// Resolves an attempt's next hops, once it has its channels and credit.
-    fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: Purpose) -> Performed {
-        let Purpose::Egress { attempt, target, seed, flags, .. } = purpose else {
-            return Performed::Answer(Input::Admitted(Ok(())));
+    fn placed(self: &Arc<Self>, me: &CallRef, now: Now, purpose: ChannelPurpose) -> EffectOutcome {
+        let ChannelPurpose::Egress { attempt, target, seed, flags, .. } = purpose else {
+            return EffectOutcome::Answer(Input::Admitted(Ok(())));
         };
         let trunk = match &target {
             Target::User(user) => return self.at_contacts(me, attempt, target.clone(), user_aor(user)),
             Target::Registered(trunk) => return self.at_contacts(me, attempt, target.clone(), trunk_aor(trunk)),
             Target::Trunk(trunk) if let Some(name) = trunk.stream() => return self.at_stream(me, attempt, name.into()),
             Target::Trunk(trunk) if trunk.is_local_party() => {
-                return Performed::Answer(Input::EgressAcquired {
+                return EffectOutcome::Answer(Input::EgressAcquired {
                     attempt,
                     result: Ok([Hop::to_announcement()].into()),
                 });
@@ -460,49 +479,49 @@ impl CallEffects {
         let gateways = self.trunks.candidates(&trunk, now.mono, seed, flags.is_emergency);
         if let Some(hops) = hops::literal(&gateways, hops::proxy_of(&trunk)) {
             let hops = self.trunks.guide(&trunk, hops);
-            let result = self.or_release(&me.slot, &target, hops, Refused::Unresolvable);
-            return Performed::Answer(Input::EgressAcquired { attempt, result });
+            let result = self.or_release(&me.slot, &target, hops, ChannelRefusal::Unresolvable);
+            return EffectOutcome::Answer(Input::EgressAcquired { attempt, result });
         }
         let (effects, me) = (Arc::clone(self), me.clone());
         supervise::spawn(async move {
             let (hops, why) = match effects.trunks.locate(&trunk, &gateways, seed).await {
-                Ok(hops) => (hops, Refused::Unresolvable),
+                Ok(hops) => (hops, ChannelRefusal::Unresolvable),
                 Err(why) => (Hops::new(), why),
             };
             effects.answer(&me, attempt, &target, hops, why);
         });
-        Performed::Done
+        EffectOutcome::Done
     }
 
     /// Resolves an attempt's next hops to the contacts registered for `aor`. If there are none, the attempt is refused
     /// and its channel is released.
-    fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> Performed {
+    fn at_contacts(self: &Arc<Self>, me: &CallRef, attempt: u32, target: Target, aor: String) -> EffectOutcome {
         if let Some(hops) = registrations::known(&self.registrar, &aor) {
-            let result = self.or_release(&me.slot, &target, hops, Refused::NotRegistered);
-            return Performed::Answer(Input::EgressAcquired { attempt, result });
+            let result = self.or_release(&me.slot, &target, hops, ChannelRefusal::NotRegistered);
+            return EffectOutcome::Answer(Input::EgressAcquired { attempt, result });
         }
         let (effects, me) = (Arc::clone(self), me.clone());
         supervise::spawn(async move {
             let hops = registrations::find(&effects.registrar, &aor).await;
-            effects.answer(&me, attempt, &target, hops, Refused::NotRegistered);
+            effects.answer(&me, attempt, &target, hops, ChannelRefusal::NotRegistered);
         });
-        Performed::Done
+        EffectOutcome::Done
     }
 
     /// Connects an attempt to the service of a stream. The call answers the leg itself once that has succeeded.
-    fn at_stream(&self, me: &CallRef, attempt: u32, name: schema::Name) -> Performed {
+    fn at_stream(&self, me: &CallRef, attempt: u32, name: schema::Name) -> EffectOutcome {
         let (streams, me) = (Arc::clone(&self.streams), me.clone());
         supervise::spawn(async move {
             let is_connected = streams.connect(&me, attempt, &name).await;
-            let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(Refused::NoService);
+            let result = is_connected.then(|| [Hop::to_announcement()].into()).ok_or(ChannelRefusal::NoService);
             me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
         });
-        Performed::Done
+        EffectOutcome::Done
     }
 
     /// Starts a task that waits for an unreachable party to register again, and then reports the party's new flow to
     /// its call.
-    fn seek(&self, me: CallRef, absent: Absent) {
+    fn seek(&self, me: CallRef, absent: AbsentParty) {
         let registrar = Arc::clone(&self.registrar);
         supervise::spawn(async move {
             if let Some(flow) = registrations::returned(&registrar, &absent).await {
@@ -513,14 +532,20 @@ impl CallEffects {
 
     /// Sends a call the next hops resolved for its attempt. If there are none, releases the attempt's channel and sends
     /// the refusal `why` instead.
-    fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: Refused) {
+    fn answer(&self, me: &CallRef, attempt: u32, target: &Target, hops: Hops, why: ChannelRefusal) {
         let result = self.or_release(&me.slot, target, hops, why);
         me.cast(CallMessage::Input(Box::new(Input::EgressAcquired { attempt, result })));
     }
 
     /// Returns the resolved next hops of an attempt if there are any. If `hops` is empty, releases the channel acquired
     /// on `target` and returns `Err(why)`.
-    fn or_release(&self, slot: &CallSlot, target: &Target, hops: Hops, why: Refused) -> Result<Hops, Refused> {
+    fn or_release(
+        &self,
+        slot: &CallSlot,
+        target: &Target,
+        hops: Hops,
+        why: ChannelRefusal,
+    ) -> Result<Hops, ChannelRefusal> {
         if hops.is_empty() {
             self.leave(slot, target, false);
             return Err(why);
@@ -530,11 +555,11 @@ impl CallEffects {
 }
 
 /// A reference to the call, if it has an actor.
-fn me(slot: &Arc<CallSlot>, actor: Option<&ActorRef<Mail>>) -> Option<CallRef> {
+fn me(slot: &Arc<CallSlot>, actor: Option<&ActorRef<CallActorMessage>>) -> Option<CallRef> {
     Some(CallRef { actor: actor?.clone(), slot: Arc::clone(slot) })
 }
 
-impl Purpose {
+impl ChannelPurpose {
     /// The trunk or SIP user whose channel is needed.
     pub(crate) const fn leg(&self) -> &Target {
         match self {
@@ -544,10 +569,10 @@ impl Purpose {
     }
 
     /// Which input reports to the call that this channel request was refused.
-    pub(crate) const fn refusal(&self) -> Refusal {
+    pub(crate) const fn refusal(&self) -> ChannelDirection {
         match self {
-            Self::Admit { .. } => Refusal::Admit,
-            Self::Egress { attempt, .. } => Refusal::Egress(*attempt),
+            Self::Admit { .. } => ChannelDirection::Admit,
+            Self::Egress { attempt, .. } => ChannelDirection::Egress(*attempt),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Counts the results of emergency calls, and remembers the last failure.
 
-use ::call::record::{EndedBy, Record, Row};
+use ::call::record::{CdrOperation, CdrRow, EndedBy};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use routing::{Origin, View};
@@ -33,8 +33,8 @@ impl EmergencyCalls {
         self.0.lock().clone()
     }
 
-    pub(crate) fn observe(&self, record: &Record, view: impl FnOnce() -> Arc<View>) {
-        let Record::Close(row) = record else { return };
+    pub(crate) fn observe(&self, record: &CdrOperation, view: impl FnOnce() -> Arc<View>) {
+        let CdrOperation::Close(row) = record else { return };
         let is_listed = || row.extension.findings.as_ref().is_some_and(|it| it.emergency().name() == "call");
         if !row.is_final || !(is_listed() || row.called_in.len() <= MAX_DIGITS && is_unlisted(&view(), row)) {
             return;
@@ -58,7 +58,7 @@ impl EmergencyCalls {
 }
 
 /// Whether a call that followed the plan was to an emergency number of its caller's country.
-fn is_unlisted(view: &View, row: &Row) -> bool {
+fn is_unlisted(view: &View, row: &CdrRow) -> bool {
     let user = view.user(&row.extension.ingress_user).map(|user| Origin::User(user));
     user.or_else(|| Some(Origin::Trunk(view.trunk(&row.ingress_trunk)?))).is_some_and(|origin| {
         let is_national = view.notation(origin).country.is_some_and(|country| country.is_emergency(&row.called_in));

@@ -23,19 +23,19 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 /// The first inter-node protocol version that accepts forwarded new calls. Nodes with earlier versions respond 481.
-const PROTOCOL: u32 = 4;
+const FORWARDING_PROTOCOL: u32 = 4;
 /// Maximum forwarded calls remembered: a few minutes' worth on a busy node.
-const MOST: usize = 200_000;
+const MAX_FORWARDED_CALLS: usize = 200_000;
 /// How long a forwarded call is remembered; no call rings longer.
-const REMEMBERED: Duration = Duration::from_secs(300);
+const FORWARDED_CALL_TTL: Duration = Duration::from_secs(300);
 /// The most INVITEs from connections that wait for their first response.
-const UNANSWERED: usize = 4_096;
+const MAX_UNANSWERED_INVITES: usize = 4_096;
 /// How long a caller waits for that response: timer B (RFC 3261 §17.1.1.2).
-const TIMEOUT: Duration = Duration::from_secs(32);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(32);
 /// The interval for removing expired entries from the table of forwarded calls.
-const SWEEP: Duration = Duration::from_secs(10);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(10);
 /// The longest wait for the takeover of a failed node's calls. Callers retransmit for 32 s (RFC 3261 §17.1.1.2).
-const RECALL: Duration = Duration::from_secs(10);
+const TAKEOVER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Forwards new calls to other nodes, and remembers which node took each INVITE so that its retransmissions and CANCEL
 /// follow it.
@@ -68,8 +68,8 @@ struct ForwardedInvite {
 
 impl ForwardedInvites {
     fn sweep(&mut self, now: Instant) {
-        if self.swept.is_none_or(|swept| now.since(swept) >= SWEEP) {
-            self.of.retain(|_, way| now.since(way.since) < REMEMBERED);
+        if self.swept.is_none_or(|swept| now.since(swept) >= SWEEP_INTERVAL) {
+            self.of.retain(|_, way| now.since(way.since) < FORWARDED_CALL_TTL);
             self.swept = Some(now);
         }
     }
@@ -101,7 +101,7 @@ impl InviteForwarder {
             let mut ways = self.ways.lock();
             ways.sweep(now);
             let is_kept = flow.edge == 0 && flow.transport.is_reliable();
-            if ways.of.len() >= MOST || is_kept && ways.unanswered.len() >= UNANSWERED {
+            if ways.of.len() >= MAX_FORWARDED_CALLS || is_kept && ways.unanswered.len() >= MAX_UNANSWERED_INVITES {
                 metrics::counter!("tandem_queue_full_total", "queue" => "calls_elsewhere").increment(1);
                 return false;
             }
@@ -139,7 +139,7 @@ impl InviteForwarder {
         {
             let ForwardedInvites { of, unanswered, recalling, .. } = &mut *self.ways.lock();
             unanswered.retain(|key, invite| {
-                let Some(way) = of.get(key).filter(|way| now.since(way.since) < TIMEOUT) else { return false };
+                let Some(way) = of.get(key).filter(|way| now.since(way.since) < RESPONSE_TIMEOUT) else { return false };
                 if way.is_recalled {
                     lost.push((*key, invite.clone()));
                 } else if way.taker.is_over(&replicated) && recalling.insert(way.taker) {
@@ -208,7 +208,7 @@ fn reject(here: &Calls, invite: Bytes, flow: Flow) {
 /// Finds out which of the INVITEs that were forwarded to a `failed` node have been taken over.
 async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
     let began = supervise::now().mono;
-    let ask = tokio::time::timeout(RECALL, here.takeover.invites.recall_from(&here, failed));
+    let ask = tokio::time::timeout(TAKEOVER_TIMEOUT, here.takeover.invites.recall_from(&here, failed));
     supervise::catch_panic("takeover", ask).await;
     let mut ways = here.elsewhere.ways.lock();
     ways.recalling.remove(&failed);
@@ -224,7 +224,7 @@ fn takers(cluster: &Cluster, tried: &[NodeId]) -> Vec<NodeId> {
     let carries = |node: NodeId| replicated.member(node).is_some_and(placement::Member::carries);
     let mut takers: Vec<_> = peers
         .iter()
-        .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL && carries(peer.id))
+        .filter(|peer| peer.is_up() && peer.linked && peer.protocol >= FORWARDING_PROTOCOL && carries(peer.id))
         .filter(|peer| !tried.contains(&peer.id))
         .collect();
     let (reports, all): (_, Vec<NodeId>) = (cluster.reach.reports(), takers.iter().map(|peer| peer.id).collect());

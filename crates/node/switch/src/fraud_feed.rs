@@ -1,25 +1,25 @@
 //! Hands the events of the legs that fraud control counts to the control plane. Other legs never get here.
 
 use ::call::CallId;
-use ::call::record::{Record, Row};
+use ::call::record::{CdrOperation, CdrRow};
 use fraud::{Leg, Observation};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
-use rating::{Charge, Deal};
+use rating::{Charge, LegRating};
 use routing::View;
 use schema::Prefix;
 use std::time::Duration;
 
 /// The most events that may wait for fraud control. Further ones are dropped and counted.
-const WAITING: usize = 100_000;
+const MAX_QUEUED_EVENTS: usize = 100_000;
 
 /// An event of a leg, with its time, call and attempt number.
-pub type Observed = (Instant, (CallId, u32), Observation);
+pub type LegObservation = (Instant, (CallId, u32), Observation);
 
 /// The queue between call processing and fraud control.
 pub struct FraudFeed {
     tables: raft_store::Handle,
-    waiting: Mutex<Vec<Observed>>,
+    waiting: Mutex<Vec<LegObservation>>,
 }
 
 impl FraudFeed {
@@ -29,7 +29,7 @@ impl FraudFeed {
 
     /// Removes and returns the waiting events, oldest first.
     #[must_use]
-    pub fn take(&self) -> Vec<Observed> {
+    pub fn take(&self) -> Vec<LegObservation> {
         std::mem::take(&mut self.waiting.lock())
     }
 
@@ -39,9 +39,9 @@ impl FraudFeed {
         self.waiting.lock().len()
     }
 
-    fn push(&self, observed: Observed) {
+    fn push(&self, observed: LegObservation) {
         let mut waiting = self.waiting.lock();
-        if waiting.len() < WAITING {
+        if waiting.len() < MAX_QUEUED_EVENTS {
             waiting.push(observed);
         } else {
             metrics::counter!("tandem_queue_full_total", "queue" => "fraud").increment(1);
@@ -55,10 +55,12 @@ impl FraudFeed {
 
     /// Reports the answer or the end of a leg if its call `is_watched`, that is, has a counted leg. Returns whether the
     /// record resumes or continues a counted leg, which makes the call a watched one.
-    pub(crate) fn follow(&self, now: Instant, record: &Record, is_watched: bool) -> bool {
-        let (Record::Open(row) | Record::End(row) | Record::Close(row)) = record else { return false };
+    pub(crate) fn follow(&self, now: Instant, record: &CdrOperation, is_watched: bool) -> bool {
+        let (CdrOperation::Open(row) | CdrOperation::End(row) | CdrOperation::Close(row)) = record else {
+            return false;
+        };
         let (key, talked) = ((row.call, row.attempt), Duration::from_millis(row.duration_ms));
-        let is_open = matches!(record, Record::Open(_));
+        let is_open = matches!(record, CdrOperation::Open(_));
         if is_watched {
             self.push((now, key, if is_open { Observation::Answered } else { Observation::Ended(talked) }));
         }
@@ -76,11 +78,11 @@ impl FraudFeed {
 }
 
 /// Classifies the calls that accounts placed before a leg was transferred or forwarded, and for which they still pay.
-fn continued(view: &View, row: &Row) -> Vec<Leg> {
+fn continued(view: &View, row: &CdrRow) -> Vec<Leg> {
     let classify = |charge: &Charge| {
         let number = Prefix::leading(charge.number.strip_prefix('+')?);
         let account = view.account(&charge.account).filter(|_| charge.role.pays_outbound() && number.len() >= 7)?;
-        let deal = Deal { sold: Some(charge.tariff), ..Deal::default() };
+        let deal = LegRating { sold: Some(charge.tariff), ..LegRating::default() };
         Leg::classify(view.tables(), account, number, Some(&deal), row.started)
     };
     row.deal.iter().flat_map(|deal| &deal.other_charges).filter_map(classify).collect()
@@ -88,7 +90,7 @@ fn continued(view: &View, row: &Row) -> Vec<Leg> {
 
 /// Classifies a leg that was set up on another node or in another call, from its CDR. If the row has no E.164 number,
 /// as from an older release, a number in a carrier's own format is known only as far as the prefix of its rate.
-fn resumed(view: &View, row: &Row) -> Option<Leg> {
+fn resumed(view: &View, row: &CdrRow) -> Option<Leg> {
     let deal = row.deal.as_deref()?;
     let rated = deal.sold.iter().chain(&deal.bought).map(|tariff| tariff.prefix).max_by_key(|prefix| prefix.len())?;
     let (number, length) = match row.extension.destination.and_then(|destination| destination.number()) {

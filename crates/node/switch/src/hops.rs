@@ -10,19 +10,19 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::timeout;
-use transport::resolver::{Resolver, Unresolved};
+use transport::resolver::{ResolveError, Resolver};
 
 /// After one configured host name is found to resolve to a peer's address, how long to wait for the lookups of other
 /// names. Other carriers' DNS zones may not respond.
-const OTHERS: Duration = Duration::from_millis(100);
+const OTHER_NAMES_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// The next hops to which an attempt's INVITE can be sent, best first.
 pub(crate) type Hops = SmallVec<[Hop; 1]>;
 
 /// The lookup of one gateway's next hops.
-enum Search {
+enum HopLookup {
     Known(Hop),
-    Asked(JoinHandle<Result<Vec<Hop>, Unresolved>>),
+    Asked(JoinHandle<Result<Vec<Hop>, ResolveError>>),
 }
 
 /// Resolves all gateways, in order. The transport is configured, so NAPTR is not queried (RFC 3263 §4.1); `seed`
@@ -35,27 +35,27 @@ pub(crate) async fn find(
     gateways: &[Gateway],
     proxy: Option<&Name>,
     seed: u64,
-) -> Result<Hops, Unresolved> {
+) -> Result<Hops, ResolveError> {
     let search = |gateway: &Gateway| match literal_hop(gateway, proxy) {
-        Some(hop) => Search::Known(hop),
+        Some(hop) => HopLookup::Known(hop),
         None => {
             let (resolver, gateway, proxy) = (resolver.clone(), gateway.clone(), proxy.cloned());
             // Resolve concurrently, so that a dead name server costs the call only one timeout.
-            Search::Asked(supervise::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
+            HopLookup::Asked(supervise::spawn(async move { look_up(&resolver, &gateway, proxy.as_ref(), seed).await }))
         }
     };
-    let searches: Vec<Search> = gateways.iter().map(search).collect();
+    let searches: Vec<HopLookup> = gateways.iter().map(search).collect();
     let (mut hops, mut first) = (Hops::new(), None);
     for search in searches {
         match search {
-            Search::Known(hop) => hops.push(hop),
-            Search::Asked(found) => match found.await.unwrap_or(Err(Unresolved::Unanswered)) {
+            HopLookup::Known(hop) => hops.push(hop),
+            HopLookup::Asked(found) => match found.await.unwrap_or(Err(ResolveError::Unanswered)) {
                 Ok(found) => hops.extend(found),
                 Err(why) => first = first.or(Some(why)),
             },
         }
     }
-    if hops.is_empty() { Err(first.unwrap_or(Unresolved::Nowhere)) } else { Ok(hops) }
+    if hops.is_empty() { Err(first.unwrap_or(ResolveError::Nowhere)) } else { Ok(hops) }
 }
 
 async fn look_up(
@@ -63,7 +63,7 @@ async fn look_up(
     gateway: &Gateway,
     proxy: Option<&Name>,
     seed: u64,
-) -> Result<Vec<Hop>, Unresolved> {
+) -> Result<Vec<Hop>, ResolveError> {
     let first = first_hop(gateway, proxy);
     let (host, port) = first.host_port();
     let targets = resolver.targets(host, port, Some(transport_of(gateway)), seed).await?;
@@ -178,7 +178,8 @@ async fn names_of_gateways(trunks: &[Arc<Trunk>], resolver: &Resolver, peer: Soc
     let mut names = Vec::new();
     loop {
         let next = searches.join_next();
-        let found = if names.is_empty() { next.await } else { timeout(OTHERS, next).await.unwrap_or_default() };
+        let found =
+            if names.is_empty() { next.await } else { timeout(OTHER_NAMES_TIMEOUT, next).await.unwrap_or_default() };
         match found {
             Some(Ok(Some(name))) if !names.contains(&name) => names.push(name),
             Some(_) => {}
@@ -261,7 +262,7 @@ mod tests {
         let hops = find(&resolver, &gateways, None, 1).await.expect("one is an address");
         assert_eq!(remotes(&hops), ["127.0.54.2:5060"]);
         testenv::timing::within("three silent names", begun.elapsed(), Duration::from_secs(5));
-        assert_eq!(find(&resolver, &gateways[..1], None, 1).await, Err(Unresolved::Unanswered));
+        assert_eq!(find(&resolver, &gateways[..1], None, 1).await, Err(ResolveError::Unanswered));
     }
     #[tokio::test]
     async fn a_peer_has_the_names_that_the_tables_give_its_address_over_tls() {

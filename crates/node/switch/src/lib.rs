@@ -3,10 +3,10 @@
 //! It never duplicates the decisions of the pure SIP, routing and call crates, and never keeps per-call state in the
 //! tables. [`node::Node`] is the entry point.
 
-mod booking;
 pub mod calls;
 mod clients;
 pub mod cluster;
+mod components;
 mod contexts;
 mod counters;
 pub mod credit;
@@ -23,15 +23,15 @@ mod hops;
 mod lookups;
 mod media;
 pub mod node;
-mod outlet;
 mod overload;
-mod parts;
 mod pools;
+mod posting;
 mod random;
 pub mod registrations;
 mod replication;
 mod repositories;
 mod shutdown;
+mod sip_sender;
 mod siprec;
 mod streams;
 mod subscriptions;
@@ -42,10 +42,10 @@ pub mod trunks;
 mod uplink;
 
 pub use calls::recording::PauseOutcome;
+pub use components::Components;
 pub use error::Error;
 pub use node::{Environment, MemoryStorage, Node, Options};
-pub use parts::Parts;
-pub use protection::destinations::Destinations;
+pub use protection::destinations::DestinationPolicy;
 pub use repositories::StirOptions;
 pub use supervise;
 pub use trace;

@@ -3,7 +3,7 @@
 mod http;
 mod invite;
 
-use crate::clients::Clients;
+use crate::clients::ClientTransactions;
 use ::lookup::{Answer, Client, Decision, Failure, Outcome, Request, Transition, naptr};
 use parking_lot::Mutex;
 use rustc_hash::FxHashMap;
@@ -15,13 +15,13 @@ use transport::resolver::Resolver;
 /// This node's clients of the lookup servers.
 pub(crate) struct Lookups {
     tables: raft_store::Handle,
-    clients: Arc<Clients>,
+    clients: Arc<ClientTransactions>,
     resolver: Resolver,
-    servers: Mutex<FxHashMap<Name, Arc<Server>>>,
+    servers: Mutex<FxHashMap<Name, Arc<LookupServerState>>>,
 }
 
 /// The state for one version of a lookup's row. Changing the row empties its cache and closes its circuit breaker.
-struct Server {
+struct LookupServerState {
     row: Arc<Lookup>,
     client: Mutex<Client>,
     /// `None` for a URL that this release cannot read.
@@ -29,13 +29,13 @@ struct Server {
 }
 
 enum Protocol {
-    Sip { gateway: Gateway, clients: Arc<Clients>, resolver: Resolver },
+    Sip { gateway: Gateway, clients: Arc<ClientTransactions>, resolver: Resolver },
     Http(http::Pool),
     Enum { resolver: Resolver, zone: Name },
 }
 
 impl Lookups {
-    pub(crate) fn new(tables: raft_store::Handle, clients: Arc<Clients>, resolver: Resolver) -> Self {
+    pub(crate) fn new(tables: raft_store::Handle, clients: Arc<ClientTransactions>, resolver: Resolver) -> Self {
         Self { tables, clients, resolver, servers: Mutex::default() }
     }
 
@@ -62,7 +62,7 @@ impl Lookups {
         Some(server.counted(outcome))
     }
 
-    fn server(&self, row: &Arc<Lookup>) -> Arc<Server> {
+    fn server(&self, row: &Arc<Lookup>) -> Arc<LookupServerState> {
         let mut servers = self.servers.lock();
         if let Some(server) = servers.get(&row.name).filter(|server| server.row == *row) {
             return Arc::clone(server);
@@ -77,7 +77,7 @@ impl Lookups {
                 Protocol::Enum { resolver: Resolver::new(&[at], []), zone }
             }
         });
-        let server = Arc::new(Server { row: Arc::clone(row), client: Mutex::default(), protocol });
+        let server = Arc::new(LookupServerState { row: Arc::clone(row), client: Mutex::default(), protocol });
         // A call that began before the row changed must not replace the state for the current row.
         let view = self.tables.load();
         servers.retain(|name, _| view.tables().lookups().contains_key(name));
@@ -88,7 +88,7 @@ impl Lookups {
     }
 }
 
-impl Server {
+impl LookupServerState {
     /// Queries the server, and reports the result to the cache and the circuit breaker.
     async fn query(&self, request: &Request) -> Result<Answer, Failure> {
         let started = Instant::now();

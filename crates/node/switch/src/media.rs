@@ -5,17 +5,18 @@ mod reservations;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::destinations::Guard;
+use crate::destinations::DestinationGuard;
 use crate::random;
 use crate::transport::resolver::Resolver;
 use ::call::Input;
-use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, Wanted};
-use ::call::input::{Gaps, MediaStats, SideStats};
-use dtls::Failure;
+use ::call::effect::{self, EngineRequest, MediaSide, MediaUpdate, PortRequests};
+use ::call::input::{AudioGaps, MediaStats, SideStats};
+use dtls::KeyExchangeError;
 use parking_lot::Mutex;
 use prompts::Sound;
 use relay::{
-    EngineCommand, Event, Events, Payload, PayloadKind, Port, Protection, Protocol, Remote, Side, Stage, Stats, Update,
+    EngineCommand, Event, EventSink, NegotiationStage, Payload, PayloadKind, PortRequest, Protection, Protocol,
+    RemoteAddress, Side, Stats, Update,
 };
 use sip::{Transport, sdp};
 use smallvec::SmallVec;
@@ -26,14 +27,14 @@ use transcoder::{Clip, Playback};
 
 /// An arbitrary port for DNS lookups of media hosts. With a port, only address records are queried: see
 /// [`Media::locate`].
-const PORT: u16 = 9;
+const PLACEHOLDER_PORT: u16 = 9;
 
 /// The interface through which calls use the media relay.
 #[derive(Clone)]
 pub(crate) struct Media {
     pub(crate) relay: relay::Handle,
     pub(crate) resolver: Resolver,
-    pub(crate) guard: Arc<Guard>,
+    pub(crate) guard: Arc<DestinationGuard>,
     /// Whether SRTP keys may be sent over unencrypted signalling.
     pub(crate) clear_keys: bool,
     pub(crate) clips: Arc<Clips>,
@@ -41,7 +42,7 @@ pub(crate) struct Media {
     pub(crate) voicemail: Arc<crate::calls::voicemail::Voicemail>,
     /// The second in which a failed allocation was last logged. Under a flood every call fails the same way.
     refusal_logged: Arc<AtomicU64>,
-    reservations: Arc<reservations::Reservations>,
+    reservations: Arc<reservations::PortReservations>,
 }
 
 /// The engine's clip of each sound that has been played, so that all calls share its encoded frames.
@@ -64,7 +65,12 @@ impl Clips {
 
 impl Media {
     /// Creates the interface. The store for recordings is set later, once it is open.
-    pub(crate) fn new(relay: relay::Handle, resolver: Resolver, guard: Arc<Guard>, clear_keys: bool) -> Self {
+    pub(crate) fn new(
+        relay: relay::Handle,
+        resolver: Resolver,
+        guard: Arc<DestinationGuard>,
+        clear_keys: bool,
+    ) -> Self {
         let (clips, recordings, voicemail, refusal_logged) = Default::default();
         Self {
             relay,
@@ -86,9 +92,9 @@ impl Media {
         &self,
         id: ::call::CallId,
         me: &CallRef,
-        wanted: &Wanted,
+        wanted: &PortRequests,
         is_emergency: bool,
-        tap: impl FnOnce() -> Option<relay::Tap>,
+        tap: impl FnOnce() -> Option<relay::RtcpTap>,
     ) -> Option<relay::Ports> {
         let ports = ports(wanted);
         let holds_some = ports.iter().flatten().any(|port| port.held.is_some());
@@ -127,7 +133,7 @@ impl Media {
         if self.relay.update(session, update).is_err() {
             metrics::counter!("tandem_queue_full_total", "queue" => "relay").increment(1);
         }
-        if let Some(effect::Unknown { host: Some(host), port }) = media_update.unknown.clone() {
+        if let Some(effect::UnresolvedAddress { host: Some(host), port }) = media_update.unknown.clone() {
             let (media, side, source) = (self.clone(), side(media_update.side), media_update.host);
             supervise::spawn(async move { media.locate(session, side, (host, port), source).await });
         }
@@ -160,7 +166,7 @@ impl Media {
         source: Option<IpAddr>,
     ) {
         // With a port, only address records are queried.
-        let targets = self.resolver.targets(&host, Some(PORT), Some(Transport::Udp), random::seed()).await;
+        let targets = self.resolver.targets(&host, Some(PLACEHOLDER_PORT), Some(Transport::Udp), random::seed()).await;
         match targets {
             Ok(targets) => {
                 let addresses = targets.iter().map(|target| target.address.ip());
@@ -201,14 +207,16 @@ impl Media {
 }
 
 /// The sink that forwards a session's events to its call. It runs on the packet thread, so it only queues them.
-fn events(call: CallRef) -> Events {
+fn events(call: CallRef) -> EventSink {
     Box::new(move |event| {
         let input = match event {
             // The first stream is the audio; the call ignores the others.
             Event::FirstPacket { side, stream: 0 } => Input::MediaHeard(media_side(side)),
             Event::FirstPacket { .. } => return,
             Event::Silence { quiet } => Input::MediaSilent { quiet },
-            Event::Gaps(gaps) => Input::MediaGaps(gaps.map(|it| Gaps { ended_ms: it.ended_ms, open_ms: it.open_ms })),
+            Event::Gaps(gaps) => {
+                Input::MediaGaps(gaps.map(|it| AudioGaps { ended_ms: it.ended_ms, open_ms: it.open_ms }))
+            }
             Event::SurvivesCrash(survives) => Input::MediaSurvivesCrash(survives),
             Event::Missing => Input::MediaMissing,
             Event::Quiet(quiet) => {
@@ -236,15 +244,15 @@ fn events(call: CallRef) -> Events {
 }
 
 /// Why a DTLS handshake produced no keys, for the CDR.
-const fn insecure(reason: &Failure) -> &'static str {
+const fn insecure(reason: &KeyExchangeError) -> &'static str {
     match reason {
-        Failure::Unreachable => "no ICE check has arrived",
-        Failure::WrongPassword => "ICE checks with another password",
-        Failure::NoHandshake | Failure::Stalled | Failure::Refused(_) => "no DTLS handshake",
-        Failure::WrongCertificate => "another certificate than in the SDP",
-        Failure::NoSuite => "no SRTP in the DTLS handshake",
-        Failure::Gone => "the ICE checks have ended",
-        Failure::Closed => "the DTLS connection was closed",
+        KeyExchangeError::Unreachable => "no ICE check has arrived",
+        KeyExchangeError::WrongPassword => "ICE checks with another password",
+        KeyExchangeError::NoHandshake | KeyExchangeError::Stalled | KeyExchangeError::Refused(_) => "no DTLS handshake",
+        KeyExchangeError::WrongCertificate => "another certificate than in the SDP",
+        KeyExchangeError::NoSuite => "no SRTP in the DTLS handshake",
+        KeyExchangeError::Gone => "the ICE checks have ended",
+        KeyExchangeError::Closed => "the DTLS connection was closed",
     }
 }
 
@@ -264,8 +272,8 @@ pub(crate) const fn side(side: MediaSide) -> Side {
 }
 
 /// Converts a call's port requests to the relay's type.
-fn ports(wanted: &Wanted) -> SmallVec<[[Port; 2]; 1]> {
-    wanted.iter().map(|sides| sides.map(|port| Port { peer: port.peer, held: port.held })).collect()
+fn ports(wanted: &PortRequests) -> SmallVec<[[PortRequest; 2]; 1]> {
+    wanted.iter().map(|sides| sides.map(|port| PortRequest { peer: port.peer, held: port.held })).collect()
 }
 
 /// Converts one side of one stream to a relay update.
@@ -280,13 +288,13 @@ fn update(update: &MediaUpdate) -> Update {
         stream: u8::try_from(update.stream).unwrap_or(u8::MAX),
         side: side(update.side),
         stage: match update.stage {
-            effect::Stage::Agreed => Stage::Agreed,
-            effect::Stage::Offered { to_new } => Stage::Offered { to_new },
+            effect::NegotiationStage::Agreed => NegotiationStage::Agreed,
+            effect::NegotiationStage::Offered { to_new } => NegotiationStage::Offered { to_new },
         },
         // A dual-stack socket shows IPv4 as `::ffff:192.0.2.1`.
         host: update.host.map(|host| host.to_canonical()),
         remote: match &update.unknown {
-            Some(unknown) => Remote::Unknown { host: unknown.host.clone(), port: unknown.port },
+            Some(unknown) => RemoteAddress::Unknown { host: unknown.host.clone(), port: unknown.port },
             None => update.remote.into(),
         },
         rtcp: update.rtcp,
@@ -325,7 +333,7 @@ fn figures(stats: &Stats) -> MediaStats {
     MediaStats { a: side(Side::A), b: side(Side::B), monitored_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms }
 }
 
-fn side_figures(side: &relay::SideStats, gaps: relay::Gaps, muted_ms: u32) -> SideStats {
+fn side_figures(side: &relay::SideStats, gaps: relay::AudioGaps, muted_ms: u32) -> SideStats {
     SideStats {
         packets: side.packets,
         bytes: side.bytes,
@@ -333,7 +341,7 @@ fn side_figures(side: &relay::SideStats, gaps: relay::Gaps, muted_ms: u32) -> Si
         jitter_ms: side.jitter_ms,
         mos: side.mos,
         missed_percent: side.missed_percent,
-        unsent: side.dropped.of(relay::Reason::Send),
+        unsent: side.dropped.of(relay::DropReason::Send),
         silent_ms: gaps.ended_ms.saturating_add(gaps.open_ms),
         muted_seconds: u16::try_from(muted_ms.saturating_add(500) / 1000).unwrap_or(u16::MAX),
         acknowledges_nothing: side.acknowledges_nothing,

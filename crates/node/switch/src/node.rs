@@ -3,31 +3,31 @@
 mod call_path;
 
 use crate::calls::{self, Calls};
-use crate::clients::Clients;
+use crate::clients::ClientTransactions;
 use crate::cluster::{Cluster, MessageReceiver, QueryHandler, SipProbe};
-use crate::contexts::Contexts;
+use crate::components::Components;
+use crate::contexts::ContextFactory;
 use crate::credit::Credit;
-use crate::data_dir::Claim;
-use crate::destinations::Guard;
+use crate::data_dir::DataDirLock;
+use crate::destinations::DestinationGuard;
 use crate::dispatch::Dispatcher;
 use crate::effects::CallEffects;
 use crate::error::Error;
 use crate::media::Media;
-use crate::outlet::Outlet;
-use crate::parts::Parts;
 use crate::random;
 use crate::registrations::{Contacts, Registrar, Registrations};
-use crate::replication::store::Store;
+use crate::replication::store::ReplicaStore;
 use crate::shutdown;
-use crate::supervise::{Group, Inspect, Supervisor, Tree};
+use crate::sip_sender::SipSender;
+use crate::supervise::{ServiceGroup, StatusRequest, Supervisor, Tree};
 use crate::transport::resolver::Resolver;
-use crate::transport::stall::Stall;
+use crate::transport::stall::StallDetector;
 use crate::transport::{self, Transports};
 use crate::trunks::Trunks;
 use crate::uplink;
-use ::call::{KeySecret, Local, Locals, Settings};
+use ::call::{KeySecret, LocalListener, LocalListeners, Settings};
 use mesh::Mesh;
-use protection::destinations::Destinations;
+use protection::destinations::DestinationPolicy;
 use ractor::{Actor, ActorRef};
 use rand::Rng;
 use schema::Cidr;
@@ -41,10 +41,10 @@ use tokio::task::JoinHandle;
 use trace::{Traces, hep, otlp};
 
 /// Maximum live calls per node; beyond it, INVITEs get 503.
-const CALLS: usize = 200_000;
+const MAX_CALLS: usize = 200_000;
 
 /// The lifetime of a digest nonce. Phones reuse it from one REGISTER to the next.
-const NONCE: Duration = Duration::from_secs(3600);
+const NONCE_LIFETIME: Duration = Duration::from_secs(3600);
 
 /// A node's configuration.
 #[derive(Clone)]
@@ -65,7 +65,7 @@ pub struct Options {
     pub clear_keys: bool,
     /// The rules for where SIP and media may be sent: the management listeners to exclude, and the allowed networks.
     /// The node adds its own SIP and media addresses.
-    pub destinations: Destinations,
+    pub destinations: DestinationPolicy,
     /// Name servers; empty for those of the system.
     pub name_servers: Vec<SocketAddr>,
     /// SIP trace settings.
@@ -73,9 +73,9 @@ pub struct Options {
     /// The CDR export interval.
     pub file_every: Duration,
     /// The HEP collector for captured messages, if any.
-    pub hep: Option<hep::Options>,
+    pub hep: Option<hep::HepOptions>,
     /// The OpenTelemetry collector for call traces, if any.
-    pub otlp: Option<otlp::Options>,
+    pub otlp: Option<otlp::OtlpOptions>,
     /// STIR/SHAKEN settings.
     pub stir: crate::StirOptions,
     /// Cluster settings; `None` for a standalone node. The node fills in its SIP addresses and clock.
@@ -107,23 +107,23 @@ pub struct MemoryStorage {
 
 impl Default for Environment {
     fn default() -> Self {
-        Self { net: Arc::new(transport::System), storage: None, seed: None }
+        Self { net: Arc::new(transport::SystemNet), storage: None, seed: None }
     }
 }
 
 /// A running node.
 pub struct Node {
-    parts: Arc<Parts>,
-    root: ActorRef<Inspect>,
+    parts: Arc<Components>,
+    root: ActorRef<StatusRequest>,
     ended: JoinHandle<()>,
     tree: Tree,
     /// The services that drain the node and return it to service.
-    drains: Group,
+    drains: ServiceGroup,
     options: Options,
     registrations: Registrations,
     receiver: Arc<MessageReceiver>,
     #[allow(dead_code, reason = "held as long as the node runs")]
-    claim: Claim,
+    claim: DataDirLock,
 }
 
 impl Node {
@@ -141,7 +141,7 @@ impl Node {
     /// # Errors
     /// As [`Node::start`].
     pub async fn start_in(tree: Tree, options: Options) -> Result<Self, Error> {
-        let claim = Claim::new(&options.data_dir)?;
+        let claim = DataDirLock::new(&options.data_dir)?;
         let transports = Transports::bind(options.sip.clone(), &*options.environment.net)?;
         let locals = locals(&transports, &options.media);
         let mut media = relay::Options { routes: locals.routes.clone(), ..options.media.clone() };
@@ -151,7 +151,7 @@ impl Node {
         }
         let relay = relay::Handle::prepare(media)?;
         let receiver = Arc::new(MessageReceiver::default());
-        let others = Others::open(&options, &locals, &receiver).await?;
+        let others = ClusterServices::open(&options, &locals, &receiver).await?;
         let cdr = cdr_log::Handle::open(cdr_log::Options {
             data_dir: options.data_dir.clone(),
             node: options.name.clone(),
@@ -193,7 +193,7 @@ impl Node {
 
     /// The node's components.
     #[must_use]
-    pub const fn parts(&self) -> &Arc<Parts> {
+    pub const fn parts(&self) -> &Arc<Components> {
         &self.parts
     }
 
@@ -275,16 +275,16 @@ async fn contacts(options: &Options) -> Result<Contacts, Error> {
 }
 
 /// The node's configuration tables, and the mesh (connections to the other nodes) that replicates them.
-struct Others {
+struct ClusterServices {
     keeper: raft_store::Tables,
     tables: raft_store::Handle,
     mesh: Option<mesh::Service>,
 }
 
-impl Others {
+impl ClusterServices {
     /// Opens the tables and the mesh. This reads every row of the tables, which may take seconds, so it uses a blocking
     /// thread.
-    async fn open(options: &Options, locals: &Locals, receiver: &Arc<MessageReceiver>) -> Result<Self, Error> {
+    async fn open(options: &Options, locals: &LocalListeners, receiver: &Arc<MessageReceiver>) -> Result<Self, Error> {
         let Environment { net, storage: memory, seed } = &options.environment;
         let storage = match memory {
             Some(memory) => raft_store::Storage::MemoryStore(memory.tables.clone()),
@@ -295,7 +295,7 @@ impl Others {
             Some(mesh) => (None, mesh.transport()),
             None => {
                 let alone = Some(raft_store::member(&options.name, &options.site, ""));
-                (alone, Arc::new(raft_store::Alone) as Arc<dyn raft_store::Transport>)
+                (alone, Arc::new(raft_store::StandaloneTransport) as Arc<dyn raft_store::Transport>)
             }
         };
         let stored = raft_store::Options {
@@ -312,7 +312,11 @@ impl Others {
 
 /// Completes the mesh options with the clock that the actors use, and with this node's SIP addresses, which other nodes
 /// probe when they cannot reach it over the mesh.
-fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transport::net::Net>) -> mesh::Options {
+fn surrounded(
+    mut options: mesh::Options,
+    locals: &LocalListeners,
+    net: &Arc<dyn transport::net::Net>,
+) -> mesh::Options {
     let udp = locals.sip.iter().filter(|local| local.transport == sip::Transport::Udp);
     options.sip = udp.map(|local| local.advertised.to_string()).collect();
     options.clock = Arc::new(|| supervise::now().mono);
@@ -320,15 +324,15 @@ fn surrounded(mut options: mesh::Options, locals: &Locals, net: &Arc<dyn transpo
     options
 }
 
-fn locals(transports: &Transports, media: &relay::Options) -> Locals {
-    let local = |(transport, bound, advertised): (sip::Transport, SocketAddr, SocketAddr)| Local {
+fn locals(transports: &Transports, media: &relay::Options) -> LocalListeners {
+    let local = |(transport, bound, advertised): (sip::Transport, SocketAddr, SocketAddr)| LocalListener {
         transport,
         bound,
         advertised: transports.host(transport, advertised).into(),
     };
     let network = |network: &primitives::ip::Network| Cidr::holding(network.address, network.bits);
     let bound: Vec<_> = transports.locals().iter().map(|(_, bound, _)| bound.ip()).collect();
-    Locals {
+    LocalListeners {
         sip: transports.locals().into_iter().map(local).collect(),
         networks: media.local.iter().filter_map(network).collect(),
         // A simulation must not depend on the machine's routes.
@@ -342,7 +346,7 @@ fn settle(calls: &Calls) {
     let secret = calls.cluster.replicated().secret;
     let media = &calls.effects.media;
     calls.contexts.settle(Settings {
-        challenger: Challenger::new(secret, schema::REALM, NONCE),
+        challenger: Challenger::new(secret, schema::DEFAULT_REALM, NONCE_LIFETIME),
         auth: Arc::clone(&calls.contexts.auth),
         callbacks: Arc::clone(&calls.effects.callbacks.list),
         test_calls: Arc::clone(&calls.contexts.test_calls),
@@ -379,20 +383,20 @@ async fn enter(calls: &Calls) -> Result<(), Error> {
 /// Constructs the node's components and connects them to each other, without starting any.
 fn assemble(
     options: &Options,
-    others: &Others,
+    others: &ClusterServices,
     transports: Arc<Transports>,
-    locals: Locals,
+    locals: LocalListeners,
     (relay, contacts, cdr): (relay::Handle, Contacts, cdr_log::Handle),
-) -> (Arc<Parts>, Registrations, Arc<Dispatcher>) {
+) -> (Arc<Components>, Registrations, Arc<Dispatcher>) {
     let (tables, locals) = (others.tables.clone(), Arc::new(locals));
     let cluster = Arc::new(Cluster::new(tables.clone(), others.mesh.as_ref().map(mesh::Service::handle)));
     let resolver = Resolver::new(&options.name_servers, locals.sip.iter().map(|local| (local.transport, local.bound)));
-    let contexts = Arc::new(Contexts::new(tables.clone(), Arc::clone(&locals)));
+    let contexts = Arc::new(ContextFactory::new(tables.clone(), Arc::clone(&locals)));
     let listeners: Vec<_> =
         transports.locals().into_iter().flat_map(|(_, bound, advertised)| [bound, advertised]).collect();
     tables.set_listeners(listeners.iter().map(std::net::SocketAddr::ip).collect());
-    let guard = Arc::new(Guard::new(options.destinations.clone(), &listeners, &options.media));
-    let outlet = Arc::new(Outlet {
+    let guard = Arc::new(DestinationGuard::new(options.destinations.clone(), &listeners, &options.media));
+    let outlet = Arc::new(SipSender {
         guard: Arc::clone(&guard),
         tables: tables.clone(),
         transports: Arc::clone(&transports),
@@ -400,13 +404,13 @@ fn assemble(
         locals,
         messages: Arc::default(),
     });
-    let clients = Arc::new(Clients::new(Arc::clone(&outlet), Arc::clone(&contexts)));
-    let (kept, stall) = (Arc::new(Store::default()), Arc::new(Stall::default()));
+    let clients = Arc::new(ClientTransactions::new(Arc::clone(&outlet), Arc::clone(&contexts)));
+    let (kept, stall) = (Arc::new(ReplicaStore::default()), Arc::new(StallDetector::default()));
     let asking = (Arc::clone(&clients), resolver.clone());
     let trunks = Arc::new(Trunks::new(tables.clone(), Arc::clone(&cluster), Arc::clone(&kept), asking));
     let registrar = Arc::new(Registrar::new(contacts.clone(), Arc::clone(&contexts), Arc::clone(&outlet)));
     let credit = Arc::new(Credit::new(tables.clone(), Arc::clone(&cluster)));
-    let collectors = (options.hep.clone().map(hep::Queue::new), options.otlp.clone().map(otlp::Queue::new));
+    let collectors = (options.hep.clone().map(hep::CaptureQueue::new), options.otlp.clone().map(otlp::SpanQueue::new));
     let traces = Arc::new(Traces::new(options.ladder, collectors.0, collectors.1));
     let media = Media::new(relay.clone(), resolver.clone(), guard, options.clear_keys);
     let effects = CallEffects {
@@ -426,10 +430,10 @@ fn assemble(
         repositories: crate::repositories::Repositories::new(options.stir.clone()),
         traces: Arc::clone(&traces),
     };
-    let calls = Arc::new(Calls::new(CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
+    let calls = Arc::new(Calls::new(MAX_CALLS, contexts, Arc::new(effects), (kept, Arc::clone(&stall))));
     let registrations = Registrations::new(registrar);
     let dispatcher = Arc::new(Dispatcher::new(Arc::clone(&calls), registrations.clone(), clients));
-    let parts = Parts {
+    let parts = Components {
         subscriptions: Arc::clone(&dispatcher.subscriptions),
         fraud: Arc::clone(&calls.effects.fraud),
         test_calls: Arc::clone(&calls.contexts.test_calls),

@@ -4,16 +4,16 @@
 use availability::Subject;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
-use protection::overload::{Controller, Decision, Request, Source, TARGET};
+use protection::overload::{Controller, Decision, Request, Source, TARGET_DELAY};
 use routing::View;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// The size of the hash table that remembers requests rejected for overload. A new entry replaces the one in its slot.
-const REJECTED: usize = 262_144;
+const REJECTED_TABLE_SLOTS: usize = 262_144;
 /// The interval for publishing metrics.
-const PUBLISH: Duration = Duration::from_millis(500);
+const PUBLISH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The node's overload state.
 #[derive(Default)]
@@ -31,11 +31,11 @@ pub(crate) struct Overload {
     longest: AtomicU64,
     /// Hashes of rejected requests; allocated at the first rejection.
     rejected: OnceLock<Box<[AtomicU64]>>,
-    published: Mutex<Published>,
+    published: Mutex<PublishedState>,
 }
 
 #[derive(Default)]
-struct Published {
+struct PublishedState {
     at: Instant,
     is_overloaded: bool,
 }
@@ -53,12 +53,12 @@ impl Overload {
         let now = supervise::now().mono;
         self.has_requests.store(true, Relaxed);
         let delay = waited.max(self.overdue(now)).max(Duration::from_micros(self.lag.load(Relaxed)));
-        let slot = (key % REJECTED as u64) as usize;
+        let slot = (key % REJECTED_TABLE_SLOTS as u64) as usize;
         // A retransmission that has crossed its 503 must not start a call that the caller has given up.
         if self.rejected.get().is_some_and(|rejected| rejected[slot].load(Relaxed) == key) {
             return Decision::Reject { loss_percent: (self.controller.lock().level() * 100.0) as u8 };
         }
-        if delay < TARGET && !self.is_engaged.load(Relaxed) {
+        if delay < TARGET_DELAY && !self.is_engaged.load(Relaxed) {
             return Decision::Admit;
         }
         self.longest.fetch_max(micros(delay), Relaxed);
@@ -68,7 +68,7 @@ impl Overload {
         self.is_engaged.store(controller.is_engaged(), Relaxed);
         drop(controller);
         if matches!(decision, Decision::Reject { .. }) {
-            let rejected = self.rejected.get_or_init(|| (0..REJECTED).map(|_| AtomicU64::new(0)).collect());
+            let rejected = self.rejected.get_or_init(|| (0..REJECTED_TABLE_SLOTS).map(|_| AtomicU64::new(0)).collect());
             rejected[slot].store(key, Relaxed);
         }
         decision
@@ -99,8 +99,8 @@ impl Overload {
         self.lag.store(lag, Relaxed);
         self.longest.fetch_max(lag, Relaxed);
         let mut published = self.published.lock();
-        if now.since(published.at) >= PUBLISH {
-            *published = Published { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
+        if now.since(published.at) >= PUBLISH_INTERVAL {
+            *published = PublishedState { at: now, is_overloaded: self.publish(now, published.is_overloaded) };
         }
         self.has_requests.swap(false, Relaxed)
     }

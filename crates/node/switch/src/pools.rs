@@ -7,9 +7,9 @@
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
-use crate::effects::{CallEffects, Performed, Purpose};
-use crate::trunks::{Acquired, noted};
-use ::call::input::Refused;
+use crate::effects::{CallEffects, ChannelPurpose, EffectOutcome};
+use crate::trunks::{ChannelAcquisition, noted};
+use ::call::input::ChannelRefusal;
 use ::call::{Call, Input};
 use primitives::clock::Now;
 use routing::Target;
@@ -21,19 +21,24 @@ impl CallEffects {
     /// Acquires a channel of each of a leg's accounts that has a limit, once the leg has the channel of its trunk or SIP
     /// user. Returns `Continue` if the call can proceed immediately. Otherwise returns `Break`, with a refusal or with
     /// `Done` if the call must wait.
-    pub(crate) fn enter_pools(&self, me: &CallRef, now: Now, purpose: Purpose) -> ControlFlow<Performed, Purpose> {
+    pub(crate) fn enter_pools(
+        &self,
+        me: &CallRef,
+        now: Now,
+        purpose: ChannelPurpose,
+    ) -> ControlFlow<EffectOutcome, ChannelPurpose> {
         let view = self.trunks.view();
         for pool in accounts(&purpose).filter_map(|account| view.pool(account)) {
             if purpose.is_emergency() {
                 self.adopt_pool(&me.slot, pool);
             } else if me.slot.holds(&pool.name) == 0 {
                 match self.acquire(me, pool, now, &purpose) {
-                    Acquired::Now => {}
-                    Acquired::Refused(refused) => {
-                        self.leave(&me.slot, purpose.leg(), matches!(purpose, Purpose::Admit { .. }));
-                        return ControlFlow::Break(Performed::Answer(purpose.refusal().of_account(refused)));
+                    ChannelAcquisition::Now => {}
+                    ChannelAcquisition::Refused(refused) => {
+                        self.leave(&me.slot, purpose.leg(), matches!(purpose, ChannelPurpose::Admit { .. }));
+                        return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().of_account(refused)));
                     }
-                    Acquired::Later => return ControlFlow::Break(Performed::Done),
+                    ChannelAcquisition::Later => return ControlFlow::Break(EffectOutcome::Done),
                 }
             }
         }
@@ -41,7 +46,7 @@ impl CallEffects {
     }
 
     /// Whether the call has all the account channels that a leg needs.
-    pub(crate) fn holds_pools(&self, slot: &CallSlot, purpose: &Purpose) -> bool {
+    pub(crate) fn holds_pools(&self, slot: &CallSlot, purpose: &ChannelPurpose) -> bool {
         let view = self.trunks.view();
         accounts(purpose).filter_map(|account| view.pool(account)).all(|pool| slot.holds(&pool.name) > 0)
     }
@@ -82,26 +87,26 @@ impl CallEffects {
 }
 
 /// The accounts whose limits apply to a leg: that of its party, and its payers.
-fn accounts(purpose: &Purpose) -> impl Iterator<Item = &Name> {
-    let payers = if let Purpose::Egress { payers, .. } = purpose { &**payers } else { &[] };
+fn accounts(purpose: &ChannelPurpose) -> impl Iterator<Item = &Name> {
+    let payers = if let ChannelPurpose::Egress { payers, .. } = purpose { &**payers } else { &[] };
     purpose.leg().counted_account().into_iter().chain(payers)
 }
 
 /// The kind of channel request, ingress or egress, which determines the input that reports its refusal to the call.
 #[derive(Clone, Copy)]
-pub(crate) enum Refusal {
+pub(crate) enum ChannelDirection {
     Admit,
     Egress(u32),
 }
 
-impl Refusal {
+impl ChannelDirection {
     /// Like [`Self::input`], for an account's limit, which the CDR must not attribute to the carrier.
-    pub(crate) const fn of_account(self, why: Refused) -> Input {
-        let is_full = matches!((self, why), (Self::Egress(_), Refused::Channels | Refused::Rate));
-        self.input(if is_full { Refused::AccountLimit } else { why })
+    pub(crate) const fn of_account(self, why: ChannelRefusal) -> Input {
+        let is_full = matches!((self, why), (Self::Egress(_), ChannelRefusal::Channels | ChannelRefusal::Rate));
+        self.input(if is_full { ChannelRefusal::AccountLimit } else { why })
     }
 
-    pub(crate) const fn input(self, why: Refused) -> Input {
+    pub(crate) const fn input(self, why: ChannelRefusal) -> Input {
         match self {
             Self::Admit => Input::Admitted(Err(why)),
             Self::Egress(attempt) => Input::EgressAcquired { attempt, result: Err(why) },

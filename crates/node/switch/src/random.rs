@@ -8,12 +8,12 @@ use rand::{Rng, SeedableRng};
 use std::cell::RefCell;
 
 thread_local! {
-    static GENERATOR: RefCell<StdRng> = RefCell::new(StdRng::from_os_rng());
+    static THREAD_RNG: RefCell<StdRng> = RefCell::new(StdRng::from_os_rng());
 }
 
 /// Runs `draw` with this thread's generator. `draw` must not call this module again.
 pub(crate) fn with<R>(draw: impl FnOnce(&mut StdRng) -> R) -> R {
-    GENERATOR.with_borrow_mut(draw)
+    THREAD_RNG.with_borrow_mut(draw)
 }
 
 /// A random number for seeds and identifiers.
@@ -28,7 +28,7 @@ mod tests {
     use std::collections::BTreeSet;
 
     #[test]
-    fn no_thread_draws_what_another_does() {
+    fn threads_draw_different_numbers() {
         let drawn = |_| std::thread::spawn(|| (0..100).map(|_| seed()).collect::<Vec<_>>());
         let threads: Vec<_> = (0..4).map(drawn).collect();
         let all: BTreeSet<u64> = threads.into_iter().flat_map(|thread| thread.join().expect("it draws")).collect();

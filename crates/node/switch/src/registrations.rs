@@ -8,48 +8,48 @@ mod aor_actor;
 mod connections;
 mod contacts;
 mod disk;
+mod distributed;
 mod grant;
 mod keepalive;
-mod keeper;
 mod pending;
-mod placed;
 mod push;
 mod reader;
-mod returning;
-mod shard;
+mod reconnect;
+mod shard_sync;
+mod supervisor;
+mod sync_plan;
 #[cfg(test)]
 mod tests;
 mod updates;
 mod wire;
-mod work;
 
-use crate::cluster::{Carried, Cluster, ShardOwner, Wire as _};
-use crate::contexts::Contexts;
+use crate::cluster::{Cluster, ForwardedMessage, ShardOwner, WireFormat as _};
+use crate::contexts::ContextFactory;
 use crate::error::Error;
-use crate::outlet::Outlet;
-use crate::supervise::{ActorHandle, Child, Plan, Strategy};
+use crate::sip_sender::SipSender;
+use crate::supervise::{ActorHandle, Child, Strategy, SupervisorSpec};
 use crate::{counters, random};
 use bytes::Bytes;
-pub use contacts::{Address, Contacts, Listed};
+pub use contacts::{Contacts, ListedAor, ListedBinding};
+pub(crate) use distributed::{find, known};
 pub(crate) use keepalive::is_answer;
-use keeper::Keeper;
-use mesh::{Kind, Reply};
-use pending::{Pending, Waiting};
-pub(crate) use placed::{find, known};
+use mesh::{MessageKind, Reply};
+use pending::{HeldRegister, HeldRegisters};
 use placement::{NodeId, shard_of};
 pub(crate) use push::wake;
-pub(crate) use returning::returned;
+pub(crate) use reconnect::returned;
 use schema::{Trunk, User};
-use shard::Ask;
+use shard_sync::ShardSync;
 use sip::{Builder, Flow, Message, Name};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use supervisor::AorSupervisorMessage;
 pub(crate) use updates::Mwi;
 
 /// The number of registration supervisors per node.
-const SHARDS: usize = 16;
+const SUPERVISOR_COUNT: usize = 16;
 /// Maximum queued REGISTERs per registration supervisor.
-const WAITING: usize = 2_000;
+const MAX_QUEUED_REGISTERS: usize = 2_000;
 
 /// The AoR of a SIP user.
 #[must_use]
@@ -68,13 +68,13 @@ pub(crate) struct Registrar {
     pub(crate) contacts: Contacts,
     pub(crate) updates: updates::Updates,
     pub(crate) cluster: Arc<Cluster>,
-    pub(crate) contexts: Arc<Contexts>,
-    pub(crate) outlet: Arc<Outlet>,
+    pub(crate) contexts: Arc<ContextFactory>,
+    pub(crate) outlet: Arc<SipSender>,
     pub(crate) push: events::PushGateways,
 }
 
 impl Registrar {
-    pub(crate) fn new(contacts: Contacts, contexts: Arc<Contexts>, outlet: Arc<Outlet>) -> Self {
+    pub(crate) fn new(contacts: Contacts, contexts: Arc<ContextFactory>, outlet: Arc<SipSender>) -> Self {
         let (updates, push) = Default::default();
         Self { contacts, updates, cluster: Arc::clone(&outlet.cluster), contexts, outlet, push }
     }
@@ -84,16 +84,16 @@ impl Registrar {
 #[derive(Clone)]
 pub struct Registrations {
     registrar: Arc<Registrar>,
-    mailboxes: Arc<Vec<(ActorHandle<Ask>, Arc<AtomicUsize>)>>,
-    keeper: Arc<Keeper>,
-    waiting: Arc<Waiting>,
+    mailboxes: Arc<Vec<(ActorHandle<AorSupervisorMessage>, Arc<AtomicUsize>)>>,
+    keeper: Arc<ShardSync>,
+    waiting: Arc<HeldRegisters>,
     connections: Arc<connections::Connections>,
 }
 
 impl Registrations {
     /// Creates the entry point that distributes REGISTERs over the registration supervisors.
     pub(crate) fn new(registrar: Arc<Registrar>) -> Self {
-        let mailboxes = Arc::new((0..SHARDS).map(|_| Default::default()).collect());
+        let mailboxes = Arc::new((0..SUPERVISOR_COUNT).map(|_| Default::default()).collect());
         Self { registrar, mailboxes, keeper: Arc::default(), waiting: Arc::default(), connections: Arc::default() }
     }
 
@@ -125,7 +125,7 @@ impl Registrations {
         if flow.connection != 0 && flow.edge == 0 {
             self.connections.add(flow.connection, &aor);
         }
-        self.place(Pending { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
+        self.place(HeldRegister { aor, request, flow, at: supervise::now().mono, with: None, is_carried: false });
     }
 
     /// Reports a closed connection to the nodes that own the AoRs that registered over it. If a report is lost, the
@@ -138,7 +138,11 @@ impl Registrations {
                 ShardOwner::Of(owner)
                     if cluster.replicated().member(owner).is_some_and(|owner| owner.protocol >= 8) =>
                 {
-                    cluster.cast(owner, Kind::Registration, wire::Message::Closed((&*aor).into(), flow.connection));
+                    cluster.cast(
+                        owner,
+                        MessageKind::Registration,
+                        wire::Message::Closed((&*aor).into(), flow.connection),
+                    );
                 }
                 ShardOwner::Of(_) | ShardOwner::Unavailable => {}
             }
@@ -153,34 +157,39 @@ impl Registrations {
             return None;
         }
         let (reply, had_bindings) = tokio::sync::oneshot::channel();
-        self.mailboxes[usize::from(shard) % SHARDS].0.cast(Ask::Unregister(aor.into(), reply));
+        self.mailboxes[usize::from(shard) % SUPERVISOR_COUNT]
+            .0
+            .cast(AorSupervisorMessage::Unregister(aor.into(), reply));
         had_bindings.await.ok()
     }
 
     fn take_closed(&self, aor: Arc<str>, edge: NodeId, connection: u64) {
         if self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) == ShardOwner::Ours {
-            self.mailboxes[usize::from(shard_of(&aor)) % SHARDS].0.cast(Ask::Closed(aor, edge, connection));
+            self.mailboxes[usize::from(shard_of(&aor)) % SUPERVISOR_COUNT]
+                .0
+                .cast(AorSupervisorMessage::Closed(aor, edge, connection));
         }
     }
 
     /// Routes a REGISTER to the node that serves its AoR.
-    fn place(&self, pending: Pending) {
+    fn place(&self, pending: HeldRegister) {
         let cluster = &self.registrar.cluster;
         match cluster.shard_owner(shard_of(&pending.aor), supervise::now().mono) {
             ShardOwner::Ours => self.take(pending.aor, pending.request, pending.flow),
             ShardOwner::Of(owner) => {
-                let flow = placed::absolute(cluster, pending.flow);
-                let carried = Carried { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
-                let is_sent = cluster.cast(owner, Kind::Registration, wire::Message::Register(carried));
-                self.keep(Pending { with: is_sent.then_some(owner), flow, ..pending });
+                let flow = distributed::absolute(cluster, pending.flow);
+                let carried =
+                    ForwardedMessage { bytes: pending.request.bytes().clone(), flow, tried: vec![cluster.me()] };
+                let is_sent = cluster.cast(owner, MessageKind::Registration, wire::Message::Register(carried));
+                self.keep(HeldRegister { with: is_sent.then_some(owner), flow, ..pending });
             }
-            ShardOwner::Unavailable => self.keep(Pending { with: None, ..pending }),
+            ShardOwner::Unavailable => self.keep(HeldRegister { with: None, ..pending }),
         }
     }
 
     /// Holds a REGISTER that arrived over a connection until the node that owns its AoR has processed it, because the
     /// phone will not retransmit it. One that can be neither held nor forwarded is treated as having no owner.
-    fn keep(&self, pending: Pending) {
+    fn keep(&self, pending: HeldRegister) {
         let refused = match pending.flow.transport.is_reliable() {
             true => self.waiting.keep(pending).err(),
             false => Some(Box::new(pending)),
@@ -193,14 +202,19 @@ impl Registrations {
     /// Handles a REGISTER for an AoR that this node serves. If its supervisor's queue is full, the request is dropped
     /// and counted, and the phone retransmits.
     fn take(&self, aor: Arc<str>, request: Message, flow: Flow) {
-        let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % SHARDS];
-        if waiting.fetch_add(1, Ordering::Relaxed) >= WAITING {
+        let (mailbox, waiting) = &self.mailboxes[usize::from(shard_of(&aor)) % SUPERVISOR_COUNT];
+        if waiting.fetch_add(1, Ordering::Relaxed) >= MAX_QUEUED_REGISTERS {
             waiting.fetch_sub(1, Ordering::Relaxed);
             metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
             return;
         }
-        let permit = shard::Permit(Arc::clone(waiting));
-        mailbox.cast(Ask::Register(Box::new(shard::Registering { aor, request, flow, permit })));
+        let permit = supervisor::QueuePermit(Arc::clone(waiting));
+        mailbox.cast(AorSupervisorMessage::Register(Box::new(supervisor::QueuedRegister {
+            aor,
+            request,
+            flow,
+            permit,
+        })));
     }
 
     /// Handles a REGISTER while no node may serve its AoR. A rejected phone waits a minute or more, so over UDP we do
@@ -226,7 +240,7 @@ impl Registrations {
             (wire::Message::Copy(copies), Some(reply)) => {
                 self.keeper.expect(&copies, self.registrar.cluster.me());
                 if let Ok(news) = contacts.adopt(&copies, now) {
-                    placed::pass_on(&self.registrar, &copies, &news);
+                    distributed::pass_on(&self.registrar, &copies, &news);
                     reply.send(Bytes::new());
                 }
             }
@@ -236,7 +250,7 @@ impl Registrations {
             (wire::Message::Lookup(aor), Some(reply)) if self.is_incomplete(&aor) => {
                 let registrar = Arc::clone(&self.registrar);
                 supervise::spawn(async move {
-                    placed::gather(&registrar, &aor).await;
+                    distributed::gather(&registrar, &aor).await;
                     reply.send(registrar.contacts.copies([&*aor], supervise::now()).encode(encoding));
                 });
             }
@@ -257,19 +271,19 @@ impl Registrations {
     /// Whether this node owns an AoR but may not have received its bindings yet.
     fn is_incomplete(&self, aor: &str) -> bool {
         let (cluster, shard) = (&self.registrar.cluster, shard_of(aor));
-        cluster.replicated().shard(shard).owner == Some(cluster.me()) && !placed::is_whole(&self.registrar, shard)
+        cluster.replicated().shard(shard).owner == Some(cluster.me()) && !distributed::is_whole(&self.registrar, shard)
     }
 
     /// Handles a REGISTER forwarded by another node. It is not forwarded again, because shard moves settle within a
     /// second.
-    fn carried(&self, carried: Carried) -> bool {
+    fn carried(&self, carried: ForwardedMessage) -> bool {
         let Ok(request) = Message::parse(carried.bytes) else { return false };
         let Some(aor) = reader::aor(&self.registrar, &request) else { return false };
         match self.registrar.cluster.shard_owner(shard_of(&aor), supervise::now().mono) {
             ShardOwner::Ours => self.take(aor, request, carried.flow),
             ShardOwner::Of(_) | ShardOwner::Unavailable => {
                 let at = supervise::now().mono;
-                self.keep(Pending { aor, request, flow: carried.flow, at, with: None, is_carried: true });
+                self.keep(HeldRegister { aor, request, flow: carried.flow, at, with: None, is_carried: true });
             }
         }
         true
@@ -286,12 +300,12 @@ impl Registrations {
 }
 
 /// The supervision plan: the registration supervisors and the disk writer.
-pub(crate) fn plan(registrations: &Registrations) -> Plan {
-    let shards = (0..SHARDS).map(|index| {
+pub(crate) fn plan(registrations: &Registrations) -> SupervisorSpec {
+    let shards = (0..SUPERVISOR_COUNT).map(|index| {
         let (shared, waiting) = (registrations.clone(), Arc::clone(&registrations.mailboxes[index].1));
         Child::new("registrations", move |up| {
             let shared = shared.clone();
-            async move { shard::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
+            async move { supervisor::spawn(shared.registrar, shared.mailboxes[index].0.clone(), index, up).await }
         })
         .with_queue(move || waiting.load(Ordering::Relaxed) as u64)
     });
@@ -303,5 +317,5 @@ pub(crate) fn plan(registrations: &Registrations) -> Plan {
             async move { Ok::<_, Error>(supervise::tasked(Box::pin(work), up).await?) }
         })
     });
-    Plan { name: "registrations", strategy: Strategy::OneForOne, children: shards.chain(disk).collect() }
+    SupervisorSpec { name: "registrations", strategy: Strategy::OneForOne, children: shards.chain(disk).collect() }
 }

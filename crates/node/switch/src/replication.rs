@@ -3,9 +3,9 @@
 //! Failure detection and shard ownership are decided by the mesh, and takeovers by [`crate::takeover`]. A call never
 //! waits here beyond its timeout: without a responding standby, it continues unreplicated and is counted.
 
-mod backups;
 mod releases;
 mod replica;
+mod standbys;
 pub(crate) mod store;
 mod stream;
 pub(crate) mod wire;
@@ -13,46 +13,46 @@ pub(crate) mod wire;
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::slot::CallSlot;
-use ::call::effect::Point;
+use ::call::effect::CheckpointKind;
 use ::call::{CallId, Checkpoint};
 use arc_swap::ArcSwap;
-use backups::{Backup, Backups, backups};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::{Instant, Now};
 use releases::Releases;
 pub(crate) use replica::Replica;
-use replica::{PendingSync, Written, is_awaited};
+use replica::{PendingSync, WrittenCheckpoint, is_awaited};
+use standbys::{StandbyNodes, StandbysByShard, backups};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use store::{Entry, Store};
-use stream::{Item, Sent, Stream, Urgency};
+use store::{ReplicaEntry, ReplicaStore};
+use stream::{CheckpointStream, QueuedUpdate, StandbyUpdate, Urgency};
 use tokio::task::AbortHandle;
 
 /// The number of passes in which the periodic replication scan covers all calls. Each visit sends the call's standby a
 /// keepalive.
-const LOOKS: usize = 10;
-/// The longest interval between two keepalives of a call: [`LOOKS`] passes of 200 ms, and one for jitter.
-const KEEPALIVE: Duration = Duration::from_millis(2_200);
+const SCAN_PASSES: usize = 10;
+/// The longest interval between two keepalives of a call: [`SCAN_PASSES`] passes of 200 ms, and one for jitter.
+const MAX_KEEPALIVE_INTERVAL: Duration = Duration::from_millis(2_200);
 
 /// The checkpoint streams to the standby nodes, each with the task that drains it.
-type Streams = BTreeMap<NodeId, (Arc<Stream>, AbortHandle)>;
+type CheckpointStreams = BTreeMap<NodeId, (Arc<CheckpointStream>, AbortHandle)>;
 
 /// This node's call replication state.
 pub(crate) struct Replication {
     /// The checkpoints held for other nodes' calls.
-    pub(crate) kept: Arc<Store>,
+    pub(crate) kept: Arc<ReplicaStore>,
     /// The checkpoints of this node's calls that other nodes have yet to delete.
     pub(crate) releases: Releases,
     /// The checkpoint stream to each standby node. It is read without a lock, because each call looks up a stream
     /// several times.
-    streams: ArcSwap<Streams>,
+    streams: ArcSwap<CheckpointStreams>,
     /// Held while starting the checkpoint stream to a standby.
     beginning: Mutex<()>,
-    backups: ArcSwap<Backups>,
+    backups: ArcSwap<StandbysByShard>,
     /// This node's incarnation (membership period) when it received the checkpoints that it holds for other nodes.
     incarnation: Mutex<u64>,
     /// The partition of the call directory that the periodic replication scan visits next.
@@ -62,11 +62,11 @@ pub(crate) struct Replication {
 }
 
 /// A checkpoint to send: its sequence number, its time, and its bytes if already serialised.
-type State = (u32, Instant, Option<Bytes>);
+type OutgoingCheckpoint = (u32, Instant, Option<Bytes>);
 
 impl Replication {
     /// Creates the state for a node without calls. `kept` stores other nodes' checkpoints.
-    pub(crate) fn new(kept: Arc<Store>) -> Self {
+    pub(crate) fn new(kept: Arc<ReplicaStore>) -> Self {
         Self {
             kept,
             releases: Releases::default(),
@@ -79,7 +79,7 @@ impl Replication {
         }
     }
 
-    fn backup(&self, id: CallId) -> Option<Backup> {
+    fn backup(&self, id: CallId) -> Option<StandbyNodes> {
         self.backups.load().get(usize::from(id.shard)).copied().flatten()
     }
 
@@ -90,7 +90,7 @@ impl Replication {
 
     /// Records that a call's state changed while it has no standby, so that a standby assigned later is sent that
     /// state.
-    pub(crate) fn note(&self, slot: &CallSlot, point: Point, now: Now) {
+    pub(crate) fn note(&self, slot: &CallSlot, point: CheckpointKind, now: Now) {
         slot.replica(|replica| replica.write(None, point, now.mono, |_| ()));
     }
 
@@ -101,7 +101,7 @@ impl Replication {
         here: &Arc<Calls>,
         id: CallId,
         (slot, waiter): (&CallSlot, Option<CallRef>),
-        (bytes, point): (Option<Bytes>, Point),
+        (bytes, point): (Option<Bytes>, CheckpointKind),
         now: Now,
     ) {
         if bytes.as_ref().is_some_and(Bytes::is_empty) {
@@ -112,19 +112,19 @@ impl Replication {
         let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout);
         let again =
             (waiter.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
-        let put = |Written { number, former, is_known }| {
+        let put = |WrittenCheckpoint { number, former, is_known }| {
             let Some(backup) = backup else { return };
-            let is_known = point == Point::C3 && backup.acknowledges && is_known;
-            let what = Sent::at(point, is_known, (number, now.mono, bytes));
+            let is_known = point == CheckpointKind::Acknowledged && backup.acknowledges && is_known;
+            let what = StandbyUpdate::at(point, is_known, (number, now.mono, bytes));
             let urgency = if is_awaited(point) { Urgency::Awaited } else { Urgency::Gathered };
-            self.put(here, backup.node, id, Item { waiter, what, since: now.mono, urgency });
+            self.put(here, backup.node, id, QueuedUpdate { waiter, what, since: now.mono, urgency });
             self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
         };
         let number = slot.replica(|replica| replica.write(to, point, until, put));
         if let Some(backup) = backup {
             // A 2xx sent to the caller cannot be undone, so this replica must have it in case both other nodes fail
             // now.
-            let urgency = if point == Point::C2 { Urgency::Awaited } else { Urgency::Gathered };
+            let urgency = if point == CheckpointKind::Answered { Urgency::Awaited } else { Urgency::Gathered };
             self.write_second(here, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
         }
     }
@@ -135,16 +135,16 @@ impl Replication {
         here: &Arc<Calls>,
         id: CallId,
         (slot, waiter): (&CallSlot, Option<&CallRef>),
-        backup: Backup,
-        (number, written, bytes): State,
+        backup: StandbyNodes,
+        (number, written, bytes): OutgoingCheckpoint,
         urgency: Urgency,
     ) {
         let put = |former| {
             self.forget_at(here, id, former);
             if let Some(second) = backup.second {
-                let what = Sent::Second { first: backup.node, number, written, bytes };
+                let what = StandbyUpdate::Second { first: backup.node, number, written, bytes };
                 let (waiter, since) = (waiter.cloned(), supervise::now().mono);
-                self.put(here, second, id, Item { waiter, what, since, urgency });
+                self.put(here, second, id, QueuedUpdate { waiter, what, since, urgency });
             }
         };
         slot.replica(|replica| replica.send_second(backup.second, number, put));
@@ -155,7 +155,8 @@ impl Replication {
         let Some(node) = node else { return };
         let since = supervise::now().mono;
         let ticket = self.releases.expect(here, id, node, since);
-        let item = Item { waiter: None, what: Sent::Forget(ticket), since, urgency: Urgency::Gathered };
+        let item =
+            QueuedUpdate { waiter: None, what: StandbyUpdate::Forget(ticket), since, urgency: Urgency::Gathered };
         self.put(here, node, id, item);
     }
 
@@ -175,19 +176,19 @@ impl Replication {
 
     /// Sends a taken-over call's checkpoint to its new standby. It notes when the call was last known to be `alive`,
     /// because this node's keepalives and watermarks do not show that before the parties have moved.
-    pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &Entry, alive: Instant) {
+    pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &ReplicaEntry, alive: Instant) {
         let state = entry.state();
         let bytes = Checkpoint::unconfirmed(&state, entry.written, alive).map_or(state, Bytes::from);
         let (backup, now) = (self.backup(id), supervise::now().mono);
         let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
-        let put = |Written { number, former, .. }| {
+        let put = |WrittenCheckpoint { number, former, .. }| {
             self.forget_at(here, id, former);
-            if let Some(Backup { node, .. }) = backup {
-                let what = Sent::State { number, written: entry.written, bytes: Some(bytes) };
-                self.put(here, node, id, Item { waiter: None, what, since: now, urgency: Urgency::Awaited });
+            if let Some(StandbyNodes { node, .. }) = backup {
+                let what = StandbyUpdate::State { number, written: entry.written, bytes: Some(bytes) };
+                self.put(here, node, id, QueuedUpdate { waiter: None, what, since: now, urgency: Urgency::Awaited });
             }
         };
-        slot.replica(|replica| replica.write(to, Point::C4, now, put));
+        slot.replica(|replica| replica.write(to, CheckpointKind::SessionChanged, now, put));
     }
 
     /// Brings call replication up to date with the cluster. Runs periodically and when members, shards or liveness may
@@ -222,7 +223,7 @@ impl Replication {
     /// state.
     fn look(&self, here: &Arc<Calls>, now: Instant, at_all: bool) {
         let parts = here.directory.parts();
-        let count = if at_all { parts } else { parts.div_ceil(LOOKS) };
+        let count = if at_all { parts } else { parts.div_ceil(SCAN_PASSES) };
         let first = self.next.fetch_add(count, Ordering::Relaxed);
         for part in (first..first + count).map(|part| part % parts) {
             let calls = here.directory.part(part);
@@ -253,14 +254,14 @@ impl Replication {
             PendingSync::Alive => {
                 slot.let_go(now);
                 let waiter = Some(call.clone());
-                self.put(here, node, id, Item { waiter, what: Sent::Alive, since: now, urgency });
+                self.put(here, node, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
                 true
             }
             PendingSync::State(number) => {
                 let Some((bytes, written)) = slot.checkpoint(supervise::now()) else { return true };
                 let put = |former: Option<NodeId>| {
-                    let what = Sent::State { number, written, bytes: Some(bytes) };
-                    self.put(here, node, id, Item { waiter: Some(call.clone()), what, since: now, urgency });
+                    let what = StandbyUpdate::State { number, written, bytes: Some(bytes) };
+                    self.put(here, node, id, QueuedUpdate { waiter: Some(call.clone()), what, since: now, urgency });
                     self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
                 };
                 slot.replica(|replica| replica.send(node, here.cluster.incarnation(), number, put));
@@ -270,7 +271,7 @@ impl Replication {
     }
 
     /// Sends a call's second standby any missing state.
-    fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: Backup) {
+    fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: StandbyNodes) {
         let slot = &call.slot;
         let PendingSync::State(number) = slot.replica(|replica| replica.newest()) else { return };
         match backup.second {
@@ -280,7 +281,7 @@ impl Replication {
             }
             Some(second) if slot.replica(|replica| replica.has_second(second)) => {
                 let (waiter, urgency) = (Some(call.clone()), Urgency::Gathered);
-                self.put(here, second, id, Item { waiter, what: Sent::Alive, since: now, urgency });
+                self.put(here, second, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
             }
             Some(_) => {
                 if let Some((bytes, written)) = slot.checkpoint(supervise::now()) {
@@ -292,7 +293,7 @@ impl Replication {
     }
 
     /// Queues an update for a call on the checkpoint stream to a standby.
-    fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: Item) {
+    fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: QueuedUpdate) {
         if let Some((stream, _)) = self.streams.load().get(&node) {
             stream.put(id, item);
         } else {
@@ -301,13 +302,13 @@ impl Replication {
     }
 
     /// Starts the checkpoint stream to a standby, unless another thread just did.
-    fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<Stream> {
+    fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<CheckpointStream> {
         let _one_at_a_time = self.beginning.lock();
-        let mut streams = Streams::clone(&self.streams.load());
+        let mut streams = CheckpointStreams::clone(&self.streams.load());
         if let Some((stream, _)) = streams.get(&node) {
             return Arc::clone(stream);
         }
-        let stream = Arc::new(Stream::new(node));
+        let stream = Arc::new(CheckpointStream::new(node));
         let (here, shared) = (Arc::clone(here), Arc::clone(&stream));
         let task = supervise::spawn(async move {
             while supervise::catch_panic("checkpoints", stream::run(Arc::clone(&here), Arc::clone(&shared)))

@@ -16,7 +16,7 @@ use ureq::unversioned::resolver::{DefaultResolver, ResolvedSocketAddrs, Resolver
 use ureq::unversioned::transport::NextTimeout;
 
 /// The time limit of a download. It is longer than a call waits, so that a slow repository serves the next call.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(5);
 /// The largest certificate chain, in bytes.
 const MAX_BYTES: u64 = 32_768;
 /// The most concurrent downloads.
@@ -112,18 +112,18 @@ fn count(result: &'static str) {
 
 /// A client that follows no redirect and uses no proxy, because either would bypass the check of the address.
 fn agent(private_networks: Arc<[Cidr]>) -> ureq::Agent {
-    let config = net::http::config(TIMEOUT).max_idle_connections(0);
-    net::http::client_with_resolver(config, None, Permitted { private_networks })
+    let config = net::http::config(DOWNLOAD_TIMEOUT).max_idle_connections(0);
+    net::http::client_with_resolver(config, None, FilteringResolver { private_networks })
 }
 
 /// A resolver that returns only permitted addresses. The client connects to exactly these, so a name cannot change its
 /// address between the check and the connection.
 #[derive(Debug)]
-struct Permitted {
+struct FilteringResolver {
     private_networks: Arc<[Cidr]>,
 }
 
-impl Permitted {
+impl FilteringResolver {
     fn permits(&self, address: SocketAddr, is_https: bool) -> bool {
         let ip = address.ip().to_canonical();
         self.private_networks.iter().any(|network| network.holds(ip))
@@ -131,7 +131,7 @@ impl Permitted {
     }
 }
 
-impl Resolver for Permitted {
+impl Resolver for FilteringResolver {
     fn resolve(&self, uri: &Uri, config: &Config, timeout: NextTimeout) -> Result<ResolvedSocketAddrs, ureq::Error> {
         let (all, mut permitted) = (DefaultResolver::default().resolve(uri, config, timeout)?, self.empty());
         let is_https = uri.scheme_str() == Some("https");
@@ -146,12 +146,12 @@ impl Resolver for Permitted {
 
 /// Whether an address is globally reachable unicast (RFC 6890), and no tunnel to an address that is not.
 fn is_public(ip: IpAddr) -> bool {
-    const SPECIAL: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 \
+    const SPECIAL_USE_CIDRS: &str = "0.0.0.0/8 10.0.0.0/8 100.64.0.0/10 127.0.0.0/8 169.254.0.0/16 172.16.0.0/12 192.0.0.0/24 \
         192.0.2.0/24 192.168.0.0/16 198.18.0.0/15 198.51.100.0/24 203.0.113.0/24 224.0.0.0/3 \
         ::/3 2001::/23 2001:db8::/32 2002::/16 4000::/2 8000::/1";
-    static BLOCKS: LazyLock<Vec<Cidr>> =
-        LazyLock::new(|| SPECIAL.split(' ').map(|block| block.parse().expect("a valid block")).collect());
-    !BLOCKS.iter().any(|block| block.holds(ip))
+    static SPECIAL_USE_BLOCKS: LazyLock<Vec<Cidr>> =
+        LazyLock::new(|| SPECIAL_USE_CIDRS.split(' ').map(|block| block.parse().expect("a valid block")).collect());
+    !SPECIAL_USE_BLOCKS.iter().any(|block| block.holds(ip))
 }
 
 #[cfg(test)]
@@ -160,7 +160,7 @@ mod tests {
 
     #[test]
     fn only_public_https_and_listed_networks_are_permitted() {
-        let rule = Permitted { private_networks: ["10.1.0.0/16".parse().unwrap()].into() };
+        let rule = FilteringResolver { private_networks: ["10.1.0.0/16".parse().unwrap()].into() };
         let permits = |address: &str, is_https| rule.permits(address.parse().unwrap(), is_https);
         assert!(permits("11.0.0.1:443", true) && permits("[2600::1]:8443", true) && permits("10.1.2.3:80", false));
         assert!(!permits("11.0.0.1:443", false) && !permits("11.0.0.1:25", true));

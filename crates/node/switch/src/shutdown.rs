@@ -5,7 +5,7 @@
 //! in `data_dir` records the difference. A node that cannot store CDRs also drains until it can.
 
 use crate::calls::{Calls, dependents};
-use placement::{ClusterChange, Liveness, Outcome, Stale};
+use placement::{ClusterChange, Liveness, Outcome, RejectReason};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,20 +15,20 @@ use supervise::Service;
 use tokio::time::{Instant, sleep, timeout_at};
 
 /// The marker file for a node that is draining only to shut down.
-const MARK: &str = "drains-to-end";
+const MARKER_FILE: &str = "drains-to-end";
 /// How long a drain waits for that file. A stalled disk may be the reason for the drain.
-const MARK_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
+const MARKER_WRITE_TIMEOUT: Duration = Duration::from_millis(250);
 /// How often a stopping node checks whether any calls remain.
-const LOOK: Duration = Duration::from_millis(50);
+const CALLS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// How often the other nodes are asked whether they still need this node's sockets.
-const ASK: Duration = Duration::from_millis(250);
+const DEPENDENTS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 /// After this many consecutive queries without a response, a node is assumed not to need this node's sockets.
 const MAX_UNANSWERED: u32 = 3;
 /// The retry interval for undraining the node.
-const AGAIN: Duration = Duration::from_secs(1);
+const UNDRAIN_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 /// How many seconds CDR storage must be failing, or working again, before the node drains or undrains. Most disk
 /// problems are brief.
-const SURE: u32 = 10;
+const STORAGE_DEBOUNCE_SECONDS: u32 = 10;
 
 /// Drains the node for shutdown, for at most `timeout`: hands its calls over, then waits for other nodes' calls that
 /// are moving or being set up through its sockets. Only an emergency call extends the wait. Returns the number of
@@ -49,12 +49,12 @@ pub(crate) async fn empty(here: Arc<Calls>, data_dir: PathBuf, timeout: Duration
         }
         // On a busy node some call is always ringing. Refusing new ones lets the last of them finish in time.
         here.closing.store(began.elapsed() >= timeout / 2, Ordering::Relaxed);
-        sleep(ASK).await;
+        sleep(DEPENDENTS_POLL_INTERVAL).await;
     }
     if here.has_emergency_call() {
         tracing::warn!("shutdown: waiting for an emergency call to end; a second signal hangs it up");
         while here.has_emergency_call() {
-            sleep(ASK).await;
+            sleep(DEPENDENTS_POLL_INTERVAL).await;
         }
     }
     here.carried()
@@ -72,7 +72,7 @@ async fn hand_over(here: &Calls, data_dir: &Path, deadline: Instant) {
         if here.carried() == 0 && !(hands_on && here.cluster.owns_any(here.cluster.me())) {
             break;
         }
-        sleep(LOOK).await;
+        sleep(CALLS_POLL_INTERVAL).await;
     }
 }
 
@@ -86,7 +86,7 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
         return false;
     }
     let me = here.cluster.me();
-    write_mark(data_dir.join(MARK)).await;
+    write_mark(data_dir.join(MARKER_FILE)).await;
     match here.contexts.tables.change_cluster(ClusterChange::Drain { node: me, draining: true }).await {
         Ok(Outcome::Done { .. }) => true,
         Ok(Outcome::Stale(stale)) => {
@@ -103,10 +103,10 @@ pub(crate) async fn begin(here: &Calls, data_dir: &Path) -> bool {
 async fn write_mark(mark: PathBuf) {
     let written = supervise::blocking(move || {
         if let Err(error) = state_file::replace(&mark, "") {
-            tracing::warn!(%error, "drain: failed to write {MARK} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
+            tracing::warn!(%error, "drain: failed to write {MARKER_FILE} to data_dir, so the node may stay drained after a restart; run `tandem cluster undrain` then");
         }
     });
-    let _ = tokio::time::timeout(MARK_WRITE_TIMEOUT, written).await;
+    let _ = tokio::time::timeout(MARKER_WRITE_TIMEOUT, written).await;
 }
 
 /// The services that undrain the node after a restart, and drain it while it cannot store CDRs.
@@ -127,15 +127,15 @@ pub(crate) fn services(here: &Arc<Calls>, data_dir: &Path) -> Vec<Service> {
 async fn yield_unrecorded(here: &Calls, data_dir: &Path, has_yielded: &mut bool) {
     let mut seconds = 0;
     loop {
-        sleep(AGAIN).await;
+        sleep(UNDRAIN_RETRY_INTERVAL).await;
         let is_due = here.effects.records.stores() == *has_yielded;
         seconds = if is_due { seconds + 1 } else { 0 };
-        if seconds < SURE || here.stopping.load(Ordering::Relaxed) {
+        if seconds < STORAGE_DEBOUNCE_SECONDS || here.stopping.load(Ordering::Relaxed) {
             continue;
         }
         seconds = 0;
         if *has_yielded {
-            undrain(here, &data_dir.join(MARK)).await;
+            undrain(here, &data_dir.join(MARKER_FILE)).await;
             *has_yielded = false;
         } else if !is_draining(here) && begin(here, data_dir).await {
             tracing::error!(
@@ -153,7 +153,7 @@ pub(crate) fn is_draining(here: &Calls) -> bool {
 
 /// Undrains the node at startup if it was drained for shutdown.
 async fn take_part(here: &Calls, data_dir: &Path) {
-    let mark = data_dir.join(MARK);
+    let mark = data_dir.join(MARKER_FILE);
     if mark.exists() {
         undrain(here, &mark).await;
     }
@@ -161,13 +161,13 @@ async fn take_part(here: &Calls, data_dir: &Path) {
 
 /// Ends a drain that the node started itself with [`begin`].
 pub(crate) async fn end_drain(here: &Calls, data_dir: &Path) {
-    undrain(here, &data_dir.join(MARK)).await;
+    undrain(here, &data_dir.join(MARKER_FILE)).await;
 }
 
 /// Converts a self-initiated drain into an operator's drain, which persists across a restart.
 pub(crate) fn keep_drained(data_dir: &Path) {
-    if let Err(error) = fs::remove_file(data_dir.join(MARK)) {
-        tracing::warn!(%error, "drain: failed to remove {MARK} from data_dir; the node will not stay drained after a restart");
+    if let Err(error) = fs::remove_file(data_dir.join(MARKER_FILE)) {
+        tracing::warn!(%error, "drain: failed to remove {MARKER_FILE} from data_dir; the node will not stay drained after a restart");
     }
 }
 
@@ -181,20 +181,20 @@ async fn undrain(here: &Calls, mark: &Path) {
         let change = ClusterChange::Drain { node: here.cluster.me(), draining: false };
         match here.contexts.tables.change_cluster(change).await {
             // A node that was fenced meanwhile becomes active when it rejoins.
-            Ok(Outcome::Done { .. } | Outcome::Stale(Stale::Fenced(_))) => break,
+            Ok(Outcome::Done { .. } | Outcome::Stale(RejectReason::Fenced(_))) => break,
             Ok(Outcome::Stale(stale)) => {
                 tracing::warn!(%stale, "drain: failed to return this node to service; retrying")
             }
             Err(error) => tracing::warn!(%error, "drain: failed to return this node to service; retrying"),
         }
-        sleep(AGAIN).await;
+        sleep(UNDRAIN_RETRY_INTERVAL).await;
     }
     match fs::remove_file(mark) {
         // A shutdown that began meanwhile also drains, and relies on the marker.
         Ok(()) if ends() => write_mark(mark.to_owned()).await,
         Ok(()) => tracing::info!("drain: this node is back in service"),
         Err(error) => {
-            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove {MARK} from data_dir; if an operator drains this node, it will not stay drained after a restart")
+            tracing::warn!(%error, file = %mark.display(), "drain: failed to remove {MARKER_FILE} from data_dir; if an operator drains this node, it will not stay drained after a restart")
         }
     }
 }

@@ -2,10 +2,10 @@
 
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::effects::{CallEffects, Performed};
+use crate::effects::{CallEffects, EffectOutcome};
 use crate::hops;
 use ::call::Input;
-use ::call::effect::siprec::{Failure, Request, Target};
+use ::call::effect::siprec::{SiprecFailure, SiprecRequest, SiprecTarget};
 use ::call::input::SiprecReply as Reply;
 use primitives::clock::Now;
 use relay::ForkTarget;
@@ -19,36 +19,36 @@ impl CallEffects {
         self: &Arc<Self>,
         me: Option<CallRef>,
         now: Now,
-        (recorder, request): (Name, Request),
-    ) -> Performed {
-        let Some(me) = me else { return Performed::Done };
+        (recorder, request): (Name, SiprecRequest),
+    ) -> EffectOutcome {
+        let Some(me) = me else { return EffectOutcome::Done };
         let (relay, session) = (&self.media.relay, me.slot.media());
         let reply = match request {
-            Request::Locate { trunk, seed } => self.locate_recorder(me, now, trunk, seed),
-            Request::Open { peer, keys } => Some(Reply::Opened(
+            SiprecRequest::Locate { trunk, seed } => self.locate_recorder(me, now, trunk, seed),
+            SiprecRequest::Open { peer, keys } => Some(Reply::Opened(
                 session.and_then(|session| relay.open_fork(session, &recorder, peer, keys.as_ref()).ok()),
             )),
-            Request::Aim { host, targets } if targets.iter().flatten().any(|to| !self.permits(to, host)) => {
+            SiprecRequest::Aim { host, targets } if targets.iter().flatten().any(|to| !self.permits(to, host)) => {
                 Some(Reply::Forbidden)
             }
-            Request::Aim { targets, .. } => {
+            SiprecRequest::Aim { targets, .. } => {
                 if let Some(session) = session {
                     relay.aim_fork(session, &recorder, targets.map(|to| to.map(fork_target)));
                 }
                 None
             }
-            Request::Close => {
+            SiprecRequest::Close => {
                 if let Some(session) = session {
                     relay.close_fork(session, &recorder);
                 }
                 None
             }
-            Request::Report { failure } => {
+            SiprecRequest::Report { failure } => {
                 report(&recorder, failure);
                 None
             }
         };
-        reply.map_or(Performed::Done, |reply| Performed::Answer(Input::Siprec(Box::new((recorder, reply)))))
+        reply.map_or(EffectOutcome::Done, |reply| EffectOutcome::Answer(Input::Siprec(Box::new((recorder, reply)))))
     }
 
     /// Returns the recorder's hops if they need no DNS lookup, and otherwise sends them to the call later.
@@ -69,20 +69,20 @@ impl CallEffects {
     }
 
     /// Whether the destination rules allow a stream to a recorder whose SIP address is `host`.
-    fn permits(&self, target: &Target, host: IpAddr) -> bool {
+    fn permits(&self, target: &SiprecTarget, host: IpAddr) -> bool {
         let permits = |to: SocketAddr| self.media.guard.permits_media((to.ip(), to.port()), Some(host));
         permits(target.rtp) && permits(target.rtcp)
     }
 }
 
-const fn fork_target(Target { rtp, rtcp, encoding, is_encrypted }: Target) -> ForkTarget {
+const fn fork_target(SiprecTarget { rtp, rtcp, encoding, is_encrypted }: SiprecTarget) -> ForkTarget {
     ForkTarget { addresses: [rtp, rtcp], encoding, is_encrypted }
 }
 
-fn report(recorder: &str, failure: Option<Failure>) {
+fn report(recorder: &str, failure: Option<SiprecFailure>) {
     if let Some(reason) = failure {
         tracing::warn!(recorder, ?reason, "siprec: recording session failed; the call is not being recorded");
     }
-    metrics::counter!("tandem_siprec_sessions_total", "result" => failure.map_or("started", Failure::label))
+    metrics::counter!("tandem_siprec_sessions_total", "result" => failure.map_or("started", SiprecFailure::label))
         .increment(1);
 }

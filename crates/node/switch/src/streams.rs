@@ -10,10 +10,10 @@ use crate::random;
 use ::call::effect::{MediaSide, StreamRequest, StreamStart};
 use ::call::input::StreamEnd;
 use ::call::{CallId, Input};
-use audio_stream::{Client, Connection, Identity, Inputs, Outcome, Session};
+use audio_stream::{Client, Connection, Session, SessionInputs, SessionOutcome, StreamIdentity};
 use parking_lot::Mutex;
 use ractor::ActorId;
-use relay::{EngineCommand, Purpose, SessionId};
+use relay::{EngineCommand, ListenerPurpose, SessionId};
 use schema::Stream;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -31,14 +31,14 @@ pub(crate) struct Streams {
     client: Arc<Client>,
     /// The connections of attempts that are not answered yet, by the call's actor and the attempt.
     unused: Mutex<HashMap<(ActorId, u32), Connection>>,
-    running: Mutex<HashMap<CallId, Running>>,
+    running: Mutex<HashMap<CallId, StreamHandle>>,
 }
 
 /// A call's handle to its task. Dropping it closes the connection without ending the stream.
-struct Running {
+struct StreamHandle {
     media: SessionId,
     party: MediaSide,
-    inputs: Inputs,
+    inputs: SessionInputs,
     stop: oneshot::Sender<()>,
 }
 
@@ -78,8 +78,8 @@ impl Streams {
             StreamRequest::Start(start) => me.into_iter().for_each(|me| self.start(id, me, &start)),
             StreamRequest::Digit(key) => self.running.lock().get(&id).iter().for_each(|it| it.inputs.send_digit(key)),
             StreamRequest::Stop => {
-                let Some(Running { media, party, stop, .. }) = self.running.lock().remove(&id) else { return };
-                self.relay.listen(media, Purpose::Stream, None);
+                let Some(StreamHandle { media, party, stop, .. }) = self.running.lock().remove(&id) else { return };
+                self.relay.listen(media, ListenerPurpose::Stream, None);
                 self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: None });
                 // The task may have finished.
                 let _ = stop.send(());
@@ -98,16 +98,18 @@ impl Streams {
             Session::new(Arc::clone(&self.client), stream, identity, connection, Arc::clone(&playout));
         let (mut tap, (stop, mut stopped)) = (inputs.clone(), oneshot::channel());
         let listener = move |frame: &transcoder::Frame| tap.send_audio(&frame.voices[party.index()]);
-        self.relay.listen(media, Purpose::Stream, Some(Box::new(listener)));
+        self.relay.listen(media, ListenerPurpose::Stream, Some(Box::new(listener)));
         self.relay.command_engine(media, EngineCommand::PlayLive { to: side(party), playout: Some(playout) });
-        self.running.lock().insert(id, Running { media, party, inputs, stop });
+        self.running.lock().insert(id, StreamHandle { media, party, inputs, stop });
         let this = Arc::clone(self);
         supervise::spawn(async move {
             let run = async {
                 let end = match supervise::catch_panic("stream", session.run()).await {
-                    Some(Outcome::Finished) => StreamEnd::Finished,
-                    Some(Outcome::Transfer(to)) => StreamEnd::Transfer(to),
-                    Some(Outcome::Unreachable(fallback)) => fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable),
+                    Some(SessionOutcome::Finished) => StreamEnd::Finished,
+                    Some(SessionOutcome::Transfer(to)) => StreamEnd::Transfer(to),
+                    Some(SessionOutcome::Unreachable(fallback)) => {
+                        fallback.map_or(StreamEnd::Lost, StreamEnd::Unreachable)
+                    }
                     None => StreamEnd::Lost,
                 };
                 report(&me, attempt, end);
@@ -139,11 +141,11 @@ fn report(me: &CallRef, attempt: u32, end: StreamEnd) {
     me.cast(CallMessage::Input(Box::new(Input::Stream { attempt, end })));
 }
 
-fn identity(id: CallId, stream: &Stream, start: &StreamStart) -> Identity {
+fn identity(id: CallId, stream: &Stream, start: &StreamStart) -> StreamIdentity {
     let (call_id, [caller, called, call]) = (id.to_string(), Stream::PLACEHOLDERS);
     let fill =
         |value: &str| value.replace(call, &call_id).replace(called, &start.called).replace(caller, &start.caller);
-    Identity {
+    StreamIdentity {
         account: start.account.to_string(),
         call: id.to_bits(),
         number: start.attempt as u16,

@@ -4,64 +4,64 @@
 //! stored with it: each round reads the current state, and sends a NOTIFY if that differs from the last one.
 
 mod activity;
-mod copies;
-mod one_thread;
+mod replicator;
 mod requests;
+mod serial_executor;
 mod subscription;
 mod table;
 mod unsolicited;
 
 use crate::calls::Calls;
-use crate::clients::Clients;
+use crate::clients::ClientTransactions;
 use crate::registrations;
 pub(crate) use activity::busy_users;
-use activity::{Activity, Heard, Watched};
-use messaging::{Presence, Summary};
-pub(crate) use one_thread::OneThread;
+use activity::{Activity, ActivityReports, WatchList};
+use messaging::{MwiSummary, Presence};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
 use routing::View;
 use schema::User;
+pub(crate) use serial_executor::SerialExecutor;
 use sip::Flow;
 use std::sync::Arc;
 use std::time::Duration;
-use subscription::{Notification, Package, State};
-use table::Table;
+use subscription::{EventPackage, Notification, NotifyState};
+use table::SubscriptionTable;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
 /// The prefix of our subscription tags; no call's tag has it.
-const TAG: &str = "lamp-";
+const TAG_PREFIX: &str = "lamp-";
 /// The time between rounds, while any subscription exists.
-const ROUND: Duration = Duration::from_millis(500);
+const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 /// The least time between rounds, however many phones subscribe.
-const PAUSE: Duration = Duration::from_millis(50);
+const MIN_ROUND_INTERVAL: Duration = Duration::from_millis(50);
 /// How long a node that has taken a subscription over waits for the phone, before it looks for a newer registration.
-const SEARCH: Duration = Duration::from_secs(4);
+const ADOPTED_NOTIFY_TIMEOUT: Duration = Duration::from_secs(4);
 /// The most NOTIFYs of voicemail servers that wait to be committed.
 const MAX_RELAYED: usize = 1_024;
 
 /// The cluster's subscriptions and published presence, as this node knows them.
 pub(crate) struct Subscriptions {
     calls: Arc<Calls>,
-    clients: Arc<Clients>,
-    table: Mutex<Table>,
+    clients: Arc<ClientTransactions>,
+    table: Mutex<SubscriptionTable>,
     /// Requests a round before its time.
     woken: Notify,
-    relay: mpsc::Sender<requests::Relayed>,
-    relayed: tokio::sync::Mutex<mpsc::Receiver<requests::Relayed>>,
+    relay: mpsc::Sender<requests::RelayedMwi>,
+    relayed: tokio::sync::Mutex<mpsc::Receiver<requests::RelayedMwi>>,
 }
 
 impl Subscriptions {
     /// Creates an instance with no subscriptions.
-    pub(crate) fn new(calls: Arc<Calls>, clients: Arc<Clients>) -> Self {
+    pub(crate) fn new(calls: Arc<Calls>, clients: Arc<ClientTransactions>) -> Self {
         let (relay, relayed) = mpsc::channel(MAX_RELAYED);
         Self { calls, clients, table: Mutex::default(), woken: Notify::new(), relay, relayed: relayed.into() }
     }
 
     /// Whether a request is for a subscription, by the tag in its To.
     pub(crate) fn is_ours(tag: &[u8]) -> bool {
-        tag.starts_with(TAG.as_bytes())
+        tag.starts_with(TAG_PREFIX.as_bytes())
     }
 
     /// Keeps phones up to date for as long as this future runs. Returns why it has failed.
@@ -75,7 +75,8 @@ impl Subscriptions {
     }
 
     async fn notify_subscribers(self: &Arc<Self>) -> String {
-        let (mut heard, mut copies, mut sending) = (Heard::default(), copies::Sender::default(), JoinSet::new());
+        let (mut heard, mut copies, mut sending) =
+            (ActivityReports::default(), replicator::RecordReplicator::default(), JoinSet::new());
         let cluster = &self.calls.cluster;
         // After a restart of this actor, the results of its earlier NOTIFYs never arrive.
         self.table.lock().release();
@@ -88,8 +89,8 @@ impl Subscriptions {
             for (id, notification) in self.due(&watched, &activity) {
                 sending.spawn(Arc::clone(self).notify(id, notification));
             }
-            tokio::time::sleep(PAUSE).await;
-            let _ = tokio::time::timeout(ROUND - PAUSE, self.woken.notified()).await;
+            tokio::time::sleep(MIN_ROUND_INTERVAL).await;
+            let _ = tokio::time::timeout(ROUND_INTERVAL - MIN_ROUND_INTERVAL, self.woken.notified()).await;
             if let Some(error) = std::iter::from_fn(|| sending.try_join_next()).find_map(Result::err) {
                 return error.to_string();
             }
@@ -98,37 +99,39 @@ impl Subscriptions {
 
     /// Takes over the subscriptions of failed nodes, if it serves their subscribers' shards, and its own from before a
     /// restart. Returns the users that this node's subscriptions watch.
-    fn take_over(&self) -> Watched {
+    fn take_over(&self) -> WatchList {
         let (cluster, now) = (&self.calls.cluster, supervise::now().mono);
         let (me, replicated) = (cluster.me(), cluster.replicated());
         let is_serving = |node: &NodeId| cluster.is_up(*node) && !cluster.reach.is_unreachable(*node);
         let serving: Vec<NodeId> = replicated.members().values().map(|member| member.id).filter(is_serving).collect();
-        let (mut table, mut watched) = (self.table.lock(), Watched::default());
+        let (mut table, mut watched) = (self.table.lock(), WatchList::default());
         table.sweep((me, now), |record| {
             record.holder == me || (!serving.contains(&record.holder) && cluster.acts_for(shard_of(&record.owner), now))
         });
-        for (.., subscription) in table.served().filter(|(.., it)| it.package != Package::MessageSummary) {
-            watched.add(&subscription.user, subscription.package == Package::Presence);
+        for (.., subscription) in table.served().filter(|(.., it)| it.package != EventPackage::MessageSummary) {
+            watched.add(&subscription.user, subscription.package == EventPackage::Presence);
         }
         watched
     }
 
     /// Begins the NOTIFYs that are due.
-    fn due(&self, watched: &Watched, activity: &Activity) -> Vec<(u64, Notification)> {
+    fn due(&self, watched: &WatchList, activity: &Activity) -> Vec<(u64, Notification)> {
         let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
         let (view, mut table, mut due) = (tables.view(), self.table.lock(), Vec::new());
         // A node that is fetching its tables again knows no users.
         for (id, record, subscription) in table.served().filter(|_| tables.is_whole()) {
             let user = &*subscription.user;
             let state = match subscription.package {
-                _ if !may_watch(&view, &record.owner, user) => State::Forbidden,
-                Package::MessageSummary => State::Mailbox(mailbox(tables, user).unwrap_or_default()),
-                Package::Dialog if watched.users.contains(user) => State::Dialog(activity.calls.get(user).cloned()),
-                Package::Presence if watched.presence.contains(user) => {
-                    State::Presence(activity.presence(user, table.published(user, now)))
+                _ if !may_watch(&view, &record.owner, user) => NotifyState::Forbidden,
+                EventPackage::MessageSummary => NotifyState::Mailbox(mailbox(tables, user).unwrap_or_default()),
+                EventPackage::Dialog if watched.users.contains(user) => {
+                    NotifyState::Dialog(activity.calls.get(user).cloned())
+                }
+                EventPackage::Presence if watched.presence.contains(user) => {
+                    NotifyState::Presence(activity.presence(user, table.published(user, now)))
                 }
                 // The phone has subscribed during the poll, so the user would appear idle.
-                Package::Dialog | Package::Presence => continue,
+                EventPackage::Dialog | EventPackage::Presence => continue,
             };
             due.extend(subscription.is_due(&state, record.until <= now).then_some((id, state)));
         }
@@ -143,8 +146,11 @@ impl Subscriptions {
             let branch = clients.routed_branch();
             clients.request(&branch, notification.write(&flow, &clients.host(&flow), &branch), flow).await.ok()?.code()
         };
-        let code =
-            if is_adopted { tokio::time::timeout(SEARCH, exchange).await.ok().flatten() } else { exchange.await };
+        let code = if is_adopted {
+            tokio::time::timeout(ADOPTED_NOTIFY_TIMEOUT, exchange).await.ok().flatten()
+        } else {
+            exchange.await
+        };
         self.table.lock().end_notify(id, code, supervise::now().mono);
     }
 
@@ -166,13 +172,14 @@ impl Subscriptions {
     /// At shutdown, asks the phones to subscribe again (RFC 6665 §4.1.3), unless other nodes will take over.
     pub(crate) fn end(&self) {
         let (cluster, now) = (&self.calls.cluster, supervise::now().mono);
-        if cluster.has_others() && cluster.replicated().members().values().all(|it| it.protocol >= messaging::PROTOCOL)
+        if cluster.has_others()
+            && cluster.replicated().members().values().all(|it| it.protocol >= messaging::MIN_PROTOCOL)
         {
             return;
         }
         let mut table = self.table.lock();
         let served: Vec<u64> = table.served().map(|(id, ..)| id).collect();
-        for last in served.into_iter().filter_map(|id| table.begin_notify(id, State::Deactivated, now)) {
+        for last in served.into_iter().filter_map(|id| table.begin_notify(id, NotifyState::Deactivated, now)) {
             let (flow, branch) = (last.flow, self.clients.routed_branch());
             self.clients.outlet.send(last.write(&flow, &self.clients.host(&flow), &branch), &flow);
         }
@@ -185,7 +192,7 @@ impl Subscriptions {
 
     /// Stores another node's records; returns `false` if they cannot be decoded.
     pub(crate) fn receive(&self, body: &[u8], reply: Option<mesh::Reply>) -> bool {
-        let Some((records, reply)) = copies::decode(body, supervise::now().mono).zip(reply) else { return false };
+        let Some((records, reply)) = replicator::decode(body, supervise::now().mono).zip(reply) else { return false };
         let mut table = self.table.lock();
         if table.is_empty() {
             self.woken.notify_one();
@@ -200,10 +207,10 @@ impl Subscriptions {
     }
 
     /// What a subscriber would be notified of for each of these users.
-    pub(crate) async fn presence(&self, users: &[Arc<User>]) -> Vec<(Presence, Summary)> {
-        let mut watched = Watched::default();
+    pub(crate) async fn presence(&self, users: &[Arc<User>]) -> Vec<(Presence, MwiSummary)> {
+        let mut watched = WatchList::default();
         users.iter().for_each(|user| watched.add(&user.name, true));
-        let activity = Heard::default().poll(&self.calls, &watched).await;
+        let activity = ActivityReports::default().poll(&self.calls, &watched).await;
         let (table, now) = (self.table.lock(), supervise::now().mono);
         let of = |user: &str| {
             let messages = mailbox(&self.calls.contexts.tables, user).unwrap_or_default();
@@ -214,9 +221,9 @@ impl Subscriptions {
 }
 
 /// A user's voice messages, here and on an external server; `None` if it has neither mailbox.
-pub(crate) fn mailbox(tables: &raft_store::Handle, user: &str) -> Option<Summary> {
-    let own = tables.voicemail_counts(user).map(|(new, old)| Summary { new, old });
-    own.into_iter().chain(tables.messaging().relayed(user)).reduce(Summary::plus)
+pub(crate) fn mailbox(tables: &raft_store::Handle, user: &str) -> Option<MwiSummary> {
+    let own = tables.voicemail_counts(user).map(|(new, old)| MwiSummary { new, old });
+    own.into_iter().chain(tables.messaging().relayed(user)).reduce(MwiSummary::plus)
 }
 
 /// Whether both users exist, and are the same or belong to the same account.

@@ -23,22 +23,24 @@ mod successors;
 use crate::calls::Calls;
 use crate::calls::call_ref::DirectoryEntry;
 use crate::calls::slot::CallSlot;
-use crate::cluster::Wire as _;
-use crate::credit::settling;
-use crate::replication::store::Entry;
-use crate::replication::wire::{Kept, Known, Located, Message, NodeIncarnation, Piece, Timed, before, millis};
+use crate::cluster::WireFormat as _;
+use crate::credit::settlement;
+use crate::replication::store::ReplicaEntry;
+use crate::replication::wire::{
+    ClaimsAnswer, KeepAnswer, LocateAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage, before, millis,
+};
 use ::call::CallId;
-use ::call::effect::Moved;
+use ::call::effect::TakeoverResponse;
 use claim::Claims;
 use drain::Drain;
-use mesh::{Kind, Reply};
+use mesh::{MessageKind, Reply};
 
 use parking_lot::Mutex;
 use placement::NodeId;
-use postponed::Postponed;
+use postponed::PostponedTakeovers;
 use primitives::clock::Instant;
 pub(crate) use probes::Probes;
-use reclaim::Reclaim;
+use reclaim::Reclaimer;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -46,11 +48,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a takeover request or query to another node.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 /// The most attempts to notify the other nodes that a party has hung up a call on this node.
-const OVER_TRIES: usize = 15;
+const HANGUP_NOTICE_ATTEMPTS: usize = 15;
 /// How old the mesh's report on its peers may be.
-const REPORT_AGE: Duration = Duration::from_millis(100);
+const MAX_REPORT_AGE: Duration = Duration::from_millis(100);
 
 /// This node's takeover and drain state.
 #[derive(Default)]
@@ -58,11 +60,11 @@ pub(crate) struct Takeover {
     claims: Claims,
     pub(crate) audio: audio_watch::AudioWatch,
     health: probes::NodeHealth,
-    pub(crate) postponed: Postponed,
-    pub(crate) invites: invites::Invites,
+    pub(crate) postponed: PostponedTakeovers,
+    pub(crate) invites: invites::InviteFilter,
 
     drain: Drain,
-    pub(crate) reclaim: Reclaim,
+    pub(crate) reclaim: Reclaimer,
     /// When the last heartbeat of each peer arrived.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
 }
@@ -77,15 +79,16 @@ impl Takeover {
         supervise::spawn(async move {
             let message = Message::Over { calls: vec![id] };
             let (me, mut reported) = (here.cluster.me(), BTreeSet::new());
-            for _ in 0..OVER_TRIES {
+            for _ in 0..HANGUP_NOTICE_ATTEMPTS {
                 let not = if has_left { here.takeover.claims.end(&here, &[id]) } else { Vec::new() };
                 let replicated = here.cluster.replicated();
                 let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
                 let (mut all, others) = (not.is_empty(), others.map(|member| member.id).collect::<Vec<_>>());
                 for node in others {
                     if !reported.contains(&node) {
-                        let answer = here.cluster.ask(node, Kind::Checkpoint, message.clone(), TIMEOUT).await;
-                        let kept = answer.as_deref().and_then(Kept::decode);
+                        let answer =
+                            here.cluster.ask(node, MessageKind::Checkpoint, message.clone(), REQUEST_TIMEOUT).await;
+                        let kept = answer.as_deref().and_then(KeepAnswer::decode);
                         if kept.is_some_and(|kept| kept.not.is_empty()) {
                             reported.insert(node);
                         } else {
@@ -96,7 +99,7 @@ impl Takeover {
                 if all {
                     return;
                 }
-                tokio::time::sleep(TIMEOUT).await;
+                tokio::time::sleep(REQUEST_TIMEOUT).await;
             }
         });
     }
@@ -115,28 +118,35 @@ impl Takeover {
     }
 
     /// Records the outcome of moving one leg of a taken-over call.
-    pub(crate) fn moved(&self, id: CallId, slot: &CallSlot, now: Instant, remote: SocketAddr, outcome: Moved) {
+    pub(crate) fn moved(
+        &self,
+        id: CallId,
+        slot: &CallSlot,
+        now: Instant,
+        remote: SocketAddr,
+        outcome: TakeoverResponse,
+    ) {
         self.claims.on_response(now, id, remote, outcome);
         match outcome {
-            Moved::Answered => {
+            TakeoverResponse::Answered => {
                 if let Some(took) = slot.replica(|replica| replica.moved(now)) {
                     metrics::counter!("tandem_takeover_calls_total", "result" => "kept").increment(1);
                     metrics::histogram!("tandem_takeover_seconds").record(took.as_secs_f64());
                 }
             }
-            Moved::Gone | Moved::Silent => {
+            TakeoverResponse::Gone | TakeoverResponse::Silent => {
                 if slot.replica(|replica| replica.gone()) {
-                    let result = if outcome == Moved::Gone { "ended" } else { "silent" };
+                    let result = if outcome == TakeoverResponse::Gone { "ended" } else { "silent" };
                     metrics::counter!("tandem_takeover_calls_total", "result" => result).increment(1);
                 }
             }
-            Moved::Busy => {}
+            TakeoverResponse::Busy => {}
         }
     }
 
     /// Handles a replication or takeover message from another node. Returns `false` if it cannot be decoded.
     pub(crate) fn receive(&self, here: &Arc<Calls>, from: NodeId, body: &[u8], reply: Option<Reply>) -> bool {
-        let Some(timed) = Timed::decode(body) else { return false };
+        let Some(timed) = TimedMessage::decode(body) else { return false };
         let sent = timed.sent(&here.cluster, from);
         let watermark = timed.watermark(sent);
         let encoding = proto::Encoding::of(body);
@@ -147,7 +157,7 @@ impl Takeover {
                 if let Some(watermark) = watermark {
                     here.replication.kept.set_watermark(incarnation, watermark);
                 }
-                Kept { not }.encode(encoding)
+                KeepAnswer { not }.encode(encoding)
             }
             Message::Inherit { incarnation, pieces } if is_over(incarnation) => {
                 self.inherit(here, incarnation, sent, pieces, false).encode(encoding)
@@ -162,13 +172,13 @@ impl Takeover {
             | Message::Inherit { pieces, .. }
             | Message::Hand { pieces, .. }
             | Message::Substitute { pieces, .. } => {
-                Kept { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
+                KeepAnswer { not: pieces.into_iter().map(|piece| piece.call).collect() }.encode(encoding)
             }
             Message::FindInvites { incarnation } => self.invites.reply(here, incarnation).encode(encoding),
-            Message::Over { calls } => Kept { not: self.claims.end(here, &calls) }.encode(encoding),
+            Message::Over { calls } => KeepAnswer { not: self.claims.end(here, &calls) }.encode(encoding),
             Message::Ask { incarnation, calls } => self.reply_to_ask(here, incarnation, &calls).encode(encoding),
             Message::Locate { incarnation, calls } => {
-                Located(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
+                LocateAnswer(calls.into_iter().map(|call| reclaim::holding(here, incarnation, call)).collect())
                     .encode(encoding)
             }
         };
@@ -178,9 +188,13 @@ impl Takeover {
         true
     }
 
-    fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
+    fn reply_to_ask(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> ClaimsAnswer {
         if calls.is_empty() {
-            return Known { owes: settling::owes(here), censuses: self.postponed.censuses(), ..Known::default() };
+            return ClaimsAnswer {
+                owes: settlement::owes(here),
+                censuses: self.postponed.censuses(),
+                ..ClaimsAnswer::default()
+            };
         }
         let (mut known, replicated) = (self.known(here, asker, calls), here.cluster.replicated());
         known.undecided.extend(calls.iter().filter(|call| here.effects.records.is_undecided(&replicated, **call)));
@@ -197,11 +211,11 @@ impl Takeover {
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
         sent: Instant,
-        pieces: Vec<Piece>,
+        pieces: Vec<ReplicaUpdate>,
         is_substitute: bool,
-    ) -> Kept {
-        let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, Entry::read(piece.what, sent)?)));
-        Kept { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
+    ) -> KeepAnswer {
+        let entries = pieces.into_iter().filter_map(|piece| Some((piece.call, ReplicaEntry::read(piece.what, sent)?)));
+        KeepAnswer { not: self.claims.inherit(here, incarnation, entries.collect(), is_substitute) }
     }
 
     /// Whether a call may be about to be taken over, here or from here: it is queued for takeover, or its checkpoint is
@@ -210,8 +224,8 @@ impl Takeover {
         self.postponed.has(call) || self.claims.has(call) || here.replication.kept.has(call)
     }
 
-    fn known(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> Known {
-        let mut known = Known::default();
+    fn known(&self, here: &Calls, asker: NodeIncarnation, calls: &[CallId]) -> ClaimsAnswer {
+        let mut known = ClaimsAnswer::default();
         let records = &here.effects.records;
         // An ended call lingers here for a while, even if its CDRs were left to another node.
         let has = |call| carried(here, call).is_some_and(|it| !it.slot().has_ended() || !records.has_passed_on(call));
@@ -267,7 +281,7 @@ impl Takeover {
             if of.is_over(replicated) {
                 continue;
             }
-            let at = before(now, millis(peer.silent + REPORT_AGE));
+            let at = before(now, millis(peer.silent + MAX_REPORT_AGE));
             let last = heard.entry(peer.id).or_insert(at);
             *last = at.max(*last);
         }

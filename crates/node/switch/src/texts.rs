@@ -3,7 +3,7 @@
 //! A text is deleted only after a phone has accepted it. If its node fails in between, it is sent again with the same
 //! Call-ID, by which a phone can recognise it.
 
-use crate::clients::Clients;
+use crate::clients::ClientTransactions;
 use crate::random;
 use crate::registrations::user_aor;
 use ::call::input::Hop;
@@ -16,13 +16,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a change that concludes a text is tried, which takes about an hour without quorum.
-const ATTEMPTS: u32 = 600;
-const PAUSE: Duration = Duration::from_secs(1);
+const MAX_COMMIT_ATTEMPTS: u32 = 600;
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Commits a change; `None` if that has failed, although it may still be applied.
 pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Option<Outcome> {
     // A sender waits for the other changes, and gets an error response if one fails.
-    let attempts = if matches!(change, Change::Settle { .. } | Change::Delete { .. }) { ATTEMPTS } else { 1 };
+    let attempts =
+        if matches!(change, Change::Settle { .. } | Change::Delete { .. }) { MAX_COMMIT_ATTEMPTS } else { 1 };
     for left in (0..attempts).rev() {
         match tables.change_messaging(change.clone()).await {
             Ok(outcome) => {
@@ -31,7 +32,7 @@ pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Optio
                 }
                 return Some(outcome);
             }
-            Err(_) if left > 0 => tokio::time::sleep(PAUSE).await,
+            Err(_) if left > 0 => tokio::time::sleep(RETRY_DELAY).await,
             Err(error) if attempts > 1 => tracing::warn!(%error, ?change, "texts: failed to record a text's result"),
             Err(error) => tracing::debug!(%error, "texts: failed to store or charge a text; it is rejected"),
         }
@@ -41,7 +42,7 @@ pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Optio
 
 /// Sends a user's stored texts to its phones, oldest first. Returns `false` if that should be repeated soon. A text that
 /// the phones reject stays for the next registration, and does not hold up the others.
-pub(crate) async fn deliver(clients: &Arc<Clients>, user: &User, hops: &[Hop]) -> bool {
+pub(crate) async fn deliver(clients: &Arc<ClientTransactions>, user: &User, hops: &[Hop]) -> bool {
     let (tables, shard) = (&clients.outlet.tables, shard_of(&user_aor(user)));
     if hops.is_empty() {
         return true;

@@ -1,6 +1,6 @@
 //! Timers for calls: a timing wheel with one timer per actor, instead of a task or runtime timer for each.
 //!
-//! Timers fire at most one [`TICK`] late and never early. A call only arms a deadline earlier than its current one, and
+//! Timers fire at most one [`TICK_INTERVAL`] late and never early. A call only arms a deadline earlier than its current one, and
 //! re-arms if nothing is due when that fires. Postponing a deadline therefore costs nothing here.
 
 use parking_lot::Mutex;
@@ -10,37 +10,37 @@ use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The timer resolution.
-pub const TICK: Duration = Duration::from_millis(10);
+pub const TICK_INTERVAL: Duration = Duration::from_millis(10);
 /// The longest sleep between two turns of the wheels while no timer is due. The relay's copy of the lease is renewed
 /// at each turn, which limits it.
 pub const IDLE_TICK: Duration = Duration::from_millis(50);
 /// The number of slots in a timing wheel. One rotation covers 40.96 s; a later deadline goes round again.
-const SLOTS: usize = 4096;
-/// The most emptied timer lists that a timing wheel keeps for reuse. `USUAL` is the largest capacity of a list that is
+const WHEEL_SLOTS: usize = 4096;
+/// The most emptied timer lists that a timing wheel keeps for reuse. `MAX_SPARE_CAPACITY` is the largest capacity of a list that is
 /// kept.
-const SPARE: usize = 64;
-const USUAL: usize = 64;
+const MAX_SPARE_LISTS: usize = 64;
+const MAX_SPARE_CAPACITY: usize = 64;
 
-struct Entry<T> {
+struct TimerEntry<T> {
     deadline: Instant,
     who: T,
 }
 
 struct Wheel<T> {
-    slots: Vec<Vec<Entry<T>>>,
+    slots: Vec<Vec<TimerEntry<T>>>,
     /// The first tick that has not fired yet.
     next: u64,
     armed: usize,
     /// Emptied lists of timers, kept for reuse. The last one was just used and is still in the CPU cache.
-    spare: Vec<Vec<Entry<T>>>,
+    spare: Vec<Vec<TimerEntry<T>>>,
 }
 
 /// The number of timing wheels. Timers are spread over several to reduce lock contention.
-const WHEELS: usize = 4;
+const WHEEL_COUNT: usize = 4;
 
 /// The timer wheels, shared by the actors that arm timers and the task that advances them.
 pub struct TimerWheels<T> {
-    wheels: [Mutex<Wheel<T>>; WHEELS],
+    wheels: [Mutex<Wheel<T>>; WHEEL_COUNT],
     /// The end of the current [`Self::sleep`] in microseconds, if it skips ticks.
     sleeps_until: AtomicU64,
     /// Ends that sleep for an earlier timer.
@@ -51,14 +51,14 @@ impl<T> TimerWheels<T> {
     /// Creates empty wheels starting at `now`.
     #[must_use]
     pub fn new(now: Instant) -> Self {
-        let wheels = [0; WHEELS].map(|_| Mutex::new(Wheel::new(now)));
+        let wheels = [0; WHEEL_COUNT].map(|_| Mutex::new(Wheel::new(now)));
         Self { wheels, sleeps_until: AtomicU64::new(0), earlier: Notify::new() }
     }
 
     /// Arms a timer that expires at `deadline`. `who` identifies its owner and is returned on expiry.
     pub fn arm(&self, deadline: Instant, who: T) {
         // The low digits of a deadline are random enough.
-        let wheel = usize::try_from(deadline.as_micros() % WHEELS as u64).unwrap_or(0);
+        let wheel = usize::try_from(deadline.as_micros() % WHEEL_COUNT as u64).unwrap_or(0);
         self.wheels[wheel].lock().arm(deadline, who);
         if deadline.as_micros() < self.sleeps_until.load(SeqCst) {
             self.earlier.notify_one();
@@ -97,17 +97,17 @@ impl<T> TimerWheels<T> {
 
 impl<T> Wheel<T> {
     fn new(now: Instant) -> Self {
-        Self { slots: (0..SLOTS).map(|_| Vec::new()).collect(), next: tick(now), armed: 0, spare: Vec::new() }
+        Self { slots: (0..WHEEL_SLOTS).map(|_| Vec::new()).collect(), next: tick(now), armed: 0, spare: Vec::new() }
     }
 
     fn arm(&mut self, deadline: Instant, who: T) {
-        self.put(Entry { deadline, who });
+        self.put(TimerEntry { deadline, who });
         self.armed += 1;
     }
 
-    fn put(&mut self, entry: Entry<T>) {
+    fn put(&mut self, entry: TimerEntry<T>) {
         // Round up, so that no timer fires early.
-        let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + SLOTS as u64 - 1);
+        let at = (tick(entry.deadline) + 1).clamp(self.next, self.next + WHEEL_SLOTS as u64 - 1);
         let list = &mut self.slots[slot(at)];
         if list.capacity() == 0
             && let Some(spare) = self.spare.pop()
@@ -139,7 +139,7 @@ impl<T> Wheel<T> {
                     self.put(entry);
                 }
             }
-            if (1..=USUAL).contains(&rung.capacity()) && self.spare.len() < SPARE {
+            if (1..=MAX_SPARE_CAPACITY).contains(&rung.capacity()) && self.spare.len() < MAX_SPARE_LISTS {
                 self.spare.push(rung);
             }
         }
@@ -147,11 +147,11 @@ impl<T> Wheel<T> {
 }
 
 fn tick(at: Instant) -> u64 {
-    at.as_micros() / u64::try_from(TICK.as_micros()).unwrap_or(1)
+    at.as_micros() / u64::try_from(TICK_INTERVAL.as_micros()).unwrap_or(1)
 }
 
 fn slot(tick: u64) -> usize {
-    usize::try_from(tick % SLOTS as u64).unwrap_or(0)
+    usize::try_from(tick % WHEEL_SLOTS as u64).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn rings_after_the_deadline_and_within_two_ticks() {
+    fn timer_fires_within_two_ticks_after_its_deadline() {
         let timers = TimerWheels::new(ms(0));
         timers.arm(ms(505), "a");
         for at in 0..505 {
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deadline_of_hours_goes_round_and_one_of_the_past_rings_at_once() {
+    fn distant_deadline_wraps_around_and_past_deadline_fires_at_once() {
         let timers = TimerWheels::new(ms(0));
         timers.arm(ms(200_000), "far");
         assert!(timers.turn(ms(150_000)).is_empty());
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_is_lost_when_the_turner_sleeps_long() {
+    fn no_timer_is_lost_when_the_wheel_advances_late() {
         let timers = TimerWheels::new(ms(0));
         for at in 0..1000 {
             timers.arm(ms(at * 7), at);

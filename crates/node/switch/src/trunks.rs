@@ -2,92 +2,92 @@
 //! registers with the carrier and tracks configuration changes.
 
 mod customers;
+mod faults;
 mod fencings;
-mod leading;
-mod lines;
-mod measuring;
 mod media_probe;
 mod notices;
 mod outages;
 mod probe;
-pub(crate) mod reach;
+mod quality_reports;
+mod quota_coordinator;
+pub(crate) mod reachability;
 mod registrant;
 mod route_reports;
 mod service_route;
 mod share;
 mod standby;
 mod supervisor;
-mod trouble;
 mod trunk_actor;
 mod trunk_metrics;
+mod user_channels;
 mod wire;
 
-use crate::clients::Clients;
+use crate::clients::ClientTransactions;
 use crate::cluster::Cluster;
 use crate::emergency_calls::EmergencyCalls;
 use crate::hops::{self, Hops};
-use crate::replication::store::Store;
+use crate::replication::store::ReplicaStore;
 use crate::supervise::ActorHandle;
-use crate::transport::resolver::{Resolver, Unresolved};
-use ::call::effect::{Event, Outcome};
-use ::call::input::Refused;
+use crate::transport::resolver::{ResolveError, Resolver};
+use ::call::effect::{GatewayOutcome, MetricEvent};
+use ::call::input::ChannelRefusal;
 use ::trunk::gateway::{self, GatewaySet};
 use ::trunk::quota::Limits;
 use arc_swap::ArcSwap;
 pub use customers::{CustomerCalls, Customers};
-use fencings::Fencings;
-use leading::Leading;
-use lines::Lines;
-pub(crate) use lines::noted;
+pub use faults::TrunkFault;
+use faults::TrunkFaults;
+use fencings::FencingTracker;
 pub use outages::Outages;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use probe::Prober;
+use quota_coordinator::QuotaCoordinator;
 use routing::{Quality, View};
 use rustc_hash::FxHashMap;
 use schema::{Trunk, User};
-pub(crate) use share::{Acquired, Waiter};
-use share::{Share, Todo};
+pub(crate) use share::{ChannelAcquisition, ChannelWaiter};
+use share::{QuotaActions, QuotaShare};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 pub(crate) use supervisor::spawn;
 use tokio::task::JoinSet;
-pub use trouble::Trouble;
-use trouble::Troubles;
-use trunk_actor::Ask;
-use trunk_metrics::Figures;
+use trunk_actor::TrunkActorMessage;
+use trunk_metrics::TrunkMetrics;
 pub use trunk_metrics::{Histogram, Traffic};
+use user_channels::UserChannels;
+pub(crate) use user_channels::noted;
 
 /// How long a trunk's actor may take to stop at shutdown, including unregistering from the carrier.
-const LEAVE: Duration = Duration::from_secs(1);
+const STOP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The runtime state of one trunk, shared with calls: its channel quota, gateway health, registration and metrics.
-pub(crate) struct Gate {
+pub(crate) struct TrunkRuntime {
     name: Arc<str>,
-    share: Mutex<Share>,
-    leading: Mutex<Leading>,
+    share: Mutex<QuotaShare>,
+    leading: Mutex<QuotaCoordinator>,
     pub(crate) gateways: Mutex<GatewaySet>,
-    pub(crate) troubles: Mutex<Troubles>,
-    pub(crate) figures: Figures,
-    pub(crate) mailbox: ActorHandle<Ask>,
+    pub(crate) troubles: Mutex<TrunkFaults>,
+    pub(crate) figures: TrunkMetrics,
+    pub(crate) mailbox: ActorHandle<TrunkActorMessage>,
     /// Since when we have been registered with the carrier, if we are.
     pub(crate) registered: Mutex<Option<Instant>>,
     binding: Mutex<service_route::Binding>,
     /// How many of this node's attempts to register have gone unanswered.
     unanswered: AtomicU32,
-    followed: Followed,
+    followed: AppliedConfig,
 }
 
 /// The configuration revision from which the trunk's runtime state was last updated.
-struct Followed {
+struct AppliedConfig {
     revision: AtomicU64,
     /// The trunk has been removed from the tables.
     is_gone: AtomicBool,
     row: Mutex<Option<Arc<Trunk>>>,
 }
 
-impl Default for Followed {
+impl Default for AppliedConfig {
     /// A value that matches no configuration revision, so that the first check updates the trunk's state.
     fn default() -> Self {
         Self { revision: AtomicU64::new(u64::MAX), is_gone: AtomicBool::new(false), row: Mutex::default() }
@@ -96,21 +96,21 @@ impl Default for Followed {
 
 /// The runtime state of all trunks on this node. A deleted trunk's state is kept while calls still hold its channels.
 pub struct Trunks {
-    gates: ArcSwap<FxHashMap<Arc<str>, Arc<Gate>>>,
+    gates: ArcSwap<FxHashMap<Arc<str>, Arc<TrunkRuntime>>>,
     adding: Mutex<()>,
-    fencings: Fencings,
-    lines: Lines,
+    fencings: FencingTracker,
+    lines: UserChannels,
     tables: raft_store::Handle,
     cluster: Arc<Cluster>,
     /// The checkpoints held for other nodes' calls. A failed node's calls must be counted before its channels are
     /// reallocated.
-    kept: Arc<Store>,
+    kept: Arc<ReplicaStore>,
     prober: Prober,
     /// Trunk quality statistics, aggregated over all nodes.
     pub quality: Arc<Quality>,
-    pub(crate) loops: Arc<::call::Loops>,
+    pub(crate) loops: Arc<::call::LoopDetector>,
     unsent_observations: parking_lot::Mutex<Vec<routing::health::Observation>>,
-    last_report: measuring::LastReport,
+    last_report: quality_reports::LastReport,
     /// Keeps the supervisor reporting to the other nodes.
     pub(crate) has_calls: tokio::sync::Notify,
     /// How the calls of each customer have ended their setup.
@@ -123,7 +123,7 @@ pub struct Trunks {
 
 /// The status of a trunk, for listings.
 #[derive(Clone, Debug)]
-pub struct Standing {
+pub struct TrunkStatus {
     /// The trunk's name.
     pub name: Arc<str>,
     /// Channels in use.
@@ -145,13 +145,13 @@ pub struct Standing {
     /// The CPS limit.
     pub cps: Option<u32>,
     /// Address and state of each gateway.
-    pub gateways: Vec<(Arc<str>, gateway::State)>,
+    pub gateways: Vec<(Arc<str>, gateway::GatewayState)>,
     /// Gateways whose last attempt failed, with the cause.
-    pub troubles: Vec<(Arc<str>, Trouble)>,
+    pub troubles: Vec<(Arc<str>, TrunkFault)>,
     /// Whether we are registered with the carrier; `None` if registration is not configured.
     pub registered: Option<bool>,
     /// Why registration with the carrier fails, if it does.
-    pub unregistered: Option<Trouble>,
+    pub unregistered: Option<TrunkFault>,
     /// Ingress and egress traffic on this node.
     pub traffic: [Traffic; 2],
 }
@@ -161,14 +161,14 @@ impl Trunks {
     pub(crate) fn new(
         tables: raft_store::Handle,
         cluster: Arc<Cluster>,
-        kept: Arc<Store>,
-        (clients, resolver): (Arc<Clients>, Resolver),
+        kept: Arc<ReplicaStore>,
+        (clients, resolver): (Arc<ClientTransactions>, Resolver),
     ) -> Self {
         Self {
             gates: ArcSwap::default(),
             adding: Mutex::default(),
-            fencings: Fencings::default(),
-            lines: Lines::default(),
+            fencings: FencingTracker::default(),
+            lines: UserChannels::default(),
             tables,
             cluster,
             kept,
@@ -176,7 +176,7 @@ impl Trunks {
             quality: Arc::default(),
             loops: Arc::default(),
             unsent_observations: Default::default(),
-            last_report: measuring::LastReport::default(),
+            last_report: quality_reports::LastReport::default(),
             has_calls: Default::default(),
             customers: Customers::default(),
             outages: Outages::default(),
@@ -190,7 +190,7 @@ impl Trunks {
     }
 
     /// Returns a trunk's runtime state, creating it on first use.
-    pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<Gate> {
+    pub(crate) fn gate(&self, trunk: &Trunk) -> Arc<TrunkRuntime> {
         if let Some(gate) = self.gates.load().get(&trunk.name) {
             return Arc::clone(gate);
         }
@@ -198,18 +198,18 @@ impl Trunks {
         if let Some(gate) = self.gates.load().get(&trunk.name) {
             return Arc::clone(gate);
         }
-        let gate = Arc::new(Gate {
+        let gate = Arc::new(TrunkRuntime {
             name: Arc::clone(&trunk.name),
-            share: Mutex::new(Share::new(trunk, &self.cluster)),
+            share: Mutex::new(QuotaShare::new(trunk, &self.cluster)),
             leading: Mutex::default(),
             gateways: Mutex::new(GatewaySet::default()),
             troubles: Mutex::default(),
-            figures: Figures::default(),
+            figures: TrunkMetrics::default(),
             mailbox: ActorHandle::default(),
             registered: Mutex::new(None),
             binding: Mutex::default(),
             unanswered: AtomicU32::new(0),
-            followed: Followed::default(),
+            followed: AppliedConfig::default(),
         });
         configure(&gate, trunk);
         let mut gates = FxHashMap::clone(&self.gates.load());
@@ -218,14 +218,14 @@ impl Trunks {
         gate
     }
 
-    fn known(&self, name: &str) -> Option<Arc<Gate>> {
+    fn known(&self, name: &str) -> Option<Arc<TrunkRuntime>> {
         self.gates.load().get(name).map(Arc::clone)
     }
 
     /// Returns a trunk's runtime state with its current limits and gateways, or `None` if the trunk was removed. The
     /// first use after a configuration change updates that state, so no new call uses the old limits once the change is
     /// acknowledged. Calls in progress are unaffected.
-    pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<Gate>> {
+    pub(crate) fn current(&self, trunk: &Trunk) -> Option<Arc<TrunkRuntime>> {
         let gate = self.gate(trunk);
         if gate.followed.revision.load(Ordering::Acquire) != self.tables.load().revision {
             let todo = self.renew(&gate);
@@ -241,7 +241,7 @@ impl Trunks {
     }
 
     /// Updates a trunk's runtime state from the tables. Concurrent callers wait.
-    fn renew(&self, gate: &Gate) -> Todo {
+    fn renew(&self, gate: &TrunkRuntime) -> QuotaActions {
         let mut known = gate.followed.row.lock();
         let view = self.tables.load();
         let row = view.limited(&gate.name);
@@ -251,7 +251,7 @@ impl Trunks {
                 configure(gate, row);
                 self.resize(gate, row)
             }
-            _ => Todo::default(),
+            _ => QuotaActions::default(),
         };
         *known = row.map(Arc::clone);
         gate.followed.is_gone.store(row.is_none(), Ordering::Relaxed);
@@ -279,14 +279,16 @@ impl Trunks {
     }
 
     /// Records a call's outcome with a gateway.
-    pub fn outcome(&self, trunk: &str, gateway: &str, outcome: Outcome, now: Instant) {
+    pub fn outcome(&self, trunk: &str, gateway: &str, outcome: GatewayOutcome, now: Instant) {
         let Some(gate) = self.known(trunk) else { return };
         let learnt = match outcome {
-            Outcome::Alive => gateway::Outcome::Response,
-            Outcome::Unavailable(seconds) => {
-                gateway::Outcome::Unavailable { retry_after: seconds.map(|s| Duration::from_secs(s.into())) }
+            GatewayOutcome::Alive => gateway::RequestOutcome::Response,
+            GatewayOutcome::Unavailable(seconds) => {
+                gateway::RequestOutcome::Unavailable { retry_after: seconds.map(|s| Duration::from_secs(s.into())) }
             }
-            Outcome::Timeout | Outcome::Unreachable | Outcome::Tls(_) => gateway::Outcome::Silence,
+            GatewayOutcome::Timeout | GatewayOutcome::Unreachable | GatewayOutcome::Tls(_) => {
+                gateway::RequestOutcome::Silence
+            }
         };
         let mut gateways = gate.gateways.lock();
         let Some(index) = gateways.gateways().iter().position(|g| &*g.row().address == gateway) else { return };
@@ -295,9 +297,9 @@ impl Trunks {
         machine.handle_call(now, learnt);
         let moved = before.0 != machine.state() || machine.poll_timeout() < before.1;
         drop(gateways);
-        gate.troubles.lock().note(&address, Trouble::of_call(outcome));
+        gate.troubles.lock().note(&address, TrunkFault::of_call(outcome));
         if moved {
-            gate.mailbox.cast(Ask::Look);
+            gate.mailbox.cast(TrunkActorMessage::Look);
         }
     }
 
@@ -305,23 +307,32 @@ impl Trunks {
     ///
     /// # Errors
     /// Returns the reason, for the call to report, if no address is found.
-    pub(crate) async fn locate(&self, trunk: &Trunk, gateways: &[schema::Gateway], seed: u64) -> Result<Hops, Refused> {
+    pub(crate) async fn locate(
+        &self,
+        trunk: &Trunk,
+        gateways: &[schema::Gateway],
+        seed: u64,
+    ) -> Result<Hops, ChannelRefusal> {
         match hops::find(&self.prober.resolver, gateways, hops::proxy_of(trunk), seed).await {
             Ok(hops) => Ok(self.guide(trunk, hops)),
             Err(why) => {
                 self.unresolved(&trunk.name, gateways, why);
-                Err(if why == Unresolved::Unanswered { Refused::Unanswered } else { Refused::Unresolvable })
+                Err(if why == ResolveError::Unanswered {
+                    ChannelRefusal::Unanswered
+                } else {
+                    ChannelRefusal::Unresolvable
+                })
             }
         }
     }
 
     /// Records that none of these gateways could be resolved.
-    fn unresolved(&self, trunk: &str, gateways: &[schema::Gateway], why: Unresolved) {
+    fn unresolved(&self, trunk: &str, gateways: &[schema::Gateway], why: ResolveError) {
         let Some(gate) = self.known(trunk) else { return };
         for gateway in gateways {
             // Subsequent calls try other gateways first instead of also waiting for DNS.
-            self.outcome(trunk, &gateway.address, Outcome::Unreachable, supervise::now().mono);
-            gate.troubles.lock().note(&gateway.address, Some(Trouble::Unresolved(why)));
+            self.outcome(trunk, &gateway.address, GatewayOutcome::Unreachable, supervise::now().mono);
+            gate.troubles.lock().note(&gateway.address, Some(TrunkFault::Unresolved(why)));
         }
     }
 
@@ -329,66 +340,69 @@ impl Trunks {
     pub(crate) async fn leave(&self) {
         let mut leaving = JoinSet::new();
         for actor in self.gates.load().values().filter_map(|gate| gate.mailbox.actor()) {
-            leaving.spawn(async move { actor.stop_and_wait(Some("shutdown".to_owned()), Some(LEAVE)).await });
+            leaving.spawn(async move { actor.stop_and_wait(Some("shutdown".to_owned()), Some(STOP_TIMEOUT)).await });
         }
         leaving.join_all().await;
     }
 
     /// Updates the metrics for a call event.
-    pub fn count(&self, event: &Event) {
+    pub fn count(&self, event: &MetricEvent) {
         let name = match event {
-            Event::Moved { .. } | Event::Transferring | Event::Transferred { .. } | Event::TooManyTransactions => {
+            MetricEvent::Moved { .. }
+            | MetricEvent::Transferring
+            | MetricEvent::Transferred { .. }
+            | MetricEvent::TooManyTransactions => {
                 return;
             }
-            Event::MediaRestarted => return metrics::counter!("tandem_media_restarts_total").increment(1),
-            Event::AudioFault { fault } => {
+            MetricEvent::MediaRestarted => return metrics::counter!("tandem_media_restarts_total").increment(1),
+            MetricEvent::AudioFault { fault } => {
                 return metrics::counter!("tandem_audio_faults_total", "fault" => *fault).increment(1);
             }
-            Event::Stir { direction: call::effect::Direction::Ingress, result } => {
+            MetricEvent::Stir { direction: call::effect::Direction::Ingress, result } => {
                 return metrics::counter!("tandem_stir_verifications_total", "result" => *result).increment(1);
             }
-            Event::Stir { direction: call::effect::Direction::Egress, result } => {
+            MetricEvent::Stir { direction: call::effect::Direction::Egress, result } => {
                 return metrics::counter!("tandem_stir_signatures_total", "result" => *result).increment(1);
             }
-            Event::SetupEnded { customer, result, rejected } => {
+            MetricEvent::SetupEnded { customer, result, rejected } => {
                 return self.customers.count(customer, *result, *rejected);
             }
-            Event::NotMoved { trunk, outcome, .. } => {
+            MetricEvent::NotMoved { trunk, outcome, .. } => {
                 tracing::warn!(%trunk, outcome, "takeover: a party did not accept the re-INVITE; its call is ended");
                 trunk
             }
-            Event::Attempt { trunk, .. }
-            | Event::Answered { trunk, .. }
-            | Event::Rang { trunk, .. }
-            | Event::Carried { trunk, .. }
-            | Event::Heard { trunk, .. }
-            | Event::Unheard { trunk, .. }
-            | Event::Failed { trunk, .. }
-            | Event::Ended { trunk, .. } => trunk,
+            MetricEvent::Attempt { trunk, .. }
+            | MetricEvent::Answered { trunk, .. }
+            | MetricEvent::Rang { trunk, .. }
+            | MetricEvent::Carried { trunk, .. }
+            | MetricEvent::Heard { trunk, .. }
+            | MetricEvent::Unheard { trunk, .. }
+            | MetricEvent::Failed { trunk, .. }
+            | MetricEvent::Ended { trunk, .. } => trunk,
         };
         if &**name == "unknown" {
-            if let Event::Failed { .. } = event {
+            if let MetricEvent::Failed { .. } = event {
                 metrics::counter!("tandem_sip_rejected_total", "reason" => "unknown_source").increment(1);
             }
             return;
         }
         match self.known(name) {
             Some(gate) => gate.figures.count(event),
-            None if Trunk::names_local_party(name) || name.starts_with(Trunk::TEST) => {}
+            None if Trunk::names_local_party(name) || name.starts_with(Trunk::TEST_PREFIX) => {}
             // Phones have no trunk; their calls are counted together.
-            None => Figures::of_phones().count(event),
+            None => TrunkMetrics::of_phones().count(event),
         }
     }
 
     /// The status of every trunk, and the channels of every account that has a limit.
     #[must_use]
-    pub fn standings(&self, view: &View) -> Vec<Standing> {
+    pub fn standings(&self, view: &View) -> Vec<TrunkStatus> {
         self.standings_of(view.trunks().chain(view.pools()))
     }
 
     /// The status of these trunks, sorted by name.
     #[must_use]
-    pub fn standings_of<'v>(&self, trunks: impl Iterator<Item = &'v Arc<Trunk>>) -> Vec<Standing> {
+    pub fn standings_of<'v>(&self, trunks: impl Iterator<Item = &'v Arc<Trunk>>) -> Vec<TrunkStatus> {
         let mut all: Vec<_> = trunks.map(|trunk| self.standing(trunk)).collect();
         all.sort_by(|a, b| a.name.cmp(&b.name));
         all
@@ -403,19 +417,19 @@ impl Trunks {
         let has_calls = |traffic: &[Traffic; 2]| traffic.iter().any(|way| way.active != 0);
         let mut all: Vec<_> =
             named.filter(|(name, traffic)| view.trunk(name).is_some() || has_calls(traffic)).collect();
-        all.push((Arc::from(""), Figures::of_phones().traffic()));
+        all.push((Arc::from(""), TrunkMetrics::of_phones().traffic()));
         all.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
         all
     }
 
-    fn standing(&self, trunk: &Trunk) -> Standing {
+    fn standing(&self, trunk: &Trunk) -> TrunkStatus {
         let gate = self.known(&trunk.name);
         let (used, held, incarnation, limits) = gate.as_ref().map_or((0, 0, 0, Limits::of(trunk)), |gate| {
             let share = gate.share.lock();
             (share.used(), share.held(), share.incarnation(), share.limits())
         });
         let wants_registration = trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some());
-        Standing {
+        TrunkStatus {
             name: Arc::clone(&trunk.name),
             used,
             leased: limits.channels.map(|_| held),
@@ -437,20 +451,20 @@ impl Trunks {
     }
 }
 
-impl Gate {
+impl TrunkRuntime {
     /// Gateways whose last attempt failed, with the cause. A gateway that is down with no recorded cause is reported as
     /// silent.
-    fn troubled(&self) -> Vec<(Arc<str>, Trouble)> {
+    fn troubled(&self) -> Vec<(Arc<str>, TrunkFault)> {
         let (gateways, troubles) = (self.gateways.lock(), self.troubles.lock());
         let trouble = |gateway: &gateway::Gateway| {
-            let silent = (gateway.state() == gateway::State::Down).then_some(Trouble::Silent);
+            let silent = (gateway.state() == gateway::GatewayState::Down).then_some(TrunkFault::Silent);
             Some((Arc::clone(&gateway.row().address), troubles.of(&gateway.row().address).or(silent)?))
         };
         gateways.gateways().iter().filter_map(trouble).collect()
     }
 }
 
-fn configure(gate: &Gate, trunk: &Trunk) {
+fn configure(gate: &TrunkRuntime, trunk: &Trunk) {
     let rows = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
     gate.gateways.lock().reconfigure(rows, supervise::now().mono, fastrand(trunk));
 }

@@ -8,10 +8,10 @@ mod checks;
 
 use crate::calls::Calls;
 use crate::shutdown;
-use crate::trunks::reach::{HEALTH_PROTOCOL, Plane, Target};
-use ::trunk::reach::Report;
-use ::trunk::starvation::Starvation;
-use ::trunk::uplink::{QUIET, Uplink};
+use crate::trunks::reachability::{HEALTH_PROTOCOL, Plane, ProbeTarget};
+use ::trunk::reachability::Report;
+use ::trunk::starvation::StarvationDetector;
+use ::trunk::uplink::{QUIET_PERIOD, Uplink};
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -26,24 +26,24 @@ use tokio::sync::Notify;
 use tokio::time::{sleep, timeout};
 
 /// How often the monitor checks for received traffic.
-const TICK: Duration = Duration::from_millis(250);
+const TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// How often the reachability report is sent if nothing is urgent.
-const REPORT: Duration = Duration::from_secs(1);
+const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// In a large cluster, the interval for repeating a report that has not changed and names no problem. It stays below
 /// the time for which a report is valid.
-const REPEAT: Duration = Duration::from_secs(4);
+const UNCHANGED_REPORT_INTERVAL: Duration = Duration::from_secs(4);
 /// How many recent SIP source addresses are kept as targets for probing this node's connectivity.
-const RECENT: usize = 8;
+const MAX_RECENT_SOURCES: usize = 8;
 /// The interval between a starved node's attempts to give up Raft leadership.
-const RESIGN: Duration = Duration::from_secs(3);
+const RESIGN_INTERVAL: Duration = Duration::from_secs(3);
 /// The time allowed for the cluster to commit the end of a drain after the uplink is restored.
-const UNDRAIN: Duration = Duration::from_secs(5);
+const UNDRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the monitor's loops have observed.
-struct Observed {
+struct UplinkObservations {
     sip: Uplink,
     media: Uplink,
-    starvation: Starvation,
+    starvation: StarvationDetector,
     /// When any SIP or media last arrived.
     traffic_at: Instant,
     /// Until when a drain counts as caused by lost SIP.
@@ -53,33 +53,33 @@ struct Observed {
     has_sessions: bool,
     /// While the node has calls, the gateways that answered pings when SIP last worked. With these, only responses show
     /// that it works. Without them, peers may just ignore OPTIONS, so any traffic does.
-    pinged: Vec<Target>,
+    pinged: Vec<ProbeTarget>,
     /// Recent UDP source addresses, latest first. They cover phones, and trunks without gateways.
     recent: VecDeque<SocketAddr>,
-    health: Health,
+    health: UplinkHealth,
 }
 
 /// The conclusions that other nodes need at once; see the fields of [`Report`].
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-struct Health {
+struct UplinkHealth {
     is_lost: bool,
     is_unreachable: bool,
     is_starved: bool,
 }
 
-impl Observed {
+impl UplinkObservations {
     fn new(now: Instant) -> Self {
         Self {
             sip: Uplink::new(now),
             media: Uplink::new(now),
-            starvation: Starvation::default(),
+            starvation: StarvationDetector::default(),
             traffic_at: now,
             sip_drain_until: Instant::ORIGIN,
             packets: 0,
             has_sessions: false,
             pinged: Vec::new(),
             recent: VecDeque::new(),
-            health: Health::default(),
+            health: UplinkHealth::default(),
         }
     }
 
@@ -92,9 +92,9 @@ impl Observed {
 
     /// Updates [`Self::health`], and returns whether it has changed.
     fn conclude(&mut self, now: Instant) -> bool {
-        let health = Health {
+        let health = UplinkHealth {
             is_lost: self.sip.is_lost() || self.media.is_lost(),
-            is_unreachable: self.sip.is_unreachable() && now.since(self.traffic_at) >= QUIET,
+            is_unreachable: self.sip.is_unreachable() && now.since(self.traffic_at) >= QUIET_PERIOD,
             is_starved: self.starvation.is_starved(now),
         };
         let before = std::mem::replace(&mut self.health, health);
@@ -117,7 +117,7 @@ impl Observed {
     }
 }
 
-impl Health {
+impl UplinkHealth {
     fn publish(self) {
         metrics::gauge!("tandem_uplink_lost").set(f64::from(u8::from(self.is_lost)));
         metrics::gauge!("tandem_starved").set(f64::from(u8::from(self.is_starved)));
@@ -126,10 +126,10 @@ impl Health {
 
 /// Monitors this node until it stops. A standalone node and a witness have no calls to hand over.
 pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> Service {
-    Health::default().publish();
-    let observed = Mutex::new(Observed::new(supervise::now().mono));
+    UplinkHealth::default().publish();
+    let observed = Mutex::new(UplinkObservations::new(supervise::now().mono));
     // The observations and `is_own_drain` survive a panic, because the node would otherwise stay drained.
-    let monitor = Monitor { here: Arc::clone(here), observed, reported: Notify::new() };
+    let monitor = UplinkMonitor { here: Arc::clone(here), observed, reported: Notify::new() };
     Service::new("uplink", (monitor, data_dir.to_owned(), is_witness, false), |mut state| async move {
         let (monitor, data_dir, is_witness, is_own_drain) = &mut *state;
         let monitor = &*monitor;
@@ -140,31 +140,31 @@ pub(crate) fn service(here: &Arc<Calls>, data_dir: &Path, is_witness: bool) -> S
     })
 }
 
-struct Monitor {
+struct UplinkMonitor {
     here: Arc<Calls>,
-    observed: Mutex<Observed>,
+    observed: Mutex<UplinkObservations>,
     /// Signalled after each report, so that a drain starts only when the other nodes know its reason.
     reported: Notify,
 }
 
-impl Monitor {
+impl UplinkMonitor {
     /// Samples the traffic, and measures how late it gets to do so.
     async fn observe(&self) {
         let mut resign_at = Instant::ORIGIN;
         loop {
-            let (began, pause) = (supervise::now().mono, supervise::until_tick(TICK));
+            let (began, pause) = (supervise::now().mono, supervise::until_tick(TICK_INTERVAL));
             sleep(pause).await;
             self.update(|it, now| it.starvation.handle_timer(now, pause, now.since(began)));
             self.sample();
             let is_starved = self.observed.lock().health.is_starved;
             if let Some(mesh) = self.here.cluster.mesh().filter(|_| is_starved && began >= resign_at) {
-                resign_at = began + RESIGN;
+                resign_at = began + RESIGN_INTERVAL;
                 mesh.resign(self.relief(false));
             }
         }
     }
 
-    fn update<R>(&self, change: impl FnOnce(&mut Observed, Instant) -> R) -> R {
+    fn update<R>(&self, change: impl FnOnce(&mut UplinkObservations, Instant) -> R) -> R {
         let (now, mut observed) = (supervise::now().mono, self.observed.lock());
         let result = change(&mut observed, now);
         if observed.conclude(now) {
@@ -182,7 +182,7 @@ impl Monitor {
             for flow in senders.into_iter().filter(|flow| !flow.transport.is_reliable()) {
                 it.recent.retain(|address| *address != flow.remote);
                 it.recent.push_front(flow.remote);
-                it.recent.truncate(RECENT);
+                it.recent.truncate(MAX_RECENT_SOURCES);
             }
             it.has_sessions = gauges.sessions > 0;
             let has_media = std::mem::replace(&mut it.packets, gauges.packets) != gauges.packets;
@@ -234,13 +234,14 @@ impl Monitor {
         if observed.sip.is_up() {
             observed.pinged = if has_calls { trunks.pinged() } else { Vec::new() };
         }
-        let Health { is_lost, is_unreachable, is_starved } = observed.health;
+        let UplinkHealth { is_lost, is_unreachable, is_starved } = observed.health;
         let has_lost_only_sip = observed.sip.is_unreachable() && !is_unreachable;
         // The drain outlasts the outage, and connections that broke during it do not return with the SIP ports.
         if observed.sip.is_lost() {
-            observed.sip_drain_until = now + UNDRAIN;
+            observed.sip_drain_until = now + UNDRAIN_TIMEOUT;
         }
-        let has_only_media = now < observed.sip_drain_until && !is_unreachable && observed.media.quiet(now) < QUIET;
+        let has_only_media =
+            now < observed.sip_drain_until && !is_unreachable && observed.media.quiet(now) < QUIET_PERIOD;
         here.cluster.reach.has_only_media.store(has_only_media, Ordering::Relaxed);
         let quiet = if has_lost_only_sip { observed.sip.quiet(now) } else { now.since(observed.traffic_at) };
         let is_here = |call| here.takeover.may_have(here, call) || here.directory.find(call).is_some();
@@ -265,17 +266,17 @@ impl Monitor {
         loop {
             let now = supervise::now().mono;
             let report = self.describe(now);
-            let is_large = cluster.replicated().members().len() > mesh::times::LARGE_ABOVE;
-            let is_known = sent
-                .as_ref()
-                .is_some_and(|(at, last)| now.since(*at) + REPORT / 2 < REPEAT && report.is_routine_after(last));
+            let is_large = cluster.replicated().members().len() > mesh::timing::LARGE_CLUSTER_THRESHOLD;
+            let is_known = sent.as_ref().is_some_and(|(at, last)| {
+                now.since(*at) + REPORT_INTERVAL / 2 < UNCHANGED_REPORT_INTERVAL && report.is_routine_after(last)
+            });
             if !is_large || !is_known {
                 trunks.send_report(&report);
                 sent = Some((now, report.clone()));
             }
             trunks.store_report(cluster.me(), report);
             self.reported.notify_one();
-            let _ = timeout(supervise::until_tick(REPORT), cluster.reach.changed.notified()).await;
+            let _ = timeout(supervise::until_tick(REPORT_INTERVAL), cluster.reach.changed.notified()).await;
         }
     }
 
@@ -284,7 +285,7 @@ impl Monitor {
     async fn drain_while_unfit(&self, data_dir: &Path, is_own_drain: &mut bool) {
         let (here, cluster) = (&*self.here, &self.here.cluster);
         loop {
-            let _ = timeout(supervise::until_tick(TICK), self.reported.notified()).await;
+            let _ = timeout(supervise::until_tick(TICK_INTERVAL), self.reported.notified()).await;
             if here.stopping.load(Ordering::Relaxed) {
                 return;
             }

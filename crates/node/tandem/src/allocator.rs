@@ -27,19 +27,19 @@ use store_memory::bulk;
 use tokio::runtime::Builder;
 
 /// mimalloc's minimum alignment for blocks of at least this size (`MI_MAX_ALIGN_SIZE`). Smaller ones get half.
-const ALIGNED: usize = 16;
+const MIN_ALIGN_BYTES: usize = 16;
 
 /// Blocks of at least this size use the system allocator.
-const LARGE: usize = 32 << 10;
+const LARGE_BLOCK_BYTES: usize = 32 << 10;
 
 /// glibc maps blocks of at least this size separately, and unmaps them when they are freed. This is its initial value.
 #[cfg(target_env = "gnu")]
-const MAPPED: c_int = 128 << 10;
+const MMAP_THRESHOLD_BYTES: c_int = 128 << 10;
 
 /// The index of `mi_option_allow_thp` in `mimalloc.h`; the crate names only older options.
-const HUGE_PAGES: c_int = 43;
+const HUGE_PAGES_OPTION: c_int = 43;
 /// The value of mimalloc's huge page option that enables huge pages and returns memory only in whole huge pages.
-const WHOLE: c_long = 2;
+const WHOLE_HUGE_PAGES: c_long = 2;
 
 unsafe extern "C" {
     fn mi_option_set_default(option: c_int, value: c_long);
@@ -56,11 +56,11 @@ unsafe extern "C" {
 pub(crate) fn configure() {
     supervise::on_thread_start(|| bulk::set(true));
     // SAFETY: mimalloc checks the option index, and reads the value when it next returns memory.
-    unsafe { mi_option_set_default(HUGE_PAGES, WHOLE) }
+    unsafe { mi_option_set_default(HUGE_PAGES_OPTION, WHOLE_HUGE_PAGES) }
     // SAFETY: `mallopt` only stores the number.
     #[cfg(target_env = "gnu")]
     unsafe {
-        libc::mallopt(libc::M_MMAP_THRESHOLD, MAPPED);
+        libc::mallopt(libc::M_MMAP_THRESHOLD, MMAP_THRESHOLD_BYTES);
     }
     #[cfg(target_env = "gnu")]
     if let Some(cores) = std::thread::available_parallelism().ok().and_then(|cores| cores.get().try_into().ok()) {
@@ -82,12 +82,12 @@ pub(crate) struct Allocator;
 
 /// Whether a default allocation satisfies this layout's alignment.
 const fn is_plain(layout: Layout) -> bool {
-    layout.align() <= ALIGNED && layout.align() <= layout.size()
+    layout.align() <= MIN_ALIGN_BYTES && layout.align() <= layout.size()
 }
 
 #[inline]
 fn uses_system(size: usize) -> bool {
-    size >= LARGE || bulk::is_active()
+    size >= LARGE_BLOCK_BYTES || bulk::is_active()
 }
 
 #[inline]
@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn the_option_is_still_where_this_version_of_mimalloc_has_it() {
+    fn huge_page_option_index_matches_this_mimalloc_version() {
         configure();
         let mut options = String::new();
         // SAFETY: `note` has exclusive access to the text until this returns.

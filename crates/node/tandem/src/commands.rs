@@ -1,10 +1,10 @@
 //! The commands and their arguments.
 
-#[cfg(test)]
-mod documented;
 mod examples;
 mod groups;
 mod manual;
+#[cfg(test)]
+mod reference_page;
 mod usage_error;
 mod version;
 
@@ -17,7 +17,7 @@ use std::process::ExitCode;
 
 /// Tandem, a clustered class-4 softswitch.
 #[derive(Parser)]
-#[command(name = "tandem", version, long_version = version::LONG.as_str(), about, propagate_version = true)]
+#[command(name = "tandem", version, long_version = version::LONG_VERSION.as_str(), about, propagate_version = true)]
 pub(crate) struct Cli {
     #[command(subcommand)]
     command: Command,
@@ -26,9 +26,9 @@ pub(crate) struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Set up this host as the first node of a new cluster.
-    Init(install::Init),
+    Init(install::InitArguments),
     /// Set up this host as a further node of a cluster.
-    Join(install::Join),
+    Join(install::JoinArguments),
     /// Check the nodes and their hosts, and say how to fix each finding.
     Doctor(doctor_command::Arguments),
     /// Run one node.
@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_commands_are_sound() {
+    fn command_definitions_are_valid() {
         Cli::command().debug_assert();
     }
 }

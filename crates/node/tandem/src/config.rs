@@ -2,11 +2,10 @@
 //! rejected.
 
 mod authority;
-mod clashes;
 mod cluster;
-#[cfg(test)]
-mod documented;
+mod conflicts;
 mod dscp;
+mod expected_values;
 mod files;
 mod hep;
 mod http;
@@ -17,18 +16,19 @@ mod node;
 mod otlp;
 mod reader;
 mod records;
+#[cfg(test)]
+mod reference_page;
 mod sip_section;
 mod stir;
 #[cfg(test)]
 mod tests;
-mod wanted;
 mod warnings;
 
 pub(crate) use cluster::{Cluster, Endpoint, Tls as ClusterTls};
 pub(crate) use hep::Hep;
 pub(crate) use http::{Http, Token};
 pub(crate) use ladder::Ladder;
-pub(crate) use media::{Kernel, Media};
+pub(crate) use media::{KernelMode, Media};
 pub(crate) use node::Node;
 pub(crate) use otlp::Otlp;
 pub(crate) use records::Records;
@@ -36,7 +36,7 @@ pub(crate) use sip_section::{Sip, Tls as SipTls};
 pub(crate) use stir::{Stir, StirFiles};
 
 use cli::toml_input;
-use reader::Reader;
+use reader::SectionReader;
 use schema::document::slips;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -45,7 +45,7 @@ use std::path::{Path, PathBuf};
 use toml::de::DeTable;
 
 /// Maximum size of node.toml. A larger file was given by mistake.
-const MOST: u64 = 1 << 20;
+const MAX_FILE_BYTES: u64 = 1 << 20;
 
 /// The contents of node.toml.
 #[derive(Clone, Debug)]
@@ -78,7 +78,7 @@ pub(crate) struct Config {
 
 /// A configuration error with its location and a hint.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct Problem {
+pub(crate) struct ConfigFileError {
     /// The file.
     pub path: PathBuf,
     /// The line number, if the error has one.
@@ -89,7 +89,7 @@ pub(crate) struct Problem {
     pub more: Vec<Self>,
 }
 
-impl Problem {
+impl ConfigFileError {
     /// An error for one key, written `section.key`.
     fn of_key(path: &Path, text: &str, key: &str, what: &str) -> Self {
         let (section, name) = key.rsplit_once('.').unwrap_or((key, ""));
@@ -114,7 +114,7 @@ impl Problem {
     }
 }
 
-impl fmt::Display for Problem {
+impl fmt::Display for ConfigFileError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
             Some(line) => write!(f, "{}:{line}: {}", self.path.display(), self.what)?,
@@ -124,14 +124,14 @@ impl fmt::Display for Problem {
     }
 }
 
-impl std::error::Error for Problem {}
+impl std::error::Error for ConfigFileError {}
 
 impl Config {
     /// Reads and checks a file.
     ///
     /// # Errors
-    /// Returns a [`Problem`].
-    pub(crate) fn load(path: &Path) -> Result<Self, Problem> {
+    /// Returns a [`ConfigFileError`].
+    pub(crate) fn load(path: &Path) -> Result<Self, ConfigFileError> {
         Self::parse(path, &read(path)?)
     }
 
@@ -139,8 +139,8 @@ impl Config {
     ///
     /// # Errors
     /// Returns all errors in its sections, or the first syntax error if it is not valid TOML.
-    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, Problem> {
-        let describe = |(at, what): (usize, String)| Problem {
+    pub(crate) fn parse(path: &Path, text: &str) -> Result<Self, ConfigFileError> {
+        let describe = |(at, what): (usize, String)| ConfigFileError {
             path: path.to_owned(),
             line: Some(line_of(text, at)),
             what,
@@ -150,7 +150,7 @@ impl Config {
         if let Some(slip) = slips(text, &errors).into_iter().next() {
             return Err(describe((slip.at, format!("{}; {}", slip.what, slip.hint))));
         }
-        let mut reader = Reader::new(tables.get_ref());
+        let mut reader = SectionReader::new(tables.get_ref());
         let node = reader.need::<Node>("node", "`name`, `site` and `data_dir`");
         let is_witness = node.as_ref().is_some_and(|node| node.witness);
         let (sip, media) = if is_witness {
@@ -179,8 +179,8 @@ impl Config {
             recording.check(),
             backup.as_ref().map_or(Ok(()), |backup| backup.destination().map(drop)),
         ];
-        let of_key = |(key, what): (&'static str, String)| Problem::of_key(path, text, key, &what);
-        let mut problems: Vec<Problem> = reader.finish().into_iter().map(describe).collect();
+        let of_key = |(key, what): (&'static str, String)| ConfigFileError::of_key(path, text, key, &what);
+        let mut problems: Vec<ConfigFileError> = reader.finish().into_iter().map(describe).collect();
         problems.extend(checks.into_iter().filter_map(Result::err).map(of_key));
         if let Some(node) = node.filter(|_| problems.is_empty()) {
             let (sip, media) = (sip.unwrap_or_default(), media.unwrap_or_else(Media::none));
@@ -192,9 +192,13 @@ impl Config {
                 return Ok(config);
             }
         }
-        let undocumented =
-            || Problem { path: path.to_owned(), line: None, what: "it cannot be read".into(), more: Vec::new() };
-        Err(Problem::first(problems).unwrap_or_else(undocumented))
+        let undocumented = || ConfigFileError {
+            path: path.to_owned(),
+            line: None,
+            what: "it cannot be read".into(),
+            more: Vec::new(),
+        };
+        Err(ConfigFileError::first(problems).unwrap_or_else(undocumented))
     }
 
     /// Rejects `witness` on a standalone node, where it has no effect: the node would accept calls that it cannot
@@ -236,8 +240,13 @@ impl Config {
 ///
 /// # Errors
 /// Fails if the file cannot be read.
-pub(crate) fn read(path: &Path) -> Result<String, Problem> {
-    toml_input::text(path, MOST).map_err(|what| Problem { path: path.to_owned(), line: None, what, more: Vec::new() })
+pub(crate) fn read(path: &Path) -> Result<String, ConfigFileError> {
+    toml_input::text(path, MAX_FILE_BYTES).map_err(|what| ConfigFileError {
+        path: path.to_owned(),
+        line: None,
+        what,
+        more: Vec::new(),
+    })
 }
 
 fn line_of(text: &str, offset: usize) -> usize {

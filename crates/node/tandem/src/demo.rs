@@ -2,23 +2,23 @@
 //! three, and shows a live view and a pass/fail report. It then keeps a made-up provider running for the console.
 
 mod business;
+mod checks;
 mod network;
+mod nodes;
 mod partners;
-mod promises;
 mod records;
 mod scene;
 mod signals;
-mod stage;
 mod vendors;
 mod view;
 
+use checks::{DemoCheck, Measurements};
 use clap::Args;
 use cli::output::print_line;
 use network::Network;
+use nodes::DemoCluster;
 use partners::Partners;
-use promises::{Facts, Promise};
 use scene::{Scene, SiteFailure};
-use stage::Stage;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
@@ -40,10 +40,10 @@ pub(crate) struct Arguments {
 }
 
 /// The index of the site whose node the demo kills.
-const VICTIM: usize = 1;
+const KILLED_SITE: usize = 1;
 
 /// The redraw interval.
-const FRAME: Duration = Duration::from_millis(500);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Runs the demo. Exits with 0 only if the sites formed one cluster and every call had its expected outcome, clean
 /// audio and a CDR. Timings are only reported, because they depend on the load of the machine.
@@ -64,7 +64,7 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     crate::limits::raise_open_files();
     let network = arguments.network.unwrap_or_default();
-    let mut stage = Stage::start(network, !arguments.exit)?;
+    let mut stage = DemoCluster::start(network, !arguments.exit)?;
     print_line(&format!("tandem demo: three sites, each its own process: {}", stage.sites()));
     let formed = match stage.wait_formed()? {
         Ok(formed) => formed,
@@ -102,16 +102,16 @@ fn show(arguments: &Arguments) -> anyhow::Result<ExitCode> {
 }
 
 /// Prints the results, and returns whether all checks have passed.
-fn report(facts: &Facts, routing: Promise) -> bool {
+fn report(facts: &Measurements, routing: DemoCheck) -> bool {
     print_line(&format!(
         "{} restarted with its data and rejoined the cluster after {:.1} s",
         facts.death.node,
         facts.back.as_secs_f64()
     ));
     summary(&facts.usual).iter().for_each(|line| print_line(line));
-    promises::timings(facts).iter().for_each(|line| print_line(line));
+    checks::timings(facts).iter().for_each(|line| print_line(line));
     print_line("");
-    let promises = Vec::from_iter(promises::of(facts).into_iter().chain([routing]));
+    let promises = Vec::from_iter(checks::of(facts).into_iter().chain([routing]));
     promises.iter().for_each(|promise| print_line(&shown(promise)));
     let held = promises.iter().all(|promise| promise.held);
     print_line(if held {
@@ -152,12 +152,12 @@ fn summary(report: &load::Report) -> Vec<String> {
     lines
 }
 
-fn shown(promise: &Promise) -> String {
+fn shown(promise: &DemoCheck) -> String {
     format!("  {}  {}", if promise.held { "held  " } else { "BROKEN" }, promise.text)
 }
 
 /// Places the regular calls and a burst that exceeds the small carrier's channels, then kills a site.
-fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -> anyhow::Result<Facts> {
+fn perform(stage: &mut DemoCluster, network: Network, calls: u64, visible: Duration) -> anyhow::Result<Measurements> {
     let began = Instant::now();
     let ingresses = stage.ingresses();
     let mut usual = Partners::usual(calls, network, &ingresses)?;
@@ -165,14 +165,14 @@ fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -
     let mut death: Option<SiteFailure> = None;
     let mut view = view::View::open();
     while death.is_none() || !usual.finished() || !burst.as_ref().is_some_and(Partners::finished) {
-        std::thread::sleep(FRAME);
+        std::thread::sleep(REDRAW_INTERVAL);
         stage.check_alive()?;
         // A call is lost if its node dies between the 100 Trying and the first checkpoint. A busy machine stretches
         // that interval, so the node is killed only once no call is being set up.
-        let is_burst_set_up = burst.as_ref().is_some_and(|burst| burst.has_set_up(partners::AT_ONCE));
+        let is_burst_set_up = burst.as_ref().is_some_and(|burst| burst.has_set_up(partners::BURST_CALLS));
         if death.is_none() && is_burst_set_up && usual.has_set_up(calls) {
-            let node = stage.names()[VICTIM].1.clone();
-            let carried = stage.kill(VICTIM)?;
+            let node = stage.names()[KILLED_SITE].1.clone();
+            let carried = stage.kill(KILLED_SITE)?;
             death = Some(SiteFailure { node, calls: carried, at: began.elapsed() });
         }
         if burst.is_none() && (usual.snapshot().offered >= calls * 2 / 3 || usual.finished()) {
@@ -184,7 +184,7 @@ fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -
     }
     view.close();
     // Restart the killed node, since the CDRs of calls that ended there are still on its disk.
-    let back = match stage.restart(VICTIM)? {
+    let back = match stage.restart(KILLED_SITE)? {
         Ok(back) => back,
         Err(missing) => anyhow::bail!("the site that was killed did not come back: {missing}"),
     };
@@ -192,7 +192,7 @@ fn perform(stage: &mut Stage, network: Network, calls: u64, visible: Duration) -
     let usual = usual.report()?;
     let offered = usual.offered + burst.offered;
     let finals = records::finals(&stage.records(), offered);
-    let limit = stage.limit_of(partners::SMALL);
+    let limit = stage.limit_of(partners::SMALL_TRUNK);
     let death = death.unwrap_or_default();
-    Ok(Facts { calls, usual, burst, limit, visible, death, back, finals, idle: stage.wait_idle()? })
+    Ok(Measurements { calls, usual, burst, limit, visible, death, back, finals, idle: stage.wait_idle()? })
 }

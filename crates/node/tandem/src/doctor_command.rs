@@ -15,7 +15,7 @@ use std::time::Duration;
 
 const DEFAULT_CONFIG: &str = "/etc/tandem/node.toml";
 /// A node that is waiting for its cluster holds requests indefinitely.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// `tandem doctor`
@@ -34,7 +34,7 @@ pub(crate) struct Arguments {
 /// The node rejects the request.
 pub(crate) fn run(Arguments { config, reach }: &Arguments) -> anyhow::Result<ExitCode> {
     let client = reach.client()?;
-    let found = match client.get_within("doctor", Some(TIMEOUT)) {
+    let found = match client.get_within("doctor", Some(REQUEST_TIMEOUT)) {
         Ok(answer) => serde_json::from_value(answer)?,
         Err(error) if cli::is_unreachable(&error) => {
             let mut findings = vec![Critical.finding(

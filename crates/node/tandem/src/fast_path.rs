@@ -1,6 +1,6 @@
 //! Loads the kernel fast path for RTP as `[media] kernel` asks, and keeps it attached.
 
-use crate::config::Kernel;
+use crate::config::KernelMode;
 use fastpath::FastPath;
 use std::net::IpAddr;
 use std::sync::Arc;
@@ -8,22 +8,22 @@ use std::time::Duration;
 use supervise::Service;
 
 /// How often the node looks for interfaces that were created again.
-const REATTACH: Duration = Duration::from_secs(2);
+const REATTACH_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The loaded fast path, or why there is none; `None` if it was not tried.
-pub(crate) struct Outcome(Option<Result<Arc<FastPath>, fastpath::Error>>);
+pub(crate) struct FastPathStatus(Option<Result<Arc<FastPath>, fastpath::Error>>);
 
-impl Outcome {
+impl FastPathStatus {
     /// Loads the fast path, and then drops the capabilities for that. Each thread has its own, so this must run before
     /// any other thread starts.
     ///
     /// # Errors
     /// Fails if the fast path is required but unavailable.
-    pub(crate) fn load(wanted: Kernel, media: &relay::Options) -> Result<Self, fastpath::Error> {
+    pub(crate) fn load(wanted: KernelMode, media: &relay::Options) -> Result<Self, fastpath::Error> {
         let loaded = is_tried(wanted, media).then(|| media.load_fast_path());
         fastpath::drop_capabilities();
         match loaded {
-            Some(Err(error)) if wanted == Kernel::Required => Err(error),
+            Some(Err(error)) if wanted == KernelMode::Required => Err(error),
             loaded => Ok(Self(loaded)),
         }
     }
@@ -55,18 +55,18 @@ impl Outcome {
     }
 }
 
-fn is_tried(wanted: Kernel, media: &relay::Options) -> bool {
+fn is_tried(wanted: KernelMode, media: &relay::Options) -> bool {
     // Calls on loopback are demos and tests, which should leave the machine's interfaces alone.
-    wanted == Kernel::Required || (wanted == Kernel::Auto && !media.addresses.iter().all(IpAddr::is_loopback))
+    wanted == KernelMode::Required || (wanted == KernelMode::Auto && !media.addresses.iter().all(IpAddr::is_loopback))
 }
 
 /// Gives `media` shared sockets if they are `wanted`, or returns the finding that says why it has none. This must run
-/// before [`Outcome::load`], which drops the capabilities.
+/// before [`FastPathStatus::load`], which drops the capabilities.
 ///
 /// # Errors
 /// Fails if they are required but unavailable.
 pub(crate) fn share_sockets(
-    wanted: Kernel,
+    wanted: KernelMode,
     media: &mut relay::Options,
 ) -> Result<Option<api::Finding>, fastpath::Error> {
     match is_tried(wanted, media).then(|| media.open_shared_sockets()).transpose() {
@@ -74,7 +74,7 @@ pub(crate) fn share_sockets(
             media.shared_sockets = sockets;
             Ok(None)
         }
-        Err(error) if wanted == Kernel::Required => Err(error),
+        Err(error) if wanted == KernelMode::Required => Err(error),
         Err(error) => {
             let fix = "see docs/operate/kernel-forwarding.md, or set `shared_sockets = false` in [media]";
             let text = format!("shared sockets are unavailable, so SRTP takes more CPU: {error}");
@@ -101,7 +101,7 @@ pub(crate) fn service(path: Arc<FastPath>) -> Service {
                 tracing::error!(%error, "media: failed to start rtp-keeper; a crash would interrupt the calls' audio");
             }
             (was_attached, was_kept) = (attached.is_ok(), kept.is_ok());
-            tokio::time::sleep(supervise::until_tick(REATTACH)).await;
+            tokio::time::sleep(supervise::until_tick(REATTACH_INTERVAL)).await;
         }
     })
 }

@@ -5,7 +5,7 @@ mod files;
 mod host;
 mod launch;
 
-pub(crate) use launch::NotStarted;
+pub(crate) use launch::NotStartedError;
 
 use anyhow::{Context as _, anyhow, ensure};
 use api::{CreatedJoinToken, Enrolment, EnrolmentRequest, Invitation};
@@ -14,7 +14,7 @@ use cli::Client;
 use cli::output::print_line;
 use enrolment::JoinToken;
 use host::{Host, HostArguments, MESH_PORT};
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use serde::Serialize;
 use serde_json::json;
 use std::net::TcpListener;
@@ -23,7 +23,7 @@ use std::process::ExitCode;
 
 /// `tandem init`
 #[derive(Args)]
-pub(crate) struct Init {
+pub(crate) struct InitArguments {
     /// The name of the console's first admin.
     #[arg(long, default_value = "admin", value_name = "NAME")]
     login: String,
@@ -33,7 +33,7 @@ pub(crate) struct Init {
 
 /// `tandem join`
 #[derive(Args)]
-pub(crate) struct Join {
+pub(crate) struct JoinArguments {
     /// The token from `tandem init` or `tandem cluster token`.
     #[arg(env = "TANDEM_JOIN_TOKEN", hide_env_values = true, value_name = "TOKEN")]
     token: String,
@@ -46,7 +46,7 @@ pub(crate) struct Join {
 
 /// The output of both commands.
 #[derive(Default, Serialize)]
-struct Installed {
+struct InstallSummary {
     node: String,
     site: String,
     config: PathBuf,
@@ -61,7 +61,7 @@ struct Installed {
 ///
 /// # Errors
 /// The host already has a node, an option is invalid, or the node does not start.
-pub(crate) fn init(Init { login, host }: Init) -> anyhow::Result<ExitCode> {
+pub(crate) fn init(InitArguments { login, host }: InitArguments) -> anyhow::Result<ExitCode> {
     let login = login.to_ascii_lowercase();
     ensure!(access::tokens::is_valid_name(&login), "--login: use up to 64 letters, digits and `-_.@`");
     let host = Host::examine(host, false)?;
@@ -80,7 +80,7 @@ pub(crate) fn init(Init { login, host }: Init) -> anyhow::Result<ExitCode> {
 ///
 /// # Errors
 /// As [`init`], or the cluster refuses the token.
-pub(crate) fn join(Join { token, witness, host }: Join) -> anyhow::Result<ExitCode> {
+pub(crate) fn join(JoinArguments { token, witness, host }: JoinArguments) -> anyhow::Result<ExitCode> {
     let token = JoinToken::decode(&token)?;
     let host = Host::examine(host, witness)?;
     let (installed, _) = install(&host, &enrol(&host, &token)?)?;
@@ -112,25 +112,25 @@ fn enrol(host: &Host, token: &JoinToken) -> anyhow::Result<Enrolment> {
 }
 
 /// Returns a client if the node was started.
-fn install(host: &Host, keys: &Enrolment) -> anyhow::Result<(Installed, Option<Client>)> {
+fn install(host: &Host, keys: &Enrolment) -> anyhow::Result<(InstallSummary, Option<Client>)> {
     let token = control::logins::random_secret();
     files::write(host, keys, &token)?;
     let (node, site, config) = (host.name.clone(), host.site.clone(), host.options.config.clone());
-    let installed = Installed { node, site, config, url: host.public_url(), ..Installed::default() };
+    let installed = InstallSummary { node, site, config, url: host.public_url(), ..InstallSummary::default() };
     if host.options.no_start {
         return Ok((installed, None));
     }
-    let ca = Authorities::from_pem(keys.ca.as_bytes()).map_err(anyhow::Error::msg)?;
+    let ca = CaCertificates::from_pem(keys.ca.as_bytes()).map_err(anyhow::Error::msg)?;
     let client = Client::new(&host.local_url(), Some(&ca), Some(&token), false);
-    Ok((Installed { pid: launch::start(host, &client)?, ..installed }, Some(client)))
+    Ok((InstallSummary { pid: launch::start(host, &client)?, ..installed }, Some(client)))
 }
 
-fn report(host: &Host, installed: &Installed, is_first: bool) -> anyhow::Result<ExitCode> {
+fn report(host: &Host, installed: &InstallSummary, is_first: bool) -> anyhow::Result<ExitCode> {
     if host.options.json {
         print_line(&serde_json::to_string(installed)?);
         return Ok(ExitCode::SUCCESS);
     }
-    let Installed { node, site, config, url, pid, login_link, join_token } = installed;
+    let InstallSummary { node, site, config, url, pid, login_link, join_token } = installed;
     print_line(&format!("Wrote {} for node {node} in site {site}, at {}.", config.display(), host.address));
     print_line(&match pid {
         _ if host.options.no_start => format!("Start it with `tandem node -c {}`.", config.display()),
@@ -141,12 +141,15 @@ fn report(host: &Host, installed: &Installed, is_first: bool) -> anyhow::Result<
         print_line("The address is private. If peers reach it through NAT, set `advertise` in [sip] and [media].");
     }
     if !host.has_default_config() {
-        print_line(&format!("For other commands, set TANDEM_CLIENT_CONFIG={}", host.path(files::CLIENT).display()));
+        print_line(&format!(
+            "For other commands, set TANDEM_CLIENT_CONFIG={}",
+            host.path(files::CLIENT_FILE).display()
+        ));
     }
     if is_first {
         print_line(&format!(
             "\nKeep a copy of {}: backups cannot be read without it.",
-            host.path(files::SECRETS).display()
+            host.path(files::SECRETS_KEY_FILE).display()
         ));
         print_line("Browsers warn about the console's certificate, because the cluster's own CA has signed it.");
         print_line(&match login_link.as_ref().zip(join_token.as_ref()) {

@@ -4,7 +4,7 @@ use anyhow::bail;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use cli::output::print_line;
-use load::{Codec, Credentials, Hangup, Mix, NumberRange, Options, Progress};
+use load::{Codec, Credentials, HangupSide, NumberRange, Options, Progress, ScenarioMix};
 use std::net::SocketAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -117,8 +117,8 @@ fn options(arguments: &Arguments) -> anyhow::Result<Options> {
     options.called_numbers = NumberRange { first: arguments.to.clone(), ..options.called_numbers };
     options.mix = mix(&arguments.mix)?;
     options.hangup = match arguments.hangup {
-        Side::Caller => Hangup::Caller,
-        Side::Callee => Hangup::Callee,
+        Side::Caller => HangupSide::Caller,
+        Side::Callee => HangupSide::Callee,
     };
     if let (Some(username), Some(password)) = (&arguments.username, &arguments.password) {
         options.credentials = Some(Credentials { username: username.clone(), password: password.clone() });
@@ -126,11 +126,11 @@ fn options(arguments: &Arguments) -> anyhow::Result<Options> {
     Ok(options)
 }
 
-fn mix(text: &str) -> anyhow::Result<Mix> {
+fn mix(text: &str) -> anyhow::Result<ScenarioMix> {
     let shares: Option<Vec<u32>> = text.split(',').map(|share| share.trim().parse().ok()).collect();
     match shares.as_deref() {
         Some([answered, busy, cancelled, no_answer]) => {
-            Ok(Mix { answered: *answered, busy: *busy, cancelled: *cancelled, no_answer: *no_answer })
+            Ok(ScenarioMix { answered: *answered, busy: *busy, cancelled: *cancelled, no_answer: *no_answer })
         }
         _ => bail!("--mix {text}: give four numbers, such as 7,1,1,1"),
     }

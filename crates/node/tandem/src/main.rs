@@ -49,6 +49,7 @@ fn failed(error: &anyhow::Error) -> u8 {
     } else {
         cli::output::complain(error);
     }
-    let passes = cli::is_fault_of_node(error) || node_command::may_pass(error) || error.is::<install::NotStarted>();
+    let passes =
+        cli::is_fault_of_node(error) || node_command::may_pass(error) || error.is::<install::NotStartedError>();
     if passes { 1 } else { 2 }
 }

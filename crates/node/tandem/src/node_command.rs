@@ -2,12 +2,12 @@
 
 use crate::allocator;
 use crate::cluster_runtime::{self, ClusterRuntime};
-use crate::config::{Config, Problem};
+use crate::config::{Config, ConfigFileError};
 use crate::fast_path;
 use crate::host_checks::{self, is_here};
 use crate::limits;
 use crate::logging;
-use crate::reload::{Hangup, Renewal};
+use crate::reload::{ReloadSignal, Reloader};
 use crate::watchdog;
 use anyhow::Context as _;
 use clap::Args;
@@ -36,15 +36,15 @@ pub(crate) struct Arguments {
     check: bool,
     /// Log format.
     #[arg(long, value_enum, default_value = "text", value_name = "FORMAT")]
-    log: logging::Format,
+    log: logging::LogFormat,
 }
 
 /// The descriptors that a node needs besides those for media.
-const OTHER_FILES: u64 = 1_000;
+const NON_MEDIA_DESCRIPTORS: u64 = 1_000;
 /// How long calls may take to clear at shutdown.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a starting node listens for stray RTP sent to the previous process's ports: three typical packet intervals.
-const STRAYS: Duration = Duration::from_millis(60);
+const STRAY_RTP_WINDOW: Duration = Duration::from_millis(60);
 
 /// Runs until SIGTERM or Ctrl-C, then until its calls have moved or ended, for at most `[node] drain_seconds`. Exits
 /// with 1 if the node itself failed.
@@ -63,7 +63,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     }
     config.find_files(&arguments.config)?;
     let http = http_options(&config);
-    http.check().map_err(|error| Problem::found(&arguments.config, "http.tokens", error.to_string()))?;
+    http.check().map_err(|error| ConfigFileError::found(&arguments.config, "http.tokens", error.to_string()))?;
     let warnings = warnings(&arguments.config, &config);
     if arguments.check {
         return check(&arguments.config, &config, &warnings);
@@ -76,11 +76,11 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let mut relay = media(&config);
     let unshared = fast_path::share_sockets(config.media.shared_sockets, &mut relay).map_err(|error| {
         let text = format!("[media] shared_sockets is set, but is unavailable: {error}");
-        Problem::found(&arguments.config, "media.shared_sockets", text)
+        ConfigFileError::found(&arguments.config, "media.shared_sockets", text)
     })?;
-    let fast_path = fast_path::Outcome::load(config.media.kernel, &relay).map_err(|error| {
+    let fast_path = fast_path::FastPathStatus::load(config.media.kernel, &relay).map_err(|error| {
         let text = format!("[media] kernel is \"required\", but the kernel fast path is unavailable: {error}");
-        Problem::found(&arguments.config, "media.kernel", text)
+        ConfigFileError::found(&arguments.config, "media.kernel", text)
     })?;
     // Dropped last, so that all shutdown messages are written.
     let log = logging::start(arguments.log);
@@ -89,7 +89,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
     let runtime = allocator::runtime().enable_all().thread_name("tandem").build()?;
     let ended = runtime.block_on(serve(&arguments.config, &config, http, fast_path, relay.shared_sockets, unshared));
     // A thread blocked on disk or network must not delay the exit.
-    runtime.shutdown_timeout(TIMEOUT);
+    runtime.shutdown_timeout(SHUTDOWN_TIMEOUT);
     drop(log);
     limits::leave(ended.unwrap_or_else(|error| crate::failed(&error)))
 }
@@ -139,7 +139,7 @@ fn http_options(config: &Config) -> http_server::Options {
         key: own.files.key,
     });
     let tls = config.http.tls.clone().map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster });
-    let portal = config.http.portal.clone().map(|portal| http_server::Portal {
+    let portal = config.http.portal.clone().map(|portal| http_server::PortalOptions {
         listen: portal.listen,
         url: portal.url,
         tls: portal.tls.map(|tls| http_server::Tls { cert: tls.cert, key: tls.key, cluster: None }),
@@ -166,7 +166,7 @@ pub(crate) fn tokens(config: &Config) -> Vec<http_server::Token> {
 /// Warns at startup about a low descriptor limit, which would otherwise show only later as rejected calls.
 fn check_files(relay: &relay::Options) {
     let allowed = limits::raise_open_files();
-    let needed = relay.descriptors() + OTHER_FILES;
+    let needed = relay.descriptors() + NON_MEDIA_DESCRIPTORS;
     if allowed < needed {
         tracing::warn!(
             allowed,
@@ -190,7 +190,7 @@ fn media(config: &Config) -> relay::Options {
     options.local = config.local_networks();
     let since_1970 = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     options.start = usize::try_from(since_1970.subsec_nanos()).unwrap_or(0);
-    options.listens = STRAYS;
+    options.listens = STRAY_RTP_WINDOW;
     if let Some(workers) = config.media.workers {
         options.workers = workers;
     }
@@ -198,7 +198,7 @@ fn media(config: &Config) -> relay::Options {
     let engine_cores = config.media.engine_cores.unwrap_or(cores as f64 / 2.0);
     // With the budget spent, each thread is then busy at most two thirds of the time and packets do not queue up.
     options.engine_workers = ((engine_cores * 1.5).ceil() as usize).max(1);
-    options.budget = transcoder::Budget::of_cores(engine_cores).into();
+    options.budget = transcoder::CpuBudget::of_cores(engine_cores).into();
     if !transcoder::Codec::Opus.is_available() {
         tracing::info!("media: libopus.so.0 is not installed, so this node cannot transcode Opus");
     }
@@ -230,7 +230,7 @@ fn options(config: &Config) -> anyhow::Result<switch::Options> {
 /// Builds the SIP transport options, loading the certificates.
 fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, transport::Error> {
     let (sip, tls) = (&config.sip, config.sip.tls.table());
-    let files = |tls: &crate::config::SipTls| transport::tls::Files {
+    let files = |tls: &crate::config::SipTls| transport::tls::TlsFiles {
         cert: tls.cert.clone(),
         key: tls.key.clone(),
         client_ca: tls.client_ca.clone(),
@@ -256,7 +256,7 @@ fn sip_options(config: &Config, workers: usize) -> Result<transport::Options, tr
 /// Builds the mesh options, loading the certificates.
 fn mesh_options(config: &Config, listen: SocketAddr) -> Result<mesh::Options, mesh::Error> {
     let read = |tls: &crate::config::ClusterTls| {
-        let files = mesh::Files { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() };
+        let files = mesh::TlsFiles { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() };
         mesh::Certificates::load(files, &config.node.name)
     };
     Ok(mesh::Options {
@@ -282,28 +282,28 @@ async fn serve(
     file: &Path,
     config: &Config,
     http: http_server::Options,
-    fast_path: fast_path::Outcome,
+    fast_path: fast_path::FastPathStatus,
     shared_sockets: Option<Arc<relay::SharedSockets>>,
     unshared: Option<api::Finding>,
 ) -> anyhow::Result<u8> {
     // Install handlers first: as PID 1 in a container, the process gets no signal that it has no handler for
     // (pid_namespaces(7)).
-    let (mut signals, hangup) = (Signals::new()?, Hangup::new()?);
+    let (mut signals, hangup) = (Signals::new()?, ReloadSignal::new()?);
     let recorder = recorder(&config.node.name, &config.node.site)?;
     let (listener, mut options) = (Listener::bind(&http).await?, options(config)?);
     (options.media.kernel, options.media.shared_sockets) = (fast_path.report(), shared_sockets);
-    let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HUNG)).transpose()?;
+    let cluster = options.mesh.as_ref().map(|_| ClusterRuntime::start(cluster_runtime::HANG_TIMEOUT)).transpose()?;
     if let Some((mesh, cluster)) = options.mesh.as_mut().zip(cluster.as_ref()) {
         mesh.runtime = cluster.handle();
     }
     let machine = Arc::new(machine(file, config, &options, fast_path, unshared));
-    let lists = crate::stir_lists::Lists::open(config, Arc::clone(&options.stir.service))?;
+    let lists = crate::stir_lists::StirLists::open(config, Arc::clone(&options.stir.service))?;
     // Reload certificates even while the node waits for its cluster, since an expired one may be the cause.
-    let renewal = Renewal::new(file, config, listener.access(), &options, Arc::clone(&lists), Arc::clone(&machine))?;
+    let renewal = Reloader::new(file, config, listener.access(), &options, Arc::clone(&lists), Arc::clone(&machine))?;
     let drain_seconds = renewal.drain_seconds();
     let (server, opening) = listener.early(recorder);
     let address = server.address();
-    let http = Service::graceful("http", TIMEOUT, server, |mut server, shutdown| async move {
+    let http = Service::graceful("http", SHUTDOWN_TIMEOUT, server, |mut server, shutdown| async move {
         server.serve(shutdown.requested()).await;
     });
     let tree = Tree::default();
@@ -326,7 +326,7 @@ async fn serve(
         services.stop(async {}).await;
         return ended;
     }
-    services.stop(node.stop(TIMEOUT)).await;
+    services.stop(node.stop(SHUTDOWN_TIMEOUT)).await;
     process.stop().await;
     Ok(0)
 }
@@ -335,11 +335,11 @@ fn machine(
     file: &Path,
     config: &Config,
     options: &switch::Options,
-    fast_path: fast_path::Outcome,
+    fast_path: fast_path::FastPathStatus,
     unshared: Option<api::Finding>,
 ) -> Machine {
     let (file, config) = (file.to_owned(), config.clone());
-    let (key, files) = (options.keys.fingerprint(), options.media.descriptors() + OTHER_FILES);
+    let (key, files) = (options.keys.fingerprint(), options.media.descriptors() + NON_MEDIA_DESCRIPTORS);
     Machine::new(&config.node.data_dir).with_checks(move || {
         let mut diagnosis = host_checks::run(&file, &config, key.as_deref());
         diagnosis

@@ -8,12 +8,12 @@ use schema::Trunk;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs as _, UdpSocket};
 use std::process::ExitCode;
 use std::time::Duration;
-use test_call::readiness::{self, Options};
+use test_call::readiness::{self, ReadinessOptions};
 use test_call::{Login, Script};
 
 const SIP_PORT: u16 = 5060;
 /// How long to wait for an answer. It is less than `--seconds`, so that all answered calls overlap.
-const RING: Duration = Duration::from_secs(5);
+const RING_TIMEOUT: Duration = Duration::from_secs(5);
 /// The time that a call needs for DTMF and for hanging up.
 const MARGIN_SECONDS: u32 = 10;
 
@@ -78,10 +78,13 @@ pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
     Ok(if verdict == TestVerdict::Passed { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn options(arguments: &Arguments) -> anyhow::Result<Options> {
+fn options(arguments: &Arguments) -> anyhow::Result<ReadinessOptions> {
     let Arguments { server, channels, seconds, cps, bind, .. } = arguments;
-    if seconds + channels / cps + MARGIN_SECONDS > Trunk::ECHO_SECONDS {
-        bail!("the first call would exceed the echo test's {} s; raise --cps or lower --seconds", Trunk::ECHO_SECONDS);
+    if seconds + channels / cps + MARGIN_SECONDS > Trunk::MAX_ECHO_SECONDS {
+        bail!(
+            "the first call would exceed the echo test's {} s; raise --cps or lower --seconds",
+            Trunk::MAX_ECHO_SECONDS
+        );
     }
     let server =
         server.parse::<IpAddr>().map_or_else(|_| server.clone(), |ip| SocketAddr::new(ip, SIP_PORT).to_string());
@@ -101,10 +104,10 @@ fn options(arguments: &Arguments) -> anyhow::Result<Options> {
         called: format!("sip:{}@{domain}", arguments.number.replace('#', "%23")),
         caller: Some(format!("sip:{user}@{domain}")),
         login: password.map(|password| Login { username: user.to_owned(), password }),
-        ring: RING,
+        ring: RING_TIMEOUT,
         talk: Duration::from_secs((*seconds).into()),
         trusts_rtcp: true,
     };
     let (local, spacing) = (socket.local_addr()?.ip(), Duration::from_secs(1) / *cps);
-    Ok(Options { local, node, script, channels: *channels, spacing, nat_seconds: arguments.nat_seconds })
+    Ok(ReadinessOptions { local, node, script, channels: *channels, spacing, nat_seconds: arguments.nat_seconds })
 }

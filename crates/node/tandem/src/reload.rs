@@ -2,10 +2,10 @@
 //!
 //! An invalid file is ignored entirely, and a valid one interrupts nothing. Changes that need a restart are logged.
 
-use crate::config::{self, Config, Problem};
+use crate::config::{self, Config, ConfigFileError};
 use crate::limits;
 use crate::node_command::tokens;
-use crate::stir_lists::Lists;
+use crate::stir_lists::StirLists;
 use control::Machine;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -13,24 +13,24 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
-use supervise::{Service, State};
+use supervise::{Service, StateGuard};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use toml::{Table, Value};
 
 /// Certificate polling interval. New files are loaded once unchanged for two polls, because a key is written after its
 /// certificate.
-const LOOK: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_secs(5);
 /// The delay after SIGHUP until a closed terminal can be detected.
-const LAST_LIGHT: Duration = Duration::from_millis(200);
+const TERMINAL_CLOSE_DELAY: Duration = Duration::from_millis(200);
 /// Keys of node.toml that can be reloaded.
-const TAKEN: [&str; 2] = ["http.tokens", "node.drain_seconds"];
+const RELOADABLE_KEYS: [&str; 2] = ["http.tokens", "node.drain_seconds"];
 
 /// Reloads certificates and node.toml.
-pub(crate) struct Renewal {
+pub(crate) struct Reloader {
     path: PathBuf,
     /// The node.toml values in effect.
     table: Table,
-    access: http_server::Access,
+    access: http_server::ReloadHandle,
     certificates: Vec<Certificates>,
     /// The certificate that the node issues itself, and whether that failed the last time.
     issued: Option<(enrolment::NodeCertificate, bool)>,
@@ -47,14 +47,14 @@ struct Certificates {
     partners: Vec<PathBuf>,
     renew: Box<dyn Fn() -> anyhow::Result<()> + Send>,
     /// The files' modification time, size and inode at the last load. The next field has them at the last poll.
-    taken: Marks,
-    seen: Marks,
+    taken: FileStamps,
+    seen: FileStamps,
     /// The last error logged.
     logged: Option<String>,
 }
 
 /// Per-file stamps for change detection: modification time, size and inode.
-type Marks = Vec<Option<(i64, i64, u64, u64)>>;
+type FileStamps = Vec<Option<(i64, i64, u64, u64)>>;
 
 impl Certificates {
     /// Tracks files that the node has just loaded.
@@ -94,12 +94,12 @@ impl Certificates {
     }
 }
 
-fn marks<'p>(files: impl Iterator<Item = &'p PathBuf>) -> Marks {
+fn marks<'p>(files: impl Iterator<Item = &'p PathBuf>) -> FileStamps {
     let mark = |path: &PathBuf| fs::metadata(path).ok().map(|of| (of.mtime(), of.mtime_nsec(), of.size(), of.ino()));
     files.map(mark).collect()
 }
 
-impl Renewal {
+impl Reloader {
     /// Creates the reloader for a node that is about to start with this file.
     ///
     /// # Errors
@@ -107,11 +107,11 @@ impl Renewal {
     pub(crate) fn new(
         path: &Path,
         config: &Config,
-        access: http_server::Access,
+        access: http_server::ReloadHandle,
         options: &switch::Options,
-        lists: Arc<Lists>,
+        lists: Arc<StirLists>,
         machine: Arc<Machine>,
-    ) -> Result<Self, Problem> {
+    ) -> Result<Self, ConfigFileError> {
         let mut certificates = Vec::new();
         let cluster = options.mesh.as_ref().and_then(|mesh| mesh.tls.clone());
         if let (Some(files), Some(cluster)) = (&config.cluster.tls, cluster) {
@@ -154,20 +154,20 @@ impl Renewal {
     }
 
     /// The service that reloads for the lifetime of the node.
-    pub(crate) fn service(self, hangup: Hangup) -> Service {
+    pub(crate) fn service(self, hangup: ReloadSignal) -> Service {
         Service::new("reload", (self, hangup), Self::run)
     }
 
-    async fn run(mut state: State<(Self, Hangup)>) {
-        let mut looks = tokio::time::interval(LOOK);
+    async fn run(mut state: StateGuard<(Self, ReloadSignal)>) {
+        let mut looks = tokio::time::interval(POLL_INTERVAL);
         loop {
-            let (_, Hangup { signal, had_terminal }) = &mut *state;
+            let (_, ReloadSignal { signal, had_terminal }) = &mut *state;
             let is_signalled = tokio::select! {
                 _ = looks.tick() => false,
                 _ = signal.recv() => true,
             };
             if is_signalled && *had_terminal {
-                tokio::time::sleep(LAST_LIGHT).await;
+                tokio::time::sleep(TERMINAL_CLOSE_DELAY).await;
                 if !has_terminal() {
                     tracing::info!("shutdown: stopping because the controlling terminal was closed");
                     return limits::terminate(std::process::id());
@@ -234,7 +234,7 @@ fn take(table: &mut Table, new: &Table) -> (Vec<String>, Vec<String>) {
         let all = before.keys().chain(after.keys().filter(|key| !before.contains_key(*key)));
         for key in all.filter(|key| before.get(*key) != after.get(*key)) {
             let name = format!("{section}.{key}");
-            if !TAKEN.contains(&name.as_str()) {
+            if !RELOADABLE_KEYS.contains(&name.as_str()) {
                 left.push(name);
                 continue;
             }
@@ -251,14 +251,14 @@ fn take(table: &mut Table, new: &Table) -> (Vec<String>, Vec<String>) {
 }
 
 /// The reload signal, SIGHUP.
-pub(crate) struct Hangup {
+pub(crate) struct ReloadSignal {
     signal: Signal,
     /// Whether the process started with a terminal. Closing that terminal also sends SIGHUP, and the node then exits
     /// unless it was started with nohup(1).
     had_terminal: bool,
 }
 
-impl Hangup {
+impl ReloadSignal {
     /// Installs the handler, so that SIGHUP no longer terminates the process.
     ///
     /// # Errors
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn what_needs_a_restart_is_named_until_there_was_one() {
+    fn keys_that_need_a_restart_are_reported_until_the_restart() {
         let old = "[node]\nname = 'a'\n[sip]\nudp = ['a']\ntcp = ['a']\n[http]\ntokens = [{ token = 'x' }]\n";
         let new = "[node]\nname = 'a'\ndrain_seconds = 9\n[sip]\nudp = ['b']\n[http]\ntokens = [{ token = 'y' }]\n[hep]\nid = 1\n";
         let mut now = table(old);
@@ -304,13 +304,13 @@ mod tests {
     }
 
     #[test]
-    fn a_node_that_was_started_to_outlive_its_terminal_is_known() {
+    fn ignored_sighup_is_detected() {
         assert!(is_ignored("SigBlk:\t0000000000000000\nSigIgn:\t0000000000001001\nSigCgt:\t0\n"));
         assert!(!is_ignored("SigIgn:\t0000000000001000\n") && !is_ignored(""));
     }
 
     #[test]
-    fn certificates_are_taken_once_when_they_are_whole() {
+    fn certificates_are_reloaded_once_when_their_files_are_complete() {
         let folder = tempfile::tempdir().expect("a folder");
         let files = vec![folder.path().join("a.pem"), folder.path().join("a.key")];
         let write = |text: &str| files.iter().for_each(|file| fs::write(file, text).expect("written"));

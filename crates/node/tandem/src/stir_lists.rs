@@ -3,44 +3,44 @@
 mod download;
 
 use crate::config::{Config, Stir, StirFiles};
-use download::{Download, Source};
-use net::certificates::Unfit;
+use download::{Download, ListSource};
+use net::certificates::PemFileError;
 use parking_lot::Mutex;
 use primitives::backoff::Backoff;
 use primitives::clock::Wall;
 use std::sync::Arc;
 use std::time::Duration;
-use stir::{List, ListKind, Trust};
+use stir::{ListKind, TrustList, TrustStore};
 use supervise::Service;
 
 /// The delays while a download fails or a list is overdue.
-const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(600));
 
 /// The lists of a node.
-pub(crate) struct Lists {
+pub(crate) struct StirLists {
     settings: Stir,
     verifier: Arc<stir::Service>,
     /// The list of CAs comes first, because they may sign the others.
-    sources: Vec<Source>,
-    loaded: Mutex<Loaded>,
+    sources: Vec<ListSource>,
+    loaded: Mutex<LoadedLists>,
 }
 
 #[derive(Clone)]
-struct Loaded {
+struct LoadedLists {
     files: Arc<StirFiles>,
     /// The last accepted download of each source.
     downloads: Vec<Option<Arc<Download>>>,
 }
 
-impl Lists {
+impl StirLists {
     /// Configures `verifier` with the files, and with the downloads that were saved before the node stopped.
     ///
     /// # Errors
     /// Fails if a file is unusable.
-    pub(crate) fn open(config: &Config, verifier: Arc<stir::Service>) -> Result<Arc<Self>, Unfit> {
+    pub(crate) fn open(config: &Config, verifier: Arc<stir::Service>) -> Result<Arc<Self>, PemFileError> {
         let settings = config.stir.clone();
-        let sources: Vec<_> = settings.urls().map(|(kind, url)| Source::new(config, kind, url)).collect();
-        let loaded = Loaded { files: Arc::new(settings.read()?), downloads: vec![None; sources.len()] };
+        let sources: Vec<_> = settings.urls().map(|(kind, url)| ListSource::new(config, kind, url)).collect();
+        let loaded = LoadedLists { files: Arc::new(settings.read()?), downloads: vec![None; sources.len()] };
         let lists = Arc::new(Self { settings, verifier, sources, loaded: Mutex::new(loaded) });
         lists.update(|loaded| {
             for (index, source) in lists.sources.iter().enumerate() {
@@ -59,7 +59,7 @@ impl Lists {
     ///
     /// # Errors
     /// Fails without any change if a file is unusable.
-    pub(crate) fn reload(&self) -> Result<(), Unfit> {
+    pub(crate) fn reload(&self) -> Result<(), PemFileError> {
         let files = self.settings.read()?;
         files.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         self.update(|loaded| loaded.files = Arc::new(files));
@@ -72,7 +72,7 @@ impl Lists {
             return None;
         }
         let interval = Duration::from_secs(self.settings.refresh_seconds.into());
-        let mut retry = RETRY.with_jitter(supervise::now().wall.0);
+        let mut retry = RETRY_BACKOFF.with_jitter(supervise::now().wall.0);
         Some(Service::repeating("stir_lists", move || {
             let delay = match self.refresh().0.checked_sub(supervise::now().wall.0) {
                 Some(left_ms) => {
@@ -118,7 +118,7 @@ impl Lists {
         due
     }
 
-    fn authorities<'a>(&self, loaded: &'a Loaded) -> Option<&'a List> {
+    fn authorities<'a>(&self, loaded: &'a LoadedLists) -> Option<&'a TrustList> {
         match self.sources.first().zip(loaded.downloads.first()) {
             Some((source, download)) if source.kind == ListKind::Authorities => Some(&download.as_ref()?.list),
             Some(_) | None => loaded.files.authorities(),
@@ -126,7 +126,7 @@ impl Lists {
     }
 
     /// Makes a change, and passes the result to the verifier.
-    fn update(&self, change: impl FnOnce(&mut Loaded)) {
+    fn update(&self, change: impl FnOnce(&mut LoadedLists)) {
         let mut loaded = self.loaded.lock();
         change(&mut loaded);
         let files = loaded.files.lists.iter().map(|(kind, name, list)| (*kind, name, Some(list), list.next_update()));
@@ -134,7 +134,7 @@ impl Lists {
             Some(download) => (source.kind, &source.name, Some(&download.list), Some(download.due)),
             None => (source.kind, &source.name, None, Some(Wall(0))),
         });
-        let mut trust = Trust::default();
+        let mut trust = TrustStore::default();
         for (kind, name, list, due) in files.chain(downloads) {
             if let Some(list) = list {
                 trust.add(list);

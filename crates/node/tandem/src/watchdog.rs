@@ -10,18 +10,18 @@ use std::time::{Duration, Instant};
 
 /// The longest stall of the async runtime before the watchdog aborts the process. The other nodes have long given up on
 /// this one by then, and no load causes such a delay.
-pub(crate) const LIMIT: Duration = Duration::from_secs(20);
-/// Number of checks within [`LIMIT`].
-const LOOKS: u32 = 40;
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+/// Number of checks within [`STALL_TIMEOUT`].
+const CHECKS_PER_TIMEOUT: u32 = 40;
 /// Timeout for the final log message.
-const LAST_WORDS: Duration = Duration::from_secs(2);
+const FINAL_LOG_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A heartbeat counter that a runtime task increments several times per check.
 #[derive(Clone, Default)]
-struct Beat(Arc<AtomicU64>);
+struct Heartbeat(Arc<AtomicU64>);
 
 /// The watchdog's state between checks.
-struct Watch {
+struct WatchdogState {
     limit: Duration,
     seen: u64,
     /// The time of the last check.
@@ -30,13 +30,13 @@ struct Watch {
     still: Duration,
 }
 
-impl Watch {
+impl WatchdogState {
     fn new(limit: Duration, now: Instant) -> Self {
         Self { limit, seen: 0, looked: now, still: Duration::ZERO }
     }
 
     fn pause(&self) -> Duration {
-        self.limit / LOOKS
+        self.limit / CHECKS_PER_TIMEOUT
     }
 
     /// Whether the heartbeat has stalled for too long. A late check adds only a limited amount to the stall, since the
@@ -55,27 +55,27 @@ impl Watch {
 /// # Errors
 /// Fails if the thread cannot be started.
 pub(crate) fn start() -> std::io::Result<()> {
-    watch(LIMIT, || {
+    watch(STALL_TIMEOUT, || {
         let message = std::thread::spawn(|| {
             tracing::error!(
-                limit_s = LIMIT.as_secs(),
+                limit_s = STALL_TIMEOUT.as_secs(),
                 threads = %threads(Path::new("/proc/self/task")),
                 "watchdog: the process has stalled; exiting so that it is restarted"
             );
             crate::logging::flush();
         });
         // The cause of the stall may block the log too.
-        let deadline = Instant::now() + LAST_WORDS;
+        let deadline = Instant::now() + FINAL_LOG_TIMEOUT;
         while !message.is_finished() && Instant::now() < deadline {
-            std::thread::sleep(LAST_WORDS / 100);
+            std::thread::sleep(FINAL_LOG_TIMEOUT / 100);
         }
         std::process::abort();
     })
 }
 
 fn watch(limit: Duration, end: impl FnOnce() + Send + 'static) -> std::io::Result<()> {
-    let beat = Beat::default();
-    let mut watch = Watch::new(limit, Instant::now());
+    let beat = Heartbeat::default();
+    let mut watch = WatchdogState::new(limit, Instant::now());
     let (beating, pause) = (beat.clone(), watch.pause());
     supervise::spawn(async move {
         loop {
@@ -147,9 +147,9 @@ mod tests {
     }
 
     #[test]
-    fn time_in_which_the_whole_process_slept_counts_as_one_look() {
+    fn pause_of_the_whole_process_counts_as_one_check() {
         let start = Instant::now();
-        let mut watch = Watch::new(Duration::from_secs(20), start);
+        let mut watch = WatchdogState::new(Duration::from_secs(20), start);
         assert!(!watch.is_over(start + Duration::from_secs(1), 7));
         assert!(!watch.is_over(start + Duration::from_secs(3_600), 7), "an hour on the bench");
         let mut now = start + Duration::from_secs(3_600);
@@ -161,7 +161,7 @@ mod tests {
     }
 
     #[test]
-    fn what_each_thread_does_is_reported() {
+    fn state_of_each_thread_is_reported() {
         let message = threads(Path::new("/proc/self/task"));
         assert!(message.contains(" R 0") || message.contains(" R "), "this one runs: {message}");
     }

@@ -85,7 +85,7 @@ fn a_broken_file_names_its_line() {
 }
 
 #[test]
-fn a_check_ends_as_a_start_would_and_warns_of_what_it_would_warn_of() {
+fn check_gives_the_same_exit_code_and_warnings_as_a_start() {
     let folder = tempfile::tempdir().expect("a folder");
     let good = node_toml(&plan(42_000), &folder.path().join("data"));
     let check = |text: &str| {
@@ -235,7 +235,7 @@ fn a_node_that_waits_for_its_cluster_is_live_and_stops_on_a_signal() {
 }
 
 #[test]
-fn a_reader_of_the_log_that_stands_still_holds_up_nothing() {
+fn stalled_log_reader_does_not_block_the_node() {
     let folder = tempfile::tempdir().expect("a folder");
     let plan = plan(42_140);
     let mut command = tandem(folder.path(), &node_toml(&plan, &folder.path().join("data")));
@@ -254,8 +254,8 @@ fn a_reader_of_the_log_that_stands_still_holds_up_nothing() {
 
 #[test]
 fn a_reload_applies_what_it_can_and_names_the_rest() {
-    const OLD: &str = "0123456789abcdef";
-    const NEW: &str = "fedcba9876543210";
+    const OLD_TOKEN: &str = "0123456789abcdef";
+    const NEW_TOKEN: &str = "fedcba9876543210";
     let folder = tempfile::tempdir().expect("a folder");
     let plan = plan(42_160);
     let text = |token: &str, drain: u32| {
@@ -264,12 +264,12 @@ fn a_reload_applies_what_it_can_and_names_the_rest() {
             .replace("[sip]", &format!("drain_seconds = {drain}\n[sip]"))
     };
     let log = folder.path().join("log");
-    let mut command = tandem(folder.path(), &text(OLD, 1));
+    let mut command = tandem(folder.path(), &text(OLD_TOKEN, 1));
     let stderr = fs::File::create(&log).expect("a file");
     let child = command.env("TANDEM_LOG", "info").stdout(Stdio::null()).stderr(stderr).spawn();
     let mut running = Running(child.expect("starts"));
     let status = |token: &str| get_with(plan.http, "/api/v1/nodes", token).map(|(status, _)| status);
-    wait_for("it answers", &mut running, || status(OLD) == Some(200));
+    wait_for("it answers", &mut running, || status(OLD_TOKEN) == Some(200));
     let output = || fs::read_to_string(&log).expect("its log");
     let reload_with = |text: &str, running: &Running| {
         fs::write(folder.path().join("node.toml"), text).expect("written");
@@ -277,10 +277,10 @@ fn a_reload_applies_what_it_can_and_names_the_rest() {
     };
     reload_with("[node", &running);
     wait_for("it says what is wrong", &mut running, || output().contains("node.toml:1"));
-    assert_eq!(status(OLD), Some(200), "it goes on as before");
-    reload_with(&text(NEW, 0).replace("site = \"t\"", "site = \"elsewhere\""), &running);
-    wait_for("the new token", &mut running, || status(NEW) == Some(200));
-    assert_eq!(status(OLD), Some(401));
+    assert_eq!(status(OLD_TOKEN), Some(200), "it goes on as before");
+    reload_with(&text(NEW_TOKEN, 0).replace("site = \"t\"", "site = \"elsewhere\""), &running);
+    wait_for("the new token", &mut running, || status(NEW_TOKEN) == Some(200));
+    assert_eq!(status(OLD_TOKEN), Some(401));
     wait_for("what needs a restart", &mut running, || output().contains("need a restart of the node keys=node.site"));
     stops_on_signal(&mut running);
 }
@@ -303,7 +303,7 @@ fn with_own_mounts() -> Option<Command> {
 }
 
 #[test]
-fn a_full_disk_is_no_wrong_file() {
+fn full_disk_is_not_reported_as_a_config_error() {
     let Some(mut unshare) = with_own_mounts() else { return };
     let folder = tempfile::tempdir().expect("a folder");
     let text = node_toml(&plan(42_180), &folder.path().join("data"));

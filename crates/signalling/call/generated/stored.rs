@@ -4,7 +4,7 @@
 /// A tag is never reused. Each field's default must describe a CDR from a release that does not write the field.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct CdrExtension {
-    /// `rating::Deal::other_charges`. Filled only while a row is encoded or decoded.
+    /// `rating::LegRating::other_charges`. Filled only while a row is encoded or decoded.
     #[prost(message, repeated, tag = "40")]
     pub other_charges: ::prost::alloc::vec::Vec<StoredCharge>,
     /// The called number and the direction.
@@ -125,7 +125,7 @@ pub struct Terms {
     #[prost(string, optional, tag = "7")]
     pub short_call_fee: ::core::option::Option<::prost::alloc::string::String>,
 }
-/// The stored form of a `rating::Basis`. Texts that do not apply are empty.
+/// The stored form of a `rating::RatingBasis`. Texts that do not apply are empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct StoredBasis {
     #[prost(string, tag = "1")]
@@ -459,7 +459,7 @@ pub struct CheckpointExtension {
     #[prost(bytes = "vec", tag = "581")]
     pub other_address: ::prost::alloc::vec::Vec<u8>,
 }
-/// The parts of one open CDR's `rating::Deal` that its fixed-order encoding leaves out.
+/// The parts of one open CDR's `rating::LegRating` that its fixed-order encoding leaves out.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct LegCharges {
     /// The index of this CDR among the call's open CDRs.
@@ -499,7 +499,7 @@ pub struct AttemptPayer {
     /// `true` if the paying account placed the call, and `false` if it forwarded it.
     #[prost(bool, tag = "4")]
     pub is_caller: bool,
-    /// The name of the account's `rating::Role`. Older releases write only `is_caller`.
+    /// The name of the account's `rating::ChargeRole`. Older releases write only `is_caller`.
     #[prost(string, tag = "5")]
     pub role: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "6")]
@@ -528,7 +528,7 @@ pub struct StoredLegPayers {
     #[prost(bool, tag = "3")]
     pub is_answered: bool,
 }
-/// The member of a ring group that an attempt calls: the stored form of a `routing::Member`.
+/// The member of a ring group that an attempt calls: the stored form of a `routing::GroupMember`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptMember {
     /// The index of the attempt, as in `AttemptPayer`.

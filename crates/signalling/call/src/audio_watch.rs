@@ -7,10 +7,10 @@
 use crate::call::Call;
 use crate::context::{Context, Env};
 use crate::core::Core;
-use crate::core::transactions::Purpose;
-use crate::effect::{Effect, Point, SIDES};
-use crate::record::{ENDED_ELSEWHERE, ENDED_WHILE_DOWN, Record};
-use crate::records::answered::Connected;
+use crate::core::transactions::RequestPurpose;
+use crate::effect::{CheckpointKind, Effect, SIDES};
+use crate::record::{CdrOperation, ENDED_ELSEWHERE, ENDED_WHILE_DOWN};
+use crate::records::answered::ConnectedCall;
 use crate::records::audio_presence::PROBE_INTERVAL;
 use crate::setup::caller_probe;
 use crate::takeover::ago;
@@ -18,9 +18,9 @@ use primitives::clock::{Instant, Now};
 use std::time::Duration;
 
 /// The time without a packet after which a party's audio counts as interrupted.
-const INTERRUPTION: Duration = Duration::from_secs(1);
+const INTERRUPTION_THRESHOLD: Duration = Duration::from_secs(1);
 /// A party's packet must be this recent to prove audio. After a stall, the relay reads old ones from its sockets.
-const PROOF_AGE: Duration = Duration::from_millis(400);
+const MAX_PACKET_AGE: Duration = Duration::from_millis(400);
 
 /// What a call's node knows about its network.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -33,12 +33,12 @@ pub enum Connectivity {
     Whole,
 }
 
-impl Connected {
+impl ConnectedCall {
     /// Ends the open rows at the last audio, with a reason that tells whether that is proved.
     fn stop_rows(&self, core: &mut Core, env: &Env<'_>) {
         let (now, is_proved) = self.audio_watch().map_or((env.now, false), |watch| (watch.last, watch.is_proved));
         let reason = if is_proved { ENDED_WHILE_DOWN } else { ENDED_ELSEWHERE };
-        self.write_rows(core, &Env { now, ..*env }, reason, Record::Revise);
+        self.write_rows(core, &Env { now, ..*env }, reason, CdrOperation::Revise);
     }
 }
 
@@ -69,32 +69,33 @@ impl Call {
         });
         let longest = absent.into_iter().flatten().max();
         let was_interrupted = watch.is_interrupted;
-        watch.is_interrupted = longest >= Some(if was_interrupted { PROOF_AGE } else { INTERRUPTION });
+        watch.is_interrupted = longest >= Some(if was_interrupted { MAX_PACKET_AGE } else { INTERRUPTION_THRESHOLD });
         if !(was_interrupted && watch.is_interrupted) {
             watch.last = ago(now, longest.unwrap_or_default());
         }
-        watch.is_proved = longest.is_some_and(|longest| watch.is_proved || has_both && longest < PROOF_AGE);
+        watch.is_proved = longest.is_some_and(|longest| watch.is_proved || has_both && longest < MAX_PACKET_AGE);
         // A plain relay that receives nothing also sends nothing, so it need not know where the parties are.
-        let is_idle = quiet.iter().all(|quiet| *quiet >= Some(INTERRUPTION)) && core.media.services.is_none();
-        let is_probing = core.tx.clients.iter().any(|it| it.purpose == Purpose::StillWaits && it.is_needed());
+        let is_idle = quiet.iter().all(|quiet| *quiet >= Some(INTERRUPTION_THRESHOLD)) && core.media.services.is_none();
+        let is_probing = core.tx.clients.iter().any(|it| it.purpose == RequestPurpose::StillWaits && it.is_needed());
         if watch.is_interrupted
             && (node != Connectivity::CutOff || !is_idle)
             && !is_probing
             && now.mono >= watch.next_probe
         {
             watch.next_probe = now.mono + PROBE_INTERVAL;
-            for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(PROOF_AGE)) {
+            for side in SIDES.into_iter().filter(|side| absent[side.index()] >= Some(MAX_PACKET_AGE)) {
                 watch.probes[side.index()] = caller_probe::ask_in(core, env, side, 0);
             }
         }
         let is_interrupted = watch.is_interrupted;
         match (was_interrupted, is_interrupted) {
             (false, true) => call.stop_rows(core, env),
-            (true, false) => call.write_rows(core, env, "", Record::Revise),
+            (true, false) => call.write_rows(core, env, "", CdrOperation::Revise),
             _ => {}
         }
         // A node that takes the call over must stop at the same time.
-        core.out.extend((was_interrupted != is_interrupted).then_some(Effect::Checkpoint(Point::C4)));
+        core.out
+            .extend((was_interrupted != is_interrupted).then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
         if node == Connectivity::Whole && !is_interrupted {
             call.early_end.iter_mut().for_each(|end| end.audio = None);
         }
@@ -107,7 +108,7 @@ impl Call {
             .state
             .answered_mut()
             .filter(|call| is_relayed && call.answered <= began)
-            .map(Connected::audio_watch_mut)
+            .map(ConnectedCall::audio_watch_mut)
             && !std::mem::replace(&mut watch.is_interrupted, true)
         {
             watch.last = ago(now, now.mono.since(began));
@@ -117,13 +118,13 @@ impl Call {
     /// Whether the call needs further reports for [`Self::watch_audio`].
     #[must_use]
     pub fn watches_audio(&self) -> bool {
-        self.state.answered().and_then(Connected::audio_watch).is_some()
+        self.state.answered().and_then(ConnectedCall::audio_watch).is_some()
     }
 
     /// Whether a party has shown that another node has taken the call over.
     #[must_use]
     pub fn is_superseded(&self) -> bool {
-        self.state.answered().and_then(Connected::audio_watch).is_some_and(|watch| watch.is_superseded)
+        self.state.answered().and_then(ConnectedCall::audio_watch).is_some_and(|watch| watch.is_superseded)
     }
 
     /// Ends the open rows of a call that this node is about to give up at its last audio.

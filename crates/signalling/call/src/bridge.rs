@@ -11,11 +11,11 @@ use crate::core::event::Event;
 use crate::core::leg::Leg;
 use crate::core::pending::{Transfer, TransferReinvite};
 use crate::core::requester::Requester;
-use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
-use crate::inquiry::Reply;
-use crate::media::{ANY_PARTY, Member, OwnState, dismissal};
-use crate::records::answered::Connected;
+use crate::inquiry::InquiryReply;
+use crate::media::{ANY_PARTY, BridgeCallState, BridgeMember, dismissal};
+use crate::records::answered::ConnectedCall;
 use crate::records::linked_calls;
 use crate::transfer::refer;
 use proto::BridgeReport;
@@ -27,8 +27,8 @@ use std::sync::Arc;
 /// The most calls that join one call. A single thread mixes them.
 const MAX_MEMBERS: usize = 64;
 /// The same over its whole duration. Its checkpoints and CDRs name them all.
-const MAX_LINKED: usize = 256;
-const UNKNOWN: (u16, &str) = (481, "no call to join");
+const MAX_LINKED_CALLS: usize = 256;
+const NO_CALL_TO_JOIN: (u16, &str) = (481, "no call to join");
 
 /// The caller's Join header. It never keeps a call from reaching an emergency number.
 pub(crate) fn header(core: &Core) -> Option<&str> {
@@ -39,13 +39,13 @@ pub(crate) fn header(core: &Core) -> Option<&str> {
 pub(crate) fn request(core: &mut Core, env: &Env<'_>) -> Result<(), (u16, &'static str)> {
     let join = header(core).unwrap_or_default().to_owned();
     let to = CallId::in_tag(Replaces::parse(&join).ok_or((400, "invalid Join header"))?.to_tag.as_bytes());
-    let caller = core.caller.as_mut().ok_or(UNKNOWN)?;
+    let caller = core.caller.as_mut().ok_or(NO_CALL_TO_JOIN)?;
     // The settings of a DID in the Request-URI do not apply.
     caller.called = Box::default();
     let account = caller.source.origin().account().filter(|name| !env.view.is_suspended(Some(name)));
     let account = account.ok_or((403, "not allowed to join"))?.to_string();
-    let request = (to.ok_or(UNKNOWN)?, BridgeReport { join, account, ..BridgeReport::default() });
-    core.out.extend([Effect::Checkpoint(Point::C1), Effect::Bridge(Box::new(request))]);
+    let request = (to.ok_or(NO_CALL_TO_JOIN)?, BridgeReport { join, account, ..BridgeReport::default() });
+    core.out.extend([Effect::Checkpoint(CheckpointKind::Provisional), Effect::Bridge(Box::new(request))]);
     Ok(())
 }
 
@@ -62,7 +62,7 @@ fn can_stand_in(core: &Core, side: MediaSide) -> bool {
 
 /// The route that puts the bridge in place of a party that leaves `side`, if the other party has company there. That
 /// party's account loses its recording, and the new leg belongs to the remaining party.
-pub(crate) fn stand_in(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Option<Route> {
+pub(crate) fn stand_in(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide) -> Option<Route> {
     let caller = Caller { emergency: false, ..core.caller.as_deref().filter(|_| can_stand_in(core, side))?.clone() };
     let [leaving, remaining] = [side, side.other()].map(|side| call.account_at(core, side));
     if leaving != remaining {
@@ -76,7 +76,7 @@ pub(crate) fn stand_in(core: &mut Core, env: &Env<'_>, call: &Connected, side: M
 }
 
 /// Whether the bridge has replaced the caller, and `account` has no other party in it.
-pub(crate) fn has_caller_left(core: &Core, call: &Connected, account: &str) -> bool {
+pub(crate) fn has_caller_left(core: &Core, call: &ConnectedCall, account: &str) -> bool {
     call.is_bridge(MediaSide::A)
         && *call.account_at(core, MediaSide::B) != *account
         && core.media.members().iter().all(|member| member.account != account)
@@ -84,7 +84,7 @@ pub(crate) fn has_caller_left(core: &Core, call: &Connected, account: &str) -> b
 
 /// Whether the call goes on without the party on `side`. Unless that is being replaced anyway, this asks for a
 /// [`stand_in`].
-pub(crate) fn continue_without(core: &mut Core, call: &mut Connected, side: MediaSide) -> bool {
+pub(crate) fn continue_without(core: &mut Core, call: &mut ConnectedCall, side: MediaSide) -> bool {
     if core.change.transfer.is_none() && !core.is_leaving(side) && can_stand_in(core, side) {
         core.change.transfer = Some(Transfer::new(side, None, None));
         call.early_end.get_or_insert_default().is_wait_free = true;
@@ -96,22 +96,24 @@ pub(crate) fn continue_without(core: &mut Core, call: &mut Connected, side: Medi
 pub(crate) fn on_report(
     core: &mut Core,
     env: &Env<'_>,
-    call: Option<&Connected>,
+    call: Option<&ConnectedCall>,
     (from, report): (CallId, BridgeReport),
 ) -> Option<Event> {
     let is_asked = || CallId::in_tag(Replaces::parse(header(core)?)?.to_tag.as_bytes()).filter(|id| *id == from);
     if is_asked().is_some() && core.media.members().is_empty() {
         if report.status == 0 {
-            core.media.add_member(Member::new([core.id, from], MediaSide::B, report.clone(), env.now.mono));
+            core.media.add_member(BridgeMember::new([core.id, from], MediaSide::B, report.clone(), env.now.mono));
         }
-        return Some(Event::Replied(0, Box::new(Reply::Join(report.status as u16, report.reason))));
+        return Some(Event::Replied(0, Box::new(InquiryReply::Join(report.status as u16, report.reason))));
     }
     let had_emergency = core.has_emergency_service();
     if core.media.note_report(from, &report, env.now.mono).is_none() && report.status == 0 {
         let refusal = admit(core, env, call, from, &report).err()?;
         core.out.push_back(dismissal(from, refusal, Vec::new()));
     }
-    core.out.extend((had_emergency != core.has_emergency_service()).then_some(Effect::Checkpoint(Point::C4)));
+    core.out.extend(
+        (had_emergency != core.has_emergency_service()).then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)),
+    );
     None
 }
 
@@ -119,17 +121,18 @@ pub(crate) fn on_report(
 fn admit(
     core: &mut Core,
     env: &Env<'_>,
-    call: Option<&Connected>,
+    call: Option<&ConnectedCall>,
     from: CallId,
     request: &BridgeReport,
 ) -> Result<(), (u16, &'static str)> {
     let side = if request.join == ANY_PARTY { any_party(core, call, request) } else { named_party(core, request) }?;
     call.filter(|_| can_admit(core) && core.join_action().is_none()).ok_or((491, "joined call is changing"))?;
-    let is_full = core.media.members().len() >= MAX_MEMBERS || linked_calls::of(core).len() >= MAX_LINKED;
+    let is_full = core.media.members().len() >= MAX_MEMBERS || linked_calls::of(core).len() >= MAX_LINKED_CALLS;
     if is_full || env.settings.engine_budget.is_spent() {
         return Err((486, "no capacity to mix"));
     }
-    let (member, maker) = (Member::new([core.id, from], side, request.clone(), env.now.mono), core.key_maker(env));
+    let (member, maker) =
+        (BridgeMember::new([core.id, from], side, request.clone(), env.now.mono), core.key_maker(env));
     core.media = core.media.clone().with_member(member, maker).ok_or((488, "joined call cannot be mixed"))?;
     core.media.move_to(&mut core.out, core.media.ports.clone());
     core.change.reinvite = core
@@ -137,27 +140,31 @@ fn admit(
         .held_party()
         .filter(|_| core.media.has_company())
         .map(|side| TransferReinvite::news(side, env.now.mono));
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     Ok(())
 }
 
 /// The side of the dialog that a Join header names.
 fn named_party(core: &Core, request: &BridgeReport) -> Result<MediaSide, (u16, &'static str)> {
-    let Replaces { call_id, to_tag, from_tag, .. } = Replaces::parse(&request.join).ok_or(UNKNOWN)?;
+    let Replaces { call_id, to_tag, from_tag, .. } = Replaces::parse(&request.join).ok_or(NO_CALL_TO_JOIN)?;
     let is_named = |Leg { dialog, gone, .. }: &Leg| {
         !gone && (dialog.call_id(), dialog.local_tag(), dialog.remote_tag()) == (call_id, to_tag, from_tag)
     };
-    let path = core.paths.first().filter(|_| core.media.is_agreed()).ok_or(UNKNOWN)?;
-    let side = SIDES[path.legs.iter().position(is_named).ok_or(UNKNOWN)?];
+    let path = core.paths.first().filter(|_| core.media.is_agreed()).ok_or(NO_CALL_TO_JOIN)?;
+    let side = SIDES[path.legs.iter().position(is_named).ok_or(NO_CALL_TO_JOIN)?];
     core.party(side).filter(|party| *party.account() == request.account).ok_or((403, "not allowed to join"))?;
     Ok(side)
 }
 
 /// The side of a party of the requesting account. Staff need none.
-fn any_party(core: &Core, call: Option<&Connected>, request: &BridgeReport) -> Result<MediaSide, (u16, &'static str)> {
-    let call = call.ok_or(UNKNOWN)?;
+fn any_party(
+    core: &Core,
+    call: Option<&ConnectedCall>,
+    request: &BridgeReport,
+) -> Result<MediaSide, (u16, &'static str)> {
+    let call = call.ok_or(NO_CALL_TO_JOIN)?;
     let own = SIDES.into_iter().find(|side| *call.account_at(core, *side) == *request.account);
-    own.or(request.is_by_staff.then_some(MediaSide::B)).ok_or(UNKNOWN)
+    own.or(request.is_by_staff.then_some(MediaSide::B)).ok_or(NO_CALL_TO_JOIN)
 }
 
 /// Like [`is_stable`]. The ringing of a menu or queue does not count while it has left the relay unchanged.
@@ -172,13 +179,13 @@ fn is_stable(core: &Core) -> bool {
 }
 
 /// Follows the other calls of the bridge, and ends a call whose party is left alone. `call` is as in [`on_report`].
-pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_moving: bool) -> Option<Event> {
+pub(crate) fn update(core: &mut Core, env: &Env<'_>, call: Option<&ConnectedCall>, is_moving: bool) -> Option<Event> {
     core.media.services.as_ref()?;
     if call.is_some() && !core.is_emergency() {
         core.media.adopt_notice();
     }
     let (is_stable, is_sos) = (call.is_some() && is_stable(core), core.has_own_emergency_service());
-    core.media.update_members(&mut core.out, env.now.mono, OwnState { is_stable, is_sos, is_moving });
-    let is_alone = !core.media.has_company() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE);
+    core.media.update_members(&mut core.out, env.now.mono, BridgeCallState { is_stable, is_sos, is_moving });
+    let is_alone = !core.media.has_company() && call?.callees().any(|it| *it.trunk == *Trunk::BRIDGE_NAME);
     is_alone.then_some(Event::Hangup { reason: "bridge ended" })
 }

@@ -4,25 +4,25 @@ use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::TransferReinvite;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::{digits, linked_pause};
-use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::error::Error;
 use crate::id::CallId;
-use crate::input::{Gaps, Input};
+use crate::input::{AudioGaps, Input};
 use crate::media::NOT_RECORDED;
-use crate::record::{ENDED_ELSEWHERE, EndedBy, FRAUD, NO_CREDIT, Record, UNREADABLE};
-use crate::records::answered::Connected;
-use crate::records::audio::Parties;
-use crate::records::charging::Ending;
+use crate::record::{CdrOperation, ENDED_BY_FRAUD_CONTROL, ENDED_ELSEWHERE, EndedBy, NO_CREDIT, UNDECRYPTABLE_MEDIA};
+use crate::records::answered::ConnectedCall;
+use crate::records::audio::AudioParties;
+use crate::records::charging::EndCause;
 use crate::records::linked_calls;
-use crate::state::{Clearing, State, Transferring, placing};
+use crate::state::{ClearingState, State, TransferringState, placing};
+use crate::takeover::answered_call::TakeoverProgress;
 use crate::takeover::checkpoint::{self, Checkpoint};
 use crate::takeover::format::Snapshot;
 use crate::takeover::linked_silence;
-use crate::takeover::moving::Moving;
 use crate::takeover::restore::restore;
-use crate::takeover::undo::{Restored, Undone};
+use crate::takeover::undo::{InterruptedOperations, RestoreLocation};
 use crate::takeover::{ago, restart_setup};
 use crate::transfer::refer;
 use crate::{bridge, receive, siprec, steps};
@@ -36,10 +36,10 @@ pub struct Call {
     pub(crate) core: Core,
     pub(crate) state: State,
     /// Progress of the re-INVITEs that move both legs to this node after a takeover. Only set in [`State::Connected`].
-    pub(crate) moving: Option<Box<Moving>>,
+    pub(crate) moving: Option<Box<TakeoverProgress>>,
     /// The requests and transfers that were in progress at the checkpoint, which the restored call still has to roll
     /// back.
-    pub(crate) undone: Option<Box<Undone>>,
+    pub(crate) undone: Option<Box<InterruptedOperations>>,
 }
 
 impl Call {
@@ -108,13 +108,13 @@ impl Call {
             }
             Input::MediaSecured { side, stream, ours, theirs } => {
                 let has_changed = core.media.note_keys(side, stream, [ours, theirs]);
-                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
             Input::MediaRenews { side, .. } => event = self.renew_keys(side, now),
             Input::MediaInsecure { reason, .. } => event = Some(Event::Hangup { reason }),
             Input::MediaProgress { side, stream, progress } => {
                 let has_changed = core.media.note_progress(side, stream, *progress);
-                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
             }
             Input::MediaDigit { to, digit } => steps::on_digit(core, &env, to, digit),
             Input::PauseRecording(is_paused) => self.pause_recording(None, is_paused),
@@ -126,7 +126,7 @@ impl Call {
                 event = bridge::on_report(core, &env, self.state.connected().filter(|_| self.moving.is_none()), *it);
             }
             Input::Visit(verdict) => steps::visit::on_verdict(core, &env, *verdict),
-            Input::FraudBlock => event = self.enforce(FRAUD),
+            Input::FraudBlock => event = self.enforce(ENDED_BY_FRAUD_CONTROL),
             Input::RecordingLost if core.media.is_recording_required() => event = self.enforce(NOT_RECORDED),
             Input::RecordingLost | Input::MediaHeard(_) | Input::MediaMeasured(_) => {}
             Input::Voicemail(it) => steps::voicemail::on_reply(core, &env, *it),
@@ -145,7 +145,7 @@ impl Call {
             core.media.services.is_some() && call.is_running_dry(env.now.mono, attempt, account, total);
         if call.reserved(env.now.mono, attempt, account, total) {
             // Replicate the reservation, so that a node that takes over reserves the same amount.
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if is_running_dry {
             let pays = |side: &MediaSide| core.party(*side).is_some_and(|it| *it.account() == *book_of(account));
@@ -175,14 +175,14 @@ impl Call {
     /// A busy call does nothing, because the relay repeats its report.
     fn restart_media(&mut self, env: &Env<'_>, requester: Option<MediaSide>) -> Option<Event> {
         (self.is_quiet() && self.is_ready()).then(|| {
-            self.moving = Some(Moving::restart(&mut self.core, env, requester));
+            self.moving = Some(TakeoverProgress::restart(&mut self.core, env, requester));
             Event::Timer
         })
     }
 
     fn on_undecryptable(&self) -> Option<Event> {
         // For an emergency call one-way audio is better than none.
-        (!self.core.is_emergency()).then_some(Event::Hangup { reason: UNREADABLE })
+        (!self.core.is_emergency()).then_some(Event::Hangup { reason: UNDECRYPTABLE_MEDIA })
     }
 
     /// Processes expired timers. Does nothing if none is due.
@@ -205,8 +205,8 @@ impl Call {
         }
         core.end.has_run_dry = call.pay(core, env);
         if core.end.has_run_dry {
-            let ending = Ending::new(200, 16, EndedBy::Switch, NO_CREDIT);
-            Clearing::note_end(core, env, call, None, &ending);
+            let ending = EndCause::new(200, 16, EndedBy::Switch, NO_CREDIT);
+            ClearingState::note_end(core, env, call, None, &ending);
             core.resources.free_media(&mut core.out);
             SIDES.into_iter().for_each(|side| linked_silence::report_cut_off(core, env, side));
         }
@@ -227,7 +227,8 @@ impl Call {
     /// when it takes the call over.
     #[must_use]
     pub fn is_cancelled_elsewhere(&self, message: &sip::Message) -> bool {
-        let is_its = |client: &Client| client.request.as_ref().is_some_and(|it| it.call_id() == message.call_id());
+        let is_its =
+            |client: &ClientTransaction| client.request.as_ref().is_some_and(|it| it.call_id() == message.call_id());
         message.code() == Some(487)
             && !self.is_set_up()
             && self
@@ -235,7 +236,7 @@ impl Call {
                 .tx
                 .clients
                 .iter()
-                .any(|client| client.purpose == Purpose::Setup && client.is_needed() && is_its(client))
+                .any(|client| client.purpose == RequestPurpose::Setup && client.is_needed() && is_its(client))
     }
 
     /// Whether the caller has been sent a provisional response other than 100 Trying.
@@ -280,7 +281,7 @@ impl Call {
             }
             let heard = undone.as_ref().and_then(|undone| undone.heard);
             let silent_for = heard.map_or(silent_for, |heard| now.mono.since(heard));
-            self.moving = Moving::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
+            self.moving = TakeoverProgress::begin(&mut self.core, &env, &call, undone, ago(now, silent_for));
             State::Connected(call)
         } else if let State::Admitting(state) = state {
             restart_setup::begin(&mut self.core, &env, state, undone)
@@ -312,9 +313,9 @@ impl Call {
         is_reoffered.then_some(Event::Timer)
     }
 
-    fn on_gaps(&mut self, env: &Env<'_>, gaps: [Gaps; 2]) {
+    fn on_gaps(&mut self, env: &Env<'_>, gaps: [AudioGaps; 2]) {
         if let Some(call) = self.state.answered() {
-            Parties::of(&self.core, env, call).on_gaps(&mut self.core, env.now.mono, gaps, true);
+            AudioParties::of(&self.core, env, call).on_gaps(&mut self.core, env.now.mono, gaps, true);
         } else if let State::Clearing(clearing) = &self.state
             && let Some(parties) = clearing.parties()
         {
@@ -325,7 +326,9 @@ impl Call {
 
     fn on_offload(&mut self, survives_crash: bool) {
         self.core.audio.get_or_insert_default().survives_crash = survives_crash;
-        self.core.out.extend(self.state.answered().map(|_| Effect::Checkpoint(crate::effect::Point::C4)));
+        self.core
+            .out
+            .extend(self.state.answered().map(|_| Effect::Checkpoint(crate::effect::CheckpointKind::SessionChanged)));
     }
 
     /// Like [`Self::adopt_audio`] after a process has `crashed`, whose kernel forwarded for `grace` more.
@@ -343,7 +346,7 @@ impl Call {
         }
     }
 
-    /// Notes the time of a [`crate::effect::Event::Moved`].
+    /// Notes the time of a [`crate::effect::MetricEvent::Moved`].
     pub fn note_moved(&mut self, now: Now) {
         self.core.audio.iter_mut().for_each(|log| log.extend_interruption(now.mono));
     }
@@ -351,7 +354,7 @@ impl Call {
     /// Rolls back the operations that were in progress at the checkpoint, for a call that is restored on the same node.
     fn take_back(&mut self, env: &Env<'_>) {
         if let Some(undone) = self.undone.take() {
-            undone.take_back(&mut self.core, env, Restored::Here);
+            undone.take_back(&mut self.core, env, RestoreLocation::Here);
         }
     }
 
@@ -364,7 +367,7 @@ impl Call {
         }
         while let Some(event) = next.take().or_else(|| self.next_event(env)) {
             if let Event::Request(request) = &event
-                && Moving::is_restart_request(&self.core, request)
+                && TakeoverProgress::is_restart_request(&self.core, request)
             {
                 self.core.refuse(env, request.server, 200);
                 next = self.restart_media(env, Some(request.side));
@@ -379,13 +382,13 @@ impl Call {
                 (state, _) => state.on_event(&mut self.core, env, event),
             };
             if std::mem::take(&mut self.core.takeover.must_move_caller) {
-                self.moving = Some(Moving::of_caller(&mut self.core, env));
+                self.moving = Some(TakeoverProgress::of_caller(&mut self.core, env));
             }
             let is_connected = matches!(self.state, State::Connected(_));
             if self.moving.take_if(|moving| !is_connected || moving.is_done()).is_some()
                 && let Some(call) = self.state.answered()
             {
-                Moving::finish(&mut self.core, env, call);
+                TakeoverProgress::finish(&mut self.core, env, call);
             }
         }
         // Clearing can complete without an event of its own, so poll the state once more.
@@ -403,7 +406,7 @@ impl Call {
             && self.moving.is_none()
         {
             // The open rows become the CDRs if the call is lost with its node. A takeover revises them when it ends.
-            call.write_rows(core, env, "", Record::Revise);
+            call.write_rows(core, env, "", CdrOperation::Revise);
         }
         if core.events.is_empty() && self.state.answered().is_some() {
             siprec::update(core, env);
@@ -423,7 +426,7 @@ impl Call {
             && is_ready
             && self.state.answered_mut().is_some_and(|call| call.end_inbound_charge(core, env))
         {
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if event.is_none() && matches!(self.state, State::Transferring(_)) && steps::action::overrides_dialling(core) {
             return Some(Event::Timer);
@@ -436,7 +439,7 @@ impl Call {
             return event;
         }
         if let State::Connected(call) = std::mem::replace(&mut self.state, State::Over) {
-            self.state = Transferring::begin(call, core, env);
+            self.state = TransferringState::begin(call, core, env);
         }
         Some(Event::Timer)
     }
@@ -459,7 +462,7 @@ impl Call {
             (State::Connected(call), Some(moving)) => Some(moving.poll_timeout(call)),
             (state, _) => state.poll_timeout(&self.core),
         };
-        let pays = self.state.answered().and_then(Connected::pays_at);
+        let pays = self.state.answered().and_then(ConnectedCall::pays_at);
         self.core
             .tx
             .poll_timeout()

@@ -25,11 +25,11 @@ pub struct EmergencyCaller {
 
 /// The callers that expect a callback, each with the end of that period. Every node has all of them.
 #[derive(Debug, Default)]
-pub struct Callbacks(RwLock<BTreeMap<EmergencyCaller, Instant>>);
+pub struct EmergencyCallbacks(RwLock<BTreeMap<EmergencyCaller, Instant>>);
 
-impl Callbacks {
+impl EmergencyCallbacks {
     /// The most callers that expect a callback at once.
-    pub const MOST: usize = 20_000;
+    pub const MAX_ENTRIES: usize = 20_000;
 
     /// Expects callbacks to these callers, each for at least the given time. Returns how many did not fit.
     pub fn expect(&self, now: Instant, callers: impl IntoIterator<Item = (EmergencyCaller, Duration)>) -> u64 {
@@ -37,7 +37,7 @@ impl Callbacks {
         all.retain(|_, until| now < *until);
         let mut dropped = 0;
         for (caller, period) in callers {
-            if all.len() < Self::MOST || all.contains_key(&caller) {
+            if all.len() < Self::MAX_ENTRIES || all.contains_key(&caller) {
                 let until = all.entry(caller).or_insert(now);
                 *until = (*until).max(now + period);
             } else {

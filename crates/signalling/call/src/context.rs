@@ -2,7 +2,7 @@
 
 use crate::settings::Settings;
 use primitives::clock::{Instant, Now};
-use primitives::ip::{Realm, Routes};
+use primitives::ip::{AddressScope, Routes};
 use schema::{Cidr, Trunk};
 use sip::{Flow, Transport};
 use std::borrow::Cow;
@@ -12,7 +12,7 @@ use std::time::Duration;
 
 /// A local SIP listener.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Local {
+pub struct LocalListener {
     /// The listener's transport.
     pub transport: Transport,
     /// The bound address, as in [`sip::Flow::local`].
@@ -21,7 +21,7 @@ pub struct Local {
     pub advertised: Box<str>,
 }
 
-impl Local {
+impl LocalListener {
     /// Whether a host name is advertised. A name is valid on both sides of a NAT and appears in the certificate.
     fn is_named(&self) -> bool {
         self.advertised.parse::<SocketAddr>().is_err()
@@ -30,9 +30,9 @@ impl Local {
 
 /// The node's SIP listeners.
 #[derive(Clone, Debug, Default)]
-pub struct Locals {
+pub struct LocalListeners {
     /// The listeners, in order of preference.
-    pub sip: Vec<Local>,
+    pub sip: Vec<LocalListener>,
     /// Local networks: those on our side of a NAT, or one of two networks that we bridge. Peers there reach our bound
     /// addresses directly.
     pub networks: Vec<Cidr>,
@@ -40,14 +40,14 @@ pub struct Locals {
     pub routes: Option<Arc<dyn Routes>>,
 }
 
-impl Locals {
+impl LocalListeners {
     /// Picks the listener for reaching `remote`, among those with the same transport and address family. Prefers one on
     /// a specific route to `remote`, then one that is in a local network exactly when `remote` is, then one on the
     /// default route, and then the first.
     #[must_use]
-    pub fn pick(&self, transport: Transport, remote: SocketAddr) -> Option<&Local> {
+    pub fn pick(&self, transport: Transport, remote: SocketAddr) -> Option<&LocalListener> {
         let is_local = self.is_local(remote.ip());
-        let fits = |local: &&Local| local.transport == transport && local.bound.is_ipv4() == remote.is_ipv4();
+        let fits = |local: &&LocalListener| local.transport == transport && local.bound.is_ipv4() == remote.is_ipv4();
         let route_to = |address| self.routes.as_ref()?.to(address);
         let route = route_to(remote.ip());
         self.sip.iter().filter(fits).min_by_key(|local| {
@@ -57,7 +57,7 @@ impl Locals {
     }
 
     /// The listener for another transport to a peer that knows us as `local`. It has the same address if possible.
-    pub(crate) fn beside(&self, local: IpAddr, transport: Transport, remote: SocketAddr) -> Option<&Local> {
+    pub(crate) fn beside(&self, local: IpAddr, transport: Transport, remote: SocketAddr) -> Option<&LocalListener> {
         let same = self.sip.iter().find(|it| it.transport == transport && it.bound.ip() == local);
         same.filter(|_| local.is_ipv4() == remote.is_ipv4()).or_else(|| self.pick(transport, remote))
     }
@@ -67,8 +67,8 @@ impl Locals {
     pub(crate) fn media_peer(&self, heard: IpAddr, declared: IpAddr) -> IpAddr {
         let Some(routes) = &self.routes else { return declared };
         let heard = heard.to_canonical();
-        let may_be_hidden =
-            [heard, declared].map(Realm::of) == [Realm::Private; 2] && heard.is_ipv4() == declared.is_ipv4();
+        let may_be_hidden = [heard, declared].map(AddressScope::of) == [AddressScope::Private; 2]
+            && heard.is_ipv4() == declared.is_ipv4();
         if may_be_hidden && routes.to(declared).is_none_or(|route| route.is_default) { heard } else { declared }
     }
 
@@ -105,7 +105,7 @@ impl Locals {
         let Some(allowed) = trunk.map(|trunk| &trunk.local_address).filter(|allowed| !allowed.is_empty()) else {
             return Cow::Borrowed(self);
         };
-        let is_allowed = |local: &&Local| allowed.iter().any(|block| block.holds(local.bound.ip()));
+        let is_allowed = |local: &&LocalListener| allowed.iter().any(|block| block.holds(local.bound.ip()));
         Cow::Owned(Self {
             sip: self.sip.iter().filter(is_allowed).cloned().collect(),
             networks: self.networks.clone(),
@@ -120,10 +120,11 @@ impl Locals {
     /// The listener bound to `bound`, or to the wildcard address with that port. Falls back to one with the same
     /// transport and address family.
     #[must_use]
-    pub fn at(&self, transport: Transport, bound: SocketAddr) -> Option<&Local> {
+    pub fn at(&self, transport: Transport, bound: SocketAddr) -> Option<&LocalListener> {
         let exact = self.sip.iter().find(|local| local.transport == transport && local.bound == bound);
         let any = || {
-            let has_all = |local: &&Local| local.bound.ip().is_unspecified() && local.bound.port() == bound.port();
+            let has_all =
+                |local: &&LocalListener| local.bound.ip().is_unspecified() && local.bound.port() == bound.port();
             self.sip.iter().filter(has_all).find(|l| l.transport == transport && l.bound.is_ipv4() == bound.is_ipv4())
         };
         exact.or_else(any).or_else(|| self.pick(transport, bound))
@@ -138,7 +139,7 @@ pub struct Context<'a> {
     /// The settings of this node.
     pub settings: &'a Settings,
     /// The listeners of this node.
-    pub locals: &'a Locals,
+    pub locals: &'a LocalListeners,
 }
 
 /// The node's `Context` together with the current time, as seen while a call processes one input.
@@ -146,7 +147,7 @@ pub struct Context<'a> {
 pub(crate) struct Env<'a> {
     pub(crate) view: &'a routing::View,
     pub(crate) settings: &'a Settings,
-    pub(crate) locals: &'a Locals,
+    pub(crate) locals: &'a LocalListeners,
     pub(crate) now: Now,
 }
 
@@ -171,13 +172,13 @@ mod tests {
     }
 
     /// Builds listeners from pairs of bound and advertised address.
-    fn locals(listeners: &[(&str, &str)], network: &str) -> Locals {
-        let local = |(bound, advertised): &(&str, &str)| Local {
+    fn locals(listeners: &[(&str, &str)], network: &str) -> LocalListeners {
+        let local = |(bound, advertised): &(&str, &str)| LocalListener {
             transport: Transport::Udp,
             bound: address(bound),
             advertised: (*advertised).into(),
         };
-        Locals {
+        LocalListeners {
             sip: listeners.iter().map(local).collect(),
             networks: vec![network.parse().expect("a network")],
             routes: None,
@@ -185,14 +186,14 @@ mod tests {
     }
 
     /// The address advertised to a peer, and the local address from which it is reached.
-    fn advertised(locals: &Locals, remote: &str) -> (String, String) {
+    fn advertised(locals: &LocalListeners, remote: &str) -> (String, String) {
         let remote = address(remote);
         let local = locals.pick(Transport::Udp, remote).expect("a listener").bound;
         (locals.advertised(&Flow::new(Transport::Udp, local, remote)).into_owned(), local.to_string())
     }
 
     #[test]
-    fn between_two_networks_each_partner_knows_the_address_on_its_own_side() {
+    fn multihomed_node_advertises_its_address_in_each_peers_network() {
         let own = |address: &str| (address.to_owned(), address.to_owned());
         let listeners = [("203.0.113.5:5060", "203.0.113.5:5060"), ("10.0.0.5:5060", "10.0.0.5:5060")];
         let locals = locals(&listeners, "10.0.0.0/8");
@@ -214,7 +215,8 @@ mod tests {
             ("0.0.0.0", 0, "10.2.0.5"),
         ];
         let listeners = ["10.1.0.6:5060", "10.1.0.5:5060", "10.2.0.5:5060", "203.0.113.5:5060"].map(|at| (at, at));
-        let locals = Locals { routes: Some(Arc::new(routes.map(route).to_vec())), ..locals(&listeners, "10.0.0.0/8") };
+        let locals =
+            LocalListeners { routes: Some(Arc::new(routes.map(route).to_vec())), ..locals(&listeners, "10.0.0.0/8") };
         for (peer, listener) in [("198.51.100.9:5060", 0), ("10.9.9.9:5060", 2), ("192.0.2.9:5060", 3)] {
             assert_eq!(advertised(&locals, peer).1, listeners[listener].0, "{peer}");
         }
@@ -223,7 +225,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_the_same_on_both_sides_of_a_nat() {
+    fn advertised_host_name_is_the_same_on_both_sides_of_a_nat() {
         let locals = locals(&[("10.0.0.5:5061", "sip.own.test:5061")], "10.0.0.0/8");
         for partner in ["10.9.9.9:5061", "198.51.100.9:5061"] {
             assert_eq!(advertised(&locals, partner).0, "sip.own.test:5061");
@@ -231,14 +233,14 @@ mod tests {
     }
 
     #[test]
-    fn behind_a_nat_the_local_network_knows_the_address_itself() {
+    fn behind_a_nat_local_peers_get_the_bound_address() {
         let locals = locals(&[("10.0.0.5:5060", "203.0.113.5:5060")], "10.0.0.0/8");
         assert_eq!(advertised(&locals, "10.9.9.9:5060").0, "10.0.0.5:5060");
         assert_eq!(advertised(&locals, "198.51.100.9:5060").0, "203.0.113.5:5060");
     }
 
     #[test]
-    fn between_calls_a_node_has_a_name_without_ipv4_too() {
+    fn flow_between_calls_has_an_advertised_address_on_an_ipv6_only_node() {
         let locals = locals(&[("[2001:db8::5]:5060", "[2001:db8::5]:5060")], "10.0.0.0/8");
         assert_eq!(locals.advertised(&Flow::between_calls()), "[2001:db8::5]:5060");
     }

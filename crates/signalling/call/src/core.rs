@@ -8,11 +8,11 @@ pub(crate) mod credentials;
 pub(crate) mod emergency;
 pub(crate) mod encryption;
 pub(crate) mod event;
+mod field_groups;
 pub(crate) mod forwarded;
-pub(crate) mod large;
+pub(crate) mod large_requests;
 pub(crate) mod leg;
 pub(crate) mod pairing;
-mod parts;
 pub(crate) mod party;
 pub(crate) mod peer;
 pub(crate) mod pending;
@@ -36,11 +36,11 @@ pub(crate) use request::Request;
 use crate::context::Env;
 use crate::core::caller::Caller;
 use crate::core::event::Event;
-use crate::core::leg::{Leg, Path};
+use crate::core::leg::{Leg, LegPair};
 use crate::core::program::Program;
 use crate::core::resources::Resources;
 use crate::core::rng::CallRng;
-use crate::core::transactions::{Client, Server, Transactions};
+use crate::core::transactions::{ClientTransaction, ServerTransaction, Transactions};
 use crate::effect::{Effect, MediaSide};
 use crate::id::{CallId, hex};
 use crate::identity::source::Source;
@@ -62,19 +62,19 @@ use std::time::Duration;
 /// The upper limit on how many CSeq numbers and SDP versions a node skips when it takes a call over. It skips more the
 /// older the checkpoint is, to avoid numbers that another node may have used since. The limit keeps CSeq numbers below
 /// 2^31 (RFC 3261 §8.1.1.5).
-const MOST_SPARE: u32 = 1_000_000;
+const MAX_TAKEOVER_SKIP: u32 = 1_000_000;
 
 /// How many branch and transaction numbers a takeover skips, because the previous owner may have used them.
 const NUMBER_GAP: u32 = 1_000;
 
 /// The largest capacity, in effects, at which the thread's effect buffer is kept for the next input. A larger buffer is
 /// freed.
-const USUAL_EFFECTS: usize = 64;
+const MAX_EFFECT_BUFFER_LEN: usize = 64;
 
 thread_local! {
     /// The effect buffer, which a call borrows while it processes one input. Reuse keeps it in the CPU cache and avoids
     /// reallocation.
-    static ROOM: Cell<VecDeque<Effect>> = const { Cell::new(VecDeque::new()) };
+    static EFFECT_BUFFER: Cell<VecDeque<Effect>> = const { Cell::new(VecDeque::new()) };
 }
 
 /// The data that a call keeps in every state: its ID, transactions, legs, media and queued effects.
@@ -96,22 +96,22 @@ pub(crate) struct Core {
     pub(crate) attempts: u32,
     /// The pairs of caller and callee legs: one per early dialog. After the answer the first is the call, and any
     /// others are the early dialogs of a transfer.
-    pub(crate) paths: SmallVec<[Box<Path>; 1]>,
+    pub(crate) paths: SmallVec<[Box<LegPair>; 1]>,
     pub(crate) media: Media,
-    pub(crate) setup: parts::Setup,
-    pub(crate) change: parts::PartyChange,
-    pub(crate) deferred: parts::DeferredEvents,
-    pub(crate) takeover: parts::TakeoverHistory,
-    pub(crate) end: parts::EndState,
+    pub(crate) setup: field_groups::SetupState,
+    pub(crate) change: field_groups::PartyChange,
+    pub(crate) deferred: field_groups::DeferredEvents,
+    pub(crate) takeover: field_groups::TakeoverHistory,
+    pub(crate) end: field_groups::EndState,
     /// The state of trunk rules.
     pub(crate) rules: Option<Box<trunk_rules::RuleState>>,
-    pub(crate) isup: sip_i::Status,
+    pub(crate) isup: sip_i::IsupState,
     /// The programs of the menus and streams on sides A and B.
     pub(crate) programs: Option<Box<[Option<Program>; 2]>>,
     /// What the API has requested. A placed call always has it.
-    pub(crate) actions: Option<Box<actions::Actions>>,
+    pub(crate) actions: Option<Box<actions::ActionQueue>>,
     /// The session with an external recorder.
-    pub(crate) siprec: siprec::Sessions,
+    pub(crate) siprec: siprec::SiprecSessions,
     pub(crate) audio: Option<Box<audio_log::AudioLog>>,
 }
 
@@ -142,7 +142,7 @@ impl Core {
 
     /// Records the age of the checkpoint that the call was restored from.
     pub(crate) fn note_age(&mut self, age: Duration) {
-        self.takeover.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MOST_SPARE);
+        self.takeover.staleness = u32::try_from(age.as_millis() / 100).unwrap_or(u32::MAX).min(MAX_TAKEOVER_SKIP);
     }
 
     /// How many CSeq numbers and SDP versions this node skips when it takes the call over. Another node may have taken
@@ -257,15 +257,15 @@ impl Core {
     /// Borrows this thread's reusable effect buffer, which all calls share.
     pub(crate) fn take_room(&mut self) {
         if self.out.capacity() == 0 {
-            self.out = ROOM.take();
+            self.out = EFFECT_BUFFER.take();
         }
     }
 
     /// Gives the borrowed effect buffer back to this thread for reuse, once all effects have been polled.
     pub(crate) fn leave_room(&mut self) {
         let room = std::mem::take(&mut self.out);
-        if (1..=USUAL_EFFECTS).contains(&room.capacity()) {
-            ROOM.set(room);
+        if (1..=MAX_EFFECT_BUFFER_LEN).contains(&room.capacity()) {
+            EFFECT_BUFFER.set(room);
         }
     }
 
@@ -306,7 +306,7 @@ impl Core {
     }
 
     /// Adds the client transaction `client` to the call and sends its request, `bytes`.
-    pub(crate) fn begin(&mut self, client: Client, bytes: Bytes) {
+    pub(crate) fn begin(&mut self, client: ClientTransaction, bytes: Bytes) {
         self.out.push_back(client.transports.send(client.outline, bytes, client.to, client.id));
         self.tx.clients.push(Box::new(client));
     }
@@ -323,7 +323,7 @@ impl Core {
     pub(crate) fn serve(&mut self, env: &Env<'_>, side: MediaSide, flow: &Flow, request: &Arc<Message>) -> u32 {
         let id = self.number();
         let to = response_flow(flow, request);
-        self.tx.servers.push(Box::new(Server::new(id, side, to, request.clone(), &env.settings.timers)));
+        self.tx.servers.push(Box::new(ServerTransaction::new(id, side, to, request.clone(), &env.settings.timers)));
         id
     }
 
@@ -375,7 +375,7 @@ impl Core {
             && !std::mem::replace(&mut caller.has_dialog, true)
             && !matches!(self.out.back(), Some(Effect::Checkpoint(_)))
         {
-            self.out.push_back(Effect::Checkpoint(crate::effect::Point::C1));
+            self.out.push_back(Effect::Checkpoint(crate::effect::CheckpointKind::Provisional));
         }
         let Some(server) = self.tx.server(server) else { return };
         let action = server.respond(env.now.mono, code, bytes);
@@ -397,7 +397,7 @@ impl Core {
     }
 
     /// Rejects each pending request for which `status` returns a code.
-    pub(crate) fn refuse_each(&mut self, env: &Env<'_>, status: impl Fn(&Self, &Server) -> Option<u16>) {
+    pub(crate) fn refuse_each(&mut self, env: &Env<'_>, status: impl Fn(&Self, &ServerTransaction) -> Option<u16>) {
         let open = self.tx.servers.iter().filter(|server| server.is_open());
         let open: SmallVec<[_; 4]> = open.filter_map(|server| Some((server.id, status(self, server)?))).collect();
         open.into_iter().for_each(|(server, code)| self.refuse(env, server, code));
@@ -422,7 +422,7 @@ impl Core {
         self.sender_of(leg).cloned().or_else(|| self.resources.acquired_target(leg.attempt).map(Source::at))
     }
 
-    /// Adds the `User-Agent` or `Server` header.
+    /// Adds the `User-Agent` or `ServerTransaction` header.
     pub(crate) fn sign(env: &Env<'_>, builder: &mut Builder, name: Name) {
         if !env.settings.user_agent.is_empty() {
             builder.add(name, &env.settings.user_agent);

@@ -5,7 +5,7 @@
 //! Media always moves: the party opens its NAT for the new relay by sending to it.
 
 use crate::call::Call;
-use crate::context::Locals;
+use crate::context::LocalListeners;
 use crate::core::leg::Leg;
 use crate::core::trunk_rules;
 use crate::effect::{MediaSide, SIDES};
@@ -23,7 +23,7 @@ use std::time::Duration;
 
 /// How a call depends on the sockets of another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Dependence {
+pub enum EdgeDependence {
     /// In-dialog requests go through the other node's socket. The call survives a restart of that node.
     Established,
     /// The call is moving between nodes, or is being set up over a connection of the other node. Stopping that node now
@@ -52,7 +52,7 @@ pub struct RemoteParty {
 const UNKNOWN_TAG: &str = "unknown";
 
 impl RemoteParty {
-    fn of_leg(leg: &Leg, locals: &Locals, registrant: Option<Source>, is_certified: bool) -> Self {
+    fn of_leg(leg: &Leg, locals: &LocalListeners, registrant: Option<Source>, is_certified: bool) -> Self {
         let is_tied = leg.pinned || registrant.is_some() || !leg.accepts_connections(is_certified);
         let mut moved = Leg { flow: Flow { edge: 0, ..leg.flow }, ..leg.clone() };
         moved.take_over(locals, 0, false);
@@ -84,7 +84,8 @@ impl Call {
     #[must_use]
     pub fn party_count(&self) -> u32 {
         let row = |side| self.state.answered()?.callee_of(side);
-        let is_link = |side| self.core.is_linked(side) || row(side).is_some_and(|row| *row.trunk == *Trunk::BRIDGE);
+        let is_link =
+            |side| self.core.is_linked(side) || row(side).is_some_and(|row| *row.trunk == *Trunk::BRIDGE_NAME);
         SIDES.into_iter().map(|side| u32::from(!is_link(side))).sum()
     }
 
@@ -99,7 +100,7 @@ impl Call {
 
     /// The parties that this node should reach before it takes over a restored call.
     #[must_use]
-    pub fn remote_parties(&self, locals: &Locals) -> Vec<RemoteParty> {
+    pub fn remote_parties(&self, locals: &LocalListeners) -> Vec<RemoteParty> {
         let core = &self.core;
         if !self.is_answered() {
             return self.parties_in_setup(locals).unwrap_or_default();
@@ -116,7 +117,7 @@ impl Call {
     }
 
     /// The caller of a restored, unanswered call, and the callees that have responded or else all that were called.
-    fn parties_in_setup(&self, locals: &Locals) -> Option<Vec<RemoteParty>> {
+    fn parties_in_setup(&self, locals: &LocalListeners) -> Option<Vec<RemoteParty>> {
         let (core, undone) = (&self.core, self.undone.as_ref()?);
         let mut legs = Vec::from_iter(
             undone
@@ -168,7 +169,7 @@ impl Call {
 
     /// Each remote party of a restored call, with its flow on the previous node and the one that a takeover would use.
     #[must_use]
-    pub fn party_flows(&self, locals: &Locals) -> Vec<(MediaSide, Flow, Flow)> {
+    pub fn party_flows(&self, locals: &LocalListeners) -> Vec<(MediaSide, Flow, Flow)> {
         let flows = |side| {
             let leg = self.remote_leg(side)?;
             let mut moved = leg.clone();
@@ -219,7 +220,7 @@ impl Call {
 
     /// How the call depends on the sockets of `node`, if it does.
     #[must_use]
-    pub fn dependence_on(&self, node: u64) -> Option<Dependence> {
+    pub fn dependence_on(&self, node: u64) -> Option<EdgeDependence> {
         if self.has_ended() {
             return None;
         }
@@ -233,7 +234,7 @@ impl Call {
         let dependence = |flow: Flow| {
             // UDP requests are retransmitted until the node is back, but transactions on a connection are lost with it.
             let is_at_risk = self.moving.is_some() || (flow.transport.is_reliable() && is_in_setup);
-            if is_at_risk { Dependence::InProgress } else { Dependence::Established }
+            if is_at_risk { EdgeDependence::InProgress } else { EdgeDependence::Established }
         };
         of_legs.chain(servers).chain(clients).filter(|flow| flow.edge == node).map(dependence).max()
     }

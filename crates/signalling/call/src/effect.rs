@@ -5,16 +5,16 @@ pub mod siprec;
 pub mod voicemail;
 
 use crate::note::Note;
-use crate::record::Record;
+use crate::record::CdrOperation;
 use bytes::Bytes;
-use dtls::Terms;
-pub use event::{Direction, Event, Moved};
+use dtls::SdpParameters;
+pub use event::{Direction, MetricEvent, TakeoverResponse};
 use routing::Target;
 use serde::{Deserialize, Serialize};
 use sip::sdp::Protocol;
-use sip::{Flow, Outline, Realm};
+use sip::{AddressScope, Flow, Outline};
 use smallvec::SmallVec;
-use srtp::{Keys, Progress};
+use srtp::{IndexSnapshot, Keys};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
@@ -41,10 +41,10 @@ pub enum Effect {
         from: Target,
     },
     /// Record that a call was offered to a customer's PBX, so that the PBX may forward it with the original caller ID.
-    Delivered(Delivery),
+    Delivered(CallDelivery),
     /// Find out whether any node recently reported this [`Effect::Delivered`]. Answered by
     /// [`crate::Input::DeliveryChecked`].
-    CheckDelivery(Delivery),
+    CheckDelivery(CallDelivery),
     /// Query an external server before routing. Answered by [`crate::Input::Replied`]. The call has its own deadline.
     Inquire {
         /// An ID chosen by the call, to match the reply.
@@ -52,7 +52,7 @@ pub enum Effect {
         /// The question.
         inquiry: Box<crate::inquiry::Inquiry>,
     },
-    /// Add a DID that has placed an emergency call to the [`crate::Callbacks`] of all nodes.
+    /// Add a DID that has placed an emergency call to the [`crate::EmergencyCallbacks`] of all nodes.
     ExpectCallback {
         /// The DID and its party.
         caller: crate::callbacks::EmergencyCaller,
@@ -73,7 +73,7 @@ pub enum Effect {
         /// [`crate::Call::accounts`] lists them.
         payers: Box<[schema::Name]>,
         /// The credit that each paying account must have. Otherwise the result is
-        /// [`crate::input::Refused::Credit`].
+        /// [`crate::input::ChannelRefusal::Credit`].
         wants: Reservations,
     },
     /// Count an attempt for fraud control. Its answer and its end follow from its CDR. Ordinary legs are not counted.
@@ -92,8 +92,8 @@ pub enum Effect {
         wants: Reservation,
     },
     /// Watch the registrations of a party that does not respond, at any node. [`crate::Input::Returned`] reports a flow
-    /// that was not tried yet. Nothing is reported if there is none within [`Absent::timeout`].
-    AwaitReconnect(Box<Absent>),
+    /// that was not tried yet. Nothing is reported if there is none within [`AbsentParty::timeout`].
+    AwaitReconnect(Box<AbsentParty>),
     /// Release the ingress channel.
     ReleaseIngress {
         /// The trunk or SIP user.
@@ -111,27 +111,27 @@ pub enum Effect {
         /// The gateway's name in the tables.
         gateway: Arc<str>,
         /// How the gateway responded, or why it did not.
-        outcome: Outcome,
+        outcome: GatewayOutcome,
     },
     /// Allocate relay ports for each stream towards leg A and leg B, unless suitable ones are already held. Answered by
     /// [`crate::Input::Anchored`].
     Anchor {
         /// The ports to allocate, with one entry per `m=` line.
-        ports: Wanted,
+        ports: PortRequests,
     },
     /// Configure the relay for one side of one stream.
     UpdateMedia(Box<MediaUpdate>),
     /// Configure or use the media engine of the relay session. Digits for INFO come as [`crate::Input::MediaDigit`].
     Engine(Box<EngineRequest>),
     /// Use the mailbox on a side. Answered by [`crate::Input::Voicemail`].
-    Voicemail(Box<voicemail::Request>),
+    Voicemail(Box<voicemail::VoicemailRequest>),
     /// Store the audio of the relay session until it is freed. May be answered by [`crate::Input::RecordingLost`].
     StartRecording {
         /// The accounts that may listen to the recording.
         accounts: Vec<String>,
     },
     /// Act for the session with the external recorder of this name. May be answered by [`crate::Input::Siprec`].
-    Siprec(Box<(schema::Name, siprec::Request)>),
+    Siprec(Box<(schema::Name, siprec::SiprecRequest)>),
     /// Exchange the call's audio with a WebSocket service. [`crate::Input::Stream`] reports when that cannot continue.
     Stream(Box<StreamRequest>),
     /// Deliver a report to the coordinator of a queue or room, which may send [`crate::Input::Visit`]. It may be lost.
@@ -142,12 +142,12 @@ pub enum Effect {
     FreeMedia,
     /// Publish the result of an action. It may repeat one from before a takeover.
     ActionEnded(Box<proto::CallAction>),
-    /// Write a CDR. [`Record::Open`] must be able to survive a process crash before the next effect is executed.
-    Record(Record),
+    /// Write a CDR. [`CdrOperation::Open`] must be able to survive a process crash before the next effect is executed.
+    Record(CdrOperation),
     /// Replicated state has changed. The driver calls [`crate::Call::checkpoint`] if it has a standby.
-    Checkpoint(Point),
+    Checkpoint(CheckpointKind),
     /// Update metrics.
-    Event(Event),
+    Event(MetricEvent),
     /// Record a decision in the SIP trace.
     Note(Note),
     /// The last effect. All channels and ports have been released.
@@ -158,7 +158,7 @@ pub enum Effect {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum EngineRequest {
     /// Start or reconfigure the engine. With `None` it stops, and packets are relayed unchanged.
-    Configure(Option<transcoder::Plan>),
+    Configure(Option<transcoder::EnginePlan>),
     /// Send the other party a digit that arrived in INFO.
     Info {
         /// The side that sent the digit.
@@ -217,7 +217,7 @@ pub struct Playback {
 /// Describes a registered party that does not respond to an in-dialog request, so that the driver can watch for its
 /// next registration.
 #[derive(Clone, Debug)]
-pub struct Absent {
+pub struct AbsentParty {
     /// The ID (`mark`) that the request had in its [`Effect::Send`].
     pub mark: u32,
     /// The SIP user or registered trunk.
@@ -241,7 +241,7 @@ pub struct Reservation {
     /// The paying account, its [daily limit](ledger::credit::daily_name), or the [book of its bundle](ledger::bundle_book).
     pub account: Arc<str>,
     /// The amount, and the limits that it counts against.
-    pub amount: ledger::credit::Want,
+    pub amount: ledger::credit::ReservationRequest,
     /// What an attempt reserves instead if this is refused: money, if a bundle has too few seconds.
     pub fallback: Option<Box<Self>>,
 }
@@ -249,7 +249,7 @@ pub struct Reservation {
 /// Flags that describe how an attempt relates to the other attempts of its call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct AttemptFlags {
-    /// Other attempts remain, so a trunk known to be unavailable is skipped with [`crate::input::Refused::Down`].
+    /// Other attempts remain, so a trunk known to be unavailable is skipped with [`crate::input::ChannelRefusal::Down`].
     pub has_others: bool,
     /// An emergency call: trunk limits do not apply, and gateways marked as down are tried too.
     pub is_emergency: bool,
@@ -258,23 +258,24 @@ pub struct AttemptFlags {
 }
 
 /// The relay ports that a call requests, for each stream towards leg A and leg B.
-pub type Wanted = SmallVec<[[Port; 2]; 1]>;
+pub type PortRequests = SmallVec<[[PortRequest; 2]; 1]>;
 
 /// The port request for one side of one stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Port {
+pub struct PortRequest {
     /// The party's address, which is used to select a local address that the party can reach.
     pub peer: IpAddr,
     /// Our media address already advertised to the party. It is kept if it is still suitable.
     pub held: Option<SocketAddr>,
 }
 
-impl Port {
+impl PortRequest {
     /// Whether the party can reach the address already advertised, as far as the call can determine.
     #[must_use]
     pub fn fits(&self) -> bool {
-        self.held
-            .is_some_and(|held| held.is_ipv6() == self.peer.is_ipv6() && Realm::of(held.ip()) == Realm::of(self.peer))
+        self.held.is_some_and(|held| {
+            held.is_ipv6() == self.peer.is_ipv6() && AddressScope::of(held.ip()) == AddressScope::of(self.peer)
+        })
     }
 }
 
@@ -318,14 +319,14 @@ pub struct MediaUpdate {
     /// The side of the call that this configuration applies to.
     pub side: MediaSide,
     /// The offer/answer stage of the side's SDP.
-    pub stage: Stage,
+    pub stage: NegotiationStage,
     /// The source IP address of the party's SIP messages. Behind NAT, its media usually comes from there too. `None`
     /// while several forks might answer.
     pub host: Option<IpAddr>,
     /// The RTP destination from the side's SDP; `None` if it is unknown or the stream is rejected.
     pub remote: Option<SocketAddr>,
     /// The media host name and port, set instead of `remote` if the SDP does not give an IP address.
-    pub unknown: Option<Unknown>,
+    pub unknown: Option<UnresolvedAddress>,
     /// The RTCP destination; `None` for the RTP port plus one.
     pub rtcp: Option<SocketAddr>,
     /// RTP and RTCP on one port (RFC 5761).
@@ -339,14 +340,14 @@ pub struct MediaUpdate {
     /// How the packets are encrypted.
     pub protection: Protection,
     /// The DTLS-SRTP parameters. The handshake supplies the keys and then the peer's address. `None` without DTLS-SRTP.
-    pub handshake: Option<Arc<Terms>>,
+    pub handshake: Option<Arc<SdpParameters>>,
     /// The stream whose port and keys this side also uses for this one (BUNDLE, RFC 8843).
     pub bundle: Option<u8>,
     /// The stream continues one that another node relayed. Set right after the takeover of an answered call.
     pub resumes: bool,
     /// After a takeover: the previous node's SRTP state for the packets sent to this side and for those received from
     /// it.
-    pub progress: Option<Arc<[Progress; 2]>>,
+    pub progress: Option<Arc<[IndexSnapshot; 2]>>,
     /// The negotiated payload types; empty allows any.
     pub payloads: SmallVec<[Payload; 8]>,
 }
@@ -371,7 +372,7 @@ pub enum Protection {
 
 /// The offer/answer stage of a side's SDP.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Stage {
+pub enum NegotiationStage {
     /// Offer and answer agree.
     #[default]
     Agreed,
@@ -384,7 +385,7 @@ pub enum Stage {
 
 /// A media destination whose IP address is not in the SDP, so it must be resolved by DNS or found by latching.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Unknown {
+pub struct UnresolvedAddress {
     /// The host name; `None` if the SDP has no address at all.
     pub host: Option<Arc<str>>,
     /// The RTP port from the SDP.
@@ -408,7 +409,7 @@ pub struct Payload {
 /// The record that a call with a given caller ID was offered to an account. It lets the account's PBX forward the call
 /// with that caller ID.
 #[derive(Clone, PartialEq, Eq, Hash, Debug, serde::Serialize, serde::Deserialize)]
-pub struct Delivery {
+pub struct CallDelivery {
     /// The called account.
     pub account: Arc<str>,
     /// The caller ID presented to the account.
@@ -417,7 +418,7 @@ pub struct Delivery {
 
 /// The outcome of a request to a gateway.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum GatewayOutcome {
     /// Any response that does not indicate that the gateway is down.
     Alive,
     /// A 503, with its Retry-After in seconds if present.
@@ -432,28 +433,28 @@ pub enum Outcome {
 
 /// The points in a call's life at which its state is checkpointed for the standby node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Point {
+pub enum CheckpointKind {
     /// An INVITE is about to be sent on leg B.
-    C0,
+    Inviting,
     /// A provisional response with a To tag or SDP was forwarded, or the call failed over to the next attempt.
-    C1,
+    Provisional,
     /// The answer is about to go to the caller.
-    C2,
+    Answered,
     /// The caller's ACK arrived without changing the session. The checkpoint differs only in that the 2xx is no longer
     /// pending ([`Checkpoint::acknowledged`]).
     ///
     /// [`Checkpoint::acknowledged`]: crate::Checkpoint::acknowledged
-    C3,
+    Acknowledged,
     /// The session changed through a re-INVITE, an UPDATE, a refresh or the answer to a late offer.
-    C4,
+    SessionChanged,
     /// The call has ended.
-    C6,
+    Ended,
 }
 
-impl Point {
+impl CheckpointKind {
     /// Whether this checkpoint is taken during call setup, so that another one will soon supersede it.
     #[must_use]
     pub const fn is_passing(self) -> bool {
-        matches!(self, Self::C0 | Self::C1 | Self::C2)
+        matches!(self, Self::Inviting | Self::Provisional | Self::Answered)
     }
 }

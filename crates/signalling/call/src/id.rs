@@ -103,14 +103,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn names_are_written_as_the_standard_library_writes_their_numbers() {
+    fn call_id_formatting_matches_std_number_formatting() {
         for (shard, epoch, call) in [(0, 0, 0), (1, 15, 16), (1023, u32::MAX, u64::MAX), (u16::MAX, 0x0a00, 0xf000)] {
             assert_eq!(CallId { shard, epoch, call }.to_string(), format!("{shard:x}.{epoch:x}.{call:x}"));
         }
     }
 
     #[test]
-    fn a_name_comes_back_from_its_number() {
+    fn call_id_round_trips_through_its_number() {
         for (shard, epoch, call) in [(0, 0, 0), (1023, 7, 1), (u16::MAX, u32::MAX, u64::MAX), (1, 0, u64::MAX)] {
             let id = CallId { shard, epoch, call };
             assert_eq!(CallId::of_bits(id.to_bits()), id);

@@ -4,15 +4,15 @@ mod media_stats;
 
 pub use crate::hop::Hop;
 pub(crate) use crate::hop::{LOCAL_FLOW, LOCAL_HOST};
-pub use media_stats::{Gaps, MediaStats, SideStats};
+pub use media_stats::{AudioGaps, MediaStats, SideStats};
 
 use crate::effect::MediaSide;
-use crate::record::UNREADABLE;
+use crate::record::UNDECRYPTABLE_MEDIA;
 use ledger::credit::Money;
 use serde::{Deserialize, Serialize};
 use sip::{Flow, Message};
 use smallvec::SmallVec;
-use srtp::{Keys, Progress};
+use srtp::{IndexSnapshot, Keys};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -28,7 +28,7 @@ pub enum Input {
         flow: Flow,
     },
     /// The result of the ingress channel request, [`crate::Effect::AcquireIngress`].
-    Admitted(Result<(), Refused>),
+    Admitted(Result<(), ChannelRefusal>),
     /// The result of [`crate::Effect::CheckDelivery`]: the original caller's number if the delivery is confirmed,
     /// otherwise `None`.
     DeliveryChecked(Option<schema::E164>),
@@ -37,14 +37,14 @@ pub enum Input {
         /// The inquiry's ID.
         id: u32,
         /// The reply.
-        reply: Box<crate::inquiry::Reply>,
+        reply: Box<crate::inquiry::InquiryReply>,
     },
     /// The result of an egress channel request, [`crate::Effect::AcquireEgress`].
     EgressAcquired {
         /// The attempt number.
         attempt: u32,
         /// The next hops, best first and never empty, or the reason for refusal.
-        result: Result<SmallVec<[Hop; 1]>, Refused>,
+        result: Result<SmallVec<[Hop; 1]>, ChannelRefusal>,
     },
     /// The result of a credit reservation, [`crate::Effect::Reserve`].
     Reserved {
@@ -61,10 +61,10 @@ pub enum Input {
     /// The first media packet from a side was received.
     MediaHeard(MediaSide),
     /// A gap in the audio from side A or B has ended, or has become long.
-    MediaGaps([Gaps; 2]),
+    MediaGaps([AudioGaps; 2]),
     /// Whether the kernel forwards the audio, and would go on for a while after a crash of this process.
     MediaSurvivesCrash(bool),
-    /// Answers [`crate::effect::Event::Transferring`] with the statistics so far.
+    /// Answers [`crate::effect::MetricEvent::Transferring`] with the statistics so far.
     MediaMeasured(Box<MediaStats>),
     /// After a takeover, neither party sends its RTP to this node.
     MediaMissing,
@@ -110,7 +110,7 @@ pub enum Input {
         /// Index of the m= line.
         stream: usize,
         /// The SRTP state for sending and for receiving.
-        progress: Box<[Progress; 2]>,
+        progress: Box<[IndexSnapshot; 2]>,
     },
     /// The media engine has a digit for a party that receives digits in INFO.
     MediaDigit {
@@ -135,7 +135,7 @@ pub enum Input {
     /// A part of the recording could not be stored.
     RecordingLost,
     /// The result of [`crate::Effect::Voicemail`], with its request.
-    Voicemail(Box<(crate::effect::voicemail::Request, crate::effect::voicemail::Reply)>),
+    Voicemail(Box<(crate::effect::voicemail::VoicemailRequest, crate::effect::voicemail::VoicemailReply)>),
     /// Begins a call for the API, instead of an INVITE.
     Place(Box<proto::PlaceCallRequest>),
     /// Queues an action, unless [`crate::Call::action_refusal`] has a reason against it.
@@ -200,7 +200,7 @@ pub enum SiprecReply {
 
 /// Why a channel request was refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Refused {
+pub enum ChannelRefusal {
     /// All channels are in use.
     Channels,
     /// The CPS limit is reached.
@@ -234,7 +234,7 @@ impl Input {
         if let Self::MediaInsecure { side, reason } = self {
             Some((*side, *reason))
         } else if let Self::MediaUnreadable(side) = self {
-            Some((*side, UNREADABLE))
+            Some((*side, UNDECRYPTABLE_MEDIA))
         } else {
             None
         }

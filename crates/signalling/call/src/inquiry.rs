@@ -15,12 +15,12 @@ pub enum Inquiry {
     /// Fetch the certificates at these URLs into the cache of [`crate::Settings::stir`].
     Certificates(Vec<Arc<str>>),
     /// Wake an app with a push notification, and wait for it to register (RFC 8599 §5.6.2).
-    Push(Box<Push>),
+    Push(Box<PushRequest>),
 }
 
 /// The reply to an [`Inquiry`] of the same kind.
 #[derive(Clone, Debug)]
-pub enum Reply {
+pub enum InquiryReply {
     /// The result of a lookup.
     Lookup(lookup::Outcome),
     /// The outcome of the change; `None` if it is not known to be committed.
@@ -35,7 +35,7 @@ pub enum Reply {
 
 /// A call for a sleeping app.
 #[derive(Clone, Debug)]
-pub struct Push {
+pub struct PushRequest {
     /// The app's SIP user.
     pub user: Arc<User>,
     /// Its registered contact, with the push parameters.
@@ -46,7 +46,7 @@ pub struct Push {
     pub caller: Option<Arc<str>>,
 }
 
-impl Push {
+impl PushRequest {
     /// How long a call waits for the app to register.
-    pub const TIMEOUT: Duration = Duration::from_secs(15);
+    pub const WAKE_TIMEOUT: Duration = Duration::from_secs(15);
 }

@@ -1,8 +1,8 @@
 //! Read-only queries that the node makes on a call.
 
 use crate::call::Call;
-use crate::effect::Event;
-use crate::records::answered::{Connected, answered_legs};
+use crate::effect::MetricEvent;
+use crate::records::answered::{ConnectedCall, answered_legs};
 use crate::state::State;
 use ledger::credit::Money;
 use primitives::clock::Instant;
@@ -28,7 +28,7 @@ impl Call {
     pub fn accounts(&self) -> impl Iterator<Item = &Name> {
         let caller = self.core.caller.as_ref().filter(|_| !matches!(self.state, State::Clearing(_) | State::Over));
         // After a takeover, only its CDR state names the account of a menu.
-        let callees = caller.and(self.state.answered()).into_iter().flat_map(Connected::callees);
+        let callees = caller.and(self.state.answered()).into_iter().flat_map(ConnectedCall::callees);
         let menus = callees.filter(|callee| Trunk::names_counted_party(&callee.trunk)).map(|callee| &callee.account);
         self.core.resources.accounts().chain(menus).chain(caller.and_then(|caller| caller.source.origin().account()))
     }
@@ -36,7 +36,7 @@ impl Call {
     /// The credit reserved for each leg: attempt number, paying account or bundle, and amount.
     #[must_use]
     pub fn reservations(&self) -> Vec<(u32, Arc<str>, Money)> {
-        let callees = self.state.answered().into_iter().flat_map(Connected::callees);
+        let callees = self.state.answered().into_iter().flat_map(ConnectedCall::callees);
         let meters = callees.flat_map(|callee| callee.meters.iter().map(|meter| (callee.attempt, meter)));
         meters
             .flat_map(|(attempt, meter)| {
@@ -48,7 +48,7 @@ impl Call {
     /// The part of one of the [`Self::reservations`] that the leg had certainly spent at its last checkpoint.
     #[must_use]
     pub fn spent(&self, attempt: u32, account: &str) -> Money {
-        let callees = self.state.answered().into_iter().flat_map(Connected::callees);
+        let callees = self.state.answered().into_iter().flat_map(ConnectedCall::callees);
         let mut meters = callees.filter(|callee| callee.attempt == attempt).flat_map(|callee| callee.meters.iter());
         meters.find_map(|meter| meter.spent_from(account)).unwrap_or_default()
     }
@@ -158,10 +158,10 @@ impl Call {
 
     /// Returns the metrics events for a call that moved to this node (`here`) or away from it: one per active answered
     /// leg.
-    pub fn carried(&self, here: bool) -> SmallVec<[Event; 2]> {
+    pub fn carried(&self, here: bool) -> SmallVec<[MetricEvent; 2]> {
         let core = &self.core;
         let legs = self.state.connected().into_iter().flat_map(move |call| answered_legs(core, call));
-        legs.map(|(_, trunk, direction)| Event::Carried { trunk, direction, here }).collect()
+        legs.map(|(_, trunk, direction)| MetricEvent::Carried { trunk, direction, here }).collect()
     }
 
     /// The addresses of the parties that [`Self::take_over`] will send SIP messages to.

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// How long after its INVITE an attempt may still come back.
 const RETURN_WINDOW: Duration = Duration::from_secs(20);
 /// Ringing sooner than this may be the vendor's own, and does not show that the call has arrived.
-const GENUINE_PDD: Duration = Duration::from_secs(1);
+const MIN_GENUINE_PDD: Duration = Duration::from_secs(1);
 /// How long a call is held before it changes the vendor.
 pub(crate) const HOLD_STEP: Duration = Duration::from_secs(1);
 /// For how many such steps it is held before it is rejected. That outlasts nearly every real PDD.
@@ -24,7 +24,7 @@ const CERTAIN_HOLD: Duration = Duration::from_millis(700);
 /// For how long after a rejection further returns are rejected at once, so that failover does not multiply them.
 const LOOP_MEMORY: Duration = Duration::from_secs(10);
 /// For how long two numbers are not held again, once their calls have proved to be independent.
-const INDEPENDENCE: Duration = Duration::from_secs(600);
+const HOLD_EXEMPTION_TIME: Duration = Duration::from_secs(600);
 /// The most pairs of numbers and attempts that are tracked, and the most attempts per pair.
 const MAX_TRACKED: usize = 200_000;
 const MAX_PER_PAIR: usize = 16;
@@ -40,7 +40,7 @@ pub(crate) enum LoopVerdict {
 }
 
 #[derive(Clone, Copy, Debug)]
-struct Pending {
+struct PendingAttempt {
     notice: AttemptNotice,
     sent: Instant,
     has_rung: bool,
@@ -49,7 +49,7 @@ struct Pending {
 /// The unanswered attempts between two numbers.
 #[derive(Debug, Default)]
 struct NumberPair {
-    pending: SmallVec<[Pending; 1]>,
+    pending: SmallVec<[PendingAttempt; 1]>,
     /// The call that was held last.
     held_call: u64,
     held_until: Instant,
@@ -60,7 +60,7 @@ struct NumberPair {
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct LoopState {
     pairs: FxHashMap<u64, NumberPair>,
     /// The key in `pairs` of each attempt.
     attempts: FxHashMap<u64, u64>,
@@ -71,14 +71,14 @@ struct State {
 
 /// The cluster's unanswered attempts to carriers.
 #[derive(Debug, Default)]
-pub struct Loops(Mutex<State>);
+pub struct LoopDetector(Mutex<LoopState>);
 
 impl NumberPair {
     fn note_suspicion(&mut self, now: Instant, notice: AttemptNotice) {
         if notice.stage() == AttemptStage::Looped {
             self.looping_until = now + LOOP_MEMORY;
         } else if now < self.held_until && self.held_call != notice.attempt {
-            self.independent_until = now + INDEPENDENCE;
+            self.independent_until = now + HOLD_EXEMPTION_TIME;
         } else {
             (self.held_call, self.held_until) = (notice.attempt, now + CERTAIN_HOLD);
         }
@@ -87,8 +87,9 @@ impl NumberPair {
     fn judge(&self, now: Instant, customer: u64, steps: u8) -> LoopVerdict {
         let pending = || self.pending.iter().filter(|it| now.since(it.sent) < RETURN_WINDOW);
         let is_second_round = pending().any(|it| it.notice.is_suspected);
-        let may_be_cause = |it: &Pending| {
-            (is_second_round || it.notice.customer == customer) && (!it.has_rung || now.since(it.sent) < GENUINE_PDD)
+        let may_be_cause = |it: &PendingAttempt| {
+            (is_second_round || it.notice.customer == customer)
+                && (!it.has_rung || now.since(it.sent) < MIN_GENUINE_PDD)
         };
         let is_suspected = now >= self.independent_until
             && match steps {
@@ -110,7 +111,7 @@ impl NumberPair {
     }
 }
 
-impl State {
+impl LoopState {
     /// Returns whether the notice concerns a tracked attempt.
     fn apply(&mut self, now: Instant, notice: AttemptNotice) -> bool {
         if notice.stage() == AttemptStage::Sent {
@@ -118,7 +119,7 @@ impl State {
             let has_room = self.pairs.len().max(self.attempts.len()) < MAX_TRACKED;
             let pair = has_room.then(|| self.pairs.entry(notice.numbers).or_default());
             let Some(pair) = pair.filter(|pair| pair.pending.len() < MAX_PER_PAIR) else { return false };
-            pair.pending.push(Pending { notice, sent: now, has_rung: false });
+            pair.pending.push(PendingAttempt { notice, sent: now, has_rung: false });
             self.attempts.insert(notice.attempt, notice.numbers);
             return true;
         }
@@ -129,7 +130,7 @@ impl State {
             return false;
         };
         let Some(at) = pair.pending.iter().position(|it| it.notice.attempt == notice.attempt) else { return false };
-        if notice.stage() == AttemptStage::Ringing && now.since(pair.pending[at].sent) < GENUINE_PDD {
+        if notice.stage() == AttemptStage::Ringing && now.since(pair.pending[at].sent) < MIN_GENUINE_PDD {
             pair.pending[at].has_rung = true;
         } else {
             pair.pending.remove(at);
@@ -153,8 +154,8 @@ impl State {
     }
 }
 
-impl Loops {
-    fn lock(&self) -> MutexGuard<'_, State> {
+impl LoopDetector {
+    fn lock(&self) -> MutexGuard<'_, LoopState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -11,14 +11,13 @@ mod engine_plan;
 mod handover;
 mod handshake;
 mod interruption;
+mod key_generator;
 mod key_lines;
-mod key_maker;
 mod keying;
 mod layout;
 mod leg;
 pub(crate) mod local_sdp;
 mod members;
-mod moving;
 mod pause;
 mod playback;
 mod port_needs;
@@ -27,12 +26,13 @@ mod recoding;
 mod recording;
 mod relay_config;
 mod services;
+mod takeover;
 mod voicemail;
 
-pub(crate) use bridge::{MARGIN, MailboxSession, Member, PauseReport};
-pub(crate) use key_maker::KeyMaker;
-pub(crate) use keying::{LinkSecurity, Security, is_certified, is_keyed, is_shaken};
-pub(crate) use members::{ANY_PARTY, OwnState, dismissal};
+pub(crate) use bridge::{ANNOUNCEMENT_PADDING, BridgeMember, MailboxSession, PauseReport};
+pub(crate) use key_generator::KeyGenerator;
+pub(crate) use keying::{LinkSecurity, MediaSecurity, is_certified, is_keyed, is_shaken};
+pub(crate) use members::{ANY_PARTY, BridgeCallState, dismissal};
 pub(crate) use port_needs::place;
 pub(crate) use recoding::lacks_common_codec;
 pub use recording::RecordingState;
@@ -40,14 +40,14 @@ pub(crate) use recording::{NOT_RECORDED, Recording};
 pub(crate) use services::{Profile, Services, codecs_of};
 
 use crate::effect::{Effect, MediaSide, MediaUpdate};
-use crate::media::keying::Keyed;
+use crate::media::keying::SdpKeying;
 use crate::media::leg::LegMedia;
-use crate::media::recoding::History;
+use crate::media::recoding::SdpHistory;
 use bytes::Bytes;
 use schema::Preconditions;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{
-    Direction, DtlsLeg, Error, LocalDescription, MediaAddress, Protocol, Rewrite, Session, Target, following,
+    Direction, DtlsLeg, Error, LocalDescription, MediaAddress, MediaTarget, Protocol, Rewrite, Session, following,
     media_count,
 };
 use smallvec::SmallVec;
@@ -121,7 +121,7 @@ pub(crate) struct Media {
     pub(crate) preconditions: Option<[Preconditions; 2]>,
     /// The SRTP state; `None` if keys pass end to end. A checkpoint stores it after the other fields.
     #[serde(skip)]
-    pub(crate) security: Option<Box<Security>>,
+    pub(crate) security: Option<Box<MediaSecurity>>,
     /// The media services, if the call has any. A checkpoint stores them in its extension block.
     #[serde(skip)]
     pub(crate) services: Option<Box<Services>>,
@@ -332,8 +332,8 @@ impl Media {
         write(&mut self.legs[to.index()].local, &self.ports, to, recoded.as_ref().unwrap_or(answer), &plan, &keyed)
     }
 
-    fn history(&self, side: MediaSide) -> History {
-        History { sent: self.sent(side), received: self.received(side) }
+    fn history(&self, side: MediaSide) -> SdpHistory {
+        SdpHistory { sent: self.sent(side), received: self.received(side) }
     }
 
     /// Writes an offer for the party on `to`, with the codecs that it may be offered.
@@ -393,23 +393,23 @@ fn write(
     to: MediaSide,
     session: &Session,
     plan: &Rewrite<'_>,
-    keyed: &Keyed,
+    keyed: &SdpKeying,
 ) -> Result<Bytes, Error> {
     let Some(first) = ports.first() else {
         // The media bypasses the relay, so the SDP is forwarded as it is.
         return Ok(compact(&keyed.pass(session.body())));
     };
-    let targets: SmallVec<[Target; 4]> = session
+    let targets: SmallVec<[MediaTarget; 4]> = session
         .medias()
         .enumerate()
         .map(|(index, media)| match (media.protocol(), ports.get(index)) {
-            _ if keyed.refuses(index) => Target::Reject,
-            (Protocol::Connection, _) => Target::Pass,
-            (_, None) => Target::Reject,
+            _ if keyed.refuses(index) => MediaTarget::Reject,
+            (Protocol::Connection, _) => MediaTarget::Pass,
+            (_, None) => MediaTarget::Reject,
             // DTLS-SRTP must terminate on this node.
-            (Protocol::DtlsSrtp, _) if !keyed.is_own(index) => Target::Reject,
+            (Protocol::DtlsSrtp, _) if !keyed.is_own(index) => MediaTarget::Reject,
             (Protocol::Rtp | Protocol::Srtp | Protocol::DtlsSrtp | Protocol::Datagrams, Some(ports)) => {
-                Target::Relay(MediaAddress { rtp: ports[to.index()], rtcp: None })
+                MediaTarget::Relay(MediaAddress { rtp: ports[to.index()], rtcp: None })
             }
         })
         .collect();
@@ -433,7 +433,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_description_that_was_looked_into_is_not_read_again_when_it_is_offered() {
+    fn inspected_sdp_is_not_parsed_again_when_offered() {
         let body = |port: u16| Bytes::from(format!("v=0\r\nc=IN IP4 192.0.2.1\r\nm=audio {port} RTP/AVP 8\r\n"));
         let mut media = Media::new([1, 2]);
         let offered = |media: &Media| media.offer.as_ref().map(|offer| Arc::clone(&offer.session));

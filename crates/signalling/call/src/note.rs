@@ -12,7 +12,7 @@ pub enum Note {
         /// The sender.
         from: Party,
         /// How the sender was identified.
-        by: By,
+        by: IdentificationMethod,
     },
     /// The call was challenged or rejected, because its sender is unknown or not allowed to call.
     TurnedAway {
@@ -107,7 +107,7 @@ pub enum Party {
 
 /// How the sender of a call was identified.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum By {
+pub enum IdentificationMethod {
     /// The sender was identified by its source address.
     Address,
     /// The sender was identified by its source address, which several trunks share, and the tech prefix that it

@@ -2,7 +2,7 @@
 
 use crate::context::{Context, Env};
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::resources::GrantedHops;
 use crate::effect::Effect;
 use crate::id::CallId;
@@ -21,14 +21,14 @@ use std::sync::Arc;
 use trunk::Failure;
 
 /// Stands for addresses that only a real call has (RFC 5737).
-const SOMEWHERE: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
+const PLACEHOLDER_IP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
 /// Stands for the relay's port.
 const RELAY_PORT: u16 = 20_000;
 
 /// The caller's INVITE in a preview.
 #[derive(Clone, Copy, Debug)]
-pub struct Sample<'a> {
+pub struct SampleInvite<'a> {
     /// The calling trunk or SIP user.
     pub origin: Origin<'a>,
     /// The user part of the Request-URI.
@@ -54,7 +54,7 @@ pub struct Preview {
     pub notes: Vec<Note>,
 }
 
-impl Sample<'_> {
+impl SampleInvite<'_> {
     /// The INVITE that `attempt` sends to its first gateway; `None` if the sample's headers make no valid request.
     #[must_use]
     pub fn preview(&self, cx: &Context<'_>, now: Now, attempt: &Attempt) -> Option<Preview> {
@@ -64,7 +64,7 @@ impl Sample<'_> {
             Origin::User(user) => Source::User(Arc::new(user.clone())),
         };
         let mut core = Core::new(CallId { shard: 0, epoch: 0, call: 0 }, 0);
-        let remote = SocketAddr::new(SOMEWHERE, Transport::Udp.default_port());
+        let remote = SocketAddr::new(PLACEHOLDER_IP, Transport::Udp.default_port());
         let flow = Flow::new(Transport::Udp, remote, remote);
         let invite = Arc::new(self.invite(source.srtp())?);
         arriving::adopt(&mut core, &env, source, 0, &invite, &flow).ok()?;
@@ -74,13 +74,13 @@ impl Sample<'_> {
             portability::read_invite(&mut core, &env);
         }
         core.caller.as_mut()?.emergency = self.is_emergency;
-        let mut attempt = Try::new(1, attempt.clone(), now, now.mono);
+        let mut attempt = CallAttempt::new(1, attempt.clone(), now, now.mono);
         attempt.flags.is_emergency = self.is_emergency;
         attempt.hops = GrantedHops::unchecked(vec![hop(&attempt)]);
         write_invite::prepare(&mut core, &env, &mut attempt);
         if let Some(streams) = offer::prepare(&mut core, &env, &mut attempt) {
             core.resources.anchored(true);
-            core.media.anchor(streams.iter().map(|_| [SocketAddr::new(SOMEWHERE, RELAY_PORT); 2]).collect());
+            core.media.anchor(streams.iter().map(|_| [SocketAddr::new(PLACEHOLDER_IP, RELAY_PORT); 2]).collect());
         }
         let failure = write_invite::invite(&mut core, &env, &mut attempt).err();
         let failure = failure.map(|failure| match core.setup.unfit {
@@ -102,10 +102,10 @@ impl Sample<'_> {
     }
 
     fn invite(&self, srtp: Srtp) -> Option<Message> {
-        let uri = |user: &str| format!("sip:{}@{SOMEWHERE}", escaped(user));
+        let uri = |user: &str| format!("sip:{}@{PLACEHOLDER_IP}", escaped(user));
         let caller = uri(if self.caller.is_empty() { "unknown" } else { self.caller });
         let mut builder = Builder::request(Method::Invite, &uri(self.called))
-            .header(Name::Via, format_args!("SIP/2.0/UDP {SOMEWHERE};branch=z9hG4bK1"))
+            .header(Name::Via, format_args!("SIP/2.0/UDP {PLACEHOLDER_IP};branch=z9hG4bK1"))
             .header(Name::From, format_args!("<{caller}>;tag=1"))
             .header(Name::To, format_args!("<{}>", uri(self.called)))
             .header(Name::CallId, "preview")
@@ -122,7 +122,7 @@ fn usual_offer(srtp: Srtp) -> String {
     let key = format!("a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:{}", "B".repeat(40));
     let (protocol, key) = if srtp == Srtp::Required { ("RTP/SAVP", &*key) } else { ("RTP/AVP", "") };
     format!(
-        "v=0\no=- 1 1 IN IP4 {SOMEWHERE}\ns=-\nc=IN IP4 {SOMEWHERE}\nt=0 0\nm=audio 4000 {protocol} 8 0 9 18 96 101\n\
+        "v=0\no=- 1 1 IN IP4 {PLACEHOLDER_IP}\ns=-\nc=IN IP4 {PLACEHOLDER_IP}\nt=0 0\nm=audio 4000 {protocol} 8 0 9 18 96 101\n\
          a=rtpmap:8 PCMA/8000\na=rtpmap:0 PCMU/8000\na=rtpmap:9 G722/8000\na=rtpmap:18 G729/8000\n\
          a=rtpmap:96 opus/48000/2\na=rtpmap:101 telephone-event/8000\n{key}"
     )
@@ -145,7 +145,7 @@ fn shown(line: &[u8]) -> String {
 }
 
 /// The first gateway, or a stand-in for a registered contact. Names are not resolved.
-fn hop(attempt: &Try) -> Hop {
+fn hop(attempt: &CallAttempt) -> Hop {
     let egress = attempt.plan.target.trunk().and_then(|trunk| trunk.egress.as_ref());
     let gateway = egress.and_then(|egress| egress.gateways.iter().min_by_key(|gateway| gateway.priority));
     let transport = match gateway.map(|gateway| gateway.transport).unwrap_or_default() {
@@ -154,7 +154,7 @@ fn hop(attempt: &Try) -> Hop {
         schema::Transport::Tls => Transport::Tls,
     };
     let proxy = egress.and_then(|egress| egress.proxy.as_deref()).filter(|_| gateway.is_some());
-    let ip = gateway.and_then(|gateway| gateway.host_port().0.parse().ok()).unwrap_or(SOMEWHERE);
+    let ip = gateway.and_then(|gateway| gateway.host_port().0.parse().ok()).unwrap_or(PLACEHOLDER_IP);
     Hop {
         gateway: gateway.map(|gateway| gateway.address.clone()),
         host: gateway.map_or_else(|| "contact.invalid".into(), |gateway| gateway.address.clone()),

@@ -1,9 +1,9 @@
 //! Turns messages into events: matches transactions, answers retransmissions and rejects invalid requests.
 
 use crate::context::Env;
-use crate::core::event::{Event, Incoming, Loss};
-use crate::core::large::{self, TCP_MARK};
-use crate::core::transactions::Purpose;
+use crate::core::event::{Event, IncomingRequest, NoResponseCause};
+use crate::core::large_requests::{self, TCP_MARK};
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, reliability, sip_i, trunk_rules};
 use crate::dialog::{abandoned_invite, challenge, linked_pause, replaces};
 use crate::effect::MediaSide;
@@ -30,7 +30,8 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
     if let Some(id) = recovering.map(|client| client.id) {
         core.end_recovery(id, flow);
     }
-    let setup = core.tx.client_of(branch, &message).filter(|it| it.purpose == Purpose::Setup).map(|it| it.attempt);
+    let setup =
+        core.tx.client_of(branch, &message).filter(|it| it.purpose == RequestPurpose::Setup).map(|it| it.attempt);
     sip_i::received(core, env, &mut message, setup).ok()?;
     let mut client = core.tx.client_of(branch, &message)?;
     if !client.transports.on_response(env, &client.to, &message) {
@@ -61,16 +62,17 @@ fn response(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) -
     if !delivers || challenged.is_some_and(|sent| challenge::answer(core, env, id, sent, &message)) {
         return None;
     }
-    if about.purpose == Purpose::Abandoned {
+    if about.purpose == RequestPurpose::Abandoned {
         abandoned_invite::on_response(core, env, about, &message);
         return None;
     }
-    if about.purpose == Purpose::Siprec {
+    if about.purpose == RequestPurpose::Siprec {
         siprec::on_result(core, env, id, Ok(&message));
         return None;
     }
     // Call setup applies the rules itself, together with those for its responses.
-    let rewritten = if about.purpose == Purpose::Setup { None } else { trunk_rules::received(core, &message, flow) };
+    let rewritten =
+        if about.purpose == RequestPurpose::Setup { None } else { trunk_rules::received(core, &message, flow) };
     let message = rewritten.unwrap_or(message);
     linked_pause::on_response(core, env, side, id, code);
     Some(Event::Response { about, message: Box::new(message) })
@@ -94,7 +96,7 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
         let (outline, ack, to) = (acked.outline, acked.ack.clone(), acked.to);
         // No response would show that an ACK over TCP has failed, so a large one tries TCP second.
         if client.transports.applies(env, &to, &ack) {
-            core.out.push_back(large::tcp_copy(outline, &ack, to, 0));
+            core.out.push_back(large_requests::tcp_copy(outline, &ack, to, 0));
         }
         let mut legs = core.paths.iter_mut().map(|path| path.leg_mut(side));
         if let Some(leg) = legs.find(|leg| misses && leg.dialog.matches(message)) {
@@ -104,7 +106,7 @@ fn repeated_answer(core: &mut Core, env: &Env<'_>, id: u32, message: &Message, f
     } else if client.won.as_deref() != Some(tag) {
         // A peer that keeps inventing tags must not run up a bill.
         let is_billed = client.acked.len() < fork::MAX_PATHS && message.contact().is_some();
-        let attempt = Some(client.attempt).filter(|_| is_billed && client.purpose == Purpose::Setup);
+        let attempt = Some(client.attempt).filter(|_| is_billed && client.purpose == RequestPurpose::Setup);
         let abandoned = client.abandoned.clone().filter(|_| is_billed);
         abandoned_invite::end_fork(core, env, id, message);
         abandoned.iter().for_each(|it| core.record_unusable_answer(env, &it.attempt, false));
@@ -130,7 +132,7 @@ fn request(core: &mut Core, env: &Env<'_>, mut message: Message, flow: &Flow) ->
     // A BYE has room of its own, so that a flooded call can still be ended.
     let limit = if method == Method::Bye { 2 * MAX_TRANSACTIONS } else { MAX_TRANSACTIONS };
     if method != Method::Ack && core.tx.servers.len() + core.tx.clients.len() >= limit {
-        core.out.push_back(crate::Effect::Event(crate::effect::Event::TooManyTransactions));
+        core.out.push_back(crate::Effect::Event(crate::effect::MetricEvent::TooManyTransactions));
         return None;
     }
     sip_i::received(core, env, &mut message, None).ok()?;
@@ -192,9 +194,9 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
     }
     if path > 0 && core.setup.invite.is_none() && leg.dialog.is_early() {
         let invite =
-            core.tx.client(core.paths[path].invite).filter(|it| it.purpose == Purpose::Setup && it.is_needed());
+            core.tx.client(core.paths[path].invite).filter(|it| it.purpose == RequestPurpose::Setup && it.is_needed());
         match invite.filter(|_| message.method() == Method::Update && message.has_sdp()) {
-            Some(_) => core.events.push_back(Event::Request(Incoming { server, side, path, message })),
+            Some(_) => core.events.push_back(Event::Request(IncomingRequest { server, side, path, message })),
             None => fork::answer_locally(core, env, server, &message),
         }
         return None;
@@ -208,7 +210,7 @@ fn fresh(core: &mut Core, env: &Env<'_>, message: Arc<Message>, flow: &Flow) -> 
         core.refuse(env, server, 200);
         return None;
     }
-    core.hold_back(Event::Request(Incoming { server, side, path, message }))
+    core.hold_back(Event::Request(IncomingRequest { server, side, path, message }))
 }
 
 fn find_dialog(core: &Core, tag: &str, message: &Message) -> Option<(usize, MediaSide)> {
@@ -251,7 +253,7 @@ fn cancelled(core: &mut Core, env: &Env<'_>, message: Message, flow: &Flow) -> O
 /// Processes the timers of all transactions.
 pub(crate) fn tick(core: &mut Core, env: &Env<'_>) {
     let (silent, sides) = core.tx.handle_timeout(env.now.mono, &mut core.out);
-    silent.into_iter().for_each(|client| lost(core, env, client, Loss::Timeout));
+    silent.into_iter().for_each(|client| lost(core, env, client, NoResponseCause::Timeout));
     core.events.extend(sides.into_iter().map(|side| Event::Unacknowledged { side }));
     reliability::on_timer(core, env);
     core.recover_due(env.now.mono);
@@ -276,16 +278,16 @@ pub(crate) fn unreachable(core: &mut Core, env: &Env<'_>, mark: u32, tls: Option
     if let Some(client) = core.tx.client(mark) {
         client.abandon();
     }
-    lost(core, env, mark, Loss::Unreachable(tls));
+    lost(core, env, mark, NoResponseCause::Unreachable(tls));
     core.tx.sweep();
 }
 
-fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
+fn lost(core: &mut Core, env: &Env<'_>, client: u32, loss: NoResponseCause) {
     let Some(client) = core.tx.client(client) else { return };
     let about = client.about();
-    if about.purpose == Purpose::Abandoned {
+    if about.purpose == RequestPurpose::Abandoned {
         core.resources.release_egress(&mut core.out, about.attempt);
-    } else if about.purpose == Purpose::Siprec {
+    } else if about.purpose == RequestPurpose::Siprec {
         siprec::on_result(core, env, about.client, Err(loss));
     } else {
         core.events.push_back(Event::Lost { about, loss });

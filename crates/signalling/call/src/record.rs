@@ -14,7 +14,7 @@ pub use stored_charge::{DealTerms, StoredCharge};
 
 use crate::id::CallId;
 use primitives::clock::Wall;
-use rating::{Bill, Deal};
+use rating::{Bill, LegRating};
 use serde::de::{Deserializer, Error, Visitor};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -34,28 +34,28 @@ pub const ENDED_ELSEWHERE: &str = "ended elsewhere";
 /// The CDR reason for a call that ended while its node was down.
 pub const ENDED_WHILE_DOWN: &str = "ended_while_down";
 /// The reason in the extra row of a carrier's answer that was released at once.
-pub const NOT_USED: &str = "answer not used";
+pub const ANSWER_NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.
-pub(crate) const FRAUD: &str = "ended by fraud control";
+pub(crate) const ENDED_BY_FRAUD_CONTROL: &str = "ended by fraud control";
 
 /// The CDR reason for a call that ended because none of a party's media could be decrypted.
-pub const UNREADABLE: &str = "media cannot be decrypted";
+pub const UNDECRYPTABLE_MEDIA: &str = "media cannot be decrypted";
 
 /// An operation on a call's CDRs.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Record {
+pub enum CdrOperation {
     /// Opens a row when the call is answered or transferred. If the row is never closed, it is finalised unchanged,
     /// with `ended_by = switch`. With `is_final` it replaces the previously opened row; otherwise it is an additional
     /// leg of the call.
-    Open(Box<Row>),
+    Open(Box<CdrRow>),
     /// The call or one of its legs has ended, and only the media statistics are missing. If the open row is never
     /// closed, this row is used.
-    End(Box<Row>),
+    End(Box<CdrRow>),
     /// Replaces an open row in the CDR log, without being an answer or an end. It has a reason and a fixed duration
     /// until the parties have confirmed a takeover, and no reason afterwards.
-    Revise(Box<Row>),
+    Revise(Box<CdrRow>),
     /// A finished row: of a failed attempt or, with `is_final`, of the call. The latter closes the open row.
-    Close(Box<Row>),
+    Close(Box<CdrRow>),
 }
 
 /// Who ended a call.
@@ -70,7 +70,7 @@ pub enum EndedBy {
 
 /// One CDR row, with fields in CSV column order. Unknown text fields are empty.
 #[derive(Clone, PartialEq, Debug, Default, Serialize, Deserialize)]
-pub struct Row {
+pub struct CdrRow {
     /// The call.
     pub call: CallId,
     /// The attempt number, starting at 1. The row's `id` is `call-attempt`.
@@ -148,13 +148,13 @@ pub struct Row {
     /// The charges; `None` if the call was not answered or no party has a rate. The stored row has a fixed field order
     /// that does not include this field, so code that stores a row appends it separately.
     #[serde(skip)]
-    pub deal: Option<Arc<Deal>>,
+    pub deal: Option<Arc<LegRating>>,
     /// The fields added after the fixed field order of stored rows was frozen. Stored last, after `deal`.
     #[serde(skip)]
     pub extension: Extension,
 }
 
-impl Row {
+impl CdrRow {
     /// The values of the CDR's amount columns, and the billed seconds.
     #[must_use]
     pub fn bill(&self) -> Bill {
@@ -164,9 +164,9 @@ impl Row {
 
 /// Deserialises a string with one allocation, or none if it is empty. Rows are read as often as they are written.
 fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
-    struct Text;
+    struct TextVisitor;
 
-    impl Visitor<'_> for Text {
+    impl Visitor<'_> for TextVisitor {
         type Value = Arc<str>;
 
         fn expecting(&self, to: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -178,5 +178,5 @@ fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
         }
     }
 
-    from.deserialize_str(Text)
+    from.deserialize_str(TextVisitor)
 }

@@ -8,12 +8,12 @@ use sip::{Builder, Message, Method, Name};
 use std::borrow::Cow;
 
 /// A message with its body cut into parts.
-pub(crate) struct Original<'m> {
+pub(crate) struct OriginalMessage<'m> {
     message: &'m Message,
     parts: Vec<multipart::BodyPart>,
 }
 
-impl<'m> Original<'m> {
+impl<'m> OriginalMessage<'m> {
     pub(crate) fn new(message: &'m Message) -> Self {
         Self { message, parts: message.body_parts() }
     }
@@ -82,7 +82,7 @@ fn rewritten_probe(trunk: &Trunk, request: &Bytes) -> Option<Bytes> {
         Some(&trunk.egress.as_ref()?.rules).filter(|it| it.has_message_rules(&[Phase::Register, Phase::Options]))?;
     let request = Message::parse(request.clone()).ok()?;
     let phases = [if request.method() == Method::Register { Phase::Register } else { Phase::Options }];
-    let original = Original::new(&request);
+    let original = OriginalMessage::new(&request);
     let old = original.draft();
     let mut new = old.clone();
     let scope = Scope { phases: &phases, is_our_request: true, ..Scope::default() };

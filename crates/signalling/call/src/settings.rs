@@ -2,7 +2,7 @@
 
 use crate::test_calls::TestCalls;
 use primitives::clock::Now;
-use protection::auth::{Exchange, Monitor, Peer};
+use protection::auth::{DigestExchange, Monitor, Peer};
 use routing::Quality;
 use routing::View;
 use sip::Message;
@@ -87,15 +87,15 @@ pub struct Settings {
     /// Recent call quality per trunk, aggregated over all nodes.
     pub quality: Arc<Quality>,
     /// The cluster's unanswered attempts to carriers.
-    pub loops: Arc<crate::loops::Loops>,
+    pub loops: Arc<crate::loops::LoopDetector>,
     /// The CPU budget of this node's media engine. While it is spent, new attempts are not transcoded.
-    pub engine_budget: Arc<transcoder::Budget>,
+    pub engine_budget: Arc<transcoder::CpuBudget>,
     /// The test calls that this node is placing.
     pub test_calls: Arc<TestCalls>,
     /// The STIR/SHAKEN keys, CAs and cached certificates.
     pub stir: Arc<stir::Service>,
     /// The DIDs that expect a callback from an emergency service.
-    pub callbacks: Arc<crate::Callbacks>,
+    pub callbacks: Arc<crate::EmergencyCallbacks>,
     /// Which UDP peers accept large requests over TCP.
     pub tcp_support: Arc<crate::TcpSupport>,
 }
@@ -110,13 +110,13 @@ impl Settings {
         request: &'a Message,
         source: IpAddr,
         realm: &str,
-    ) -> Exchange<'a> {
+    ) -> DigestExchange<'a> {
         // A customer must not escape the bans for password guessing by listing its address.
         let is_trunk = view.trunks_from(source).iter().any(|trunk| !trunk.is_unverified_at(source))
             || request.proven().iter().any(|name| view.trunk_by_certificate(name).is_some());
         let peer = Peer { address: source, is_trunk };
         let challenger = self.challenger.in_realm(realm);
-        Exchange { monitor: &self.auth, challenger, now, peer, request, failed_by_ban: false.into() }
+        DigestExchange { monitor: &self.auth, challenger, now, peer, request, failed_by_ban: false.into() }
     }
 }
 
@@ -131,7 +131,7 @@ impl Default for Settings {
             min_se: 90,
             session_expires: 1800,
             user_agent: "Tandem".into(),
-            challenger: Challenger::new([0; 32], schema::REALM, Duration::from_secs(300)),
+            challenger: Challenger::new([0; 32], schema::DEFAULT_REALM, Duration::from_secs(300)),
             auth: Arc::default(),
             key_secret: None,
             clear_keys: true,

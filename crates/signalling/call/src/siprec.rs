@@ -14,10 +14,10 @@ pub(crate) use stored::{StoredSiprec, take_over};
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::{Event, Loss};
-use crate::core::siprec::{Awaited, Origin, Participants, Session, Streams};
-use crate::effect::siprec::{Failure, Request};
-use crate::effect::{Effect, Point};
+use crate::core::event::{Event, NoResponseCause};
+use crate::core::siprec::{Participants, SdpOrigin, SiprecSession, SiprecStreams, SiprecWait};
+use crate::effect::siprec::{SiprecFailure, SiprecRequest};
+use crate::effect::{CheckpointKind, Effect};
 use crate::input::SiprecReply as Reply;
 use crate::media::NOT_RECORDED;
 use primitives::backoff::Backoff;
@@ -27,18 +27,18 @@ use sip::{Flow, Message};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
-use streams::Accepted;
+use streams::AcceptedStream;
 
 /// The interval of the OPTIONS requests that check an established session. RTP does not show that a recorder has died.
 const PROBE_INTERVAL: Duration = Duration::from_secs(20);
 /// The longest pause between attempts to reach a recorder.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 
-fn sessions(core: &Core) -> impl Iterator<Item = &Session> {
+fn sessions(core: &Core) -> impl Iterator<Item = &SiprecSession> {
     core.siprec.as_deref().into_iter().flatten()
 }
 
-fn each_session(core: &mut Core, mut act: impl FnMut(&mut Session, &mut Core)) {
+fn each_session(core: &mut Core, mut act: impl FnMut(&mut SiprecSession, &mut Core)) {
     if let Some(mut sessions) = core.siprec.take() {
         sessions.iter_mut().for_each(|session| act(session, core));
         core.siprec = Some(sessions);
@@ -49,7 +49,7 @@ fn each_session(core: &mut Core, mut act: impl FnMut(&mut Session, &mut Core)) {
 pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
     for recorder in core.media.recorders() {
         if sessions(core).all(|session| *session.trunk.name != *recorder) {
-            core.siprec.get_or_insert_default().push(Session::new(env, recorder, Participants::default()));
+            core.siprec.get_or_insert_default().push(SiprecSession::new(env, recorder, Participants::default()));
         }
     }
     each_session(core, |session, core| session.update(core, env));
@@ -59,9 +59,9 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     let timers = sessions(core).flat_map(|session| {
         let is_timed = match session.awaited {
-            Awaited::Time => core.resources.is_anchored(),
-            Awaited::Response(_) => true,
-            Awaited::Hops | Awaited::Ports => false,
+            SiprecWait::Time => core.resources.is_anchored(),
+            SiprecWait::Response(_) => true,
+            SiprecWait::Hops | SiprecWait::Ports => false,
         };
         [is_timed.then_some(session.due), session.answer.as_ref().and_then(|answer| answer.machine.poll_timeout())]
     });
@@ -71,27 +71,29 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (recorder, reply): (Name, Reply)) {
     each_session(core, |session, core| match (&reply, session.awaited) {
         _ if session.trunk.name != recorder => {}
-        (Reply::Located(hops), Awaited::Hops) => {
-            (session.hops, session.awaited) = (hops.clone().into(), Awaited::Time);
+        (Reply::Located(hops), SiprecWait::Hops) => {
+            (session.hops, session.awaited) = (hops.clone().into(), SiprecWait::Time);
             if session.hops.is_empty() {
-                session.fail(core, env, Failure::Unreachable);
+                session.fail(core, env, SiprecFailure::Unreachable);
             }
         }
-        (Reply::Opened(Some(ports)), Awaited::Ports) => {
+        (Reply::Opened(Some(ports)), SiprecWait::Ports) => {
             if let Some(streams) = &mut session.streams {
                 streams.ports = *ports;
             }
-            session.awaited = Awaited::Time;
+            session.awaited = SiprecWait::Time;
         }
-        (Reply::Opened(None), Awaited::Ports) | (Reply::Forbidden, _) => session.fail(core, env, Failure::Media),
+        (Reply::Opened(None), SiprecWait::Ports) | (Reply::Forbidden, _) => {
+            session.fail(core, env, SiprecFailure::Media)
+        }
         (Reply::Located(_) | Reply::Opened(_), _) => {}
     });
 }
 
-/// Handles a response to a request with [`crate::core::transactions::Purpose::Siprec`], or the lack of one.
-pub(crate) fn on_result(core: &mut Core, env: &Env<'_>, client: u32, result: Result<&Message, Loss>) {
+/// Handles a response to a request with [`crate::core::transactions::RequestPurpose::Siprec`], or the lack of one.
+pub(crate) fn on_result(core: &mut Core, env: &Env<'_>, client: u32, result: Result<&Message, NoResponseCause>) {
     each_session(core, |session, core| match result {
-        _ if session.awaited != Awaited::Response(client) => {}
+        _ if session.awaited != SiprecWait::Response(client) => {}
         Ok(response) => session.on_response(core, env, client, response),
         Err(loss) => session.on_lost(core, env, client, loss),
     });
@@ -117,7 +119,7 @@ pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
     core.siprec = None;
 }
 
-impl Session {
+impl SiprecSession {
     fn new(env: &Env<'_>, recorder: &str, participants: Participants) -> Self {
         Self {
             // The trunk of a long call may have been deleted.
@@ -125,9 +127,9 @@ impl Session {
             participants,
             hops: VecDeque::new(),
             leg: None,
-            origin: Origin::default(),
+            origin: SdpOrigin::default(),
             streams: None,
-            awaited: Awaited::Time,
+            awaited: SiprecWait::Time,
             due: env.now.mono,
             is_paused: false,
             is_outdated: true,
@@ -136,7 +138,7 @@ impl Session {
         }
     }
 
-    fn ask(&self, core: &mut Core, request: Request) {
+    fn ask(&self, core: &mut Core, request: SiprecRequest) {
         core.out.push_back(Effect::Siprec(Box::new((self.trunk.name.clone(), request))));
     }
 
@@ -147,8 +149,8 @@ impl Session {
     fn update(&mut self, core: &mut Core, env: &Env<'_>) {
         let now = env.now.mono;
         self.repeat_answer(core, now);
-        if let (Awaited::Response(client), true) = (self.awaited, self.due <= now) {
-            self.on_lost(core, env, client, Loss::Timeout);
+        if let (SiprecWait::Response(client), true) = (self.awaited, self.due <= now) {
+            self.on_lost(core, env, client, NoResponseCause::Timeout);
         }
         let has_new_party = self.participants.follow(core, env.now.wall, self.trunk.is_trusted());
         let is_paused = core.media.is_recorder_paused(&self.trunk.name);
@@ -156,10 +158,10 @@ impl Session {
             self.outdate(now);
         }
         if has_new_party && self.leg.is_some() {
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         // After a takeover, the streams need this node's relay session.
-        while self.awaited == Awaited::Time && self.due <= now && core.resources.is_anchored() {
+        while self.awaited == SiprecWait::Time && self.due <= now && core.resources.is_anchored() {
             if let Err(failure) = self.step(core, env) {
                 self.fail(core, env, failure);
             }
@@ -168,29 +170,29 @@ impl Session {
 
     /// Schedules a re-INVITE.
     fn outdate(&mut self, now: Instant) {
-        if !std::mem::replace(&mut self.is_outdated, true) && self.leg.is_some() && self.awaited == Awaited::Time {
+        if !std::mem::replace(&mut self.is_outdated, true) && self.leg.is_some() && self.awaited == SiprecWait::Time {
             self.due = now;
         }
     }
 
-    fn step(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+    fn step(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), SiprecFailure> {
         let next_hop = self.hops.front().map(|hop| (hop.transport, hop.remote));
         let Some((transport, remote)) = self.leg.as_ref().map(|leg| (leg.flow.transport, leg.flow.remote)).or(next_hop)
         else {
             // The operator may have corrected the trunk since the last attempt.
             self.trunk = env.view.trunk(&self.trunk.name).unwrap_or(&self.trunk).clone();
             if self.trunk.is_disabled(env.now.wall) {
-                return Err(Failure::Unreachable);
+                return Err(SiprecFailure::Unreachable);
             }
             let seed = core.rng.next();
-            self.ask(core, Request::Locate { trunk: self.trunk.clone(), seed });
-            self.awaited = Awaited::Hops;
+            self.ask(core, SiprecRequest::Locate { trunk: self.trunk.clone(), seed });
+            self.awaited = SiprecWait::Hops;
             return Ok(());
         };
         if self.streams.is_none() {
-            let streams = Streams::new(core, env, &self.trunk, transport).ok_or(Failure::Media)?;
-            self.ask(core, Request::Open { peer: remote.ip(), keys: streams.keys.clone() });
-            (self.streams, self.awaited) = (Some(streams), Awaited::Ports);
+            let streams = SiprecStreams::new(core, env, &self.trunk, transport).ok_or(SiprecFailure::Media)?;
+            self.ask(core, SiprecRequest::Open { peer: remote.ip(), keys: streams.keys.clone() });
+            (self.streams, self.awaited) = (Some(streams), SiprecWait::Ports);
             return Ok(());
         }
         if self.leg.is_none() || self.is_outdated { self.invite(core, env) } else { self.probe(core, env) }
@@ -198,21 +200,21 @@ impl Session {
 
     /// Ends the failed session, and schedules the next attempt: at once if another hop remains or an established
     /// session has failed for the first time. Otherwise a call that requires this recorder ends.
-    fn fail(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) {
-        let was_established = self.leg.is_some() || failure == Failure::Ended;
+    fn fail(&mut self, core: &mut Core, env: &Env<'_>, failure: SiprecFailure) {
+        let was_established = self.leg.is_some() || failure == SiprecFailure::Ended;
         self.hang_up(core, env);
-        self.ask(core, Request::Report { failure: Some(failure) });
+        self.ask(core, SiprecRequest::Report { failure: Some(failure) });
         self.hops.pop_front();
-        (self.awaited, self.due) = (Awaited::Time, env.now.mono);
+        (self.awaited, self.due) = (SiprecWait::Time, env.now.mono);
         if was_established {
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if !self.hops.is_empty() {
             return;
         }
         self.failures = self.failures.saturating_add(1);
         if !was_established || self.failures > 1 {
-            self.due = env.now.mono + Backoff::new(Duration::from_secs(2), LONGEST_PAUSE).delay_after(self.failures);
+            self.due = env.now.mono + Backoff::new(Duration::from_secs(2), MAX_RETRY_DELAY).delay_after(self.failures);
             if core.media.is_recorder_required(&self.trunk.name) && !core.has_emergency_service() {
                 core.events.push_back(Event::Hangup { reason: NOT_RECORDED });
             }
@@ -220,15 +222,15 @@ impl Session {
     }
 
     /// Reads the streams that the SDP of a message from the recorder accepts; `None` if it accepts neither.
-    fn accept(&self, message: &Message) -> Option<[Option<Accepted>; 2]> {
+    fn accept(&self, message: &Message) -> Option<[Option<AcceptedStream>; 2]> {
         let sdp = sip::sdp::Session::from_bytes(message.sdp()?).ok()?;
         self.streams.as_ref()?.accepted(&sdp, self.leg.as_ref()?.flow.remote.ip().to_canonical())
     }
 
     /// Directs the streams as the recorder's SDP asks.
-    fn aim(&self, core: &mut Core, accepted: &[Option<Accepted>; 2]) {
+    fn aim(&self, core: &mut Core, accepted: &[Option<AcceptedStream>; 2]) {
         let Some(leg) = &self.leg else { return };
         let targets = accepted.map(|stream| stream.filter(|stream| stream.receives).map(|stream| stream.target));
-        self.ask(core, Request::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
+        self.ask(core, SiprecRequest::Aim { host: leg.flow.remote.ip().to_canonical(), targets });
     }
 }

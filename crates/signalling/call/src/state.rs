@@ -13,18 +13,18 @@ mod pager_message;
 pub(crate) mod placing;
 mod transferring;
 
-pub(crate) use admitting::Admitting;
-pub(crate) use announcing::Announcing;
-pub(crate) use answering::Answering;
-pub(crate) use calling::Calling;
-pub(crate) use clearing::Clearing;
+pub(crate) use admitting::AdmittingState;
+pub(crate) use announcing::AnnouncingState;
+pub(crate) use answering::AnsweringState;
+pub(crate) use calling::CallingState;
+pub(crate) use clearing::ClearingState;
 pub(crate) use pager_message::PagerMessage;
-pub(crate) use transferring::Transferring;
+pub(crate) use transferring::TransferringState;
 
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use primitives::clock::Instant;
 
 /// The state of a call.
@@ -35,19 +35,19 @@ pub(crate) enum State {
     /// An out-of-dialog MESSAGE is being forwarded. It does not create a call.
     PagerMessage(Box<PagerMessage>),
     /// Waiting for the ingress channel, or for an external server before routing.
-    Admitting(Admitting),
+    Admitting(AdmittingState),
     /// The route is being dialled.
-    Calling(Box<Calling>),
+    Calling(Box<CallingState>),
     /// The caller hears why its call is about to be rejected.
-    Announcing(Box<Announcing>),
+    Announcing(Box<AnnouncingState>),
     /// The 200 was sent to the caller and is waiting for its ACK.
-    Answering(Answering),
+    Answering(AnsweringState),
     /// The call is established.
-    Connected(Box<Connected>),
+    Connected(Box<ConnectedCall>),
     /// The call is established and one party is being transferred.
-    Transferring(Box<Transferring>),
+    Transferring(Box<TransferringState>),
     /// The call has ended and is waiting for transactions and media statistics.
-    Clearing(Box<Clearing>),
+    Clearing(Box<ClearingState>),
     /// The call is finished.
     Over,
 }
@@ -70,7 +70,7 @@ impl State {
     }
 
     /// The state of the answered call; `None` until the caller has sent its ACK.
-    pub(crate) fn connected(&self) -> Option<&Connected> {
+    pub(crate) fn connected(&self) -> Option<&ConnectedCall> {
         if let Self::Transferring(state) = self {
             return Some(&state.call);
         }
@@ -78,12 +78,12 @@ impl State {
     }
 
     /// The state of the answered call, which is available even before the caller's ACK.
-    pub(crate) fn answered(&self) -> Option<&Connected> {
+    pub(crate) fn answered(&self) -> Option<&ConnectedCall> {
         if let Self::Answering(state) = self { Some(&state.call) } else { self.connected() }
     }
 
     /// Mutable version of [`Self::answered`].
-    pub(crate) fn answered_mut(&mut self) -> Option<&mut Connected> {
+    pub(crate) fn answered_mut(&mut self) -> Option<&mut ConnectedCall> {
         match self {
             Self::Answering(state) => Some(&mut state.call),
             Self::Connected(call) => Some(call),

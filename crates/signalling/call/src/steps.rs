@@ -1,8 +1,8 @@
 //! The steps from which menus, announcements, streams and transfers are composed, and their runner.
 //!
-//! Each side of an answered call is at no more than one [`Step`]. [`current`] derives it from checkpointed state and
+//! Each side of an answered call is at no more than one [`ProgramStep`]. [`current`] derives it from checkpointed state and
 //! the tables, so a node that takes over continues with the same step. [`run`] executes it, and [`finish`] passes its
-//! [`Outcome`] to the side's program, which moves to the next one.
+//! [`StepOutcome`] to the side's program, which moves to the next one.
 
 pub(crate) mod action;
 mod menu;
@@ -11,16 +11,16 @@ pub(crate) mod voicemail;
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::event::Event;
 use crate::core::pending::Transfer;
 use crate::core::program::Program;
 use crate::dialog::{digits, replaces};
-use crate::effect::voicemail::{Reply as MailboxReply, Request as MailboxRequest};
-use crate::effect::{Effect, EngineRequest, MediaSide, Point, StreamRequest, StreamStart};
+use crate::effect::voicemail::{VoicemailReply as MailboxReply, VoicemailRequest as MailboxRequest};
+use crate::effect::{CheckpointKind, Effect, EngineRequest, MediaSide, StreamRequest, StreamStart};
 use crate::input::StreamEnd;
 use crate::media::NOT_RECORDED;
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use crate::transfer::onward;
 use primitives::clock::Instant;
 use schema::{Destination, Name, Queue};
@@ -30,7 +30,7 @@ use std::time::Duration;
 use transcoder::Digit;
 
 /// One thing that the switch does for the party on the other side.
-pub(crate) enum Step {
+pub(crate) enum ProgramStep {
     /// Plays an announcement to its end.
     Play(Name),
     /// Plays a prompt, which a digit interrupts.
@@ -50,13 +50,13 @@ pub(crate) enum Step {
     /// Records the call and plays the notice. It runs beside the steps of both sides until the call ends.
     Record,
     /// Calls a party, which takes this side when it answers.
-    Dial(Dialled),
+    Dial(DialTarget),
     /// Gives this side to the party of the other call that this REFER names.
     Join(Arc<Message>),
 }
 
-/// The target of [`Step::Dial`].
-pub(crate) enum Dialled {
+/// The target of [`ProgramStep::Dial`].
+pub(crate) enum DialTarget {
     /// A trunk, user, number, ring group or further local party, at the cost of the DID that led to the program.
     Destination(Destination),
     /// These agents of a queue, on the same terms.
@@ -68,7 +68,7 @@ pub(crate) enum Dialled {
 }
 
 /// How a step has ended. A successful dial or join has no outcome, because it ends the program.
-pub(crate) enum Outcome {
+pub(crate) enum StepOutcome {
     Done,
     Digit(char),
     Mailbox(MailboxReply),
@@ -79,24 +79,24 @@ pub(crate) enum Outcome {
 }
 
 /// The step that `side` is at; `None` for a party that only talks.
-pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<Step> {
+pub(crate) fn current(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<ProgramStep> {
     let refer = core.change.transfer.as_ref().filter(|it| it.by == side).and_then(|it| it.refer.clone());
     Some(match (refer, core.program(side)) {
-        (Some(refer), _) if replaces::names_dialog(&refer) => Step::Join(refer),
-        (Some(refer), _) => Step::Dial(Dialled::Referred(refer)),
+        (Some(refer), _) if replaces::names_dialog(&refer) => ProgramStep::Join(refer),
+        (Some(refer), _) => ProgramStep::Dial(DialTarget::Referred(refer)),
         _ if let Some(step) = action::step(core, side) => step,
-        (_, Some(Program { next: Some(to), .. })) => Step::Dial(Dialled::Destination(to.clone())),
+        (_, Some(Program { next: Some(to), .. })) => ProgramStep::Dial(DialTarget::Destination(to.clone())),
         (_, Some(Program { menu: Some(position), .. })) => menu::step(env, position)?,
         (_, Some(Program { visit: Some(visit), .. })) => visit::step(env, &visit.at),
-        _ if let Some(name) = core.trunk_at(side)?.stream() => Step::Stream(name.into()),
+        _ if let Some(name) = core.trunk_at(side)?.stream() => ProgramStep::Stream(name.into()),
         _ if voicemail::is_on(core, side) => voicemail::step(core.media.mailbox(side)?, side),
-        _ if core.trunk_at(side)?.is_echo() => Step::Echo,
-        _ => Step::Play(core.trunk_at(side)?.announcement()?.into()),
+        _ if core.trunk_at(side)?.is_echo() => ProgramStep::Echo,
+        _ => ProgramStep::Play(core.trunk_at(side)?.announcement()?.into()),
     })
 }
 
 /// Starts the steps of the local party that has answered `attempt`.
-pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
+pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt) {
     let target = &attempt.plan.target;
     if let Some(venue) = target.trunk().filter(|trunk| trunk.is_queue_or_room()) {
         return visit::start(core, env, attempt, &venue.name);
@@ -110,7 +110,7 @@ pub(crate) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try) {
 }
 
 /// Ends the step of `side`, and begins the next one.
-pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Outcome) {
+pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: StepOutcome) {
     if action::has_floor(core, side) {
         return action::next(core, env, side, &outcome);
     }
@@ -118,17 +118,17 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: O
     let mut program = core.program_mut(side);
     program.iter_mut().for_each(|program| (program.next, program.until) = (None, None));
     let moved = match (program, outcome) {
-        (Some(program), Outcome::Diverted(to)) => {
+        (Some(program), StepOutcome::Diverted(to)) => {
             program.next = Some(to);
             Ok(())
         }
         (Some(program), outcome) if program.menu.is_some() => menu::next(env, program, outcome),
         (_, outcome) if is_mailbox => voicemail::next(core, env, side, outcome),
         (Some(Program { visit: Some(visit), .. }), outcome) => visit::next(env, visit, outcome),
-        (_, Outcome::Failed(reason)) => Err(reason),
+        (_, StepOutcome::Failed(reason)) => Err(reason),
         _ => Err("announcement ended"),
     };
-    core.out.extend(moved.is_ok().then_some(Effect::Checkpoint(Point::C4)));
+    core.out.extend(moved.is_ok().then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
     begin(core, env, side, moved);
 }
 
@@ -136,11 +136,13 @@ pub(crate) fn finish(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: O
 fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'static str>) {
     let (prompt, repeats) = match moved.map(|()| current(core, env, side)) {
         Err(reason) => return core.events.push_back(Event::Hangup { reason }),
-        Ok(Some(Step::Play(name) | Step::Collect(name))) => (Some(name), false),
-        Ok(Some(Step::Hold(music))) => (Some(music), true),
-        Ok(Some(Step::Dial(Dialled::Agents(queue, _)))) => (Some(visit::music(Some(&queue))), true),
-        Ok(Some(Step::Dial(_) | Step::Join(_))) => (core.program(side).map(|it| onward::ringback(env, it)), true),
-        Ok(Some(Step::Mailbox(request))) => (voicemail::tone(&request), false),
+        Ok(Some(ProgramStep::Play(name) | ProgramStep::Collect(name))) => (Some(name), false),
+        Ok(Some(ProgramStep::Hold(music))) => (Some(music), true),
+        Ok(Some(ProgramStep::Dial(DialTarget::Agents(queue, _)))) => (Some(visit::music(Some(&queue))), true),
+        Ok(Some(ProgramStep::Dial(_) | ProgramStep::Join(_))) => {
+            (core.program(side).map(|it| onward::ringback(env, it)), true)
+        }
+        Ok(Some(ProgramStep::Mailbox(request))) => (voicemail::tone(&request), false),
         Ok(_) => (None, false),
     };
     core.media.set_prompt(&mut core.out, side, prompt, repeats);
@@ -148,7 +150,7 @@ fn begin(core: &mut Core, env: &Env<'_>, side: MediaSide, moved: Result<(), &'st
 
 /// Executes the call's steps, and returns an event if one has ended. `call` is `None` unless the call is established.
 /// Steps that need the listener's attention or a new leg wait until the call `is_ready`.
-pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_ready: bool) -> Option<Event> {
+pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&ConnectedCall>, is_ready: bool) -> Option<Event> {
     if let Some(event) = call.filter(|_| is_ready).and_then(|call| action::advance(core, env, call)) {
         return Some(event);
     }
@@ -156,27 +158,31 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
     if call.is_some_and(|call| visit::update(core, env, call)) {
         return core.events.pop_front().or(Some(Event::Timer));
     }
-    let recording = core.media.has_recording().then_some((MediaSide::A, Step::Record));
+    let recording = core.media.has_recording().then_some((MediaSide::A, ProgramStep::Record));
     let sides = [MediaSide::B, MediaSide::A].map(|side| Some((side, call.and(current(core, env, side))?)));
     for (side, step) in [MediaSide::B, MediaSide::A].into_iter().zip(&sides) {
-        let request = if let Some((_, Step::Mailbox(request))) = step { Some(&**request) } else { None };
+        let request = if let Some((_, ProgramStep::Mailbox(request))) = step { Some(&**request) } else { None };
         core.media.ask_mailbox(&mut core.out, side, request);
     }
     let mut is_streaming = false;
     for (side, step) in recording.into_iter().chain(sides.into_iter().flatten()) {
         let is_done = match step {
-            Step::Collect(_) | Step::Wait(_) | Step::Dial(_) if !is_ready || core.change.transfer.is_some() => false,
-            Step::Play(_) | Step::Collect(_) => !core.media.has_prompt(side),
-            Step::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
-            Step::Stream(name) => {
+            ProgramStep::Collect(_) | ProgramStep::Wait(_) | ProgramStep::Dial(_)
+                if !is_ready || core.change.transfer.is_some() =>
+            {
+                false
+            }
+            ProgramStep::Play(_) | ProgramStep::Collect(_) => !core.media.has_prompt(side),
+            ProgramStep::Wait(time) => *timer(core, side)?.get_or_insert(env.now.mono + time) <= env.now.mono,
+            ProgramStep::Stream(name) => {
                 // A call has one stream at a time.
                 is_streaming = is_streaming || stream(core, call?, side, name);
                 false
             }
             // The engine's plan follows from the party's profile.
-            Step::Echo => false,
-            Step::Mailbox(_) | Step::Hold(_) | Step::Mix => false,
-            Step::Record => {
+            ProgramStep::Echo => false,
+            ProgramStep::Mailbox(_) | ProgramStep::Hold(_) | ProgramStep::Mix => false,
+            ProgramStep::Record => {
                 call.into_iter().for_each(|call| call.stop_departed_recordings(core, env));
                 if core.media.update_recording(&mut core.out, call.is_some()) && !core.has_emergency_service() {
                     return Some(Event::Hangup { reason: NOT_RECORDED });
@@ -184,13 +190,13 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
                 false
             }
             // The transferring state continues from here.
-            Step::Dial(_) | Step::Join(_) => {
+            ProgramStep::Dial(_) | ProgramStep::Join(_) => {
                 core.change.transfer.get_or_insert_with(|| Transfer::new(side, None, None));
                 false
             }
         };
         if is_done {
-            finish(core, env, side, Outcome::Done);
+            finish(core, env, side, StepOutcome::Done);
             return Some(Event::Timer);
         }
     }
@@ -208,8 +214,8 @@ pub(crate) fn run(core: &mut Core, env: &Env<'_>, call: Option<&Connected>, is_r
 fn fill_silence(core: &mut Core, env: &Env<'_>) {
     for side in [MediaSide::A, MediaSide::B] {
         let step = current(core, env, side);
-        let is_recording = matches!(&step, Some(Step::Mailbox(request)) if voicemail::tone(request).is_some());
-        let is_idle = side == MediaSide::A && core.is_placed() && matches!(step, None | Some(Step::Wait(_)));
+        let is_recording = matches!(&step, Some(ProgramStep::Mailbox(request)) if voicemail::tone(request).is_some());
+        let is_idle = side == MediaSide::A && core.is_placed() && matches!(step, None | Some(ProgramStep::Wait(_)));
         // A prompt would replace the audio of a bridge.
         let is_alone = !core.media.has_company() && core.leg(side.other()).is_some_and(|leg| !leg.is_local());
         if (is_idle || (is_recording && is_alone)) && is_alone != core.media.has_prompt(side) {
@@ -218,7 +224,7 @@ fn fill_silence(core: &mut Core, env: &Env<'_>) {
     }
 }
 
-/// The end of the [`Step::Wait`] on `side`, once that has begun.
+/// The end of the [`ProgramStep::Wait`] on `side`, once that has begun.
 fn timer(core: &mut Core, side: MediaSide) -> Option<&mut Option<Instant>> {
     Some(if action::has_floor(core, side) {
         &mut core.actions.as_mut()?.until
@@ -227,7 +233,7 @@ fn timer(core: &mut Core, side: MediaSide) -> Option<&mut Option<Instant>> {
     })
 }
 
-/// When the next [`Step::Wait`] ends.
+/// When the next [`ProgramStep::Wait`] ends.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
     core.programs.as_ref()?.iter().flatten().filter_map(|program| program.until).min()
 }
@@ -235,11 +241,15 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 /// Handles a digit from the media engine for the party on `to`.
 pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Digit) {
     match (current(core, env, to), digit.key()) {
-        (Some(Step::Collect(_) | Step::Wait(_)), Some(key)) => finish(core, env, to, Outcome::Digit(key)),
-        (Some(Step::Mailbox(request)), _) => voicemail::on_early_digit(core, env, &request, digit),
-        (Some(Step::Mix), Some(key)) => visit::on_key(core, to, key),
-        (Some(Step::Hold(_)), _) => {}
-        (Some(Step::Echo), _) => core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit }))),
+        (Some(ProgramStep::Collect(_) | ProgramStep::Wait(_)), Some(key)) => {
+            finish(core, env, to, StepOutcome::Digit(key))
+        }
+        (Some(ProgramStep::Mailbox(request)), _) => voicemail::on_early_digit(core, env, &request, digit),
+        (Some(ProgramStep::Mix), Some(key)) => visit::on_key(core, to, key),
+        (Some(ProgramStep::Hold(_)), _) => {}
+        (Some(ProgramStep::Echo), _) => {
+            core.out.push_back(Effect::Engine(Box::new(EngineRequest::Info { from: to, digit })))
+        }
         (_, Some(key)) if core.media.stream().is_some_and(|(side, _)| side == to) => {
             core.out.push_back(Effect::Stream(Box::new(StreamRequest::Digit(key))));
         }
@@ -250,7 +260,7 @@ pub(crate) fn on_digit(core: &mut Core, env: &Env<'_>, to: MediaSide, digit: Dig
 
 /// Keeps the stream of `side` running. Its parameters follow from the CDR state of its leg, so a node that takes the
 /// call over starts the same stream again. Returns `false` if that leg has none.
-fn stream(core: &mut Core, call: &Connected, side: MediaSide, name: Name) -> bool {
+fn stream(core: &mut Core, call: &ConnectedCall, side: MediaSide, name: Name) -> bool {
     let Some(callee) = call.callee_of(side) else { return false };
     if core.media.set_stream(&mut core.out, Some((side, callee.attempt))) {
         let is_withheld = callee.caller_out.is_empty() || core.caller.as_ref().is_none_or(|caller| caller.hidden);
@@ -271,10 +281,10 @@ pub(crate) fn on_stream_end(core: &mut Core, env: &Env<'_>, attempt: u32, end: S
     let Some((side, _)) = core.media.stream().filter(|(_, running)| *running == attempt) else { return };
     let outcome = match end {
         StreamEnd::Transfer(to) if action::hand_over(core, side, &to) => return,
-        StreamEnd::Finished | StreamEnd::Transfer(_) => Outcome::Failed("stream ended"),
-        StreamEnd::Deleted => Outcome::Failed("stream deleted"),
-        StreamEnd::Unreachable(fallback) if core.program(side).is_some() => Outcome::Diverted(fallback),
-        StreamEnd::Unreachable(_) | StreamEnd::Lost => Outcome::Failed("stream unreachable"),
+        StreamEnd::Finished | StreamEnd::Transfer(_) => StepOutcome::Failed("stream ended"),
+        StreamEnd::Deleted => StepOutcome::Failed("stream deleted"),
+        StreamEnd::Unreachable(fallback) if core.program(side).is_some() => StepOutcome::Diverted(fallback),
+        StreamEnd::Unreachable(_) | StreamEnd::Lost => StepOutcome::Failed("stream unreachable"),
     };
     finish(core, env, side, outcome);
 }

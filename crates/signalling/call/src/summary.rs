@@ -2,14 +2,14 @@
 
 use crate::call::Call;
 use crate::context::{Context, Env};
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::dialog::linked_pause;
 use crate::id::CallId;
-use crate::record::{EndedBy, Row};
-use crate::records::charging::{self, Callee, Ending};
+use crate::record::{CdrRow, EndedBy};
+use crate::records::charging::{self, Callee, EndCause};
 use crate::state::State;
 use primitives::clock::{Now, Wall};
-use rating::Role;
+use rating::ChargeRole;
 use routing::plan::is_well_known_emergency;
 use schema::E164;
 use std::sync::Arc;
@@ -133,20 +133,20 @@ impl Call {
     /// The CDR row of the attempt that has just been sent, as far as it is known; `None` in any other state. Its
     /// `caller_out` is empty if the number is withheld from the callee.
     #[must_use]
-    pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
+    pub fn offered_row(&self, cx: &Context<'_>, now: Now) -> Option<CdrRow> {
         let (State::Calling(state), Some(caller)) = (&self.state, self.core.caller.as_deref()) else { return None };
         let attempt = state.dialling.outgoing()?.attempt();
         let mut callee = Callee::of(attempt);
         if caller.identity.shown_to(caller.source.origin(), &attempt.plan).is_none() {
             callee.caller_out = Arc::default();
         }
-        let ending = Ending::new(0, 0, EndedBy::Switch, "");
+        let ending = EndCause::new(0, 0, EndedBy::Switch, "");
         Some(charging::row(&self.core, &Env::new(cx, now), caller, &callee, &ending, true))
     }
 }
 
 impl Summary {
-    fn attempted(&mut self, attempt: &Try) {
+    fn attempted(&mut self, attempt: &CallAttempt) {
         self.egress_call_id = attempt.call_id.clone();
         self.egress_trunk = attempt.callee().trunk_name();
         (self.egress_account, self.egress_user) = (attempt.callee().account(), attempt.callee().user_name());
@@ -155,7 +155,7 @@ impl Summary {
         self.emergency |= is_well_known_emergency(&attempt.plan.called);
         let payers = attempt.plan.bill_to.iter().flat_map(|last| last.chain());
         self.payers =
-            payers.filter(|payer| payer.role != Role::IngressVendor).map(|payer| payer.account.clone()).collect();
+            payers.filter(|payer| payer.role != ChargeRole::IngressVendor).map(|payer| payer.account.clone()).collect();
         if attempt.ringing.is_some() {
             self.state = "ringing";
         }

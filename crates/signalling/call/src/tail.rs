@@ -45,15 +45,15 @@ impl<'a> Tail<'a> {
 }
 
 /// Serializes a protobuf message as the length-prefixed extension block at the end of a checkpoint or stored CDR.
-pub struct Block<'a, M>(pub &'a M);
+pub struct ExtensionBlock<'a, M>(pub &'a M);
 
-impl<M: Message> Serialize for Block<'_, M> {
+impl<M: Message> Serialize for ExtensionBlock<'_, M> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         write_block(self.0, to)
     }
 }
 
-/// Serializes a protobuf message as a [`Block`], for use with `#[serde(serialize_with)]`.
+/// Serializes a protobuf message as a [`ExtensionBlock`], for use with `#[serde(serialize_with)]`.
 pub(crate) fn write_block<S: Serializer>(message: &impl Message, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(&message.encode_to_vec())
 }
@@ -63,13 +63,13 @@ mod tests {
     use super::*;
 
     #[derive(Clone, PartialEq, Message)]
-    struct Earlier {
+    struct OldFormat {
         #[prost(string, tag = "1")]
         name: String,
     }
 
     #[derive(Clone, PartialEq, Message)]
-    struct Later {
+    struct NewFormat {
         #[prost(string, tag = "1")]
         name: String,
         #[prost(uint64, tag = "2")]
@@ -82,19 +82,20 @@ mod tests {
     }
 
     fn written() -> Vec<u8> {
-        postcard::to_stdvec(&(7_u8, "abc", Block(&Later { name: "n".into(), count: 300 }))).expect("encodes")
+        postcard::to_stdvec(&(7_u8, "abc", ExtensionBlock(&NewFormat { name: "n".into(), count: 300 })))
+            .expect("encodes")
     }
 
     #[test]
     fn unknown_tags_are_skipped() {
-        assert_eq!(read::<Later>(&written()).expect("decodes").1.count, 300);
-        assert_eq!(read(&written()).expect("decodes"), (Some("abc".into()), Earlier { name: "n".into() }));
+        assert_eq!(read::<NewFormat>(&written()).expect("decodes").1.count, 300);
+        assert_eq!(read(&written()).expect("decodes"), (Some("abc".into()), OldFormat { name: "n".into() }));
     }
 
     #[test]
     fn data_may_end_between_fields_but_not_inside_one() {
         let bytes = written();
-        let readable: Vec<_> = (0..=bytes.len()).filter(|end| read::<Later>(&bytes[..*end]).is_ok()).collect();
+        let readable: Vec<_> = (0..=bytes.len()).filter(|end| read::<NewFormat>(&bytes[..*end]).is_ok()).collect();
         assert_eq!(readable, [1, 5, bytes.len()]);
     }
 
@@ -102,6 +103,6 @@ mod tests {
     fn corrupt_block_is_an_error() {
         let mut bytes = written();
         bytes[6] = 0xff;
-        assert!(matches!(read::<Later>(&bytes), Err(Error::Extension(_))));
+        assert!(matches!(read::<NewFormat>(&bytes), Err(Error::Extension(_))));
     }
 }

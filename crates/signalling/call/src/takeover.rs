@@ -6,11 +6,11 @@
 //! answered meanwhile (`crate::setup::adoption`). Other operations in progress are rolled back
 //! (`undo`). A party that only the previous node can reach keeps signalling through that node (`crate::edge`).
 
+pub(crate) mod answered_call;
 pub(crate) mod checkpoint;
 pub(crate) mod extension;
 pub(crate) mod format;
 pub(crate) mod linked_silence;
-pub(crate) mod moving;
 pub(crate) mod reinvite;
 pub(crate) mod restart_setup;
 pub(crate) mod restore;

@@ -5,47 +5,50 @@ use std::net::SocketAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 /// The most peers that are remembered.
-const MOST: usize = 20_000;
+const MAX_PEERS: usize = 20_000;
 /// How many large requests start on UDP before TCP is tried again. A period instead of a count would delay every call
 /// of a quiet trunk.
 const UDP_REQUESTS: u16 = 1_000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Peer {
+enum PeerTransport {
     Tcp,
     Udp { requests_left: u16 },
 }
 
 /// The transport over which each peer last accepted a large request.
 #[derive(Debug, Default)]
-pub struct TcpSupport(Mutex<BTreeMap<SocketAddr, Peer>>);
+pub struct TcpSupport(Mutex<BTreeMap<SocketAddr, PeerTransport>>);
 
 impl TcpSupport {
     /// Counts a large request, and returns whether it should start on TCP.
     pub(crate) fn tries_tcp(&self, peer: SocketAddr) -> bool {
         let mut peers = self.lock();
-        let Some(Peer::Udp { requests_left }) = peers.get_mut(&peer) else { return true };
+        let Some(PeerTransport::Udp { requests_left }) = peers.get_mut(&peer) else { return true };
         *requests_left = requests_left.checked_sub(1).unwrap_or(UDP_REQUESTS);
         *requests_left == UDP_REQUESTS
     }
 
     pub(crate) fn accepted(&self, peer: SocketAddr, over_tcp: bool) {
         let mut peers = self.lock();
-        if peers.len() >= MOST && !peers.contains_key(&peer) {
+        if peers.len() >= MAX_PEERS && !peers.contains_key(&peer) {
             peers.pop_last();
         }
-        peers.insert(peer, if over_tcp { Peer::Tcp } else { Peer::Udp { requests_left: UDP_REQUESTS } });
+        peers.insert(
+            peer,
+            if over_tcp { PeerTransport::Tcp } else { PeerTransport::Udp { requests_left: UDP_REQUESTS } },
+        );
     }
 
     pub(crate) fn has_accepted_tcp(&self, peer: SocketAddr) -> bool {
-        self.lock().get(&peer) == Some(&Peer::Tcp)
+        self.lock().get(&peer) == Some(&PeerTransport::Tcp)
     }
 
     pub(crate) fn forget(&self, peer: SocketAddr) {
         self.lock().remove(&peer);
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, Peer>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<SocketAddr, PeerTransport>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

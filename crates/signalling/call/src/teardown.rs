@@ -4,7 +4,7 @@
 use crate::call::Call;
 use crate::context::{Context, Env};
 use crate::core::Core;
-use crate::core::leg::Path;
+use crate::core::leg::LegPair;
 use crate::core::reroute::way_back;
 use crate::core::resources::Resources;
 use crate::core::trunk_rules::RuleState;
@@ -13,16 +13,16 @@ use crate::effect::{MediaSide, SIDES};
 use crate::error::Error;
 use crate::id::CallId;
 use crate::note::Party;
-use crate::record::{EndedBy, Row};
-use crate::records::charging::{self, Callee, Ending};
+use crate::record::{CdrRow, EndedBy};
+use crate::records::charging::{self, Callee, EndCause};
 use crate::setup::final_response;
-use crate::state::Clearing;
+use crate::state::ClearingState;
 use crate::tail::{Tail, write_block};
 use crate::takeover::checkpoint::{caller_part, invites, leg_part, serialise};
 use crate::takeover::extension::Extension;
-use crate::takeover::format::{CallerPart, LegPart, Out, VERSION};
+use crate::takeover::format::{CallerSnapshot, FORMAT_VERSION, InviteSnapshot, LegSnapshot};
 use crate::takeover::restore::{restore_caller, restore_leg, restore_target};
-use crate::takeover::undo::{Restored, recall};
+use crate::takeover::undo::{RestoreLocation, recall};
 use bytes::Bytes;
 use primitives::clock::Now;
 use serde::{Deserialize, Serialize};
@@ -31,20 +31,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Q.850 cause 41, temporary failure.
-const CAUSE: u16 = 41;
+const TEMPORARY_FAILURE_CAUSE: u16 = 41;
 /// The headers of an INVITE that its responses and its CANCEL repeat (RFC 3261 §8.2.6.2, §9.1).
-const HEADERS: [Name; 6] = [Name::Via, Name::Route, Name::From, Name::To, Name::CallId, Name::CSeq];
+const ECHOED_HEADERS: [Name; 6] = [Name::Via, Name::Route, Name::From, Name::To, Name::CallId, Name::CSeq];
 
 #[derive(Serialize, Deserialize)]
 struct Teardown {
     version: u16,
     id: CallId,
     last_number: u32,
-    caller: CallerPart,
+    caller: CallerSnapshot,
     /// The caller's INVITE, until it is answered.
     invite: Option<Bytes>,
-    invites: Vec<Out>,
-    legs: Option<[LegPart; 2]>,
+    invites: Vec<InviteSnapshot>,
+    legs: Option<[LegSnapshot; 2]>,
     targets: Vec<(u32, Party)>,
     #[serde(skip_deserializing, serialize_with = "write_block")]
     extension: Extension,
@@ -56,16 +56,16 @@ impl Call {
     pub fn teardown(&self, now: Now) -> Option<Vec<u8>> {
         let (core, is_answered) = (&self.core, self.is_answered());
         let caller = core.caller.as_deref().filter(|_| !self.has_ended())?;
-        let shortened = |out: Out| Out { bytes: own_head(&out.bytes), ..out };
+        let shortened = |out: InviteSnapshot| InviteSnapshot { bytes: own_head(&out.bytes), ..out };
         let path = core.paths.first().filter(|_| is_answered);
         let teardown = Teardown {
-            version: VERSION,
+            version: FORMAT_VERSION,
             id: core.id,
             last_number: core.last_number,
             caller: caller_part(core, caller),
             invite: core.setup.invite.as_deref().filter(|_| !is_answered).map(head),
             invites: invites(core).into_iter().map(shortened).collect(),
-            legs: path.map(|path| SIDES.map(|side| LegPart { timer: None, ..leg_part(path.leg(side), now) })),
+            legs: path.map(|path| SIDES.map(|side| LegSnapshot { timer: None, ..leg_part(path.leg(side), now) })),
             targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
             extension: Extension { ruled_legs: core.ruled_legs(), ..Extension::default() },
         };
@@ -74,13 +74,13 @@ impl Call {
 
     /// The open CDR row of an unanswered call. It has no end and no status, which marks it as provisional.
     #[must_use]
-    pub fn unanswered_row(&self, cx: &Context<'_>, now: Now) -> Option<Row> {
+    pub fn unanswered_row(&self, cx: &Context<'_>, now: Now) -> Option<CdrRow> {
         let caller = self.core.caller.as_deref().filter(|_| !self.is_set_up())?;
         let row = self.offered_row(cx, now).unwrap_or_else(|| {
-            let ending = Ending::new(0, 0, EndedBy::Switch, "");
+            let ending = EndCause::new(0, 0, EndedBy::Switch, "");
             charging::row(&self.core, &Env::new(cx, now), caller, &Callee::default(), &ending, true)
         });
-        Some(Row { ended: row.started, ..row })
+        Some(CdrRow { ended: row.started, ..row })
     }
 
     /// Creates a call that only sends BYE to both parties of a crashed one, or 500 and CANCEL if that was unanswered. It
@@ -90,7 +90,7 @@ impl Call {
     /// Fails if the bytes are not the output of [`Self::teardown`].
     pub fn tear_down(bytes: &[u8], cx: &Context<'_>, now: Now) -> Result<(Self, Option<Bytes>), Error> {
         let (env, (stored, tail)) = (&Env::new(cx, now), Tail::after::<Teardown>(bytes)?);
-        if stored.version != VERSION {
+        if stored.version != FORMAT_VERSION {
             return Err(Error::Version(stored.version));
         }
         let mut call = Self::new(stored.id, 0, now);
@@ -109,17 +109,17 @@ impl Call {
         core.caller = Some(Box::new(caller));
         match stored.legs {
             Some(legs) => hang_up(core, env, legs),
-            None => final_response::refuse(core, env, 500, CAUSE),
+            None => final_response::refuse(core, env, 500, TEMPORARY_FAILURE_CAUSE),
         }
-        stored.invites.into_iter().for_each(|out| recall(core, env, out, Restored::Elsewhere, false));
-        call.state = Clearing::silent(core, env);
+        stored.invites.into_iter().for_each(|out| recall(core, env, out, RestoreLocation::Elsewhere, false));
+        call.state = ClearingState::silent(core, env);
         Ok((call, stored.invite))
     }
 }
 
-fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegPart; 2]) {
+fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegSnapshot; 2]) {
     let legs = legs.map(|part| restore_leg(part, Duration::ZERO, env.now.mono));
-    core.paths.push(Box::new(Path { legs, early: None, attempt: 0, invite: 0, is_announced: true, rseq: 0 }));
+    core.paths.push(Box::new(LegPair { legs, early: None, attempt: 0, invite: 0, is_announced: true, rseq: 0 }));
     for side in SIDES {
         let returns = core.registrant(0, side).is_some_and(|party| !party.is_certified());
         let leg = core.paths[0].leg_mut(side);
@@ -130,13 +130,13 @@ fn hang_up(core: &mut Core, env: &Env<'_>, legs: [LegPart; 2]) {
             leg.flow = former;
         }
         if !former.is_between_calls() {
-            core.bye(env, side, &ByeReason::cause(CAUSE));
+            core.bye(env, side, &ByeReason::cause(TEMPORARY_FAILURE_CAUSE));
         }
     }
 }
 
 fn head(invite: &Message) -> Bytes {
-    Builder::request(Method::Invite, invite.uri()).copy(invite, &HEADERS).finish()
+    Builder::request(Method::Invite, invite.uri()).copy(invite, &ECHOED_HEADERS).finish()
 }
 
 /// Like [`head`] without parsing, for an INVITE of ours, in which these headers are not folded.
@@ -145,7 +145,7 @@ fn own_head(invite: &[u8]) -> Bytes {
     let mut head = Vec::with_capacity(invite.len());
     head.extend_from_slice(lines.next().unwrap_or_default());
     for line in lines {
-        if line.split(|byte| *byte == b':').next().is_some_and(|name| HEADERS.contains(&Name::of(name))) {
+        if line.split(|byte| *byte == b':').next().is_some_and(|name| ECHOED_HEADERS.contains(&Name::of(name))) {
             head.extend_from_slice(line);
         }
     }

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// A test call whose INVITE is expected.
 #[derive(Debug)]
-struct Expected {
+struct ExpectedTestCall {
     call_id: Box<str>,
     source: SocketAddr,
     origin: Arc<Trunk>,
@@ -17,7 +17,7 @@ struct Expected {
 
 /// The test calls of a node.
 #[derive(Debug, Default)]
-pub struct TestCalls(Mutex<Vec<Expected>>);
+pub struct TestCalls(Mutex<Vec<ExpectedTestCall>>);
 
 /// Admits the INVITE of one test call until it is dropped.
 #[derive(Debug)]
@@ -28,16 +28,16 @@ pub struct TestTicket {
 
 impl TestCalls {
     /// The start of the Call-ID of every test call. It spares all other calls the lock.
-    pub const CALL_ID: &str = "tandem-test-";
+    pub const CALL_ID_PREFIX: &str = "tandem-test-";
     /// The most test calls that a node places at once.
-    pub const MOST: usize = 8;
+    pub const MAX_CONCURRENT: usize = 8;
 
-    fn lock(&self) -> MutexGuard<'_, Vec<Expected>> {
+    fn lock(&self) -> MutexGuard<'_, Vec<ExpectedTestCall>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Expects an INVITE from `source` that tests the `gateway` of `trunk` with this index, or else its registration.
-    /// `random` must be unguessable. `None` if there are [`Self::MOST`] test calls already.
+    /// `random` must be unguessable. `None` if there are [`Self::MAX_CONCURRENT`] test calls already.
     #[must_use]
     pub fn expect(
         self: &Arc<Self>,
@@ -46,23 +46,28 @@ impl TestCalls {
         source: SocketAddr,
         random: u128,
     ) -> Option<TestTicket> {
-        let call_id: Box<str> = format!("{}{random:032x}", Self::CALL_ID).into();
+        let call_id: Box<str> = format!("{}{random:032x}", Self::CALL_ID_PREFIX).into();
         let mut all = self.lock();
-        (all.len() < Self::MOST).then(|| {
-            all.push(Expected { call_id: call_id.clone(), source, origin: Trunk::of_test(trunk).into(), gateway });
+        (all.len() < Self::MAX_CONCURRENT).then(|| {
+            all.push(ExpectedTestCall {
+                call_id: call_id.clone(),
+                source,
+                origin: Trunk::of_test(trunk).into(),
+                gateway,
+            });
             TestTicket { calls: Arc::clone(self), call_id }
         })
     }
 
     /// The index of the gateway that the test call with this Call-ID must use.
     pub(crate) fn gateway(&self, call_id: &str) -> Option<usize> {
-        let call_id = Some(call_id).filter(|id| id.starts_with(Self::CALL_ID))?;
+        let call_id = Some(call_id).filter(|id| id.starts_with(Self::CALL_ID_PREFIX))?;
         self.lock().iter().find(|one| *one.call_id == *call_id)?.gateway
     }
 
     /// The stand-in trunk of an expected test call; `None` for any other INVITE.
     pub(crate) fn origin(&self, invite: &Message, flow: &Flow) -> Option<Arc<Trunk>> {
-        let call_id = Some(invite.call_id()).filter(|id| id.starts_with(Self::CALL_ID))?;
+        let call_id = Some(invite.call_id()).filter(|id| id.starts_with(Self::CALL_ID_PREFIX))?;
         let is_source = |source: SocketAddr| {
             (source.ip().to_canonical(), source.port()) == (flow.remote.ip().to_canonical(), flow.remote.port())
         };

@@ -5,7 +5,7 @@ pub(crate) mod attended;
 pub(crate) mod blind;
 pub(crate) mod codecs;
 pub(crate) mod onward;
-pub(crate) mod passing;
+pub(crate) mod pass_through;
 pub(crate) mod progress;
 pub(crate) mod refer;
 pub(crate) mod refused;

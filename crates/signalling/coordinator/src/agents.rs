@@ -7,11 +7,11 @@ use std::time::Duration;
 
 /// How long an agent is skipped after it has rejected or missed a call. Otherwise a phone on "do not disturb" would be
 /// called in a tight loop.
-const RETRY: Duration = Duration::from_secs(5);
+const AGENT_RETRY_DELAY: Duration = Duration::from_secs(5);
 
 /// The state of an agent's phones.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Line {
+pub enum PhoneState {
     /// Registered, and in no call.
     Idle,
     /// In any call, whether or not it came from a queue.
@@ -21,7 +21,7 @@ pub enum Line {
 }
 
 /// The lines of SIP users, by name.
-pub type Lines = BTreeMap<Name, Line>;
+pub type PhoneStates = BTreeMap<Name, PhoneState>;
 
 #[derive(Default)]
 struct Agent {
@@ -44,7 +44,7 @@ impl Agents {
 
     pub(crate) fn missed(&mut self, now: Instant, user: &str) {
         let agent = self.0.entry(user.into()).or_default();
-        (agent.active, agent.rests) = (Some(now), Some((now + RETRY, "missed_call")));
+        (agent.active, agent.rests) = (Some(now), Some((now + AGENT_RETRY_DELAY, "missed_call")));
     }
 
     pub(crate) fn serving(&self) -> impl Iterator<Item = &Name> {
@@ -56,10 +56,10 @@ impl Agents {
     }
 
     /// Follows `lines`, which say nothing about a call that was answered after they were `asked` for.
-    pub(crate) fn observe(&mut self, now: Instant, asked: Instant, lines: &Lines) {
+    pub(crate) fn observe(&mut self, now: Instant, asked: Instant, lines: &PhoneStates) {
         for (user, line) in lines {
             let agent = self.0.entry(user.clone()).or_default();
-            if *line == Line::Busy {
+            if *line == PhoneState::Busy {
                 agent.active = Some(now);
             } else if let Some((_, wrap_up)) = agent.serving.take_if(|(answered, _)| *answered < asked) {
                 agent.rests = Some((now + wrap_up, "wrap_up"));
@@ -72,20 +72,26 @@ impl Agents {
         &self,
         now: Instant,
         (queue, user): (&Queue, &Name),
-        lines: &Lines,
+        lines: &PhoneStates,
         ringing: &BTreeSet<String>,
     ) -> Option<&'static str> {
         match (lines.get(user), self.0.get(user)) {
             _ if queue.paused.contains(user) => Some("paused"),
             _ if ringing.contains(&**user) => Some("ringing"),
-            (Some(Line::Busy), _) | (_, Some(Agent { serving: Some(_), .. })) => Some("busy"),
-            (Some(Line::Offline) | None, _) => Some("offline"),
-            (Some(Line::Idle), agent) => agent?.rests.filter(|(until, _)| now < *until).map(|(_, why)| why),
+            (Some(PhoneState::Busy), _) | (_, Some(Agent { serving: Some(_), .. })) => Some("busy"),
+            (Some(PhoneState::Offline) | None, _) => Some("offline"),
+            (Some(PhoneState::Idle), agent) => agent?.rests.filter(|(until, _)| now < *until).map(|(_, why)| why),
         }
     }
 
     /// The agents to ring for a queue's next caller.
-    pub(crate) fn choose(&self, now: Instant, queue: &Queue, lines: &Lines, ringing: &BTreeSet<String>) -> Vec<String> {
+    pub(crate) fn choose(
+        &self,
+        now: Instant,
+        queue: &Queue,
+        lines: &PhoneStates,
+        ringing: &BTreeSet<String>,
+    ) -> Vec<String> {
         let is_free = |user: &&Name| self.obstacle(now, (queue, *user), lines, ringing).is_none();
         let mut free: Vec<&Name> = queue.agents.iter().filter(is_free).collect();
         free.sort_by_key(|user| self.0.get(*user).and_then(|agent| agent.active));

@@ -4,12 +4,12 @@
 //! every second, so another node can rebuild this state, and a lost message only causes a delay.
 
 mod agents;
-mod guesses;
+mod pin_throttle;
 
-pub use agents::{Line, Lines};
+pub use agents::{PhoneState, PhoneStates};
 
 use agents::Agents;
-use guesses::Guesses;
+use pin_throttle::PinThrottle;
 use primitives::clock::Instant;
 use proto::{QueueAgent, RoomAction, VisitRefusal, VisitReport, VisitStatus, VisitVerdict};
 use schema::{Name, Queue, Room, Tables, Trunk};
@@ -18,17 +18,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// A call that has not reported for this long is gone. Until then it keeps its place, which covers a takeover.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Verdicts, each with the node of its call.
 pub type Verdicts = Vec<(u64, VisitVerdict)>;
 
 fn queue<'t>(tables: &'t Tables, venue: &str) -> Option<&'t Queue> {
-    tables.queues().get(venue.strip_prefix(Trunk::QUEUE)?).map(|row| &**row)
+    tables.queues().get(venue.strip_prefix(Trunk::QUEUE_PREFIX)?).map(|row| &**row)
 }
 
 fn room<'t>(tables: &'t Tables, venue: &str) -> Option<&'t Room> {
-    tables.rooms().get(venue.strip_prefix(Trunk::ROOM)?).map(|row| &**row)
+    tables.rooms().get(venue.strip_prefix(Trunk::ROOM_PREFIX)?).map(|row| &**row)
 }
 
 /// The account of `queue:NAME` or `room:NAME`, which is empty for the provider; `None` if there is no such row.
@@ -82,7 +82,7 @@ impl Visit {
 struct Venue {
     /// By call and attempt.
     visits: BTreeMap<(String, u32), Visit>,
-    guesses: Guesses,
+    guesses: PinThrottle,
 }
 
 impl Venue {
@@ -180,7 +180,7 @@ impl Coordinator {
     /// needs regular calls of this method and of [`Self::distribute`].
     pub fn expire(&mut self, now: Instant, tables: &Tables, has_moved: impl Fn(&str) -> bool) -> bool {
         self.venues.retain(|name, venue| {
-            venue.visits.retain(|_, visit| now.since(visit.heard) < TIMEOUT);
+            venue.visits.retain(|_, visit| now.since(visit.heard) < REPORT_TIMEOUT);
             (venue.guesses.expire(now) || !venue.visits.is_empty()) && !has_moved(name)
         });
         self.agents.forget_deleted(tables);
@@ -200,7 +200,7 @@ impl Coordinator {
     }
 
     /// Gives free agents to the callers that have waited longest, in any queue. `lines` were requested at `asked`.
-    pub fn distribute(&mut self, now: Instant, tables: &Tables, (asked, lines): (Instant, &Lines)) -> Verdicts {
+    pub fn distribute(&mut self, now: Instant, tables: &Tables, (asked, lines): (Instant, &PhoneStates)) -> Verdicts {
         self.agents.observe(now, asked, lines);
         let (mut ringing, mut verdicts, mut exhausted) = (self.ringing(), Vec::new(), BTreeSet::new());
         let visits = self.venues.values_mut().flat_map(|venue| venue.visits.values_mut());
@@ -228,7 +228,7 @@ impl Coordinator {
     }
 
     /// The callers and agents of the venue with this name. `lines` are those of [`agents_of`] it.
-    pub fn status(&mut self, now: Instant, tables: &Tables, name: &str, lines: &Lines) -> VisitStatus {
+    pub fn status(&mut self, now: Instant, tables: &Tables, name: &str, lines: &PhoneStates) -> VisitStatus {
         let mut status = VisitStatus::default();
         if let Some(venue) = self.venues.get_mut(name) {
             let report =

@@ -2,11 +2,11 @@
 //!
 //! A call has at most one ACM, however many callees are tried. `has_acm` means that the caller has been sent it.
 
-use crate::message::{Kind, Message, code};
+use crate::message::{Message, MessageType, code};
 use crate::number;
 
 /// Backward call indicators: charge, interworking encountered, and echo control included (Q.763 §3.5).
-const INDICATORS: [u8; 2] = [0x02, 0x21];
+const DEFAULT_INDICATORS: [u8; 2] = [0x02, 0x21];
 const CALLED_STATUS: u8 = 0x0c;
 const SUBSCRIBER_FREE: u8 = 0x04;
 /// Optional backward call indicators: in-band information is available (Q.763 §3.37).
@@ -23,11 +23,14 @@ const BEYOND_INTERWORKING: u8 = 0x8a;
 /// The ACM or CPG for a provisional response with this `status`, based on the `passed` one if there is any.
 #[must_use]
 pub fn progress(passed: Option<Message>, status: u16, has_sdp: bool, has_acm: bool) -> Message {
-    let passed = passed.filter(|passed| matches!(passed.kind(), Kind::Acm | Kind::Cpg));
+    let passed = passed.filter(|passed| matches!(passed.kind(), MessageType::Acm | MessageType::Cpg));
     let adds_in_band = passed.is_none() && has_sdp;
     let event = if has_sdp { IN_BAND_EVENT } else { PROGRESS };
-    let mut message =
-        if has_acm { convert(passed, Kind::Cpg, &[event]) } else { convert(passed, Kind::Acm, &INDICATORS) };
+    let mut message = if has_acm {
+        convert(passed, MessageType::Cpg, &[event])
+    } else {
+        convert(passed, MessageType::Acm, &DEFAULT_INDICATORS)
+    };
     if status == 180 {
         message.fixed[0] = if has_acm { ALERTING } else { (message.fixed[0] & !CALLED_STATUS) | SUBSCRIBER_FREE };
     }
@@ -40,8 +43,12 @@ pub fn progress(passed: Option<Message>, status: u16, has_sdp: bool, has_acm: bo
 /// The ANM or CON for a 2xx, based on the `passed` one if there is any. `is_withheld` restricts its connected number.
 #[must_use]
 pub fn answer(passed: Option<Message>, is_withheld: bool, has_acm: bool) -> Message {
-    let passed = passed.filter(|passed| matches!(passed.kind(), Kind::Anm | Kind::Con));
-    let mut message = if has_acm { convert(passed, Kind::Anm, &[]) } else { convert(passed, Kind::Con, &INDICATORS) };
+    let passed = passed.filter(|passed| matches!(passed.kind(), MessageType::Anm | MessageType::Con));
+    let mut message = if has_acm {
+        convert(passed, MessageType::Anm, &[])
+    } else {
+        convert(passed, MessageType::Con, &DEFAULT_INDICATORS)
+    };
     if is_withheld {
         message.values_mut(code::CONNECTED).for_each(number::restrict);
     }
@@ -52,7 +59,7 @@ pub fn answer(passed: Option<Message>, is_withheld: bool, has_acm: bool) -> Mess
 #[must_use]
 pub fn release(passed: Option<Message>, cause: u8) -> Message {
     passed.filter(|passed| passed.cause() == Some(cause)).unwrap_or_else(|| {
-        let mut message = Message::new(Kind::Rel, &[]);
+        let mut message = Message::new(MessageType::Rel, &[]);
         message.variable = vec![BEYOND_INTERWORKING, 0x80 | cause];
         message
     })
@@ -60,14 +67,14 @@ pub fn release(passed: Option<Message>, cause: u8) -> Message {
 
 /// A message of this `kind` with the parameters of `passed`. The backward call indicators, which decide charging, are
 /// mandatory in ACM and CON and optional in CPG and ANM.
-fn convert(passed: Option<Message>, kind: Kind, fixed: &[u8]) -> Message {
+fn convert(passed: Option<Message>, kind: MessageType, fixed: &[u8]) -> Message {
     let mut message = Message::new(kind, fixed);
     let Some(passed) = passed else { return message };
     if passed.kind() == kind {
         return passed;
     }
     message.optional = passed.optional;
-    if matches!(kind, Kind::Cpg | Kind::Anm) {
+    if matches!(kind, MessageType::Cpg | MessageType::Anm) {
         message.set(code::BACKWARD_INDICATORS, Some(passed.fixed));
     } else {
         let indicators = message.get(code::BACKWARD_INDICATORS).filter(|value| value.len() == fixed.len());

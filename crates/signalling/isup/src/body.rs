@@ -22,21 +22,21 @@ pub fn may_be_in(content_type: &str) -> bool {
 #[must_use]
 pub fn is_present(message: &sip::Message) -> bool {
     message.has_body() && message.get(Name::ContentType).is_some_and(may_be_in) && {
-        let body = Body::of(message);
+        let body = SplitBody::of(message);
         body.isup.is_some() || body.is_changed
     }
 }
 
 /// A message's body, split into its ISUP and the other parts.
 #[derive(Clone, Debug)]
-pub struct Body<'m> {
+pub struct SplitBody<'m> {
     carrier: &'m sip::Message,
     others: Vec<BodyPart>,
     isup: Option<BodyPart>,
     is_changed: bool,
 }
 
-impl<'m> Body<'m> {
+impl<'m> SplitBody<'m> {
     /// Splits a message's body. A second ISUP part is dropped, and so is a nested or unparsable multipart body that
     /// names ISUP, because neither would be checked.
     #[must_use]
@@ -79,7 +79,7 @@ impl<'m> Body<'m> {
 
     /// Replaces the ISUP with that of another message.
     pub fn copy_from(&mut self, other: &sip::Message) {
-        (self.isup, self.is_changed) = (Body::of(other).isup, true);
+        (self.isup, self.is_changed) = (SplitBody::of(other).isup, true);
     }
 
     /// Serialises the message with this body and the `added` headers. A single part becomes the whole body.

@@ -1,14 +1,14 @@
 //! The IAM for an outgoing INVITE.
 
-use crate::message::{Kind, Message, code};
+use crate::message::{Message, MessageType, code};
 use crate::number::{self, ADDITIONAL_CALLING, E164};
 
 /// Nature of connection: no satellite, no continuity check, echo control included.
-const CONNECTION: u8 = 0x10;
+const NATURE_OF_CONNECTION: u8 = 0x10;
 /// Forward call indicators: interworking encountered, and ISUP not required all the way.
-const FORWARD: u8 = 0x48;
+const FORWARD_INDICATORS: u8 = 0x48;
 /// Transmission medium requirement: 3.1 kHz audio, which also admits fax.
-const AUDIO: u8 = 3;
+const MEDIUM_AUDIO: u8 = 3;
 /// Transmission medium requirement: 64 kbit/s unrestricted.
 const MEDIUM_UNRESTRICTED: u8 = 2;
 /// Bearer capability: unrestricted digital information, in circuit mode at 64 kbit/s (Q.931 §4.5.5).
@@ -21,9 +21,9 @@ const NOT_AVAILABLE: u8 = 0x08;
 /// Redirecting indicator: call diverted (Q.763 §3.45).
 const DIVERTED: u8 = 3;
 /// The highest value of the redirection counter.
-const MOST_REDIRECTIONS: u8 = 5;
+const MAX_REDIRECTIONS: u8 = 5;
 /// The RFC 4458 cause and the RFC 5806 reason for each redirecting reason, in the order of their codes.
-pub(crate) const REASONS: [(u16, &str); 7] = [
+pub(crate) const REDIRECTING_REASONS: [(u16, &str); 7] = [
     (404, "unknown"),
     (486, "user-busy"),
     (408, "no-answer"),
@@ -78,11 +78,12 @@ pub fn initial_address(passed: Option<Message>, parties: &Parties<'_>) -> Option
         "payphone" => 0x0f,
         _ => 0x0a,
     };
-    let passed = passed.filter(|passed| passed.kind() == Kind::Iam);
+    let passed = passed.filter(|passed| passed.kind() == MessageType::Iam);
     let mut iam = passed.unwrap_or_else(|| {
         // Echo control would corrupt data.
-        let (connection, medium) = if parties.is_data_call { (0, MEDIUM_UNRESTRICTED) } else { (CONNECTION, AUDIO) };
-        let mut iam = Message::new(Kind::Iam, &[connection, FORWARD, 0, category, medium]);
+        let (connection, medium) =
+            if parties.is_data_call { (0, MEDIUM_UNRESTRICTED) } else { (NATURE_OF_CONNECTION, MEDIUM_AUDIO) };
+        let mut iam = Message::new(MessageType::Iam, &[connection, FORWARD_INDICATORS, 0, category, medium]);
         iam.set(code::USER_SERVICE_INFORMATION, parties.is_data_call.then(|| BEARER_UNRESTRICTED.to_vec()));
         iam
     });
@@ -142,11 +143,12 @@ fn write_redirections(iam: &mut Message, parties: &Parties<'_>) {
     if !iam.get(code::REDIRECTING).is_some_and(|value| number::agrees(value, &last.number, country)) {
         iam.set(code::REDIRECTING, number::encode(&last.number, country, E164));
         iam.set(code::ORIGINAL_CALLED, number::encode(&first.number, country, E164));
-        let reason = |by: &Redirection| REASONS.iter().position(|(cause, _)| *cause == by.cause).unwrap_or(0) as u8;
+        let reason =
+            |by: &Redirection| REDIRECTING_REASONS.iter().position(|(cause, _)| *cause == by.cause).unwrap_or(0) as u8;
         // The original reason has no codes for deflection and unreachable subscribers.
         let original = if reason(first) <= 3 { reason(first) } else { 0 };
         let count = redirections.iter().fold(0_u8, |sum, by| sum.saturating_add(by.counter.max(1)));
-        let information = vec![(original << 4) | DIVERTED, (reason(last) << 4) | count.min(MOST_REDIRECTIONS)];
+        let information = vec![(original << 4) | DIVERTED, (reason(last) << 4) | count.min(MAX_REDIRECTIONS)];
         iam.set(code::REDIRECTION_INFORMATION, Some(information));
     }
     for (parameter, by) in [(code::ORIGINAL_CALLED, first), (code::REDIRECTING, last)] {

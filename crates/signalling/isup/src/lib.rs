@@ -15,7 +15,7 @@ mod read;
 mod tests;
 
 pub use backward::{answer, progress, release};
-pub use body::{Body, is_present, may_be_in};
+pub use body::{SplitBody, is_present, may_be_in};
 pub use initial::{Parties, Redirection, initial_address};
-pub use message::{Error, Kind, Message};
+pub use message::{Error, Message, MessageType};
 pub use read::headers;

@@ -18,11 +18,11 @@ pub(crate) mod code {
 }
 
 /// The longest mandatory variable parameter, in bytes, that the one-byte pointer to the optional part can skip.
-const LONGEST_VARIABLE: usize = 253;
+const MAX_VARIABLE_BYTES: usize = 253;
 
 /// The message types of the basic call (Q.763 table 4).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Kind {
+pub enum MessageType {
     /// Initial address.
     Iam = 0x01,
     /// Address complete.
@@ -39,7 +39,7 @@ pub enum Kind {
     Cpg = 0x2c,
 }
 
-impl Kind {
+impl MessageType {
     const ALL: [Self; 7] = [Self::Iam, Self::Acm, Self::Con, Self::Anm, Self::Rel, Self::Rlc, Self::Cpg];
 
     const fn fixed_length(self) -> usize {
@@ -70,7 +70,7 @@ pub enum Error {
 /// An ISUP message. Parameters stay encoded, so that unknown ones are passed on unchanged.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Message {
-    kind: Kind,
+    kind: MessageType,
     /// The mandatory fixed part, which always has the length for `kind`.
     pub(crate) fixed: Vec<u8>,
     /// The called party number of an IAM, or the cause indicators of a REL.
@@ -80,7 +80,7 @@ pub struct Message {
 }
 
 impl Message {
-    pub(crate) fn new(kind: Kind, fixed: &[u8]) -> Self {
+    pub(crate) fn new(kind: MessageType, fixed: &[u8]) -> Self {
         debug_assert_eq!(fixed.len(), kind.fixed_length());
         Self { kind, fixed: fixed.to_vec(), variable: Vec::new(), optional: Vec::new() }
     }
@@ -88,26 +88,26 @@ impl Message {
     /// An RLC.
     #[must_use]
     pub fn release_complete() -> Self {
-        Self::new(Kind::Rlc, &[])
+        Self::new(MessageType::Rlc, &[])
     }
 
     /// Decodes a message. Bytes after its end are ignored, because some gateways append a line end.
     ///
     /// # Errors
-    /// [`Error::Unsupported`] for a type that is not a [`Kind`], otherwise [`Error::Malformed`].
+    /// [`Error::Unsupported`] for a type that is not a [`MessageType`], otherwise [`Error::Malformed`].
     pub fn parse(bytes: &[u8]) -> Result<Self, Error> {
         let (first, rest) = bytes.split_first().ok_or(Error::Malformed)?;
-        let kind = Kind::ALL.into_iter().find(|kind| *kind as u8 == *first).ok_or(Error::Unsupported)?;
+        let kind = MessageType::ALL.into_iter().find(|kind| *kind as u8 == *first).ok_or(Error::Unsupported)?;
         Self::parse_parameters(kind, rest).ok_or(Error::Malformed)
     }
 
-    fn parse_parameters(kind: Kind, bytes: &[u8]) -> Option<Self> {
+    fn parse_parameters(kind: MessageType, bytes: &[u8]) -> Option<Self> {
         let (fixed, mut pointers) = bytes.split_at_checked(kind.fixed_length())?;
         let mut message = Self::new(kind, fixed);
         if kind.has_variable() {
             let offset = pointers.first().filter(|offset| **offset >= 2)?;
             let (value, _) = split_value(pointers.get(usize::from(*offset)..)?)?;
-            message.variable = (2..=LONGEST_VARIABLE).contains(&value.len()).then(|| value.to_vec())?;
+            message.variable = (2..=MAX_VARIABLE_BYTES).contains(&value.len()).then(|| value.to_vec())?;
             pointers = &pointers[1..];
         }
         // A zero pointer, which means that there is no optional part, points at itself and reads as the end marker.
@@ -145,14 +145,14 @@ impl Message {
 
     /// The message type.
     #[must_use]
-    pub const fn kind(&self) -> Kind {
+    pub const fn kind(&self) -> MessageType {
         self.kind
     }
 
     /// The Q.850 cause of a REL.
     #[must_use]
     pub fn cause(&self) -> Option<u8> {
-        let location = self.variable.first().filter(|_| self.kind == Kind::Rel)?;
+        let location = self.variable.first().filter(|_| self.kind == MessageType::Rel)?;
         // Without the extension bit, a recommendation octet precedes the cause (Q.850 §2.1).
         let cause = self.variable.get(if location & 0x80 == 0 { 2 } else { 1 })? & 0x7f;
         (cause > 0).then_some(cause)

@@ -1,12 +1,12 @@
 //! States a received ISUP message as SIP headers.
 
-use crate::initial::{REASONS, is_withheld};
-use crate::message::{Kind, Message, code};
+use crate::initial::{REDIRECTING_REASONS, is_withheld};
+use crate::message::{Message, MessageType, code};
 use crate::number;
 use sip::Name;
 
 /// The host in added addresses. Topology hiding replaces it, like that of any received address.
-const HOST: &str = "isup";
+const PLACEHOLDER_HOST: &str = "isup";
 
 /// The headers to add to `carrier` for what only its ISUP `message` says. Existing headers take precedence, except that
 /// a restriction in either applies. National numbers are read only with the calling code of the sender's `country`.
@@ -14,12 +14,12 @@ const HOST: &str = "isup";
 pub fn headers(message: &Message, carrier: &sip::Message, country: Option<&str>) -> Vec<(Name, String)> {
     let lacks = |names: &[Name]| !names.iter().any(|name| carrier.has(*name));
     let mut out = Vec::new();
-    let is_iam = message.kind() == Kind::Iam;
+    let is_iam = message.kind() == MessageType::Iam;
     let party = message.get(if is_iam { code::CALLING } else { code::CONNECTED });
     if let Some(number) = party.and_then(|value| number::international(value, country))
         && lacks(&[Name::PAssertedIdentity, Name::PPreferredIdentity, Name::RemotePartyId])
     {
-        out.push((Name::PAssertedIdentity, format!("<sip:{number}@{HOST};user=phone>")));
+        out.push((Name::PAssertedIdentity, format!("<sip:{number}@{PLACEHOLDER_HOST};user=phone>")));
     }
     if (party.is_some_and(number::is_restricted) || is_withheld(message)) && !carrier.lists(Name::Privacy, "id") {
         out.push((Name::Privacy, "id".to_owned()));
@@ -41,9 +41,11 @@ fn diversions(iam: &Message, country: Option<&str>) -> impl Iterator<Item = Stri
     let entry = |parameter: u8, reason: u8, counter: u8| {
         let value = iam.get(parameter)?;
         let number = number::international(value, country)?;
-        let (_, reason) = REASONS.get(usize::from(reason)).copied().unwrap_or(REASONS[0]);
+        let (_, reason) = REDIRECTING_REASONS.get(usize::from(reason)).copied().unwrap_or(REDIRECTING_REASONS[0]);
         let privacy = if is_all_restricted || number::is_restricted(value) { "full" } else { "off" };
-        Some(format!("<sip:{number}@{HOST};user=phone>;reason={reason};counter={counter};privacy={privacy}"))
+        Some(format!(
+            "<sip:{number}@{PLACEHOLDER_HOST};user=phone>;reason={reason};counter={counter};privacy={privacy}"
+        ))
     };
     let is_distinct = count > 1 || iam.get(code::REDIRECTING).is_none();
     let original = entry(code::ORIGINAL_CALLED, first >> 4, 1).filter(|_| is_distinct);

@@ -1,6 +1,6 @@
 //! The mappings, against encoded messages.
 
-use crate::{Body, Error, Message, Parties, Redirection, answer, headers, initial_address, is_present, progress};
+use crate::{Error, Message, Parties, Redirection, SplitBody, answer, headers, initial_address, is_present, progress};
 use sip::{Builder, Name};
 
 /// From a restricted payphone, 20 7123 0001, to 20 7123 0000, with an unknown parameter.
@@ -100,7 +100,7 @@ fn isup_is_removed_in_every_wrapping() {
     ] {
         let message = carrier(&[], "multipart/mixed;boundary=b", parts.as_bytes());
         assert!(is_present(&message), "{parts}");
-        let mut body = Body::of(&message);
+        let mut body = SplitBody::of(&message);
         body.set(None);
         let stripped = sip::Message::parse(body.finish(&[])).unwrap();
         assert_eq!((&stripped.body()[..], stripped.has_sdp()), (rest.as_bytes(), !rest.is_empty()), "{parts}");
@@ -110,8 +110,8 @@ fn isup_is_removed_in_every_wrapping() {
 #[test]
 fn other_variants_are_not_decoded() {
     let message = carrier(&[], "application/isup;version=ansi92", &bytes(IAM));
-    assert_eq!(Body::of(&message).decode(), Some(Err(Error::Unsupported)));
-    assert_eq!(&Body::of(&message).finish(&[]), message.bytes());
+    assert_eq!(SplitBody::of(&message).decode(), Some(Err(Error::Unsupported)));
+    assert_eq!(&SplitBody::of(&message).finish(&[]), message.bytes());
 }
 
 #[test]

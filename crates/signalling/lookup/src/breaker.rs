@@ -7,7 +7,7 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The consecutive failures that open the breaker.
-const FAILURES: u32 = 5;
+const FAILURE_THRESHOLD: u32 = 5;
 /// The interval between probes while the breaker is open.
 const PROBE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -48,7 +48,7 @@ impl Breaker {
             return self.next_probe.take().map(|_| Transition::Closed);
         }
         self.failures = self.failures.saturating_add(1);
-        (self.failures == FAILURES).then(|| {
+        (self.failures == FAILURE_THRESHOLD).then(|| {
             self.next_probe = Some(now + PROBE_INTERVAL);
             Transition::Opened
         })

@@ -8,10 +8,10 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 /// The most answers per generation of the cache. There are two generations.
-const GENERATION: usize = 50_000;
+const GENERATION_CAPACITY: usize = 50_000;
 
 /// The called number and the caller ID, as far as an answer depends on them.
-type Key = (Option<E164>, Option<E164>);
+type CacheKey = (Option<E164>, Option<E164>);
 
 /// How to handle a request.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -31,8 +31,8 @@ pub enum Decision {
 pub struct Client {
     breaker: Breaker,
     /// Answers with their expiry. When `current` is full it replaces `previous`, so the oldest are dropped.
-    current: HashMap<Key, (Answer, Instant)>,
-    previous: HashMap<Key, (Answer, Instant)>,
+    current: HashMap<CacheKey, (Answer, Instant)>,
+    previous: HashMap<CacheKey, (Answer, Instant)>,
 }
 
 impl Client {
@@ -51,7 +51,7 @@ impl Client {
     pub fn record(&mut self, now: Instant, request: &Request, result: &Result<Answer, Failure>) -> Option<Transition> {
         let seconds = request.lookup.cache_seconds;
         if let (Ok(answer), 1..) = (result, seconds) {
-            if self.current.len() >= GENERATION {
+            if self.current.len() >= GENERATION_CAPACITY {
                 self.previous = std::mem::take(&mut self.current);
             }
             self.current.insert(key(request), (answer.clone(), now + Duration::from_secs(seconds.into())));
@@ -60,7 +60,7 @@ impl Client {
     }
 }
 
-fn key(request: &Request) -> Key {
+fn key(request: &Request) -> CacheKey {
     let is_only = |result| request.lookup.provides == [result];
     let called = Some(request.called).filter(|_| !is_only(LookupResult::Name));
     (called, request.caller.filter(|_| !is_only(LookupResult::Lrn)))

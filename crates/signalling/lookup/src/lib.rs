@@ -22,13 +22,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most characters of a caller name.
-const LONGEST_NAME: usize = 64;
+const MAX_NAME_CHARS: usize = 64;
 /// The most targets of a route.
-const MOST_TARGETS: usize = 16;
+const MAX_TARGETS: usize = 16;
 /// The most Identity values of an answer.
-const MOST_SIGNATURES: usize = 4;
+const MAX_SIGNATURES: usize = 4;
 /// The most bytes of an Identity value.
-const LONGEST_SIGNATURE: usize = 2048;
+const MAX_SIGNATURE_BYTES: usize = 2048;
 
 /// A query about one call.
 #[derive(Clone, Debug)]
@@ -63,7 +63,7 @@ impl Request {
     /// called number is compared when the INVITE is complete.
     fn signatures(&self, identities: Vec<String>) -> Result<Vec<String>, Failure> {
         let is_safe = |value: &String| {
-            (1..=LONGEST_SIGNATURE).contains(&value.len()) && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
+            (1..=MAX_SIGNATURE_BYTES).contains(&value.len()) && value.bytes().all(|byte| matches!(byte, b' '..=b'~'))
         };
         let attests = |caller: E164| {
             let passports = stir::Passports::parse(identities.iter().map(String::as_str));
@@ -173,7 +173,7 @@ impl Outcome {
 fn caller_name(text: &str) -> Result<Option<String>, Failure> {
     let text = text.trim();
     // Angle brackets mean that a web server sent its error page.
-    if text.chars().count() > LONGEST_NAME || text.contains(|sign: char| sign.is_control() || "<>".contains(sign)) {
+    if text.chars().count() > MAX_NAME_CHARS || text.contains(|sign: char| sign.is_control() || "<>".contains(sign)) {
         return Err(Failure::Invalid);
     }
     Ok((!text.is_empty()).then(|| text.to_owned()))

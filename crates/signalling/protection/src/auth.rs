@@ -10,16 +10,16 @@ mod replay;
 #[cfg(test)]
 mod tests;
 
-pub use bans::{Ban, Reason, Subject};
-pub use exchange::Exchange;
-pub use replay::Use;
+pub use bans::{Ban, BanCause, BanSubject};
+pub use exchange::DigestExchange;
+pub use replay::DigestUsage;
 
 use crate::network;
 use crate::rejections::Rejections;
 use bans::Bans;
-use generations::Generations;
+use generations::GenerationalTable;
 use primitives::clock::{Instant, Now};
-use replay::Replay;
+use replay::ReplayGuard;
 use serde::{Deserialize, Serialize};
 use sip::digest::{Credentials, Verdict};
 use siphasher::sip::SipHasher13;
@@ -31,10 +31,10 @@ use std::time::Duration;
 /// A user stays trusted at an address for one to two of these periods after authenticating there.
 const TRUST_TIME: Duration = Duration::from_secs(24 * 3600);
 /// The most trusted user and address entries added per `TRUST_TIME`. Beyond that, entries expire sooner.
-const TRUSTED: usize = 1_000_000;
+const MAX_TRUSTED_ENTRIES: usize = 1_000_000;
 /// The most authentication events that may wait to be sent to the other nodes. Further ones stay known only to this
 /// node.
-const OUTBOX: usize = 65_536;
+const MAX_QUEUED_EVENTS: usize = 65_536;
 
 /// A request with credentials.
 #[derive(Clone, Copy, Debug)]
@@ -71,11 +71,11 @@ pub enum Event {
     /// A ban began, or is still active.
     Banned(Ban),
     /// The operator lifted a ban.
-    Lifted(Subject),
+    Lifted(BanSubject),
     /// The hash of an address, or of a user at an address, that has authenticated.
     Trusted(u64),
     /// A digest response was used.
-    Used(Use),
+    Used(DigestUsage),
 }
 
 /// Something for the node to count and log.
@@ -94,7 +94,7 @@ pub enum Notice {
 
 /// What has happened since the last [`Monitor::take_output`].
 #[derive(Debug, Default)]
-pub struct Output {
+pub struct MonitorOutput {
     /// The events to send to all other nodes.
     pub events: Vec<Event>,
     /// The notices for this node to count and log.
@@ -105,9 +105,9 @@ pub struct Output {
     pub overflows: u64,
 }
 
-impl Output {
+impl MonitorOutput {
     fn send(&mut self, event: Event) {
-        if self.events.len() < OUTBOX {
+        if self.events.len() < MAX_QUEUED_EVENTS {
             self.events.push(event);
         } else {
             self.overflows += 1;
@@ -115,7 +115,7 @@ impl Output {
     }
 
     fn note(&mut self, notice: Notice) {
-        if self.notices.len() < OUTBOX {
+        if self.notices.len() < MAX_QUEUED_EVENTS {
             self.notices.push(notice);
         }
     }
@@ -124,17 +124,17 @@ impl Output {
 /// The bans, the trusted addresses and the used credentials, shared by all threads of a node.
 #[derive(Debug, Default)]
 pub struct Monitor {
-    state: Mutex<State>,
+    state: Mutex<MonitorState>,
     /// The sources that failed authentication on this node.
     pub rejections: Rejections,
 }
 
 #[derive(Debug, Default)]
-struct State {
+struct MonitorState {
     bans: Bans,
-    trusted: Generations<(), TRUSTED>,
-    replay: Replay,
-    output: Output,
+    trusted: GenerationalTable<(), MAX_TRUSTED_ENTRIES>,
+    replay: ReplayGuard,
+    output: MonitorOutput,
 }
 
 impl Monitor {
@@ -142,10 +142,13 @@ impl Monitor {
     /// treats them as stale.
     #[must_use]
     pub fn new(now: Now) -> Self {
-        Self { state: Mutex::new(State { replay: Replay::since(now.wall), ..State::default() }), ..Self::default() }
+        Self {
+            state: Mutex::new(MonitorState { replay: ReplayGuard::since(now.wall), ..MonitorState::default() }),
+            ..Self::default()
+        }
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
+    fn lock(&self) -> MutexGuard<'_, MonitorState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -218,7 +221,7 @@ impl Monitor {
     }
 
     /// Lifts a ban on all nodes and forgets the failures that led to it. Returns whether this node had it.
-    pub fn lift(&self, now: Instant, subject: Subject) -> bool {
+    pub fn lift(&self, now: Instant, subject: BanSubject) -> bool {
         let state = &mut *self.lock();
         let was_banned = state.bans.lift(now, &subject);
         // Not subject to the outbox's limit, which a flood of failures can reach.
@@ -250,12 +253,12 @@ impl Monitor {
     }
 
     /// Takes what has happened since the last call. Call it several times per second.
-    pub fn take_output(&self) -> Output {
+    pub fn take_output(&self) -> MonitorOutput {
         std::mem::take(&mut self.lock().output)
     }
 }
 
-impl State {
+impl MonitorState {
     fn trust(&mut self, now: Instant, source: IpAddr, user: &str) {
         for key in [trust_key(source, user), trust_key(source, "")] {
             if !self.trusted.is_fresh(now, TRUST_TIME, key) {

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 
 /// The addresses that are closed to peers, and the operator's exceptions.
 #[derive(Clone, Debug, Default)]
-pub struct Destinations {
+pub struct DestinationPolicy {
     /// Networks that are permitted although they are loopback, link-local or a management address.
     pub allowed: Vec<Cidr>,
     /// The listeners that nothing may be sent to: those of the API and the cluster and, for media, those of SIP.
@@ -15,7 +15,7 @@ pub struct Destinations {
     pub own: Vec<IpAddr>,
 }
 
-impl Destinations {
+impl DestinationPolicy {
     /// Whether the node may send to `to`. `seen` is an address that is not merely the peer's claim: the source of its
     /// packets, or the listener that it reached. A peer on this machine may name this machine.
     #[must_use]
@@ -61,15 +61,15 @@ mod tests {
     const PEER: &str = "198.51.100.7";
 
     /// A node with SIP on a public address, the API on a management network, and the cluster on all addresses.
-    fn node(allowed: &[&str]) -> Destinations {
-        Destinations {
+    fn node(allowed: &[&str]) -> DestinationPolicy {
+        DestinationPolicy {
             allowed: allowed.iter().map(|network| network.parse().unwrap()).collect(),
             closed: ["10.9.0.1:8060", "0.0.0.0:7060"].map(|listener| listener.parse().unwrap()).into(),
             own: vec!["192.0.2.1".parse().unwrap()],
         }
     }
 
-    fn permits(node: &Destinations, to: &str, seen: &str) -> bool {
+    fn permits(node: &DestinationPolicy, to: &str, seen: &str) -> bool {
         node.permits(to.parse().unwrap(), seen.parse().ok())
     }
 
@@ -91,7 +91,7 @@ mod tests {
     }
 
     #[test]
-    fn a_local_peer_may_name_only_its_own_place() {
+    fn local_peer_may_name_only_its_own_address_scope() {
         let node = node(&[]);
         assert!(permits(&node, "127.0.9.1:4000", "127.0.0.1") && permits(&node, "169.254.3.3:4000", "169.254.3.3"));
         assert!(!permits(&node, "169.254.7.7:80", "127.0.0.1") && !permits(&node, "169.254.7.7:80", "169.254.3.3"));

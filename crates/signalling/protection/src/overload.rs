@@ -4,8 +4,8 @@
 //! source are dropped once the socket's buffer is nearly full, before the kernel would drop everyone's. From then on:
 //!
 //! - A source that offers clearly less than its max-min fair share is never rejected.
-//! - The source with the most admissions is rejected whenever its request has waited for [`TARGET`]. The others are
-//!   allowed a longer delay, so their admissions even out, and the queue settles near `TARGET`.
+//! - The source with the most admissions is rejected whenever its request has waited for [`TARGET_DELAY`]. The others are
+//!   allowed a longer delay, so their admissions even out, and the queue settles near `TARGET_DELAY`.
 //!
 //! There is no rate to tune. The node takes new work whenever its queue is short, so it stays fully used and recovers
 //! as soon as the queue has drained.
@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// The queue delay at which the source with the most admitted requests is rejected. Below it, every request is
 /// admitted.
-pub const TARGET: Duration = Duration::from_millis(40);
+pub const TARGET_DELAY: Duration = Duration::from_millis(40);
 /// The queue delay that starts overload control if it lasts for [`ONSET_TIME`]. Peers retransmit after 500 ms (T1).
 const ONSET_DELAY: Duration = Duration::from_millis(200);
 const ONSET_TIME: Duration = Duration::from_secs(1);
@@ -27,12 +27,12 @@ const DEFER_DELAY: Duration = Duration::from_millis(300);
 /// The longest gap between two delayed requests that still counts as one continuous period of delay.
 const ONSET_GAP: Duration = Duration::from_millis(400);
 /// Overload control ends after this long without a rejection.
-const RELEASE: Duration = Duration::from_secs(2);
+const RELEASE_TIME: Duration = Duration::from_secs(2);
 /// The call rate per second that is always admitted. A node that has a long queue delay at a lower rate is short of CPU
 /// for another reason, and rejecting them would not help.
-const FLOOR: f64 = 25.0;
+const MIN_ADMITTED_CPS: f64 = 25.0;
 /// The fraction of its fair share of the throughput below which a source is never rejected.
-const PROTECTED: f64 = 0.8;
+const PROTECTED_SHARE: f64 = 0.8;
 /// The time over which throughput is averaged. It outlasts the pause in admissions while the first backlog drains.
 const THROUGHPUT_TIME: Duration = Duration::from_secs(4);
 /// The weight of a REGISTER or SUBSCRIBE in overload control, relative to a call. It is far above their real cost, so
@@ -40,11 +40,11 @@ const THROUGHPUT_TIME: Duration = Duration::from_secs(4);
 const REGISTRATION_COST: f64 = 4.0;
 /// How much less queue delay a request without credentials may have before it is rejected, so that phones that were
 /// already challenged can finish.
-const UNCHALLENGED: Duration = Duration::from_millis(10);
-/// The interval at which all request counts are multiplied by [`DECAY`]. The counts then equal rates per second,
+const UNCHALLENGED_PENALTY: Duration = Duration::from_millis(10);
+/// The interval at which all request counts are multiplied by [`DECAY_FACTOR`]. The counts then equal rates per second,
 /// averaged over a second.
-const STEP: Duration = Duration::from_millis(100);
-const DECAY: f64 = 0.9;
+const DECAY_INTERVAL: Duration = Duration::from_millis(100);
+const DECAY_FACTOR: f64 = 0.9;
 /// The share of a source's requests above which their rejection is an outage.
 const OUTAGE_LOSS: f64 = 0.1;
 
@@ -121,7 +121,7 @@ impl Rates {
 }
 
 #[derive(Clone, Copy, Debug, Default)]
-enum State {
+enum OverloadState {
     #[default]
     Normal,
     /// Requests have had a long queue delay from `since` to `last`; the first had waited for `delay`.
@@ -133,7 +133,7 @@ enum State {
 /// One node's overload controller. It has at most one entry per trunk.
 #[derive(Debug, Default)]
 pub struct Controller {
-    state: State,
+    state: OverloadState,
     sources: BTreeMap<Source, Rates>,
     /// The highest admission rate among `sources`.
     most_admitted: f64,
@@ -145,16 +145,16 @@ pub struct Controller {
 }
 
 impl Controller {
-    /// Whether requests that have waited less than [`TARGET`] need to be passed to [`Self::decide`].
+    /// Whether requests that have waited less than [`TARGET_DELAY`] need to be passed to [`Self::decide`].
     #[must_use]
     pub const fn is_engaged(&self) -> bool {
-        !matches!(self.state, State::Normal)
+        !matches!(self.state, OverloadState::Normal)
     }
 
     /// Whether requests are being rejected.
     #[must_use]
     pub const fn is_overloaded(&self) -> bool {
-        matches!(self.state, State::Overloaded { .. })
+        matches!(self.state, OverloadState::Overloaded { .. })
     }
 
     /// The share of new calls that were rejected in about the last second, from 0 to 1.
@@ -186,11 +186,13 @@ impl Controller {
         let cost = request.source.cost();
         let rates = self.sources.entry(request.source).or_default();
         let weight = rates.admitted / self.most_admitted.max(1.0);
-        let delay = request.delay + if request.needs_challenge { UNCHALLENGED } else { Duration::ZERO };
-        let is_late = delay.mul_f64(weight.powi(3)) >= TARGET;
-        let is_protected = rates.offered() < PROTECTED * self.fair_share || is_call && self.calls.admitted < FLOOR;
+        let delay = request.delay + if request.needs_challenge { UNCHALLENGED_PENALTY } else { Duration::ZERO };
+        let is_late = delay.mul_f64(weight.powi(3)) >= TARGET_DELAY;
+        let is_protected =
+            rates.offered() < PROTECTED_SHARE * self.fair_share || is_call && self.calls.admitted < MIN_ADMITTED_CPS;
         let is_excess = is_late && !is_protected;
-        let may_defer = request.is_retransmitted && request.delay >= DEFER_DELAY && rates.admitted >= FLOOR * cost;
+        let may_defer =
+            request.is_retransmitted && request.delay >= DEFER_DELAY && rates.admitted >= MIN_ADMITTED_CPS * cost;
         if is_excess && !is_overloaded && may_defer {
             rates.count(false, cost);
             return Decision::Defer;
@@ -204,7 +206,7 @@ impl Controller {
             self.most_admitted = self.most_admitted.max(rates.admitted);
             return Decision::Admit;
         }
-        self.state = State::Overloaded { last: now };
+        self.state = OverloadState::Overloaded { last: now };
         Decision::Reject { loss_percent: (rates.loss() * 100.0).ceil() as u8 }
     }
 
@@ -212,13 +214,13 @@ impl Controller {
     /// [`Self::is_engaged`].
     pub fn advance(&mut self, now: Instant) {
         let is_over = match self.state {
-            State::Normal => return,
-            State::Late { last, .. } => now.since(last) > ONSET_GAP,
-            State::Overloaded { last } => now.since(last) > RELEASE,
+            OverloadState::Normal => return,
+            OverloadState::Late { last, .. } => now.since(last) > ONSET_GAP,
+            OverloadState::Overloaded { last } => now.since(last) > RELEASE_TIME,
         };
         if is_over {
             *self = Self::default();
-        } else if now.since(self.decayed) >= STEP {
+        } else if now.since(self.decayed) >= DECAY_INTERVAL {
             self.step(now.since(self.decayed));
             self.decayed = now;
         }
@@ -226,7 +228,7 @@ impl Controller {
 
     /// Ages the rates and recomputes the fair share.
     fn step(&mut self, elapsed: Duration) {
-        let factor = DECAY.powf(elapsed.div_duration_f64(STEP));
+        let factor = DECAY_FACTOR.powf(elapsed.div_duration_f64(DECAY_INTERVAL));
         self.most_admitted *= factor;
         self.calls.scale(factor);
         self.sources.retain(|_, rates| {
@@ -247,16 +249,16 @@ impl Controller {
         }
         // Deferring makes a longer delay fall to this value, even if the overload continues.
         let delay = if request.is_retransmitted { request.delay.min(DEFER_DELAY) } else { request.delay };
-        let first = State::Late { since: now, last: now, delay };
+        let first = OverloadState::Late { since: now, last: now, delay };
         self.state = match self.state {
-            State::Normal => first,
-            State::Late { since, delay, .. } if now.since(since) < ONSET_TIME => {
-                State::Late { since, last: now, delay }
+            OverloadState::Normal => first,
+            OverloadState::Late { since, delay, .. } if now.since(since) < ONSET_TIME => {
+                OverloadState::Late { since, last: now, delay }
             }
             // The queue is draining by itself, as after a stall.
-            State::Late { delay: before, .. } if delay < before.mul_f64(0.9) => first,
-            State::Late { .. } => State::Overloaded { last: now },
-            overloaded @ State::Overloaded { .. } => overloaded,
+            OverloadState::Late { delay: before, .. } if delay < before.mul_f64(0.9) => first,
+            OverloadState::Late { .. } => OverloadState::Overloaded { last: now },
+            overloaded @ OverloadState::Overloaded { .. } => overloaded,
         };
     }
 }

@@ -15,11 +15,11 @@ use std::time::Duration;
 /// How long a sender has to answer a challenge. It allows three retransmissions (RFC 3261 §17.1.1.2).
 const CHALLENGE_TIME: Duration = Duration::from_secs(4);
 /// The most challenges that are tracked at a time. Further ones are not counted if they stay unanswered.
-const CHALLENGES: usize = 8_192;
+const MAX_CHALLENGES: usize = 8_192;
 /// The most sources in the list.
-const SOURCES: usize = 1_000;
+const MAX_SOURCES: usize = 1_000;
 /// How long a source stays in the list after its last rejection.
-const KEPT_MS: u64 = 24 * 3_600_000;
+const RETENTION_MS: u64 = 24 * 3_600_000;
 
 /// The origin of calls in metrics: a trunk, or the SIP users of an account.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
@@ -32,7 +32,7 @@ pub struct Customer {
 
 /// Why a request failed authentication.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
-pub enum Reason {
+pub enum RejectionReason {
     /// No trunk has the source address, and the request has no credentials.
     UnknownSource,
     /// A trunk or SIP user that needs a password did not answer the challenge.
@@ -49,7 +49,7 @@ pub enum Reason {
     Banned,
 }
 
-impl Reason {
+impl RejectionReason {
     /// The name in metrics and in the API.
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -67,13 +67,13 @@ impl Reason {
 
 /// What the rejected requests of one list entry have in common.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
-pub struct Source {
+pub struct RejectionSource {
     /// The source address.
     pub address: IpAddr,
     /// The SIP method.
     pub method: &'static str,
     /// Why the requests were rejected.
-    pub reason: Reason,
+    pub reason: RejectionReason,
     /// The user name, if it exists. An unknown name may be a password, so it is never kept.
     pub user: Option<Name>,
     /// The customer that the requests claim to be from. Anyone can make this claim.
@@ -84,7 +84,7 @@ pub struct Source {
 #[derive(Clone, Debug)]
 pub struct Rejection {
     /// Its sender.
-    pub source: Source,
+    pub source: RejectionSource,
     /// The caller ID, if it is a number.
     pub caller: Option<Box<str>>,
     /// A hash of the request, so that its retransmissions do not count.
@@ -93,7 +93,7 @@ pub struct Rejection {
 
 /// The rejections of one source.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Tally {
+pub struct RejectionStats {
     /// The number of requests.
     pub count: u64,
     /// When the first one was received.
@@ -107,21 +107,21 @@ pub struct Tally {
 
 /// A node's rejected sources, shared by all its threads.
 #[derive(Debug, Default)]
-pub struct Rejections(Mutex<State>);
+pub struct Rejections(Mutex<RejectionsState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct RejectionsState {
     /// The unanswered challenges, by the hash of their Call-ID.
     challenges: FxHashMap<u64, (Now, Rejection)>,
     /// When the challenges were last checked for timeouts.
     checked: Instant,
-    sources: FxHashMap<Source, Tally>,
-    calls: BTreeMap<(Customer, Reason), u64>,
+    sources: FxHashMap<RejectionSource, RejectionStats>,
+    calls: BTreeMap<(Customer, RejectionReason), u64>,
 }
 
 impl Rejections {
     /// Locks the state, after counting the challenges that have timed out.
-    fn at(&self, now: Now) -> MutexGuard<'_, State> {
+    fn at(&self, now: Now) -> MutexGuard<'_, RejectionsState> {
         let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         if now.mono.since(state.checked) >= Duration::from_secs(1) {
             state.checked = now.mono;
@@ -140,7 +140,7 @@ impl Rejections {
     /// Records a challenge. It counts as `rejection` unless [`Self::answer`] follows with the same hash of the Call-ID.
     pub fn challenge(&self, now: Now, call_id: u64, rejection: Rejection) {
         let challenges = &mut self.at(now).challenges;
-        if challenges.len() < CHALLENGES {
+        if challenges.len() < MAX_CHALLENGES {
             challenges.entry(call_id).or_insert((now, rejection));
         }
     }
@@ -152,9 +152,9 @@ impl Rejections {
 
     /// The sources of the last 24 hours, the most recent first.
     #[must_use]
-    pub fn sources(&self, now: Now) -> Vec<(Source, Tally)> {
+    pub fn sources(&self, now: Now) -> Vec<(RejectionSource, RejectionStats)> {
         let sources = &mut self.at(now).sources;
-        sources.retain(|_, tally| now.wall.0.saturating_sub(tally.last.0) < KEPT_MS);
+        sources.retain(|_, tally| now.wall.0.saturating_sub(tally.last.0) < RETENTION_MS);
         let mut all: Vec<_> = sources.iter().map(|(source, tally)| (source.clone(), tally.clone())).collect();
         all.sort_by_key(|(source, tally)| (Reverse(tally.last), source.address));
         all
@@ -162,34 +162,39 @@ impl Rejections {
 
     /// The number of rejected INVITEs since the start. Customers that no longer exist are forgotten.
     #[must_use]
-    pub fn calls(&self, now: Now, exists: impl Fn(&Customer) -> bool) -> BTreeMap<(Customer, Reason), u64> {
+    pub fn calls(&self, now: Now, exists: impl Fn(&Customer) -> bool) -> BTreeMap<(Customer, RejectionReason), u64> {
         let calls = &mut self.at(now).calls;
         calls.retain(|(customer, _), _| exists(customer));
         calls.clone()
     }
 }
 
-impl State {
+impl RejectionsState {
     fn count(&mut self, at: Wall, Rejection { source, caller, request }: Rejection) {
         match self.sources.get(&source) {
             Some(tally) if tally.request == request => return,
-            None if self.sources.len() >= SOURCES => self.make_room(),
+            None if self.sources.len() >= MAX_SOURCES => self.make_room(),
             Some(_) | None => {}
         }
         if source.method == "INVITE" {
             *self.calls.entry((source.customer.clone(), source.reason)).or_default() += 1;
         }
-        let new = Tally { count: 0, first: at, last: at, caller: None, request };
+        let new = RejectionStats { count: 0, first: at, last: at, caller: None, request };
         let tally = self.sources.entry(source).or_insert(new);
-        *tally =
-            Tally { count: tally.count + 1, first: tally.first.min(at), last: tally.last.max(at), caller, request };
+        *tally = RejectionStats {
+            count: tally.count + 1,
+            first: tally.first.min(at),
+            last: tally.last.max(at),
+            caller,
+            request,
+        };
     }
 
     /// Drops the less interesting half of the list, so that a flood from forged addresses does not push out customers.
     fn make_room(&mut self) {
         let mut all: Vec<_> = self.sources.drain().collect();
         all.sort_by_key(|(source, tally)| (source.customer != Customer::default(), tally.count > 1, tally.last));
-        self.sources.extend(all.into_iter().skip(SOURCES / 2));
+        self.sources.extend(all.into_iter().skip(MAX_SOURCES / 2));
     }
 }
 
@@ -204,7 +209,8 @@ mod tests {
     fn invite(host: u32, account: Option<&str>, request: u64) -> Rejection {
         let customer = Customer { account: account.map(Name::from), trunk: None };
         let address = host.to_be_bytes().into();
-        let source = Source { address, method: "INVITE", reason: Reason::UnknownSource, user: None, customer };
+        let source =
+            RejectionSource { address, method: "INVITE", reason: RejectionReason::UnknownSource, user: None, customer };
         Rejection { source, caller: None, request }
     }
 
@@ -236,6 +242,6 @@ mod tests {
         rejections.reject(at(0), invite(1, Some("acme"), 0));
         (2..10_000).for_each(|host| rejections.reject(at(1), invite(host, None, 0)));
         let sources = rejections.sources(at(2));
-        assert!(sources.len() <= SOURCES && sources.iter().any(|(source, _)| source.customer.account.is_some()));
+        assert!(sources.len() <= MAX_SOURCES && sources.iter().any(|(source, _)| source.customer.account.is_some()));
     }
 }

@@ -1,9 +1,9 @@
 //! The state machine for one address of record (RFC 3261 §10.3). It neither sends messages nor verifies digests.
 
 use crate::binding::Binding;
-use crate::request::{Accepted, Contact, Contacts, Register, Reject};
+use crate::request::{Contact, Contacts, Register, RegisterResponse, Reject};
 use crate::row::Row;
-use crate::{Error, Limits, MAX_CALL_ID_BYTES, MAX_URI_BYTES, Overflow, SPREAD_FROM};
+use crate::{Error, Limits, MAX_CALL_ID_BYTES, MAX_URI_BYTES, MIN_SHORTENED_EXPIRY_SECONDS, OverflowPolicy};
 use primitives::clock::{Instant, Now};
 use sip::uri::Uri;
 use sip::{Flow, Transport};
@@ -79,7 +79,7 @@ impl Aor {
     ///
     /// # Errors
     /// The rejection to send: 400, 403, 423 or 500.
-    pub fn register(&mut self, now: Now, request: &Register<'_>, limits: &Limits) -> Result<Accepted, Reject> {
+    pub fn register(&mut self, now: Now, request: &Register<'_>, limits: &Limits) -> Result<RegisterResponse, Reject> {
         self.handle_timeout(now);
         if request.user != self.owner() {
             return Err(Reject::new(403, "not the owner of the address of record"));
@@ -93,7 +93,7 @@ impl Aor {
                 self.commit(next);
             }
         }
-        Ok(Accepted { bindings: self.bindings.iter().map(|binding| binding.listed(now.mono)).collect() })
+        Ok(RegisterResponse { bindings: self.bindings.iter().map(|binding| binding.listed(now.mono)).collect() })
     }
 
     /// The contacts to call, by descending `q`, then most recently refreshed first.
@@ -251,8 +251,8 @@ impl Aor {
         }
         while next.len() > limits.max_contacts {
             match limits.overflow {
-                Overflow::Refuse => return Err(too_many()),
-                Overflow::ReplaceOldest => drop_oldest(&mut next),
+                OverflowPolicy::Refuse => return Err(too_many()),
+                OverflowPolicy::ReplaceOldest => drop_oldest(&mut next),
             }
         }
         Ok(next)
@@ -280,7 +280,11 @@ fn granted(request: &Register<'_>, contact: &Contact<'_>, limits: &Limits) -> Re
         return Err(Reject { min_expires: Some(limits.min_expires), ..Reject::new(423, "expiry too brief") });
     }
     let seconds = requested.min(limits.max_expires);
-    let spread = if seconds < SPREAD_FROM { 0 } else { seconds.saturating_mul(limits.shorten_permille.into()) / 1_000 };
+    let spread = if seconds < MIN_SHORTENED_EXPIRY_SECONDS {
+        0
+    } else {
+        seconds.saturating_mul(limits.shorten_permille.into()) / 1_000
+    };
     Ok(seconds.saturating_sub(spread))
 }
 

@@ -1,6 +1,6 @@
 //! A binding of one contact to an address of record.
 
-use crate::request::{Contact, Listed, Register};
+use crate::request::{Contact, ListedBinding, Register};
 use crate::uri_comparison::same_uri;
 use crate::{MAX_USER_AGENT_BYTES, row};
 use primitives::clock::{Instant, Now, Wall};
@@ -119,8 +119,8 @@ impl Binding {
         *self.call_id != *request.call_id || request.cseq > self.cseq
     }
 
-    pub(crate) fn listed(&self, now: Instant) -> Listed {
-        Listed {
+    pub(crate) fn listed(&self, now: Instant) -> ListedBinding {
+        ListedBinding {
             uri: self.contact.clone(),
             q: self.q,
             expires: self.seconds_left(now).max(1),
@@ -129,10 +129,10 @@ impl Binding {
         }
     }
 
-    pub(crate) fn to_row(&self, now: Now) -> row::Entry {
+    pub(crate) fn to_row(&self, now: Now) -> row::StoredBinding {
         let left = |at: Instant| u64::try_from(at.since(now.mono).as_millis()).unwrap_or(u64::MAX);
         let age = u64::try_from(now.mono.since(self.refreshed_at).as_millis()).unwrap_or(u64::MAX);
-        row::Entry {
+        row::StoredBinding {
             contact: self.contact.clone(),
             q: self.q,
             expires: Wall(now.wall.0.saturating_add(left(self.expires_at))),
@@ -148,7 +148,7 @@ impl Binding {
         }
     }
 
-    pub(crate) fn of_row(entry: row::Entry, now: Now) -> Self {
+    pub(crate) fn of_row(entry: row::StoredBinding, now: Now) -> Self {
         let left = Duration::from_millis(entry.expires.0.saturating_sub(now.wall.0));
         // The age may reach back before our monotonic origin and saturate; it is only used to order bindings.
         let age = now.wall.0.saturating_sub(entry.refreshed.0).saturating_mul(1000);

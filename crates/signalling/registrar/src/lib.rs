@@ -16,8 +16,8 @@ pub use aor::owner_of;
 pub use aor::{Aor, Effect};
 pub use binding::Binding;
 pub use registrar::Registrar;
-pub use request::{Accepted, Contact, Contacts, Listed, Register, Reject};
-pub use row::{Row, Stamp};
+pub use request::{Contact, Contacts, ListedBinding, Register, RegisterResponse, Reject};
+pub use row::{Row, VersionStamp};
 pub use uri_comparison::same_uri;
 pub use wheel::ExpiryWheel;
 
@@ -29,11 +29,11 @@ pub const MAX_CALL_ID_BYTES: usize = 256;
 pub const MAX_USER_AGENT_BYTES: usize = 128;
 
 /// The shortest expiry that [`Limits::shorten_permille`] applies to, in seconds.
-pub const SPREAD_FROM: u32 = 900;
+pub const MIN_SHORTENED_EXPIRY_SECONDS: u32 = 900;
 
 /// How a new contact is handled when an AoR is at its contact limit.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Overflow {
+pub enum OverflowPolicy {
     /// Reject the request.
     Refuse,
     /// Evict the least recently refreshed binding, so that a phone with a new port after a restart can still register.
@@ -51,11 +51,11 @@ pub struct Limits {
     pub max_expires: u32,
     /// The expiry granted if the request has none, in seconds.
     pub default_expires: u32,
-    /// By how many thousandths a requested expiry of [`SPREAD_FROM`] seconds or more is shortened. A different value
+    /// By how many thousandths a requested expiry of [`MIN_SHORTENED_EXPIRY_SECONDS`] seconds or more is shortened. A different value
     /// for each request keeps phones that registered together from refreshing together.
     pub shorten_permille: u16,
     /// The policy when `max_contacts` is exceeded.
-    pub overflow: Overflow,
+    pub overflow: OverflowPolicy,
 }
 
 impl Default for Limits {
@@ -66,7 +66,7 @@ impl Default for Limits {
             max_expires: 7200,
             default_expires: 3600,
             shorten_permille: 0,
-            overflow: Overflow::ReplaceOldest,
+            overflow: OverflowPolicy::ReplaceOldest,
         }
     }
 }

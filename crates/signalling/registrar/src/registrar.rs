@@ -2,7 +2,7 @@
 
 use crate::Error;
 use crate::aor::{Aor, Effect};
-use crate::row::{Row, Stamp};
+use crate::row::{Row, VersionStamp};
 use crate::wheel::ExpiryWheel;
 use primitives::clock::{Instant, Now};
 use rustc_hash::FxHashMap;
@@ -11,15 +11,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a tombstone is kept for an AoR without bindings: as long as another node may still hold an earlier binding.
-const GONE: Duration = Duration::from_secs(7200);
+const TOMBSTONE_LIFETIME: Duration = Duration::from_secs(7200);
 
 /// The stored state of one AoR.
 #[derive(Clone, Debug)]
-struct Slot {
+struct AorSlot {
     /// The serialised bindings; `None` while the AoR is active or has no bindings.
     row: Option<Row>,
     /// The version of this entry.
-    stamp: Stamp,
+    stamp: VersionStamp,
     /// When the AoR's first binding expires or, without bindings, when this entry can be dropped.
     due: Instant,
     /// The time for which the AoR is scheduled in the expiry wheel. It is kept so that a frequently refreshing phone is
@@ -30,7 +30,7 @@ struct Slot {
 /// A node's store of idle addresses of record (AoRs), which holds their bindings in serialised form.
 #[derive(Clone, Debug)]
 pub struct Registrar {
-    slots: FxHashMap<Arc<str>, Slot>,
+    slots: FxHashMap<Arc<str>, AorSlot>,
     wheel: ExpiryWheel<Arc<str>>,
     asleep: usize,
     max: usize,
@@ -75,14 +75,14 @@ impl Registrar {
     }
 
     /// Like [`Registrar::rows`], with tombstones and versions, for replication to another node.
-    pub fn writings(&self) -> impl Iterator<Item = (&Arc<str>, Option<&Row>, Stamp)> {
+    pub fn writings(&self) -> impl Iterator<Item = (&Arc<str>, Option<&Row>, VersionStamp)> {
         self.slots.iter().map(|(name, slot)| (name, slot.row.as_ref(), slot.stamp))
     }
 
     /// The stored version of an AoR.
     #[must_use]
-    pub fn stamp(&self, name: &str) -> Stamp {
-        self.slots.get(name).map_or_else(Stamp::default, |slot| slot.stamp)
+    pub fn stamp(&self, name: &str) -> VersionStamp {
+        self.slots.get(name).map_or_else(VersionStamp::default, |slot| slot.stamp)
     }
 
     /// Stores an AoR as idle. One without bindings is dropped.
@@ -108,19 +108,19 @@ impl Registrar {
     ///
     /// # Errors
     /// [`Error::Full`].
-    pub fn write(&mut self, now: Now, name: &Arc<str>, row: Option<Row>, stamp: Stamp) -> Result<(), Error> {
+    pub fn write(&mut self, now: Now, name: &Arc<str>, row: Option<Row>, stamp: VersionStamp) -> Result<(), Error> {
         let asleep = self.contains(name);
         if row.is_some() && !asleep && self.asleep >= self.max {
             return Err(Error::Full);
         }
         let left = |row: &Row| Duration::from_millis(row.expires.0.saturating_sub(now.wall.0));
-        let due = now.mono + row.as_ref().map_or(GONE, left);
+        let due = now.mono + row.as_ref().map_or(TOMBSTONE_LIFETIME, left);
         let queued = self.slots.get(name).map(|slot| slot.queued).filter(|queued| *queued <= due);
         if queued.is_none() {
             self.wheel.schedule(Arc::clone(name), due);
         }
         self.asleep = self.asleep - usize::from(asleep) + usize::from(row.is_some());
-        self.slots.insert(Arc::clone(name), Slot { row, stamp, due, queued: queued.unwrap_or(due) });
+        self.slots.insert(Arc::clone(name), AorSlot { row, stamp, due, queued: queued.unwrap_or(due) });
         Ok(())
     }
 

@@ -54,14 +54,14 @@ pub struct Contact<'a> {
 
 /// A 200 to a REGISTER, listing all current bindings.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Accepted {
+pub struct RegisterResponse {
     /// One per Contact header.
-    pub bindings: SmallVec<[Listed; 2]>,
+    pub bindings: SmallVec<[ListedBinding; 2]>,
 }
 
 /// A binding as a 200 lists it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Listed {
+pub struct ListedBinding {
     /// The URI without `<>`.
     pub uri: Box<str>,
     /// `q` in thousandths.

@@ -18,26 +18,26 @@ pub struct Row {
 }
 
 proto::convert!(Row, AorBindings);
-proto::convert!(Stamp, AorVersion);
+proto::convert!(VersionStamp, AorVersion);
 
 /// The version of an AoR's state. Each node that owns the AoR's shard writes under its own ownership number (epoch), so
 /// a previous owner's data never looks newer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
-pub struct Stamp {
+pub struct VersionStamp {
     /// The shard's ownership number (epoch) when the state was written; 0 if it was never written.
     pub epoch: u32,
     /// The incarnation (restart counter) of the writing node. A restarted node keeps the shard's epoch but has lost its
     /// state.
     pub incarnation: u64,
-    /// The write counter since the writing node started. It advances by [`Stamp::STEP`], leaving room for writes by
+    /// The write counter since the writing node started. It advances by [`VersionStamp::WRITE_INCREMENT`], leaving room for writes by
     /// nodes that cannot reach the AoR's owner.
     pub number: u32,
 }
 
-impl Stamp {
+impl VersionStamp {
     /// How far the write counter advances with each write by the AoR's owner. Other nodes may use the numbers in
     /// between.
-    const STEP: u32 = 4_096;
+    const WRITE_INCREMENT: u32 = 4_096;
 
     /// The version for the next write. A node that writes in an unreachable owner's epoch never gets ahead of that
     /// owner's next write.
@@ -48,10 +48,10 @@ impl Stamp {
             return first;
         }
         let is_its_turn = (epoch, incarnation) == (self.epoch, self.incarnation);
-        let number = match self.number % Self::STEP {
-            done if is_its_turn => self.number.saturating_add(Self::STEP - done),
+        let number = match self.number % Self::WRITE_INCREMENT {
+            done if is_its_turn => self.number.saturating_add(Self::WRITE_INCREMENT - done),
             // The gap is used up, so further writes share one version.
-            done if done == Self::STEP - 1 => self.number,
+            done if done == Self::WRITE_INCREMENT - 1 => self.number,
             _ => self.number.saturating_add(1),
         };
         Self { number, ..self }
@@ -60,7 +60,7 @@ impl Stamp {
 
 /// One serialised binding. It uses wall times, because monotonic times are meaningless in another process.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct StoredBinding {
     pub(crate) contact: Box<str>,
     pub(crate) q: u16,
     pub(crate) expires: Wall,
@@ -79,7 +79,7 @@ pub(crate) struct Entry {
 
 impl Row {
     /// Serialises bindings; `None` if there are none.
-    pub(crate) fn pack(entries: &[Entry], grant: u32) -> Option<Self> {
+    pub(crate) fn pack(entries: &[StoredBinding], grant: u32) -> Option<Self> {
         let expires = entries.iter().map(|entry| entry.expires).min()?;
         // Serialising an entry into a `Vec` cannot fail.
         let packed = if entries.iter().all(|entry| entry.grant == grant) {
@@ -92,8 +92,9 @@ impl Row {
     }
 
     /// Deserialises the bindings.
-    pub(crate) fn unpack(&self) -> Result<Vec<Entry>, Error> {
-        let (mut entries, rest): (Vec<Entry>, _) = postcard::take_from_bytes(&self.packed).map_err(|_| Error::Row)?;
+    pub(crate) fn unpack(&self) -> Result<Vec<StoredBinding>, Error> {
+        let (mut entries, rest): (Vec<StoredBinding>, _) =
+            postcard::take_from_bytes(&self.packed).map_err(|_| Error::Row)?;
         let mut grants = postcard::from_bytes::<Vec<u32>>(rest).unwrap_or_default().into_iter();
         entries.iter_mut().for_each(|entry| entry.grant = grants.next().unwrap_or(self.grant));
         Ok(entries)
@@ -112,9 +113,9 @@ mod tests {
 
     #[test]
     fn a_write_in_another_nodes_turn_sorts_after_it_and_before_its_next() {
-        let owner = Stamp::default().next(2, 1).next(2, 1);
+        let owner = VersionStamp::default().next(2, 1).next(2, 1);
         let mut alone = owner;
-        for _ in 0..2 * Stamp::STEP {
+        for _ in 0..2 * VersionStamp::WRITE_INCREMENT {
             let next = alone.next(1, 7);
             assert!(next > owner && next >= alone);
             alone = next;

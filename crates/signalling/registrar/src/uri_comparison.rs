@@ -27,12 +27,12 @@ fn same_user(a: Option<&str>, b: Option<&str>) -> bool {
 
 /// True if no parameter of `a` conflicts with `b`. Those in `ALWAYS` must match even if one side omits them.
 fn covers(a: &Uri<'_>, b: &Uri<'_>) -> bool {
-    const ALWAYS: [&str; 5] = ["user", "ttl", "method", "maddr", "transport"];
+    const MUST_MATCH_PARAMETERS: [&str; 5] = ["user", "ttl", "method", "maddr", "transport"];
     a.params.iter().all(|(name, value)| {
         if b.params.has(name) {
             value.unwrap_or_default().eq_ignore_ascii_case(b.params.get(name).unwrap_or_default())
         } else {
-            !ALWAYS.iter().any(|always| always.eq_ignore_ascii_case(name))
+            !MUST_MATCH_PARAMETERS.iter().any(|always| always.eq_ignore_ascii_case(name))
         }
     })
 }

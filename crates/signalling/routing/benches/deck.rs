@@ -4,9 +4,9 @@
 //! `cargo bench -p routing --bench deck`. Times are the thread's CPU time.
 #![allow(clippy::print_stdout, missing_docs, reason = "a benchmark reports on its standard output")]
 
-use importer::{Deleted, List, Ported as PortedFile, RateList, RateOptions, Rates};
+use importer::{DeletionPolicy, ImportList, Ported as PortedFile, RateList, RateOptions, Rates};
 use primitives::clock::Wall;
-use routing::{Touched, View};
+use routing::{RebuildScope, View};
 use rust_decimal::Decimal;
 use schema::{Breakout, Change, E164, Prefix, Row, RowKey, Tables, block};
 use schema::{Deck, Ported, Price};
@@ -117,7 +117,7 @@ fn whole_decks(prices: &[Price]) -> Tables {
             replace: false,
             dates: None,
             decimal: None,
-            deleted: Deleted::Closed,
+            deleted: DeletionPolicy::Closed,
             now: Wall(NEW_YEAR),
         };
         let mut reader = Rates::new(Path::new("r.csv"), options);
@@ -129,7 +129,8 @@ fn whole_decks(prices: &[Price]) -> Tables {
     let mut tables = empty.clone();
     let start = computed();
     timed("apply and validate it", || tables.apply(&change).expect("valid"));
-    let view = timed("rebuild the view", || View::rebuild(&View::build(&empty, 1), &tables, &Touched::by(&change), 2));
+    let view =
+        timed("rebuild the view", || View::rebuild(&View::build(&empty, 1), &tables, &RebuildScope::by(&change), 2));
     println!("apply, validate and rebuild together: {:.1} ms", (computed() - start) / 1e6);
     let inverse = timed("its inverse", || change.inverse(&empty));
     assert_eq!(inverse.delete.len(), ROWS);
@@ -147,7 +148,7 @@ fn whole_decks(prices: &[Price]) -> Tables {
         }
     });
     assert_eq!(timed("the difference of one rate", || tables.diff(&after)).put.len(), 1);
-    timed("rebuild the view for one rate", || View::rebuild(&view, &after, &Touched::by(&one), 3));
+    timed("rebuild the view for one rate", || View::rebuild(&view, &after, &RebuildScope::by(&one), 3));
 
     let blocks: Vec<Vec<u8>> = timed("pack blocks", || list.blocks().collect());
     let bytes: usize = blocks.iter().map(Vec::len).sum();

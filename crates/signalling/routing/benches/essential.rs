@@ -3,13 +3,13 @@
 
 use primitives::clock::Wall;
 use routing::plan::essential::{ChangedRows, defective_calls, new_defects};
-use routing::{Touched, View};
-use schema::{Destination, Document, Number, NumberStatus, Row, Scope, Tables};
+use routing::{RebuildScope, View};
+use schema::{ApplyScope, Destination, Document, Number, NumberStatus, Row, Tables};
 use std::time::{Duration, Instant};
 
 const CUSTOMERS: usize = 1_000;
 const DIDS: usize = 1_000_000;
-const TARGET: Duration = Duration::from_millis(50);
+const TARGET_DURATION: Duration = Duration::from_millis(50);
 const NOW: Wall = Wall(1_795_258_800_000);
 const PROVIDER: &str = "plan = [{ name = 'out', route = [{ prefix = '', trunks = ['carrier'] }] }]
 screen = [{ name = 's', emergency = [{ number = '112', trunks = ['carrier'] }, { number = '110', trunks = ['carrier'] }] }]
@@ -26,7 +26,7 @@ fn customer(at: usize, of_account: &str, of_trunk: &str) -> String {
 }
 
 fn change(tables: &Tables, text: String) -> schema::Change {
-    tables.plan_change(&Document::parse(&[("t.toml".into(), text)]).expect("TOML"), Scope::Merge).expect("valid")
+    tables.plan_change(&Document::parse(&[("t.toml".into(), text)]).expect("TOML"), ApplyScope::Merge).expect("valid")
 }
 
 fn main() {
@@ -46,10 +46,10 @@ fn main() {
         after.apply_unchecked(&change);
         let (began, mut changed) = (Instant::now(), ChangedRows::default());
         change.put.iter().for_each(|row| changed.add(&row.key(), false));
-        let after = View::rebuild(&before, &after, &Touched::by(&change), 2);
+        let after = View::rebuild(&before, &after, &RebuildScope::by(&change), 2);
         let (broken, took) = (new_defects([&before, &after], &changed, NOW).len(), began.elapsed());
-        println!("{of_account}{of_trunk}: {broken} calls break, found in {took:.1?} (target {TARGET:?})");
-        assert!(broken > 0 && took <= TARGET);
+        println!("{of_account}{of_trunk}: {broken} calls break, found in {took:.1?} (target {TARGET_DURATION:?})");
+        assert!(broken > 0 && took <= TARGET_DURATION);
     }
     let began = Instant::now();
     assert_eq!(defective_calls(&before, NOW), []);

@@ -16,11 +16,11 @@ use world::{CALLERS, SeededRng, call, qualified, view};
 const CALLS: usize = 100_000;
 
 /// Microseconds in which 99 of 100 calls have to be planned.
-const MOST_MICROS: f64 = 20.0;
+const MAX_P99_MICROS: f64 = 20.0;
 /// The same with rate qualifiers.
-const MOST_QUALIFIED_MICROS: f64 = 25.0;
+const MAX_QUALIFIED_P99_MICROS: f64 = 25.0;
 /// Gigabytes that all lists may take, their making included.
-const MOST_GB: f64 = 4.0;
+const MAX_MEMORY_GB: f64 = 4.0;
 
 fn asked(name: &str, usual: u64) -> u64 {
     std::env::var(name).ok().and_then(|text| text.parse().ok()).unwrap_or(usual)
@@ -68,14 +68,14 @@ fn main() -> ExitCode {
     let began = Instant::now();
     let view = view(vendors, codes);
     println!("{vendors} vendors with {codes} codes each, made in {:.0} s", began.elapsed().as_secs_f64());
-    let is_fast = measure(&view, MOST_MICROS);
+    let is_fast = measure(&view, MAX_P99_MICROS);
     let peak = peak();
-    println!("memory: {peak:.2} GB (limit {MOST_GB})");
+    println!("memory: {peak:.2} GB (limit {MAX_MEMORY_GB})");
     let with_qualifiers = qualified(&view);
     drop(view);
     println!("with origin zones, surcharges, jurisdictions and bands:");
-    let is_fast = measure(&with_qualifiers, MOST_QUALIFIED_MICROS) && is_fast;
-    if is_fast && peak < MOST_GB { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    let is_fast = measure(&with_qualifiers, MAX_QUALIFIED_P99_MICROS) && is_fast;
+    if is_fast && peak < MAX_MEMORY_GB { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
 /// Prints the planning times, and returns whether the p99 is below `limit` microseconds.

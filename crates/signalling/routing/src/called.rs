@@ -3,11 +3,11 @@
 use schema::digits::{E164, MAX_DIGITS, Prefix};
 
 /// Minimum digits of an international number without its `+`.
-const SHORTEST_INTERNATIONAL: usize = 7;
+const MIN_INTERNATIONAL_DIGITS: usize = 7;
 
 /// What kind of number was called.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Kind {
+pub(crate) enum NumberKind {
     /// An E.164 number.
     International,
     /// Up to six digits, valid only within the caller's country.
@@ -20,7 +20,7 @@ pub(crate) enum Kind {
 
 /// Why a text is not a called number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum NotANumber {
+pub(crate) enum CalledNumberError {
     /// The text is empty, or has characters other than digits, `*`, `#` and a leading `+`.
     Name,
     /// The text has too many digits, or what follows its `+` is not an E.164 number.
@@ -29,54 +29,54 @@ pub(crate) enum NotANumber {
 
 /// A called number.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) struct Called {
-    pub(crate) kind: Kind,
+pub(crate) struct CalledNumber {
+    pub(crate) kind: NumberKind,
     /// The leading symbols, which route prefixes are matched against.
     pub(crate) digits: Prefix,
     /// The number itself, or the one inside a service code.
     pub(crate) number: Option<E164>,
 }
 
-impl Called {
+impl CalledNumber {
     /// Parses and classifies a called number, ignoring URI parameters such as `;npdi`.
-    pub(crate) fn parse(text: &str) -> Result<Self, NotANumber> {
+    pub(crate) fn parse(text: &str) -> Result<Self, CalledNumberError> {
         let text = text.split_once(';').map_or(text, |(number, _)| number);
         let digits = Prefix::leading(text);
         if digits.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit() || b"+*#".contains(&byte)) {
-            return Err(NotANumber::Name);
+            return Err(CalledNumberError::Name);
         }
         if text.starts_with('+') {
-            return E164::dialled(text).map(Self::of_number).ok_or(NotANumber::Malformed);
+            return E164::dialled(text).map(Self::of_number).ok_or(CalledNumberError::Malformed);
         }
         if text.contains(['*', '#']) {
             let inner = text.split_once('+').and_then(|(_, rest)| rest.split(['*', '#']).next());
-            let number = inner.map(|inner| E164::dialled(inner).ok_or(NotANumber::Malformed)).transpose()?;
-            return Ok(Self { kind: Kind::ServiceCode, digits, number });
+            let number = inner.map(|inner| E164::dialled(inner).ok_or(CalledNumberError::Malformed)).transpose()?;
+            return Ok(Self { kind: NumberKind::ServiceCode, digits, number });
         }
         if text.len() > MAX_DIGITS || text.contains('+') {
-            return Err(NotANumber::Malformed);
+            return Err(CalledNumberError::Malformed);
         }
         let number = E164::dialled(text);
         let kind = match number {
-            _ if text.len() < SHORTEST_INTERNATIONAL => Kind::Short,
-            Some(_) => Kind::International,
-            None => Kind::Unqualified,
+            _ if text.len() < MIN_INTERNATIONAL_DIGITS => NumberKind::Short,
+            Some(_) => NumberKind::International,
+            None => NumberKind::Unqualified,
         };
         Ok(Self { kind, digits, number })
     }
 
     pub(crate) const fn of_number(number: E164) -> Self {
-        Self { kind: Kind::International, digits: number.digits(), number: Some(number) }
+        Self { kind: NumberKind::International, digits: number.digits(), number: Some(number) }
     }
 
     /// The number to look up among DIDs and ported numbers. A service code is routed by the code alone.
     pub(crate) fn routed_number(&self) -> Option<E164> {
-        self.number.filter(|_| self.kind != Kind::ServiceCode)
+        self.number.filter(|_| self.kind != NumberKind::ServiceCode)
     }
 
     /// The strings to check against the blocklists: a service code, and the number inside it.
     pub(crate) fn screened(&self) -> impl Iterator<Item = Prefix> {
-        let inner = self.number.filter(|_| self.kind == Kind::ServiceCode);
+        let inner = self.number.filter(|_| self.kind == NumberKind::ServiceCode);
         std::iter::once(self.digits).chain(inner.map(E164::digits))
     }
 }

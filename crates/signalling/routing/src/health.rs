@@ -6,7 +6,7 @@ mod destination;
 mod monitor;
 mod sample;
 
-pub use sample::{AnswerPattern, CallTimes, Mean, MissedLimit, Outcome, Sample};
+pub use sample::{AnswerPattern, AttemptOutcome, CallTimes, Mean, MissedLimit, Sample};
 
 use destination::{ASR_PRIOR_WEIGHT, ASR_WINDOW, DestinationHealth, TrunkHealth};
 use primitives::clock::Wall;
@@ -50,7 +50,7 @@ pub struct Observation {
     /// The source of the call.
     pub customer: CustomerId,
     /// The result.
-    pub outcome: Outcome,
+    pub outcome: AttemptOutcome,
 }
 
 /// Why a trunk is demoted.
@@ -66,14 +66,14 @@ pub enum Fault {
 
 /// What is wrong with a trunk for a destination.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub enum Verdict {
+pub enum HealthVerdict {
     /// Half of its calls go to other trunks, for a comparison.
     Compared,
     /// It is tried last, and judged again at this time at the latest.
     Demoted(Fault, Wall),
 }
 
-impl Verdict {
+impl HealthVerdict {
     /// The value in the API and in metrics.
     #[must_use]
     pub const fn name(self) -> &'static str {
@@ -86,7 +86,7 @@ impl Verdict {
     }
 }
 
-impl fmt::Display for Verdict {
+impl fmt::Display for HealthVerdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self::Demoted(fault, until) = self else {
             return f.write_str("after a run of bad calls, half of its calls go to other trunks for comparison");
@@ -111,15 +111,15 @@ pub struct DestinationReport {
     /// The customer with the most calls.
     pub customer: CustomerId,
     /// The trunks that have had calls. Limits depend on the plan, so these verdicts leave them out.
-    pub trunks: Vec<(Name, Sample, Option<Verdict>)>,
+    pub trunks: Vec<(Name, Sample, Option<HealthVerdict>)>,
 }
 
 /// The health of all routes.
 #[derive(Debug, Default)]
-pub struct Health(RwLock<State>);
+pub struct Health(RwLock<HealthState>);
 
 #[derive(Debug, Default)]
-struct State {
+struct HealthState {
     destinations: FxHashMap<Prefix, DestinationHealth>,
     /// Each customer's answers to all destinations.
     customers: FxHashMap<CustomerId, Mean>,
@@ -127,7 +127,7 @@ struct State {
     next_sweep: Wall,
 }
 
-impl State {
+impl HealthState {
     fn sweep(&mut self, now: Wall) {
         let mut oldest = now.0.saturating_sub(IDLE_MS);
         if self.routes >= MAX_ROUTES {
@@ -145,7 +145,7 @@ impl State {
 
 impl Health {
     /// Counts a result. Returns the trunk's verdict if that demotes it.
-    pub fn observe(&self, now: Wall, observation: &Observation) -> Option<Verdict> {
+    pub fn observe(&self, now: Wall, observation: &Observation) -> Option<HealthVerdict> {
         let state = &mut *self.0.write().unwrap_or_else(PoisonError::into_inner);
         if now >= state.next_sweep || state.routes >= MAX_ROUTES {
             state.sweep(now);
@@ -161,10 +161,10 @@ impl Health {
         let (before, usual) = (destination.trunks[at].overall(now), state.customers.entry(customer).or_default());
         destination.observe(now, at, (customer, usual.towards(DEFAULT_ASR, ASR_PRIOR_WEIGHT)), outcome);
         destination.last_number = number;
-        if let (Outcome::Completed { is_answered, .. }, None) = (outcome, before) {
+        if let (AttemptOutcome::Completed { is_answered, .. }, None) = (outcome, before) {
             usual.slide(Mean::of(is_answered), ASR_WINDOW);
         }
-        destination.trunks[at].overall(now).filter(|after| *after != Verdict::Compared && Some(*after) != before)
+        destination.trunks[at].overall(now).filter(|after| *after != HealthVerdict::Compared && Some(*after) != before)
     }
 
     /// The trunks that are not simply healthy for a call. The first entry of a trunk applies.
@@ -175,7 +175,7 @@ impl Health {
         destination: Prefix,
         customer: CustomerId,
         policy: &RoutePolicy,
-    ) -> SmallVec<[(Name, Verdict); 4]> {
+    ) -> SmallVec<[(Name, HealthVerdict); 4]> {
         let state = self.0.read().unwrap_or_else(PoisonError::into_inner);
         state.destinations.get(&destination).map(|it| it.verdicts(now, customer, policy)).unwrap_or_default()
     }

@@ -9,7 +9,7 @@ use schema::digits::Prefix;
 /// takes about 20 bytes per prefix, regardless of length.
 #[derive(Clone, Debug, Default)]
 pub struct PrefixIndex {
-    entries: Vec<Entry>,
+    entries: Vec<PrefixEntry>,
     /// A lookup table from a number's leading digits to the first entry that starts with them.
     directory: Vec<u32>,
     /// The number of leading digits that the directory indexes.
@@ -18,7 +18,7 @@ pub struct PrefixIndex {
 
 /// All data of one prefix, stored together so that one memory access fetches it.
 #[derive(Clone, Copy, Debug)]
-struct Entry {
+struct PrefixEntry {
     word: u64,
     value: u32,
     /// The index of the longest other entry that is a prefix of this one.
@@ -45,7 +45,7 @@ impl PrefixIndex {
             }
             let here = u32::try_from(index.entries.len()).expect("fewer than 2^32 prefixes");
             let parent = open.last().map_or(NO_PARENT, |(_, place)| *place);
-            index.entries.push(Entry { word: prefix.word(), value, parent });
+            index.entries.push(PrefixEntry { word: prefix.word(), value, parent });
             open.push((prefix, here));
         }
         index.entries.shrink_to_fit();
@@ -68,7 +68,7 @@ impl PrefixIndex {
     /// Bytes on the heap.
     #[must_use]
     pub const fn heap_bytes(&self) -> usize {
-        self.entries.capacity() * size_of::<Entry>() + self.directory.capacity() * 4
+        self.entries.capacity() * size_of::<PrefixEntry>() + self.directory.capacity() * 4
     }
 
     /// The prefixes of `number`, longest first, each with its value.
@@ -109,7 +109,7 @@ impl PrefixIndex {
     /// total. Slots are indexed in decimal, not by nibble: six of sixteen nibble values are not digits, so a million
     /// slots would cover only five digits instead of six, and a large country would crowd into a few slots.
     fn fill_directory(&mut self) {
-        self.leading = (self.entries.len() * 2).max(1).ilog10().clamp(1, MOST_LEADING);
+        self.leading = (self.entries.len() * 2).max(1).ilog10().clamp(1, MAX_DIRECTORY_DIGITS);
         let mut place = 0;
         self.directory = (0..=10usize.pow(self.leading))
             .map(|slot| {
@@ -123,7 +123,7 @@ impl PrefixIndex {
 }
 
 /// Maximum number of digits that the directory indexes.
-const MOST_LEADING: u32 = 6;
+const MAX_DIRECTORY_DIGITS: u32 = 6;
 
 /// The first `leading` symbols of a packed word as a decimal number, monotonic in the word. `*` and `#` sort above all
 /// digits, so they and everything after them count as nines.
@@ -140,7 +140,7 @@ const fn slot_of(word: u64, leading: u32) -> usize {
 
 #[cfg(test)]
 mod tests {
-    use super::{MOST_LEADING, slot_of};
+    use super::{MAX_DIRECTORY_DIGITS, slot_of};
     use schema::digits::Prefix;
 
     fn slot(digits: &str, leading: u32) -> usize {
@@ -160,7 +160,7 @@ mod tests {
 
     /// Checks every prefix of up to three symbols, in sorted order.
     #[test]
-    fn a_slot_never_falls_where_the_word_rises() {
+    fn slot_is_monotonic_in_the_packed_prefix() {
         let mut words: Vec<u64> = (0..12 * 12 * 12)
             .flat_map(|at| (0..=3).map(move |len| (at, len)))
             .map(|(at, len)| {
@@ -169,7 +169,7 @@ mod tests {
             })
             .collect();
         words.sort_unstable();
-        for leading in 1..=MOST_LEADING {
+        for leading in 1..=MAX_DIRECTORY_DIGITS {
             assert!(words.is_sorted_by_key(|word| slot_of(*word, leading)), "{leading}");
         }
     }

@@ -5,7 +5,7 @@
 
 mod called;
 mod caller_id;
-mod exhausted;
+mod exhausted_vendors;
 pub mod health;
 pub mod index;
 pub mod plan;
@@ -14,10 +14,10 @@ pub mod view;
 pub mod volumes;
 
 pub use caller_id::CallerId;
-pub use exhausted::ExhaustedVendors;
+pub use exhausted_vendors::ExhaustedVendors;
 pub use plan::{
-    Answered, Attempt, AttemptDetails, BillTo, Candidate, Forwarder, Hints, Member, Missed, Origin, Plan, Query,
-    Refusal, Target,
+    AnsweredLeg, Attempt, AttemptDetails, BillTo, Candidate, Forwarder, GroupMember, Hints, MissedReason, Origin, Plan,
+    Query, Refusal, Target,
 };
 pub use quality::Quality;
-pub use view::{Sale, Touched, View};
+pub use view::{RebuildScope, Sale, View};

@@ -5,30 +5,30 @@ pub mod essential;
 mod fallback;
 mod forwarders;
 mod gate;
-mod openings;
+mod lcr;
 mod order;
+mod origin_routes;
 mod planner;
 mod replay;
-mod repriced;
+mod repricing;
 mod restrictions;
-mod trade;
 
-pub use advice::{Affected, Buyers, Warning, advice};
-pub use fallback::Missed;
+pub use advice::{AdviceScope, BuyerGroup, Warning, advice};
+pub use fallback::MissedReason;
 pub(crate) use fallback::stands_in;
 pub use forwarders::Forwarder;
 pub(crate) use forwarders::forwarders;
 pub use gate::is_domestic_lrn;
 pub(crate) use planner::{onward, plan, ported};
-pub use replay::{Made, Replayer, Tried, replay};
-pub use repriced::{Repricing, repriced};
+pub use replay::{PastCall, ReplayContext, Replayer, replay};
+pub use repricing::{Repricing, repriced};
 pub use restrictions::is_well_known_emergency;
 
 use crate::CallerId;
 use crate::quality::Quality;
 use crate::view::Sale;
 use primitives::clock::Wall;
-use rating::Role;
+use rating::ChargeRole;
 use schema::digits::{E164, Prefix};
 use schema::{Destination, Name, Number, Numbering, Ported, Ring, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
@@ -177,7 +177,7 @@ impl Plan {
     /// it is free.
     #[must_use]
     pub fn of_bridge(account: Option<&Name>, call: &str) -> Self {
-        let trunk = Trunk { account: account.cloned(), session_expires: 0, ..Trunk::named(Trunk::BRIDGE) };
+        let trunk = Trunk { account: account.cloned(), session_expires: 0, ..Trunk::named(Trunk::BRIDGE_NAME) };
         let attempt = Attempt(AttemptDetails {
             target: Target::Trunk(Arc::new(trunk)),
             called: call.into(),
@@ -347,14 +347,14 @@ pub struct AttemptDetails {
     /// [`Hints::ported`], by which that number is rated.
     pub ported: Option<Ported>,
     /// The member of a ring group that this attempt calls.
-    pub member: Option<Arc<Member>>,
+    pub member: Option<Arc<GroupMember>>,
     /// The route's limit on attempts. It is not checkpointed.
     pub max_attempts: Option<u32>,
 }
 
 /// One member of a ring group. Its attempts are consecutive, and are alternatives to each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
+pub struct GroupMember {
     /// The name of the group.
     pub group: Name,
     /// The member's position in the group, from 0.
@@ -363,14 +363,14 @@ pub struct Member {
     pub ring: Ring,
 }
 
-impl Member {
+impl GroupMember {
     /// The group of [`Hints::emergency_callers`]. No row can have this name.
     const CALLBACK_GROUP: &str = "emergency:callback";
 }
 
 /// The leg to a menu or stream that has answered a call, from which the call can continue to another destination.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answered {
+pub struct AnsweredLeg {
     /// The DID that led there. Its owner pays for the onward leg.
     pub number: E164,
     /// The accounts that pay for the answered leg. They keep paying for the onward leg.
@@ -385,7 +385,7 @@ pub struct BillTo {
     /// The number that determines the sell price.
     pub number: Arc<str>,
     /// Why the account is charged or paid. The first entry of a chain is a caller or a forwarder.
-    pub role: Role,
+    pub role: ChargeRole,
     /// The rate deck, if it is not the account's sell deck.
     pub deck: Option<Name>,
     /// The leg's further charges: the inbound charges of its DIDs, and the previous payers in the forwarding chain.
@@ -445,14 +445,14 @@ impl Attempt {
     /// Whether a queue makes this attempt to one of its agents.
     #[must_use]
     pub fn calls_agent(&self) -> bool {
-        self.parallel_group().is_some_and(|group| group.starts_with(Trunk::QUEUE))
+        self.parallel_group().is_some_and(|group| group.starts_with(Trunk::QUEUE_PREFIX))
     }
 
     /// What is needed to continue the call after this attempt has answered it. `originator` is the account that placed
     /// the call, or empty. `None` unless a DID led here.
     #[must_use]
-    pub fn answered(&self, originator: &str) -> Option<Answered> {
-        Some(Answered { number: self.did()?, payer: self.payer(originator) })
+    pub fn answered(&self, originator: &str) -> Option<AnsweredLeg> {
+        Some(AnsweredLeg { number: self.did()?, payer: self.payer(originator) })
     }
 
     /// The number of the DID that led to this attempt, with its extension if the attempt calls one in a block.
@@ -467,7 +467,7 @@ impl Attempt {
         let dialled = || BillTo {
             account: originator.into(),
             number: self.called.clone(),
-            role: Role::Caller,
+            role: ChargeRole::Caller,
             deck: None,
             previous: None,
         };

@@ -14,16 +14,16 @@ use std::sync::{PoisonError, RwLock};
 /// The duration of one time bucket of trunk quality counts, in milliseconds.
 const BUCKET_MS: u64 = 5 * 60_000;
 /// The number of time buckets over which trunk quality is measured: half an hour.
-const BUCKETS: u64 = 6;
+const BUCKET_COUNT: u64 = 6;
 /// Minimum attempts needed to rate a trunk.
-const FLOOR: u64 = 20;
+const MIN_ATTEMPTS: u64 = 20;
 /// One call in this many goes to a random trunk that is not demoted, so that little-used trunks get measured.
-const EXPLORE: u64 = 20;
+const EXPLORE_ONE_IN: u64 = 20;
 /// Maximum trunk and prefix pairs tracked per node. Further ones are not counted.
-const MOST: usize = 20_000;
+const MAX_TRACKED_PAIRS: usize = 20_000;
 
 /// Minimum digits of an international number without its `+`.
-const SHORTEST_INTERNATIONAL: usize = 7;
+const MIN_INTERNATIONAL_DIGITS: usize = 7;
 
 /// The destination under which an attempt is counted: its route, or its country if the route spans several. A carrier
 /// that fails in Ghana may be the best for Britain. `called` is the normalised number.
@@ -31,13 +31,13 @@ const SHORTEST_INTERNATIONAL: usize = 7;
 pub fn destination(route: Prefix, called: &str) -> Prefix {
     let digits = Prefix::leading(called);
     let country =
-        country::code_of(digits).filter(|_| called.starts_with('+') || digits.len() >= SHORTEST_INTERNATIONAL);
+        country::code_of(digits).filter(|_| called.starts_with('+') || digits.len() >= MIN_INTERNATIONAL_DIGITS);
     country.filter(|country| country.len() > route.len()).unwrap_or(route)
 }
 
 /// Statistics of finished attempts. Only sums, so that several nodes' counts can be merged.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Tally {
+pub struct AttemptStats {
     attempts: u64,
     delivered: u64,
     answered: u64,
@@ -50,7 +50,7 @@ pub struct Tally {
 
 /// A finished attempt.
 #[derive(Clone, Copy, Debug)]
-pub struct Finished {
+pub struct FinishedAttempt {
     /// The carrier delivered the call: it was answered, busy, unanswered or declined, or the number was wrong.
     pub is_delivered: bool,
     /// Talk time; `None` if unanswered.
@@ -63,16 +63,16 @@ pub struct Finished {
 
 /// One node's counts for a trunk and a [`destination`] in one bucket.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct Count {
+pub struct BucketStats {
     trunk: Name,
     prefix: Prefix,
     bucket: u64,
-    tally: Tally,
+    tally: AttemptStats,
 }
 
-proto::convert!(Tally, QualityTally);
+proto::convert!(AttemptStats, QualityTally);
 
-impl Convert<QualityCount> for Count {
+impl Convert<QualityCount> for BucketStats {
     fn into_wire(self) -> QualityCount {
         let Self { trunk, prefix, bucket, tally } = self;
         QualityCount { trunk: trunk.to_string(), prefix: prefix.to_string(), bucket, tally: tally.into_wire() }
@@ -87,7 +87,7 @@ impl Convert<QualityCount> for Count {
 #[derive(Debug, Default)]
 pub struct Quality {
     /// The trunk quality statistics of all nodes, by node ID.
-    nodes: RwLock<FxHashMap<u64, Counts>>,
+    nodes: RwLock<FxHashMap<u64, NodeStats>>,
     /// The vendors that routes skip for lack of credit.
     pub exhausted: crate::ExhaustedVendors,
     /// The health of each trunk and destination.
@@ -98,24 +98,24 @@ pub struct Quality {
 
 /// One node's statistics of finished attempts, by trunk, prefix and time bucket.
 #[derive(Clone, Debug, Default)]
-struct Counts {
-    by: FxHashMap<(Name, Prefix), Vec<(u64, Tally)>>,
+struct NodeStats {
+    by: FxHashMap<(Name, Prefix), Vec<(u64, AttemptStats)>>,
     /// The time bucket during which expired statistics were last removed.
     swept: u64,
 }
 
 /// A trunk's quality rating for a prefix.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Standing {
+pub enum QualityRating {
     /// There were too few recent attempts to rate the trunk.
     Unknown,
     /// The trunk's quality score out of 100, with the statistics behind it.
-    Good(u64, Tally),
+    Good(u64, AttemptStats),
     /// Most recent attempts failed, so the trunk is demoted to last place until the given time.
-    Rests(Wall, Tally),
+    Demoted(Wall, AttemptStats),
 }
 
-impl Tally {
+impl AttemptStats {
     fn add(&mut self, other: &Self) {
         let Self { attempts, delivered, answered, talked_ms, waits, waited_ms, heard, mos_hundredths } = other;
         self.attempts += attempts;
@@ -128,8 +128,8 @@ impl Tally {
         self.mos_hundredths += mos_hundredths;
     }
 
-    fn of(finished: &Finished) -> Self {
-        let Finished { is_delivered, talked_ms, pdd_ms, mos } = *finished;
+    fn of(finished: &FinishedAttempt) -> Self {
+        let FinishedAttempt { is_delivered, talked_ms, pdd_ms, mos } = *finished;
         #[allow(clippy::cast_possible_truncation, clippy::cast_sign_loss, reason = "between 1 and 5")]
         let mos_hundredths = (mos.clamp(0.0, 5.0) * 100.0).round() as u64;
         Self {
@@ -180,7 +180,7 @@ impl Tally {
 }
 
 /// Formats as `NER 95 %, ASR 61 %, ACD 154 s, PDD 2.1 s, MOS 4.20 of 180 attempts`.
-impl fmt::Display for Tally {
+impl fmt::Display for AttemptStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (pdd, mos) = (self.pdd_ms() / 100, self.mos());
         write!(f, "NER {} %, ASR {} %, ACD {} s, PDD {}.{} s", self.ner(), self.asr(), self.acd(), pdd / 10, pdd % 10)?;
@@ -195,18 +195,18 @@ const fn bucket_of(at: Wall) -> u64 {
     at.0 / BUCKET_MS
 }
 
-impl Counts {
+impl NodeStats {
     /// The buckets for a trunk and prefix; `None` if too many pairs are tracked.
-    fn of(&mut self, key: (Name, Prefix), bucket: u64) -> Option<&mut Vec<(u64, Tally)>> {
+    fn of(&mut self, key: (Name, Prefix), bucket: u64) -> Option<&mut Vec<(u64, AttemptStats)>> {
         if self.swept != bucket {
-            self.by.retain(|_, tallies| tallies.last().is_some_and(|(last, _)| last + BUCKETS > bucket));
+            self.by.retain(|_, tallies| tallies.last().is_some_and(|(last, _)| last + BUCKET_COUNT > bucket));
             self.swept = bucket;
         }
-        if self.by.len() >= MOST && !self.by.contains_key(&key) {
+        if self.by.len() >= MAX_TRACKED_PAIRS && !self.by.contains_key(&key) {
             return None;
         }
         let tallies = self.by.entry(key).or_default();
-        tallies.retain(|(known, _)| known + BUCKETS > bucket);
+        tallies.retain(|(known, _)| known + BUCKET_COUNT > bucket);
         Some(tallies)
     }
 }
@@ -229,25 +229,25 @@ impl Quality {
     }
 
     /// Counts an attempt that this node has finished, by its [`destination`].
-    pub fn note(&self, node: u64, trunk: &Name, prefix: Prefix, finished: &Finished, now: Wall) {
+    pub fn note(&self, node: u64, trunk: &Name, prefix: Prefix, finished: &FinishedAttempt, now: Wall) {
         let bucket = bucket_of(now);
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         let Some(tallies) = nodes.entry(node).or_default().of((trunk.clone(), prefix), bucket) else { return };
         match tallies.last_mut().filter(|(last, _)| *last == bucket) {
-            Some((_, tally)) => tally.add(&Tally::of(finished)),
-            None => tallies.push((bucket, Tally::of(finished))),
+            Some((_, tally)) => tally.add(&AttemptStats::of(finished)),
+            None => tallies.push((bucket, AttemptStats::of(finished))),
         }
     }
 
     /// A node's trunk quality counts for the last few minutes, to send to the other nodes.
     #[must_use]
-    pub fn latest(&self, node: u64, now: Wall) -> Vec<Count> {
+    pub fn latest(&self, node: u64, now: Wall) -> Vec<BucketStats> {
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         let current = bucket_of(now);
         let counts =
             nodes.get(&node).into_iter().flat_map(|counts| &counts.by).flat_map(|((trunk, prefix), tallies)| {
                 let latest = tallies.iter().filter(move |(bucket, _)| bucket + 2 > current);
-                latest.map(move |(bucket, tally)| Count {
+                latest.map(move |(bucket, tally)| BucketStats {
                     trunk: trunk.clone(),
                     prefix: *prefix,
                     bucket: *bucket,
@@ -258,11 +258,11 @@ impl Quality {
     }
 
     /// Stores another node's trunk quality counts, replacing earlier ones for the same time bucket.
-    pub fn hear(&self, node: u64, heard: Vec<Count>) {
+    pub fn hear(&self, node: u64, heard: Vec<BucketStats>) {
         let mut nodes = self.nodes.write().unwrap_or_else(PoisonError::into_inner);
         let counts = nodes.entry(node).or_default();
         let latest = heard.iter().map(|count| count.bucket).max().unwrap_or_default();
-        for Count { trunk, prefix, bucket, tally } in heard {
+        for BucketStats { trunk, prefix, bucket, tally } in heard {
             let Some(tallies) = counts.of((trunk, prefix), latest) else { continue };
             tallies.retain(|(known, _)| *known != bucket);
             tallies.push((bucket, tally));
@@ -272,12 +272,12 @@ impl Quality {
 
     /// Rates a trunk for a prefix.
     #[must_use]
-    pub fn standing(&self, trunk: &Name, prefix: Prefix, now: Wall) -> Standing {
+    pub fn standing(&self, trunk: &Name, prefix: Prefix, now: Wall) -> QualityRating {
         let (key, bucket) = ((trunk.clone(), prefix), bucket_of(now));
-        let (mut all, mut recent, mut last) = (Tally::default(), Tally::default(), 0);
+        let (mut all, mut recent, mut last) = (AttemptStats::default(), AttemptStats::default(), 0);
         let nodes = self.nodes.read().unwrap_or_else(PoisonError::into_inner);
         for (of, tally) in nodes.values().filter_map(|counts| counts.by.get(&key)).flatten() {
-            if of + BUCKETS > bucket {
+            if of + BUCKET_COUNT > bucket {
                 all.add(tally);
             }
             // A demoted trunk is retried once its failures leave these recent buckets.
@@ -286,21 +286,21 @@ impl Quality {
                 last = last.max(*of);
             }
         }
-        if recent.attempts >= FLOOR && recent.delivered * 2 < recent.attempts {
-            return Standing::Rests(Wall((last + 2) * BUCKET_MS), recent);
+        if recent.attempts >= MIN_ATTEMPTS && recent.delivered * 2 < recent.attempts {
+            return QualityRating::Demoted(Wall((last + 2) * BUCKET_MS), recent);
         }
-        if all.attempts < FLOOR { Standing::Unknown } else { Standing::Good(all.points(), all) }
+        if all.attempts < MIN_ATTEMPTS { QualityRating::Unknown } else { QualityRating::Good(all.points(), all) }
     }
 }
 
-impl Standing {
+impl QualityRating {
     /// The sort key, lowest first: rated trunks by score, then unknown ones, then demoted ones.
     #[must_use]
     pub const fn rank(&self) -> (u8, u64) {
         match self {
             Self::Good(points, _) => (0, 100 - *points),
             Self::Unknown => (1, 0),
-            Self::Rests(..) => (2, 0),
+            Self::Demoted(..) => (2, 0),
         }
     }
 }
@@ -310,7 +310,7 @@ impl Standing {
 pub(crate) const fn explores(seed: u64, trunks: usize) -> Option<usize> {
     // Use different seed bits from the weighted shuffle.
     let rng = seed.rotate_left(17) ^ (seed >> 32);
-    if trunks == 0 || rng % EXPLORE != 7 { None } else { Some((rng / EXPLORE % trunks as u64) as usize) }
+    if trunks == 0 || rng % EXPLORE_ONE_IN != 7 { None } else { Some((rng / EXPLORE_ONE_IN % trunks as u64) as usize) }
 }
 
 #[cfg(test)]
@@ -318,45 +318,51 @@ mod tests {
     use super::*;
 
     const HOUR: Wall = Wall(3_600_000);
-    const BUSY: Finished = Finished { is_delivered: true, talked_ms: None, pdd_ms: Some(2_000), mos: 0.0 };
-    const FAILED: Finished = Finished { is_delivered: false, talked_ms: None, pdd_ms: None, mos: 0.0 };
-    const TALKED: Finished = Finished { is_delivered: true, talked_ms: Some(120_000), pdd_ms: Some(1_000), mos: 4.2 };
+    const BUSY: FinishedAttempt =
+        FinishedAttempt { is_delivered: true, talked_ms: None, pdd_ms: Some(2_000), mos: 0.0 };
+    const FAILED: FinishedAttempt = FinishedAttempt { is_delivered: false, talked_ms: None, pdd_ms: None, mos: 0.0 };
+    const ANSWERED: FinishedAttempt =
+        FinishedAttempt { is_delivered: true, talked_ms: Some(120_000), pdd_ms: Some(1_000), mos: 4.2 };
 
-    fn note(quality: &Quality, node: u64, trunk: &str, finished: &Finished, times: u32, at: Wall) {
+    fn note(quality: &Quality, node: u64, trunk: &str, finished: &FinishedAttempt, times: u32, at: Wall) {
         (0..times).for_each(|_| quality.note(node, &trunk.into(), Prefix::EMPTY, finished, at));
     }
 
-    fn standing(quality: &Quality, trunk: &str, at: Wall) -> Standing {
+    fn standing(quality: &Quality, trunk: &str, at: Wall) -> QualityRating {
         quality.standing(&trunk.into(), Prefix::EMPTY, at)
     }
 
     #[test]
     fn few_attempts_are_inconclusive_and_those_of_all_nodes_count() {
         let (here, there) = (Quality::default(), Quality::default());
-        note(&here, 1, "alpha", &TALKED, 10, HOUR);
+        note(&here, 1, "alpha", &ANSWERED, 10, HOUR);
         note(&there, 2, "alpha", &BUSY, 10, HOUR);
-        assert_eq!(standing(&here, "alpha", HOUR), Standing::Unknown);
+        assert_eq!(standing(&here, "alpha", HOUR), QualityRating::Unknown);
         here.hear(2, there.latest(2, HOUR));
         // A repeated report is not counted twice.
         here.hear(2, there.latest(2, HOUR));
-        let Standing::Good(points, tally) = standing(&here, "alpha", HOUR) else { panic!("twenty are enough") };
+        let QualityRating::Good(points, tally) = standing(&here, "alpha", HOUR) else { panic!("twenty are enough") };
         assert_eq!(tally.to_string(), "NER 100 %, ASR 50 %, ACD 120 s, PDD 1.5 s, MOS 4.20 of 20 attempts");
         assert_eq!(points, 40 + 10 + 18 + 6 + 8);
-        assert_eq!(standing(&here, "alpha", Wall(HOUR.0 + 7 * BUCKET_MS)), Standing::Unknown, "half an hour later");
+        assert_eq!(
+            standing(&here, "alpha", Wall(HOUR.0 + 7 * BUCKET_MS)),
+            QualityRating::Unknown,
+            "half an hour later"
+        );
     }
 
     #[test]
-    fn what_fails_rests_until_a_stated_time_and_comes_last() {
+    fn failing_trunk_is_demoted_until_a_stated_time() {
         let quality = Quality::default();
-        note(&quality, 1, "alpha", &TALKED, 15, HOUR);
+        note(&quality, 1, "alpha", &ANSWERED, 15, HOUR);
         note(&quality, 1, "alpha", &FAILED, 16, HOUR);
         note(&quality, 1, "beta", &BUSY, 30, HOUR);
         let until = Wall(HOUR.0 + 2 * BUCKET_MS);
         let rests = standing(&quality, "alpha", HOUR);
-        assert!(matches!(rests, Standing::Rests(at, _) if at == until), "{rests:?}");
-        assert!(standing(&quality, "beta", HOUR).rank() < Standing::Unknown.rank());
-        assert!(Standing::Unknown.rank() < rests.rank());
-        assert!(matches!(standing(&quality, "alpha", until), Standing::Good(..)), "it may show what it can");
+        assert!(matches!(rests, QualityRating::Demoted(at, _) if at == until), "{rests:?}");
+        assert!(standing(&quality, "beta", HOUR).rank() < QualityRating::Unknown.rank());
+        assert!(QualityRating::Unknown.rank() < rests.rank());
+        assert!(matches!(standing(&quality, "alpha", until), QualityRating::Good(..)), "it may show what it can");
     }
 
     #[test]
@@ -376,13 +382,13 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_today_can_be_moved_ahead() {
+    fn quality_statistics_can_be_shifted_to_a_later_time() {
         let quality = Quality::default();
         note(&quality, 1, "alpha", &FAILED, 30, HOUR);
         let week = Wall(HOUR.0 + 7 * 24 * 3_600_000);
-        assert_eq!(standing(&quality, "alpha", week), Standing::Unknown);
+        assert_eq!(standing(&quality, "alpha", week), QualityRating::Unknown);
         let ahead = quality.later(week.0 - HOUR.0);
-        assert!(matches!(standing(&ahead, "alpha", week), Standing::Rests(..)));
+        assert!(matches!(standing(&ahead, "alpha", week), QualityRating::Demoted(..)));
     }
 
     #[test]

@@ -1,29 +1,29 @@
 //! The configuration as calls read it: the tables with their indexes, immutable and shared.
 
+mod charges;
 mod classes;
-mod deals;
+mod cost_cache;
 mod dids;
 mod domains;
 mod fraud;
-mod market;
 mod members;
 mod plans;
 mod reasons;
 mod screening;
 mod sources;
 
-use classes::Classes;
+pub use charges::Sale;
+use classes::QualifierIndex;
 pub(crate) use classes::SampleCall;
-pub use deals::Sale;
+pub(crate) use cost_cache::{Cost, CostCache};
 pub use domains::AuthDomain;
-pub(crate) use market::{Cost, Market};
-use members::Accounts;
+use members::AccountIndex;
 pub use members::ExtensionOwner;
 pub(crate) use plans::{Margin, PlanIndex};
 pub(crate) use screening::Screening;
 
 use crate::CallerId;
-use crate::plan::{Attempt, Forwarder, Hints, Missed, Origin, Plan, Query, Refusal};
+use crate::plan::{Attempt, Forwarder, Hints, MissedReason, Origin, Plan, Query, Refusal};
 use primitives::clock::Wall;
 use primitives::secret::Algorithm;
 use rustc_hash::{FxHashMap, FxHashSet};
@@ -34,7 +34,7 @@ use schema::row::{Kind, Row, RowKey};
 use schema::tables::{DeckRows, Tables};
 use schema::{Account, Emergency, Name, Ported, Price, RoutingNumber, Trunk, User};
 use smallvec::SmallVec;
-use sources::Sources;
+use sources::SourceIndex;
 use std::net::IpAddr;
 use std::sync::Arc;
 
@@ -46,12 +46,12 @@ pub struct View {
     tables: Tables,
     plans: FxHashMap<Name, Arc<PlanIndex>>,
     decks: FxHashMap<Name, Arc<DeckRows>>,
-    market: Arc<Market>,
+    market: Arc<CostCache>,
     /// Whether any rate deck has a blocked prefix.
     has_closed: bool,
     /// Whether any rate deck has a qualified rate.
     has_qualifiers: bool,
-    classes: Arc<Classes>,
+    classes: Arc<QualifierIndex>,
     /// Whether any plan routes by quality.
     by_quality: bool,
     /// Whether any plan needs the health of its routes.
@@ -59,32 +59,32 @@ pub struct View {
     /// Whether any DID is a block.
     has_did_blocks: bool,
     trunks: Arc<TrunkIndex>,
-    accounts: Accounts,
+    accounts: AccountIndex,
     /// The suspended accounts. Every attempt is checked against them, and usually there are none.
     suspended: FxHashSet<Name>,
     screening: Arc<Screening>,
-    blocks: Arc<::fraud::Blocks>,
+    blocks: Arc<::fraud::BlockIndex>,
     /// In a simulation, the start of the past call. It selects time bands and opening hours, but not which rates are in
     /// effect.
     pub(crate) replayed_at: Option<Wall>,
 }
 
 /// The prefix that distinguishes an account's limits from trunk names, which cannot contain a colon.
-const POOL: &str = "account:";
+const ACCOUNT_POOL_PREFIX: &str = "account:";
 
 /// The name under which an account's channel and CPS limits are enforced, as if the account were a trunk.
 fn pool_name(account: &str) -> Name {
-    [POOL, account].concat().into()
+    [ACCOUNT_POOL_PREFIX, account].concat().into()
 }
 
 /// The inverse of `pool_name`: the account whose channel and CPS limits are enforced under this name.
 #[must_use]
 pub fn pool_of(name: &str) -> Option<&str> {
-    name.strip_prefix(POOL)
+    name.strip_prefix(ACCOUNT_POOL_PREFIX)
 }
 
 fn suspended(tables: &Tables) -> FxHashSet<Name> {
-    tables.accounts().find(schema::tables::Term::Suspended).map(|row| row.name.clone()).collect()
+    tables.accounts().find(schema::tables::IndexTerm::Suspended).map(|row| row.name.clone()).collect()
 }
 
 /// Trunks indexed by name and by the ways in which a request identifies them.
@@ -93,7 +93,7 @@ struct TrunkIndex {
     by_name: FxHashMap<Name, Arc<Trunk>>,
     by_username: FxHashMap<Name, Arc<Trunk>>,
     by_certificate: FxHashMap<Name, Vec<Arc<Trunk>>>,
-    by_source: Sources,
+    by_source: SourceIndex,
     /// The accounts of the trunks with a gateway at each address.
     gateway_accounts: FxHashMap<IpAddr, FxHashSet<Option<Name>>>,
     /// The accounts of the trunks that authenticate by password from any address, and do not register.
@@ -109,16 +109,16 @@ impl View {
             tables: tables.clone(),
             plans: tables.plans().iter().map(|(name, rows)| (name.clone(), Arc::new(PlanIndex::build(rows)))).collect(),
             decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
-            market: Market::build(tables),
-            classes: Arc::new(Classes::build(tables)),
+            market: CostCache::build(tables),
+            classes: Arc::new(QualifierIndex::build(tables)),
             has_closed: tables.decks().values().any(|deck| deck.has_closed()),
             has_qualifiers: tables.decks().values().any(|deck| deck.is_qualified()),
             by_quality: false,
             by_health: false,
             trunks: Arc::new(TrunkIndex::build(tables)),
-            accounts: Accounts::default().updated(&Tables::default(), tables),
+            accounts: AccountIndex::default().updated(&Tables::default(), tables),
             suspended: suspended(tables),
-            has_did_blocks: tables.numbers().find(schema::tables::Term::OpenLength).next().is_some(),
+            has_did_blocks: tables.numbers().find(schema::tables::IndexTerm::OpenLength).next().is_some(),
             screening: Arc::new(Screening::build(tables)),
             blocks: Arc::default(),
             replayed_at: None,
@@ -129,7 +129,7 @@ impl View {
     /// Builds a view incrementally from `previous`. Untouched indexes are reused, so a trunk change does not rebuild a
     /// plan of a million prefixes.
     #[must_use]
-    pub fn rebuild(previous: &Self, tables: &Tables, touched: &Touched, revision: u64) -> Self {
+    pub fn rebuild(previous: &Self, tables: &Tables, touched: &RebuildScope, revision: u64) -> Self {
         let plan = |name: &Name, rows| match previous.plans.get(name) {
             Some(index) if !touched.plans.contains(name) => index.clone(),
             Some(_) | None => Arc::new(PlanIndex::build(rows)),
@@ -140,7 +140,7 @@ impl View {
             plans: tables.plans().iter().map(|(name, rows)| (name.clone(), plan(name, rows))).collect(),
             decks: tables.decks().iter().map(|(name, deck)| (name.clone(), deck.clone())).collect(),
             classes: match [Kind::Zone, Kind::State, Kind::Band].iter().any(|kind| touched.kinds.contains(kind)) {
-                true => Arc::new(Classes::build(tables)),
+                true => Arc::new(QualifierIndex::build(tables)),
                 false => previous.classes.clone(),
             },
             market: previous.market.renew(tables, touched.kinds.contains(&Kind::Trunk)),
@@ -151,7 +151,7 @@ impl View {
             trunks: touched.keep(Kind::Trunk, &previous.trunks, || TrunkIndex::build(tables)),
             accounts: previous.accounts.updated(&previous.tables, tables),
             suspended: suspended(tables),
-            has_did_blocks: tables.numbers().find(schema::tables::Term::OpenLength).next().is_some(),
+            has_did_blocks: tables.numbers().find(schema::tables::IndexTerm::OpenLength).next().is_some(),
             screening: touched.keep(Kind::Screen, &previous.screening, || Screening::build(tables)),
             blocks: Arc::clone(&previous.blocks),
             replayed_at: None,
@@ -325,7 +325,7 @@ impl View {
     }
 
     /// The cost cache for all buy decks.
-    pub(crate) fn market(&self) -> &Market {
+    pub(crate) fn market(&self) -> &CostCache {
         &self.market
     }
 
@@ -388,14 +388,20 @@ impl View {
     /// reason; `None` if they do not decide that. `why` is `None` for failures other than busy, no answer and
     /// unreachable.
     #[must_use]
-    pub fn stands_in(&self, dialled: &str, failed: &Attempt, next: &Attempt, why: Option<Missed>) -> Option<bool> {
+    pub fn stands_in(
+        &self,
+        dialled: &str,
+        failed: &Attempt,
+        next: &Attempt,
+        why: Option<MissedReason>,
+    ) -> Option<bool> {
         crate::plan::stands_in(self, dialled, failed, next, why)
     }
 
     /// Whether `dialled` is an emergency number for any caller. Use [`Self::emergency`] once the caller is known.
     #[must_use]
     pub fn may_be_emergency(&self, dialled: &str) -> bool {
-        screening::KNOWN_ABROAD.contains(&dialled) || self.screening.emergency(dialled, None).is_some()
+        screening::GLOBAL_EMERGENCY_NUMBERS.contains(&dialled) || self.screening.emergency(dialled, None).is_some()
     }
 
     /// Plans a call's attempts, in order.
@@ -453,7 +459,7 @@ impl View {
         caller: CallerId,
         hints: Hints<'_>,
         query: &Query<'_>,
-        answered: &crate::plan::Answered,
+        answered: &crate::plan::AnsweredLeg,
         to: &schema::Destination,
     ) -> Result<Plan, Refusal> {
         crate::plan::onward(self, query, caller, hints, answered, to)
@@ -518,19 +524,19 @@ impl TrunkIndex {
             by_name: trunks.iter().map(|(name, trunk)| (name.clone(), trunk.clone())).collect(),
             by_username: trunks.values().filter_map(username).collect(),
             by_certificate,
-            by_source: Sources::build(trunks.values()),
+            by_source: SourceIndex::build(trunks.values()),
         }
     }
 }
 
 /// The tables and plans affected by changes, which determine the indexes to rebuild.
 #[derive(Clone, Debug, Default)]
-pub struct Touched {
+pub struct RebuildScope {
     kinds: Vec<Kind>,
     plans: FxHashSet<Name>,
 }
 
-impl Touched {
+impl RebuildScope {
     /// Collects the effects of one change.
     #[must_use]
     pub fn by(change: &Change) -> Self {

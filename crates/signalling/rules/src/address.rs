@@ -6,13 +6,13 @@ use std::fmt::{self, Write as _};
 use std::net::Ipv6Addr;
 
 /// The parameters that identify a dialog, decide where its requests go, or keep a registration alive.
-const PROTECTED: [&str; 6] = ["tag", "transport", "maddr", "lr", "method", "expires"];
+const PROTECTED_PARAMETERS: [&str; 6] = ["tag", "transport", "maddr", "lr", "method", "expires"];
 /// The characters of a token besides letters and digits, without `%` (RFC 3261 §25.1).
-const TOKEN: &str = "-_.!~*'+";
+const TOKEN_PUNCTUATION: &str = "-_.!~*'+";
 
 /// A part of an address: `"name" <sip:user;user-param@host;param>;header-param`.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Part {
+pub enum AddressPart {
     /// The display name.
     Name,
     /// The user or number, without its parameters.
@@ -27,8 +27,8 @@ pub enum Part {
     HeaderParam(String),
 }
 
-impl Part {
-    pub(crate) const FORMS: &str = "name, user, host, param:NAME, user-param:NAME and header-param:NAME";
+impl AddressPart {
+    pub(crate) const SYNTAX_HINT: &str = "name, user, host, param:NAME, user-param:NAME and header-param:NAME";
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
         match text.split_once(':') {
@@ -51,7 +51,7 @@ impl Part {
     }
 
     pub(crate) fn is_protected(&self) -> bool {
-        self.parameter().is_some_and(|name| crate::names::is_in(&PROTECTED, name))
+        self.parameter().is_some_and(|name| crate::names::is_in(&PROTECTED_PARAMETERS, name))
     }
 
     /// This part of the first address in a header's value, without quotes. Percent escapes are kept.
@@ -116,35 +116,35 @@ impl Address {
     }
 
     /// `None` if the part is absent. A parameter without a value is empty.
-    pub(crate) fn get(&self, part: &Part) -> Option<String> {
+    pub(crate) fn get(&self, part: &AddressPart) -> Option<String> {
         let present = |text: &str| (!text.is_empty()).then(|| unquoted(text));
         let (list, name) = match part {
-            Part::Name => return present(&self.name),
-            Part::User => return present(&self.user),
-            Part::Host => return present(&self.host),
-            Part::UserParam(name) => (&self.user_params, name),
-            Part::Param(name) => (&self.params, name),
-            Part::HeaderParam(name) => (&self.header_params, name),
+            AddressPart::Name => return present(&self.name),
+            AddressPart::User => return present(&self.user),
+            AddressPart::Host => return present(&self.host),
+            AddressPart::UserParam(name) => (&self.user_params, name),
+            AddressPart::Param(name) => (&self.params, name),
+            AddressPart::HeaderParam(name) => (&self.header_params, name),
         };
         list.iter().find_map(|parameter| value_of(parameter, name)).map(unquoted)
     }
 
     /// Writes a part, or removes it for `None`. Does nothing if the address would not be valid afterwards.
-    pub(crate) fn set(&mut self, part: &Part, value: Option<&str>) {
+    pub(crate) fn set(&mut self, part: &AddressPart, value: Option<&str>) {
         let is_sip = !self.host.is_empty();
         match (part, value) {
-            (Part::Name, None | Some("")) => self.name.clear(),
-            (Part::Name, Some(name)) => self.name = quoted(name),
-            (Part::User, None) if is_sip => (self.user, self.user_params) = (String::new(), Vec::new()),
-            (Part::User, Some(user)) if !user.is_empty() => self.user = escaped(user, "()&=$/"),
-            (Part::Host, Some(host)) if is_sip && is_host(host) => self.host = host.into(),
-            (Part::UserParam(name), _) if !self.user.is_empty() => {
+            (AddressPart::Name, None | Some("")) => self.name.clear(),
+            (AddressPart::Name, Some(name)) => self.name = quoted(name),
+            (AddressPart::User, None) if is_sip => (self.user, self.user_params) = (String::new(), Vec::new()),
+            (AddressPart::User, Some(user)) if !user.is_empty() => self.user = escaped(user, "()&=$/"),
+            (AddressPart::Host, Some(host)) if is_sip && is_host(host) => self.host = host.into(),
+            (AddressPart::UserParam(name), _) if !self.user.is_empty() => {
                 put(&mut self.user_params, name, value.map(|value| escaped(value, "()&$/")));
             }
-            (Part::Param(name), _) if is_sip => {
+            (AddressPart::Param(name), _) if is_sip => {
                 put(&mut self.params, name, value.map(|value| escaped(value, "()&$/:[]")));
             }
-            (Part::HeaderParam(name), _) => {
+            (AddressPart::HeaderParam(name), _) => {
                 let written = value.map(|value| if is_token(value) { value.into() } else { quoted(value) });
                 put(&mut self.header_params, name, written);
             }
@@ -200,7 +200,7 @@ fn put(list: &mut Vec<String>, name: &str, value: Option<String>) {
 }
 
 pub(crate) fn is_token(text: &str) -> bool {
-    text.chars().all(|sign| sign.is_ascii_alphanumeric() || TOKEN.contains(sign))
+    text.chars().all(|sign| sign.is_ascii_alphanumeric() || TOKEN_PUNCTUATION.contains(sign))
 }
 
 /// Whether `text` is a host with an optional port.
@@ -221,7 +221,7 @@ fn escaped(text: &str, allowed: &str) -> String {
         let sign = char::from(byte);
         let digits = text.as_bytes().get(at + 1..at + 3);
         let is_escape = sign == '%' && digits.is_some_and(|digits| digits.iter().all(u8::is_ascii_hexdigit));
-        if is_escape || sign.is_ascii_alphanumeric() || TOKEN.contains(sign) || allowed.contains(sign) {
+        if is_escape || sign.is_ascii_alphanumeric() || TOKEN_PUNCTUATION.contains(sign) || allowed.contains(sign) {
             out.push(sign);
         } else {
             // A write to a string cannot fail.

@@ -5,7 +5,7 @@ use regex_lite::Regex;
 use std::borrow::Cow;
 
 /// The most bytes that rules write into one message. A peer's long header must not multiply.
-const MOST_WRITTEN: usize = 4096;
+const MAX_WRITTEN_BYTES: usize = 4096;
 
 /// A change, whatever it is made to.
 #[derive(Clone, Debug)]
@@ -50,7 +50,7 @@ impl Edit {
 }
 
 /// Expands the values for one message.
-pub(crate) struct Writer<'a, 'v> {
+pub(crate) struct ValueExpander<'a, 'v> {
     variables: Variables<'a, 'v>,
     /// The current rule's variables that come from the message itself.
     pub(crate) of_message: Vec<(Variable, String)>,
@@ -60,9 +60,9 @@ pub(crate) struct Writer<'a, 'v> {
     pub(crate) failure: Option<&'static str>,
 }
 
-impl<'a, 'v> Writer<'a, 'v> {
+impl<'a, 'v> ValueExpander<'a, 'v> {
     pub(crate) fn new(variables: Variables<'a, 'v>) -> Self {
-        Self { variables, of_message: Vec::new(), room: MOST_WRITTEN, failure: None }
+        Self { variables, of_message: Vec::new(), room: MAX_WRITTEN_BYTES, failure: None }
     }
 
     /// The value that `add` or `set` writes.

@@ -15,8 +15,8 @@ mod spec;
 mod target;
 mod template;
 
-pub use address::Part;
-pub use keys::Invalid;
+pub use address::AddressPart;
+pub use keys::RuleError;
 pub use message::{BodyPart, Draft, Header, Outcome, Scope};
 pub use rule::Rule;
 pub use spec::{Action, Phase, Spec};
@@ -27,9 +27,9 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::sync::Arc;
 
 /// The most rules in one list.
-pub const MOST_RULES: usize = 32;
+pub const MAX_RULES: usize = 32;
 /// The longest number that a rule reads or writes, in bytes.
-const LONGEST_NUMBER: usize = 64;
+const MAX_NUMBER_BYTES: usize = 64;
 
 /// The rules for one direction of a trunk, in order. They are stored as their [`Spec`]s.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -37,7 +37,7 @@ pub struct Rules(Arc<[Rule]>);
 
 /// The number that a rule rewrites.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Number {
+pub enum NumberField {
     /// The called number.
     Called,
     /// The caller ID.
@@ -55,7 +55,7 @@ pub struct Status {
 
 /// What a rule did, for the SIP trace.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Acted {
+pub struct AppliedRule {
     /// The rule's position in its list, starting at 1.
     pub rule: u32,
     /// The effect, such as `removed X-Note`. It has no header values, which may be secret.
@@ -86,23 +86,23 @@ impl Rules {
 
     /// Rewrites a number by the first rule that matches it; `None` if none does, or the result would not be a number.
     #[must_use]
-    pub fn number(&self, which: Number, number: &str) -> Option<(String, Acted)> {
-        if number.is_empty() || number.len() > LONGEST_NUMBER {
+    pub fn number(&self, which: NumberField, number: &str) -> Option<(String, AppliedRule)> {
+        if number.is_empty() || number.len() > MAX_NUMBER_BYTES {
             return None;
         }
         self.numbered().find_map(|(position, rule)| {
             let Operation::Number(of, pattern, template) = &rule.operation else { return None };
             let new = (*of == which).then(|| template.replace(pattern, number, &|_| None))??;
-            let name = if which == Number::Called { "called number" } else { "caller ID" };
-            let acted = Acted { rule: position, what: format!("rewrote the {name} {number} to {new}") };
-            (1..=LONGEST_NUMBER).contains(&new.len()).then_some((new, acted))
+            let name = if which == NumberField::Called { "called number" } else { "caller ID" };
+            let acted = AppliedRule { rule: position, what: format!("rewrote the {name} {number} to {new}") };
+            (1..=MAX_NUMBER_BYTES).contains(&new.len()).then_some((new, acted))
         })
     }
 
     /// Maps a failure response by the first rule that matches it. A new code without a new cause drops the old cause,
     /// which would otherwise still decide the failover.
     #[must_use]
-    pub fn response(&self, status: Status) -> Option<(Status, Acted)> {
+    pub fn response(&self, status: Status) -> Option<(Status, AppliedRule)> {
         let matches = |spec: &Spec| {
             spec.action == Action::Map
                 && spec.code.is_none_or(|code| code == status.code)
@@ -111,7 +111,7 @@ impl Rules {
         let (position, Rule { spec, .. }) =
             self.numbered().find(|(_, rule)| rule::is_mappable(status.code) && matches(&rule.spec))?;
         let new = Status { code: spec.to_code.unwrap_or(status.code), cause: spec.to_cause };
-        Some((new, Acted { rule: position, what: format!("mapped {status} to {new}") }))
+        Some((new, AppliedRule { rule: position, what: format!("mapped {status} to {new}") }))
     }
 }
 

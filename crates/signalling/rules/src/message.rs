@@ -1,13 +1,13 @@
 //! Applies rules to one message.
 
-use crate::address::{self, Address, Part};
-use crate::edit::{Edit, Writer};
+use crate::address::{self, Address, AddressPart};
+use crate::edit::{Edit, ValueExpander};
 use crate::rule::{Operation, Rule};
 use crate::sdp::Sdp;
 use crate::spec::Phase;
 use crate::target::Target;
 use crate::template::{Variable, Variables};
-use crate::{Acted, Rules, names};
+use crate::{AppliedRule, Rules, names};
 use regex_lite::Regex;
 use std::borrow::Cow;
 
@@ -72,7 +72,7 @@ pub struct Scope<'a> {
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Outcome<'m> {
     /// The rules that acted, in order.
-    pub acted: Vec<Acted>,
+    pub acted: Vec<AppliedRule>,
     /// The headers for the CDR.
     pub recorded: Vec<Header<'m>>,
 }
@@ -107,7 +107,7 @@ impl Rules {
 
     /// Applies the rules for a message in order. Each sees the result of those before it.
     pub fn apply<'m>(&'m self, scope: &Scope<'_>, draft: &mut Draft<'m>, variables: Variables<'_, '_>) -> Outcome<'m> {
-        let (mut outcome, mut writer) = (Outcome::default(), Writer::new(variables));
+        let (mut outcome, mut writer) = (Outcome::default(), ValueExpander::new(variables));
         // The first such rule acts for all, because removing a stream shifts the positions of the others.
         let mut removed_media = Vec::from_iter(self.0.iter().filter_map(Rule::removed_media));
         for (position, rule) in self.numbered().filter(|(_, rule)| rule.applies(scope)) {
@@ -134,7 +134,7 @@ impl Rules {
                 Operation::RemoveMedia(_) => draft.remove_media(scope, &std::mem::take(&mut removed_media)),
                 Operation::Number(..) | Operation::Map => None,
             };
-            outcome.acted.extend(what.map(|what| Acted { rule: position, what }));
+            outcome.acted.extend(what.map(|what| AppliedRule { rule: position, what }));
         }
         outcome
     }
@@ -144,7 +144,8 @@ impl<'m> Draft<'m> {
     /// A variable with its value, if that comes from From or To.
     fn variable(&self, scope: &Scope<'_>, variable: &Variable) -> Option<(Variable, String)> {
         let (local, remote) = if scope.is_our_request { ("From", "To") } else { ("To", "From") };
-        let sources = [(Variable::LocalUser, local, Part::User), (Variable::RemoteHost, remote, Part::Host)];
+        let sources =
+            [(Variable::LocalUser, local, AddressPart::User), (Variable::RemoteHost, remote, AddressPart::Host)];
         let (variable, name, part) = sources.into_iter().find(|(known, ..)| known == variable)?;
         Some((variable, part.of_header(&self.headers.iter().find(|header| header.name == name)?.value)?))
     }
@@ -156,7 +157,7 @@ impl<'m> Draft<'m> {
     }
 
     /// Returns whether the rule had an effect.
-    fn edit(&mut self, scope: &Scope<'_>, target: &'m Target, edit: &Edit, writer: &mut Writer<'_, '_>) -> bool {
+    fn edit(&mut self, scope: &Scope<'_>, target: &'m Target, edit: &Edit, writer: &mut ValueExpander<'_, '_>) -> bool {
         match target {
             Target::Headers(list) => self.write_header(&list[0], edit, writer),
             Target::Address { headers, part, if_user, .. } => self.edit_addresses(scope, headers, |address| {
@@ -167,7 +168,7 @@ impl<'m> Draft<'m> {
         }
     }
 
-    fn write_header(&mut self, name: &'m str, edit: &Edit, writer: &mut Writer<'_, '_>) -> bool {
+    fn write_header(&mut self, name: &'m str, edit: &Edit, writer: &mut ValueExpander<'_, '_>) -> bool {
         self.headers.retain(|header| !(header.name.eq_ignore_ascii_case(name) && edit.removes(&header.value)));
         let mut is_rewritten = false;
         for header in self.headers.iter_mut().filter(|header| header.name.eq_ignore_ascii_case(name)) {
@@ -222,7 +223,7 @@ impl<'m> Draft<'m> {
             .then(|| format!("removed m={}", kinds.join(", m=")))
     }
 
-    fn edit_body(&mut self, media_type: &'m str, edit: &Edit, writer: &mut Writer<'_, '_>) -> bool {
+    fn edit_body(&mut self, media_type: &'m str, edit: &Edit, writer: &mut ValueExpander<'_, '_>) -> bool {
         let mut is_changed = false;
         self.body.retain_mut(|part| {
             if !names::selects_body(media_type, part.media_type()) {
@@ -246,10 +247,10 @@ impl<'m> Draft<'m> {
 /// The address after a change to one part; `None` if it stays as it is.
 fn changed_address(
     old: Address,
-    part: &Part,
+    part: &AddressPart,
     if_user: Option<&Regex>,
     edit: &Edit,
-    writer: &mut Writer<'_, '_>,
+    writer: &mut ValueExpander<'_, '_>,
 ) -> Option<Address> {
     if old.is_anonymous() || if_user.is_some_and(|pattern| !pattern.is_match(old.user())) {
         return None;
@@ -257,7 +258,7 @@ fn changed_address(
     let (mut new, present) = (old.clone(), old.get(part));
     let value = writer.added(edit).or_else(|| writer.rewritten(edit, present.as_deref()?));
     // A variable without a value must not cost an address its number.
-    let may_go = *part != Part::User || edit.addition().is_none();
+    let may_go = *part != AddressPart::User || edit.addition().is_none();
     if value.is_some() || may_go && present.is_some_and(|present| edit.removes(&present)) {
         new.set(part, value.as_deref());
     }
@@ -266,8 +267,8 @@ fn changed_address(
 
 /// The verb with the first names of `headers`; `None` if there are none.
 fn described(verb: &str, headers: &[Header<'_>]) -> Option<String> {
-    const SHOWN: usize = 8;
-    let names: Vec<&str> = headers.iter().take(SHOWN).map(|header| header.name).collect();
-    let more = if headers.len() > SHOWN { " and more" } else { "" };
+    const MAX_SHOWN_HEADERS: usize = 8;
+    let names: Vec<&str> = headers.iter().take(MAX_SHOWN_HEADERS).map(|header| header.name).collect();
+    let more = if headers.len() > MAX_SHOWN_HEADERS { " and more" } else { "" };
     (!names.is_empty()).then(|| [verb, " ", &names.join(", "), more].concat())
 }

@@ -7,7 +7,7 @@ pub(crate) const REQUEST_URI: &str = "Request-URI";
 pub(crate) const SDP: &str = "application/sdp";
 
 /// The headers that transactions, dialogs, session timers and bodies depend on. Rules may read them, but not change them.
-const PROTECTED: [&str; 25] = [
+const PROTECTED_HEADERS: [&str; 25] = [
     "Via",
     "From",
     "To",
@@ -40,10 +40,10 @@ const PROTECTED_BEYOND_SETUP: [&str; 7] =
     ["Refer-To", "Refer-Sub", "Event", "Subscription-State", "Info-Package", "Expires", "Min-Expires"];
 
 /// The protected headers on which nothing depends in REGISTER and OPTIONS. Bulk registration needs them (RFC 6140 §5.1).
-const CAPABILITIES: [&str; 4] = ["Allow", "Supported", "Require", "Proxy-Require"];
+const CAPABILITY_HEADERS: [&str; 4] = ["Allow", "Supported", "Require", "Proxy-Require"];
 
 /// The headers of digest authentication, which rules may neither change nor read.
-const SECRET: [&str; 5] =
+const AUTH_HEADERS: [&str; 5] =
     ["Authorization", "Proxy-Authorization", "WWW-Authenticate", "Proxy-Authenticate", "Authentication-Info"];
 
 /// The headers that an allow-list need not name, because a call that loses one by oversight discloses a withheld
@@ -57,11 +57,11 @@ pub(crate) fn is_in(list: &[&str], name: &str) -> bool {
 
 /// Whether rules for these messages must leave a header's lines alone.
 pub(crate) fn is_protected(name: &str, on: Phase) -> bool {
-    if on.is_probe() && is_in(&CAPABILITIES, name) {
+    if on.is_probe() && is_in(&CAPABILITY_HEADERS, name) {
         return false;
     }
     let is_setup = matches!(on, Phase::Invite | Phase::Responses);
-    is_in(&PROTECTED, name) || is_secret(name) || !is_setup && is_in(&PROTECTED_BEYOND_SETUP, name)
+    is_in(&PROTECTED_HEADERS, name) || is_secret(name) || !is_setup && is_in(&PROTECTED_BEYOND_SETUP, name)
 }
 
 /// Whether a body describes the media, or the result of a transfer (RFC 3515 §2.4.5).
@@ -76,7 +76,7 @@ pub(crate) fn selects_body(entry: &str, media_type: &str) -> bool {
 }
 
 pub(crate) fn is_secret(name: &str) -> bool {
-    is_in(&SECRET, name)
+    is_in(&AUTH_HEADERS, name)
 }
 
 pub(crate) fn is_always_allowed(name: &str) -> bool {

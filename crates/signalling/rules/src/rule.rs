@@ -1,17 +1,17 @@
 //! Validates and compiles one rule.
 
 use crate::edit::Edit;
-use crate::keys::{Invalid, headers, invalid, needed, regex, text};
+use crate::keys::{RuleError, headers, invalid, needed, regex, text};
 use crate::spec::{Action, Phase, Spec};
 use crate::target::{self, Target};
 use crate::template::Template;
-use crate::{Number, names};
+use crate::{NumberField, names};
 use regex_lite::Regex;
 
 /// Responses that the caller must act on, or that need headers of their own.
-const UNMAPPABLE: [u16; 7] = [401, 407, 420, 421, 422, 423, 487];
+const UNMAPPABLE_CODES: [u16; 7] = [401, 407, 420, 421, 422, 423, 487];
 /// The methods that occur in a call.
-const METHODS: [&str; 12] =
+const CALL_METHODS: [&str; 12] =
     ["INVITE", "ACK", "CANCEL", "BYE", "PRACK", "UPDATE", "INFO", "OPTIONS", "REFER", "NOTIFY", "SUBSCRIBE", "MESSAGE"];
 
 /// A validated rule.
@@ -28,7 +28,7 @@ pub(crate) enum Operation {
     Edit(Target, Edit),
     RemoveMedia(String),
     Record(Vec<String>),
-    Number(Number, Regex, Template),
+    Number(NumberField, Regex, Template),
     Map,
 }
 
@@ -45,7 +45,7 @@ impl Rule {
     ///
     /// # Errors
     /// Returns the first key that is missing, has no meaning for the action, or has an invalid value.
-    pub fn new(spec: Spec) -> Result<Self, Invalid> {
+    pub fn new(spec: Spec) -> Result<Self, RuleError> {
         check_keys(&spec)?;
         check_methods(&spec)?;
         let editing = |edit: Edit| Target::new(&spec, &edit).map(|target| Operation::Edit(target, edit));
@@ -63,8 +63,8 @@ impl Rule {
                 let value = value(&spec, Some(&pattern))?;
                 editing(Edit::Rewrite(pattern, value))?
             }
-            Action::Called => number(&spec, Number::Called)?,
-            Action::Caller => number(&spec, Number::Caller)?,
+            Action::Called => number(&spec, NumberField::Called)?,
+            Action::Caller => number(&spec, NumberField::Caller)?,
             Action::Map => map(&spec)?,
         };
         Ok(Self { spec, operation })
@@ -77,7 +77,7 @@ impl Spec {
     /// # Errors
     /// Fails if the rule is for our own REGISTER or OPTIONS, or changes From or To, which the peer expects back as it
     /// wrote them (RFC 3261 §8.2.6.2).
-    pub fn check_ingress(&self) -> Result<(), Invalid> {
+    pub fn check_ingress(&self) -> Result<(), RuleError> {
         if self.on.is_probe() {
             let what = format!("`on = \"{}\"` is for requests that Tandem sends", self.on.as_str());
             return Err(invalid("on", what, "move the rule to `[trunk.egress]`"));
@@ -113,20 +113,26 @@ fn keys_of(spec: &Spec) -> Vec<&'static str> {
     [of_target, of_action].concat()
 }
 
-fn check_methods(spec: &Spec) -> Result<(), Invalid> {
+fn check_methods(spec: &Spec) -> Result<(), RuleError> {
     let Some(methods) = &spec.methods else { return Ok(()) };
     if !spec.on.is_whole_call() {
         let hint = "write `on = \"sent\"` or `on = \"received\"`";
         return Err(invalid("methods", "`methods` selects among the messages of a whole call", hint));
     }
-    if !(1..=METHODS.len()).contains(&methods.len()) || methods.iter().any(|it| !METHODS.contains(&it.as_str())) {
-        return Err(invalid("methods", "`methods` is not a list of methods", format!("use {}", METHODS.join(", "))));
+    if !(1..=CALL_METHODS.len()).contains(&methods.len())
+        || methods.iter().any(|it| !CALL_METHODS.contains(&it.as_str()))
+    {
+        return Err(invalid(
+            "methods",
+            "`methods` is not a list of methods",
+            format!("use {}", CALL_METHODS.join(", ")),
+        ));
     }
     Ok(())
 }
 
 /// Rejects keys that the action does not use.
-fn check_keys(spec: &Spec) -> Result<(), Invalid> {
+fn check_keys(spec: &Spec) -> Result<(), RuleError> {
     let used = keys_of(spec);
     let keys = [
         ("on", spec.on != Phase::default()),
@@ -154,11 +160,11 @@ fn check_keys(spec: &Spec) -> Result<(), Invalid> {
     })
 }
 
-fn pattern(spec: &Spec) -> Result<Regex, Invalid> {
+fn pattern(spec: &Spec) -> Result<Regex, RuleError> {
     regex(spec, "match", spec.pattern.as_ref())
 }
 
-fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, Invalid> {
+fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, RuleError> {
     let value = Template::parse(text(spec, "value", spec.value.as_ref())?, pattern.map_or(0, Regex::captures_len))
         .map_err(|(what, hint)| invalid("value", format!("`value` cannot be used: {what}"), hint))?;
     if !value.variables().all(|variable| variable.is_known_in(spec.on)) {
@@ -172,7 +178,7 @@ fn value(spec: &Spec, pattern: Option<&Regex>) -> Result<Template, Invalid> {
     Ok(value)
 }
 
-fn number(spec: &Spec, which: Number) -> Result<Operation, Invalid> {
+fn number(spec: &Spec, which: NumberField) -> Result<Operation, RuleError> {
     let pattern = pattern(spec)?;
     let value = value(spec, Some(&pattern))?;
     if !value.is_number() {
@@ -183,15 +189,15 @@ fn number(spec: &Spec, which: Number) -> Result<Operation, Invalid> {
 }
 
 pub(crate) fn is_mappable(code: u16) -> bool {
-    (400..=699).contains(&code) && !UNMAPPABLE.contains(&code)
+    (400..=699).contains(&code) && !UNMAPPABLE_CODES.contains(&code)
 }
 
-fn map(spec: &Spec) -> Result<Operation, Invalid> {
+fn map(spec: &Spec) -> Result<Operation, RuleError> {
     needed(spec, "code", spec.code.or(spec.cause).as_ref())?;
     needed(spec, "to_code", spec.to_code.or(spec.to_cause).as_ref())?;
     for (key, code) in [("code", spec.code), ("to_code", spec.to_code)] {
         if let Some(code) = code.filter(|code| !is_mappable(*code)) {
-            let hint = format!("write a code from 400 to 699, except {UNMAPPABLE:?}");
+            let hint = format!("write a code from 400 to 699, except {UNMAPPABLE_CODES:?}");
             return Err(invalid(key, format!("{code} cannot be mapped"), hint));
         }
     }

@@ -5,19 +5,19 @@
 //! stream that the trunk has listed itself always gets another line. The trunk's last negotiated SDP therefore shows
 //! which streams it knows, also after a failed offer or a takeover.
 
-use crate::edit::{Edit, Writer};
+use crate::edit::{Edit, ValueExpander};
 use crate::names;
 
 /// The attributes on which the addresses, formats, direction, keys and preconditions of a stream depend.
-const PROTECTED: &str = "rtpmap sendrecv sendonly recvonly inactive rtcp rtcp-mux mid group crypto fingerprint setup \
+const PROTECTED_ATTRIBUTES: &str = "rtpmap sendrecv sendonly recvonly inactive rtcp rtcp-mux mid group crypto fingerprint setup \
     connection tls-id ice-ufrag ice-pwd ice-lite candidate curr des conf";
 /// The value of `media` for the lines before the first `m=`.
-pub(crate) const SESSION: &str = "session";
+pub(crate) const SESSION_SECTION: &str = "session";
 
 /// Whether a rule may change the lines that begin with `key`, such as `a=ptime`.
 pub(crate) fn is_changeable(key: &str) -> bool {
     match key.split_once('=') {
-        Some(("a", name)) => !PROTECTED.split(' ').any(|protected| protected.eq_ignore_ascii_case(name)),
+        Some(("a", name)) => !PROTECTED_ATTRIBUTES.split(' ').any(|protected| protected.eq_ignore_ascii_case(name)),
         Some((kind, _)) => ["b", "s", "i", "u", "e", "p"].contains(&kind),
         None => false,
     }
@@ -48,7 +48,7 @@ struct Section(Vec<String>);
 impl Section {
     /// The fields of the `m=` line: kind, port, protocol and formats.
     fn fields(&self) -> impl Iterator<Item = &str> {
-        self.0.first().and_then(|line| line.strip_prefix("m=")).unwrap_or(SESSION).split_ascii_whitespace()
+        self.0.first().and_then(|line| line.strip_prefix("m=")).unwrap_or(SESSION_SECTION).split_ascii_whitespace()
     }
 
     fn is(&self, kind: &str) -> bool {
@@ -75,7 +75,7 @@ impl Section {
         }
     }
 
-    fn edit(&mut self, key: &str, edit: &Edit, writer: &mut Writer<'_, '_>) {
+    fn edit(&mut self, key: &str, edit: &Edit, writer: &mut ValueExpander<'_, '_>) {
         self.0.retain_mut(|old| {
             let (own, value) = key_and_value(old);
             if !names::is_selected(key, own) || !is_changeable(own) {
@@ -122,7 +122,7 @@ impl Sdp {
     }
 
     /// Changes the lines with this key in the sections of kind `media`, or in all. Rejected streams are left alone.
-    pub(crate) fn edit(&mut self, key: &str, media: Option<&str>, edit: &Edit, writer: &mut Writer<'_, '_>) {
+    pub(crate) fn edit(&mut self, key: &str, media: Option<&str>, edit: &Edit, writer: &mut ValueExpander<'_, '_>) {
         for section in std::iter::once(&mut self.session).chain(&mut self.streams) {
             if media.is_none_or(|kind| section.is(kind)) && !section.is_rejected() {
                 section.edit(key, edit, writer);

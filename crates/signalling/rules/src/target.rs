@@ -1,8 +1,8 @@
 //! What a rule changes in a message. Validation here keeps rules from breaking a dialog or its media.
 
-use crate::address::{self, Part};
+use crate::address::{self, AddressPart};
 use crate::edit::Edit;
-use crate::keys::{Invalid, check_name, headers, invalid, needed, regex};
+use crate::keys::{RuleError, check_name, headers, invalid, needed, regex};
 use crate::names::{self, REQUEST_URI};
 use crate::sdp;
 use crate::spec::{Action, Phase, Spec};
@@ -19,7 +19,7 @@ pub(crate) enum Target {
     /// Whole header lines. There is exactly one name, unless they are removed.
     Headers(Vec<String>),
     /// One part of each address in these headers. `label` is the part as written.
-    Address { headers: Vec<String>, part: Part, label: String, if_user: Option<Regex> },
+    Address { headers: Vec<String>, part: AddressPart, label: String, if_user: Option<Regex> },
     /// The SDP lines with this key, in one kind of section or in all.
     Sdp { key: String, media: Option<String> },
     /// The body parts of this media type.
@@ -27,7 +27,7 @@ pub(crate) enum Target {
 }
 
 impl Target {
-    pub(crate) fn new(spec: &Spec, edit: &Edit) -> Result<Self, Invalid> {
+    pub(crate) fn new(spec: &Spec, edit: &Edit) -> Result<Self, RuleError> {
         let is_protected = |name: &str| names::is_protected(name, spec.on);
         match spec {
             Spec { part: Some(part), .. } => of_address(spec, part, edit),
@@ -53,23 +53,25 @@ impl fmt::Display for Target {
     }
 }
 
-fn require(holds: bool, key: &'static str, what: &str, hint: &str) -> Result<(), Invalid> {
+fn require(holds: bool, key: &'static str, what: &str, hint: &str) -> Result<(), RuleError> {
     if holds { Ok(()) } else { Err(invalid(key, what, hint)) }
 }
 
-fn of_address(spec: &Spec, label: &str, edit: &Edit) -> Result<Target, Invalid> {
-    let unknown = || invalid("part", format!("there is no part {label:?}"), format!("the parts are {}", Part::FORMS));
-    let part = Part::parse(label).ok_or_else(unknown)?;
+fn of_address(spec: &Spec, label: &str, edit: &Edit) -> Result<Target, RuleError> {
+    let unknown = || {
+        invalid("part", format!("there is no part {label:?}"), format!("the parts are {}", AddressPart::SYNTAX_HINT))
+    };
+    let part = AddressPart::parse(label).ok_or_else(unknown)?;
     let protected = format!("`{label}` is protected, because the call depends on it");
     require(!part.is_protected(), "part", &protected, "remove the rule")?;
     require(spec.action != Action::Add, "action", "an address has each part only once", "write `action = \"set\"`")?;
     let literal = edit.addition().and_then(Template::literal);
-    if part == Part::Host {
+    if part == AddressPart::Host {
         require(spec.action != Action::Remove, "part", "a URI needs its host", "use `set` or `rewrite`")?;
         let is_host = literal.as_deref().is_none_or(address::is_host);
         require(is_host, "value", "`value` is not a host", "write a name or an address, with an optional port")?;
     }
-    require(part != Part::User || literal.as_deref() != Some(""), "value", "`value` is empty", "use `remove`")?;
+    require(part != AddressPart::User || literal.as_deref() != Some(""), "value", "`value` is empty", "use `remove`")?;
     let (key, list) = match spec.headers {
         Some(_) => ("headers", headers(spec, &|_| false)?),
         None => ("header", vec![needed(spec, "header", spec.header.as_ref())?.clone()]),
@@ -81,9 +83,9 @@ fn of_address(spec: &Spec, label: &str, edit: &Edit) -> Result<Target, Invalid> 
     Ok(Target::Address { headers: list, part, label: label.into(), if_user })
 }
 
-fn check_address(spec: &Spec, key: &'static str, name: &str, part: &Part) -> Result<(), Invalid> {
+fn check_address(spec: &Spec, key: &'static str, name: &str, part: &AddressPart) -> Result<(), RuleError> {
     if names::is_in(&[REQUEST_URI, "From", "To"], name) {
-        let is_in_uri = !matches!(part, Part::Name | Part::HeaderParam(_));
+        let is_in_uri = !matches!(part, AddressPart::Name | AddressPart::HeaderParam(_));
         let has_part = is_in_uri || !name.eq_ignore_ascii_case(REQUEST_URI);
         require(has_part, "part", "a Request-URI has no such part", "use user, host, param:NAME or user-param:NAME")?;
         // RFC 3261 §8.2.6.2, §12.2.1.1
@@ -91,7 +93,7 @@ fn check_address(spec: &Spec, key: &'static str, name: &str, part: &Part) -> Res
         require(spec.on == Phase::Invite || spec.on.is_probe(), "on", &what, "remove `on`: the call follows its INVITE")
     } else if name.eq_ignore_ascii_case("Contact") {
         let what = "the host of Contact is protected, because the peer's requests go there";
-        require(*part != Part::Host, "part", what, "set the address that the node advertises instead")?;
+        require(*part != AddressPart::Host, "part", what, "set the address that the node advertises instead")?;
         // Any re-INVITE or UPDATE would otherwise undo the rule (RFC 3261 §12.2).
         let is_lasting = spec.on == Phase::Sent && spec.methods.is_none() || spec.on.is_probe();
         require(
@@ -107,7 +109,7 @@ fn check_address(spec: &Spec, key: &'static str, name: &str, part: &Part) -> Res
     }
 }
 
-fn of_sdp(spec: &Spec, key: &str, edit: &Edit) -> Result<Target, Invalid> {
+fn of_sdp(spec: &Spec, key: &str, edit: &Edit) -> Result<Target, RuleError> {
     let stem = key.strip_suffix('*').filter(|_| spec.action == Action::Remove).unwrap_or(key);
     let is_key = match stem.split_once('=') {
         Some(("a" | "b", name)) => (3..=64).contains(&key.len()) && address::is_token(name) && !name.contains('*'),
@@ -133,23 +135,24 @@ fn of_sdp(spec: &Spec, key: &str, edit: &Edit) -> Result<Target, Invalid> {
     require(edit.variables().next().is_none(), "value", what, "use only text and groups such as `${1}`")?;
     let is_valid = edit.addition().and_then(Template::literal).is_none_or(|value| sdp::line(key, &value).is_some());
     require(is_valid, "value", &format!("`value` does not fit `{key}`"), "write a number for `b=`, or else some text")?;
-    let usual = edit.addition().map(|_| if is_named { "audio" } else { sdp::SESSION });
+    let usual = edit.addition().map(|_| if is_named { "audio" } else { sdp::SESSION_SECTION });
     let media = spec.media.as_deref().or(usual);
     let is_stream = |kind: &str| ["audio", "image"].contains(&kind) || OPTIONAL_MEDIA.contains(&kind);
-    let has_line = media.is_none_or(|kind| kind == sdp::SESSION || is_stream(kind) && (is_named || key == "i="));
+    let has_line =
+        media.is_none_or(|kind| kind == sdp::SESSION_SECTION || is_stream(kind) && (is_named || key == "i="));
     let hint = "write \"session\", or a kind of stream such as \"audio\", \"video\" or \"image\"";
     require(has_line, "media", &format!("`media` is not a section that can have `{key}`"), hint)?;
     Ok(Target::Sdp { key: key.into(), media: media.map(Into::into) })
 }
 
 /// The kind of media that a rule removes.
-pub(crate) fn removed_media(kind: &str) -> Result<String, Invalid> {
+pub(crate) fn removed_media(kind: &str) -> Result<String, RuleError> {
     let hint = format!("the kinds that can be removed are {}", OPTIONAL_MEDIA.join(", "));
     require(OPTIONAL_MEDIA.contains(&kind), "media", &format!("{kind:?} cannot be removed"), &hint)
         .map(|()| kind.into())
 }
 
-fn of_body(spec: &Spec, media_type: &str) -> Result<Target, Invalid> {
+fn of_body(spec: &Spec, media_type: &str) -> Result<Target, RuleError> {
     let is_removal = spec.action == Action::Remove;
     let is_word = |word: &str| (1..=127).contains(&word.len()) && address::is_token(word);
     let stem = media_type.strip_suffix('*').filter(|_| is_removal).unwrap_or(media_type);

@@ -1,6 +1,6 @@
 //! The `value` of a rule: text with `${variables}` and the groups of its regular expression.
 
-use crate::address::Part;
+use crate::address::AddressPart;
 use crate::names;
 use crate::spec::Phase;
 use regex_lite::{Captures, Regex};
@@ -26,9 +26,9 @@ pub enum Variable {
     /// The first line of this header in the caller's INVITE.
     Header(String),
     /// A part of the first address in this header of the caller's INVITE.
-    HeaderPart(String, Part),
+    HeaderPart(String, AddressPart),
     /// A part of the Request-URI of the caller's INVITE.
-    UriPart(Part),
+    UriPart(AddressPart),
     /// The user of our own address in the dialog, which [`crate::Rules::apply`] reads from the message.
     LocalUser,
     /// The host of the trunk's address in the dialog, which is read likewise.
@@ -59,7 +59,7 @@ impl Variable {
 /// Looks up a variable; `None` if the call has no such value, or the receiver may not see it.
 pub type Variables<'a, 'v> = &'a dyn Fn(&Variable) -> Option<Cow<'v, str>>;
 
-const NAMED: [(&str, Variable); 10] = [
+const VARIABLE_NAMES: [(&str, Variable); 10] = [
     ("caller", Variable::Caller),
     ("called", Variable::Called),
     ("account", Variable::Account),
@@ -73,7 +73,7 @@ const NAMED: [(&str, Variable); 10] = [
 ];
 
 #[derive(Clone, Debug)]
-enum Piece {
+enum TemplateSegment {
     Text(String),
     Group(usize),
     Variable(Variable),
@@ -81,7 +81,7 @@ enum Piece {
 
 /// A parsed `value`.
 #[derive(Clone, Debug)]
-pub(crate) struct Template(Vec<Piece>);
+pub(crate) struct Template(Vec<TemplateSegment>);
 
 impl Template {
     /// Parses a value for a pattern with this many groups, including the whole match. The error is a message and a hint.
@@ -91,9 +91,9 @@ impl Template {
         }
         let (mut pieces, mut rest) = (Vec::new(), text);
         while let Some((before, after)) = rest.split_once('$') {
-            pieces.push(Piece::Text(before.to_owned()));
+            pieces.push(TemplateSegment::Text(before.to_owned()));
             if let Some(after) = after.strip_prefix('$') {
-                pieces.push(Piece::Text("$".into()));
+                pieces.push(TemplateSegment::Text("$".into()));
                 rest = after;
                 continue;
             }
@@ -103,21 +103,25 @@ impl Template {
             pieces.push(placeholder(name, groups)?);
             rest = after;
         }
-        pieces.push(Piece::Text(rest.to_owned()));
+        pieces.push(TemplateSegment::Text(rest.to_owned()));
         Ok(Self(pieces))
     }
 
     /// Whether the value has only groups and the characters of a number.
     pub(crate) fn is_number(&self) -> bool {
         self.0.iter().all(|piece| match piece {
-            Piece::Text(text) => text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+*#".contains(&byte)),
-            Piece::Group(_) => true,
-            Piece::Variable(_) => false,
+            TemplateSegment::Text(text) => {
+                text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"+*#".contains(&byte))
+            }
+            TemplateSegment::Group(_) => true,
+            TemplateSegment::Variable(_) => false,
         })
     }
 
     pub(crate) fn variables(&self) -> impl Iterator<Item = &Variable> {
-        self.0.iter().filter_map(|piece| if let Piece::Variable(variable) = piece { Some(variable) } else { None })
+        self.0
+            .iter()
+            .filter_map(|piece| if let TemplateSegment::Variable(variable) = piece { Some(variable) } else { None })
     }
 
     /// The value, if it is the same for every call.
@@ -130,9 +134,9 @@ impl Template {
         let mut out = String::with_capacity(64);
         for piece in &self.0 {
             match piece {
-                Piece::Text(text) => out.push_str(text),
-                Piece::Group(index) => out.push_str(groups?.get(*index).map_or("", |group| group.as_str())),
-                Piece::Variable(variable) => {
+                TemplateSegment::Text(text) => out.push_str(text),
+                TemplateSegment::Group(index) => out.push_str(groups?.get(*index).map_or("", |group| group.as_str())),
+                TemplateSegment::Variable(variable) => {
                     let value = variables(variable).filter(|value| !value.is_empty())?;
                     // The value may come from a peer.
                     out.extend(value.chars().map(|sign| if sign.is_control() { ' ' } else { sign }));
@@ -150,24 +154,28 @@ impl Template {
     }
 }
 
-fn placeholder(name: &str, groups: usize) -> Result<Piece, (String, String)> {
+fn placeholder(name: &str, groups: usize) -> Result<TemplateSegment, (String, String)> {
     if let Ok(index) = name.parse::<usize>() {
         let missing = || (format!("`match` has no group {index}"), "put each group in `match` in parentheses".into());
-        return (index < groups).then_some(Piece::Group(index)).ok_or_else(missing);
+        return (index < groups).then_some(TemplateSegment::Group(index)).ok_or_else(missing);
     }
     if let Some(header) = name.strip_prefix("header:") {
-        return Ok(Piece::Variable(Variable::Header(readable(header)?)));
+        return Ok(TemplateSegment::Variable(Variable::Header(readable(header)?)));
     }
     if let Some(path) = name.strip_prefix("part:") {
-        let wrong = || (format!("{path:?} is not HEADER/PART"), format!("the parts are {}", Part::FORMS));
+        let wrong = || (format!("{path:?} is not HEADER/PART"), format!("the parts are {}", AddressPart::SYNTAX_HINT));
         let (header, part) = path.split_once('/').ok_or_else(wrong)?;
-        let (header, part) = (readable(header)?, Part::parse(part).ok_or_else(wrong)?);
+        let (header, part) = (readable(header)?, AddressPart::parse(part).ok_or_else(wrong)?);
         let is_uri = header.eq_ignore_ascii_case(names::REQUEST_URI);
-        return Ok(Piece::Variable(if is_uri { Variable::UriPart(part) } else { Variable::HeaderPart(header, part) }));
+        return Ok(TemplateSegment::Variable(if is_uri {
+            Variable::UriPart(part)
+        } else {
+            Variable::HeaderPart(header, part)
+        }));
     }
-    let known = NAMED.into_iter().find(|(known, _)| *known == name);
-    known.map(|(_, variable)| Piece::Variable(variable)).ok_or_else(|| {
-        let all = NAMED.map(|(name, _)| name).join(", ");
+    let known = VARIABLE_NAMES.into_iter().find(|(known, _)| *known == name);
+    known.map(|(_, variable)| TemplateSegment::Variable(variable)).ok_or_else(|| {
+        let all = VARIABLE_NAMES.map(|(name, _)| name).join(", ");
         (format!("there is no variable {name:?}"), format!("the variables are {all}, header:NAME and part:NAME/PART"))
     })
 }

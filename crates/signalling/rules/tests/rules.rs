@@ -1,7 +1,7 @@
 //! Rules as an operator writes them, applied to messages, numbers and responses.
 
 use proptest::prelude::{Strategy, prop, prop_assert_eq, proptest};
-use rules::{Action, BodyPart, Draft, Header, Number, Phase, Rule, Rules, Scope, Spec, Status, Variable};
+use rules::{Action, BodyPart, Draft, Header, NumberField, Phase, Rule, Rules, Scope, Spec, Status, Variable};
 use sip::addr::NameAddr;
 use sip::{Builder, Message, Name};
 use std::borrow::Cow;
@@ -79,7 +79,7 @@ fn wildcards_and_allow_lists_spare_what_the_call_needs() {
 #[test]
 fn values_cannot_start_a_line_or_grow_without_bound() {
     assert_eq!(applied(&compiled([writing(Action::Add, "X-A", "${account}")]), &[]), ["X-A: acme  Evil: 1"]);
-    let doubling = compiled(std::iter::repeat_n(rewriting("X-A", "^.*$", "${0}${0}"), rules::MOST_RULES));
+    let doubling = compiled(std::iter::repeat_n(rewriting("X-A", "^.*$", "${0}${0}"), rules::MAX_RULES));
     assert!((2048..4096).contains(&applied(&doubling, &["X-A: a"])[0].len()));
 }
 
@@ -96,7 +96,7 @@ fn the_first_matching_number_rule_applies() {
         renumbering(Action::Called, r"^\+", "00"),
         renumbering(Action::Called, "^1$", ""),
     ]);
-    let called = |number| rules.number(Number::Called, number).map(|(new, acted)| (new, acted.rule));
+    let called = |number| rules.number(NumberField::Called, number).map(|(new, acted)| (new, acted.rule));
     assert_eq!(called("+4420"), Some(("020".into(), 2)));
     assert_eq!(called("+331"), Some(("00331".into(), 3)));
     assert_eq!([called("020"), called("1")], [None, None]);
@@ -270,7 +270,7 @@ fn cost(rules: &Rules) -> f64 {
 #[allow(clippy::print_stdout, reason = "the figure is the result")]
 fn figure_ten_header_rules() {
     /// 5 % of the CPU time of a call on a fast core, in microseconds.
-    const TARGET: f64 = 459.0 * 0.05;
+    const TARGET_MICROS: f64 = 459.0 * 0.05;
     let host = || rewriting("P-Asserted-Identity", "@[^;>]+", "@sbc.example.com");
     let mixed = compiled([
         selecting(Action::Record, &["X-Order"]),
@@ -287,5 +287,5 @@ fn figure_ten_header_rules() {
     let best = |rules: &Rules| (0..9).map(|_| cost(rules)).fold(f64::MAX, f64::min);
     let (mixed, rewrites) = (best(&mixed), best(&compiled(std::iter::repeat_with(host).take(10))));
     println!("ten rules, two with regular expressions: {mixed:.1} µs; ten with them: {rewrites:.1} µs");
-    assert!(mixed <= TARGET, "{mixed:.1} µs is above the target of {TARGET:.1} µs");
+    assert!(mixed <= TARGET_MICROS, "{mixed:.1} µs is above the target of {TARGET_MICROS:.1} µs");
 }

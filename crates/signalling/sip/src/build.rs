@@ -21,8 +21,8 @@ pub struct Builder {
 
 /// Initial capacities for a typical request's headers and a typical response without a body, so that they rarely
 /// reallocate.
-const REQUEST_ROOM: usize = 1_024;
-const RESPONSE_ROOM: usize = 768;
+const REQUEST_CAPACITY_BYTES: usize = 1_024;
+const RESPONSE_CAPACITY_BYTES: usize = 768;
 
 /// The first byte of the C1 control characters in UTF-8.
 const C1_LEAD: u8 = 0xc2;
@@ -34,9 +34,9 @@ fn may_have_control(bytes: &[u8]) -> bool {
 }
 
 /// Lets `write!` append to bytes.
-struct Sink<'a>(&'a mut Vec<u8>);
+struct ByteSink<'a>(&'a mut Vec<u8>);
 
-impl std::fmt::Write for Sink<'_> {
+impl std::fmt::Write for ByteSink<'_> {
     fn write_str(&mut self, s: &str) -> std::fmt::Result {
         self.0.extend_from_slice(s.as_bytes());
         Ok(())
@@ -53,7 +53,7 @@ impl Builder {
     /// Begins a request with the method given as text, for extension methods that we forward.
     #[must_use]
     pub fn request_as(method: &str, uri: &str) -> Self {
-        let mut builder = Self { out: Vec::with_capacity(REQUEST_ROOM) };
+        let mut builder = Self { out: Vec::with_capacity(REQUEST_CAPACITY_BYTES) };
         builder.push_str(method);
         builder.push_str(" ");
         if may_have_control(uri.as_bytes()) {
@@ -74,7 +74,7 @@ impl Builder {
     /// Begins a response with a custom reason phrase.
     #[must_use]
     pub fn status_as(code: u16, reason: &[u8]) -> Self {
-        let mut builder = Self { out: Vec::with_capacity(RESPONSE_ROOM) };
+        let mut builder = Self { out: Vec::with_capacity(RESPONSE_CAPACITY_BYTES) };
         builder.push_str("SIP/2.0 ");
         builder.push_number(code.into());
         builder.push_str(" ");
@@ -186,7 +186,7 @@ impl Builder {
                 }
             }
             // Writing to a vector cannot fail.
-            IpAddr::V6(ip) => drop(write!(Sink(&mut self.out), "{ip}")),
+            IpAddr::V6(ip) => drop(write!(ByteSink(&mut self.out), "{ip}")),
         }
         self.push_str(rest);
         self.push_str("\r\n");
@@ -209,7 +209,7 @@ impl Builder {
         self.push_str(name);
         self.push_str(": ");
         let from = self.out.len();
-        let _ = write!(Sink(&mut self.out), "{value}");
+        let _ = write!(ByteSink(&mut self.out), "{value}");
         self.end_line(from);
     }
 
@@ -390,7 +390,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_response_carries_what_the_rfc_copies() {
+    fn response_copies_the_request_headers_that_the_rfc_requires() {
         let text = "INVITE sip:b@h SIP/2.0\r\nv: SIP/2.0/UDP a;branch=z9hG4bKx\r\nFrom: <sip:a@h>;tag=1\r\nTo: <sip:b@h>\r\n\
                     Call-ID: c\r\nCSeq: 1 INVITE\r\nSubject: no\r\n\r\n";
         let request = Message::parse(Bytes::from_static(text.as_bytes())).expect("valid");
@@ -454,7 +454,7 @@ mod tests {
     }
 
     #[test]
-    fn pieces_and_numbers_are_written_as_display_would() {
+    fn text_and_numbers_are_written_like_display() {
         let mut written = Builder::status(200);
         let mut displayed = Builder::status(200);
         for number in [0, 9, 10, 70, 4_294_967_295] {
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn a_finished_message_has_little_room_to_spare() {
+    fn finished_message_has_little_spare_capacity() {
         for (headers, body) in [(1, 0), (1, 40), (30, 0), (30, 300), (60, 0), (60, 2_000)] {
             let mut builder = Builder::request(Method::Bye, "sip:h");
             for _ in 0..headers {

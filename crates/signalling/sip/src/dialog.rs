@@ -9,7 +9,7 @@ use crate::header::CSeq;
 use crate::message::{Message, Reject};
 use crate::method::Method;
 use crate::name::Name;
-use crate::sent::Sent;
+use crate::sent_request::SentRequest;
 use crate::uri::{Scheme, Uri};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::fmt::{self, Display};
@@ -25,7 +25,7 @@ pub const TAKEOVER_GAP: u32 = 1_000;
 /// One dialog, early or confirmed.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Dialog {
-    names: Names,
+    names: DialogIds,
     local_seq: u32,
     /// The highest reserved CSeq; it is raised before any higher number is used.
     ceiling: u32,
@@ -40,13 +40,13 @@ pub struct Dialog {
 /// A dialog's immutable identifiers: Call-ID, the From and To of our requests including tags, and the local and remote
 /// tags. Stored as one string that clones share.
 #[derive(Clone, PartialEq, Eq)]
-struct Names {
+struct DialogIds {
     text: Arc<str>,
     /// The end offset of each of the five parts.
     ends: [u32; 5],
 }
 
-impl Names {
+impl DialogIds {
     /// Concatenates each of the five parts from its pieces.
     fn new(parts: [&[&str]; 5]) -> Self {
         let mut text = String::with_capacity(parts.iter().copied().flatten().map(|piece| piece.len()).sum());
@@ -65,13 +65,13 @@ impl Names {
 }
 
 /// Serialised as five strings.
-impl Serialize for Names {
+impl Serialize for DialogIds {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         [0, 1, 2, 3, 4].map(|at| self.part(at)).serialize(to)
     }
 }
 
-impl<'de> Deserialize<'de> for Names {
+impl<'de> Deserialize<'de> for DialogIds {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         let parts = <[String; 5]>::deserialize(from)?;
         Ok(Self::new(parts.each_ref().map(|part| [part.as_str()]).each_ref().map(<[&str; 1]>::as_slice)))
@@ -79,7 +79,7 @@ impl<'de> Deserialize<'de> for Names {
 }
 
 /// The fields that a dialog needs from its initial request.
-struct Asked<'a> {
+struct InitialRequest<'a> {
     uri: &'a str,
     call_id: &'a str,
     from: &'a str,
@@ -98,7 +98,7 @@ impl Dialog {
         let to = request.get(Name::To)?;
         let mark = if request.to_tag().is_some() { ["", ""] } else { [";tag=", local_tag] };
         Some(Self {
-            names: Names::new([
+            names: DialogIds::new([
                 &[request.call_id()],
                 &[to, mark[0], mark[1]],
                 &[from],
@@ -121,7 +121,7 @@ impl Dialog {
     #[must_use]
     pub fn uac(request: &Message, response: &Message) -> Option<Self> {
         let tag = request.from_tag().unwrap_or("");
-        let asked = Asked {
+        let asked = InitialRequest {
             uri: request.uri(),
             call_id: request.call_id(),
             from: request.get(Name::From)?,
@@ -133,12 +133,12 @@ impl Dialog {
 
     /// Like [`Self::uac`], for a sent request that was not parsed again.
     #[must_use]
-    pub fn uac_of(request: &Sent, response: &Message) -> Option<Self> {
+    pub fn uac_of(request: &SentRequest, response: &Message) -> Option<Self> {
         let (uri, call_id, from, tag) = (request.uri(), request.call_id(), request.from(), request.from_tag());
-        Self::of_answer(&Asked { uri, call_id, from, tag, number: request.number() }, response)
+        Self::of_answer(&InitialRequest { uri, call_id, from, tag, number: request.number() }, response)
     }
 
-    fn of_answer(asked: &Asked<'_>, response: &Message) -> Option<Self> {
+    fn of_answer(asked: &InitialRequest<'_>, response: &Message) -> Option<Self> {
         let code = response.code().filter(|code| (101..300).contains(code))?;
         let to = response.to()?;
         if to.tag().is_none() && code < 200 {
@@ -148,7 +148,7 @@ impl Dialog {
         // A provisional response without Contact still creates a dialog; its requests go where the INVITE went.
         let target = response.contact().map_or(asked.uri, |contact| contact.uri);
         Some(Self {
-            names: Names::new([
+            names: DialogIds::new([
                 &[asked.call_id],
                 &[asked.from],
                 &[response.get(Name::To)?],

@@ -9,9 +9,9 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use memchr::memchr;
 
 /// Longest header section that a stream may carry, in bytes.
-pub const MAX_HEADERS: usize = 16 * 1024;
+pub const MAX_HEADER_BYTES: usize = 16 * 1024;
 /// Longest message that a stream may carry, in bytes.
-pub const MAX_MESSAGE: usize = crate::message::MAX_MESSAGE;
+pub const MAX_MESSAGE_BYTES: usize = crate::message::MAX_MESSAGE_BYTES;
 
 /// A unit read from the stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -27,10 +27,10 @@ pub enum Frame {
 /// Why the stream can no longer be framed. The connection must be closed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
-    /// The header section is longer than [`MAX_HEADERS`].
+    /// The header section is longer than [`MAX_HEADER_BYTES`].
     #[error("the header section of the SIP message is too long")]
     HeadersTooLong,
-    /// The message is longer than [`MAX_MESSAGE`].
+    /// The message is longer than [`MAX_MESSAGE_BYTES`].
     #[error("the SIP message is too long")]
     MessageTooLong,
     /// No Content-Length.
@@ -112,7 +112,7 @@ impl Framer {
         }
         let Some(headers) = self.find_headers()? else { return Ok(None) };
         let length = content_length(&self.buffer[..headers])?.saturating_add(headers);
-        if length > MAX_MESSAGE {
+        if length > MAX_MESSAGE_BYTES {
             return Err(FrameError::MessageTooLong);
         }
         self.length = Some(length);
@@ -133,12 +133,12 @@ impl Framer {
                     continue;
                 }
             };
-            if end > MAX_HEADERS {
+            if end > MAX_HEADER_BYTES {
                 return Err(FrameError::HeadersTooLong);
             }
             return Ok(Some(end));
         }
-        if self.buffer.len() > MAX_HEADERS { Err(FrameError::HeadersTooLong) } else { Ok(None) }
+        if self.buffer.len() > MAX_HEADER_BYTES { Err(FrameError::HeadersTooLong) } else { Ok(None) }
     }
 }
 
@@ -209,7 +209,7 @@ mod tests {
     }
 
     #[test]
-    fn what_closes_the_connection() {
+    fn framing_errors_close_the_connection() {
         assert_eq!(fails(b"A b SIP/2.0\r\nFrom: x\r\n\r\n"), FrameError::NoContentLength);
         for bad in ["-1", "+1", "", "1 2", "0x1", "99999999999999999999999"] {
             assert_eq!(
@@ -220,7 +220,7 @@ mod tests {
         }
         assert_eq!(fails(b"A b SIP/2.0\r\nl: 1\r\nContent-Length: 2\r\n\r\n"), FrameError::BadContentLength);
         assert_eq!(fails(b"A b SIP/2.0\r\nl: 65536\r\n\r\n"), FrameError::MessageTooLong);
-        assert_eq!(fails(&vec![b'a'; MAX_HEADERS + 1]), FrameError::HeadersTooLong);
+        assert_eq!(fails(&vec![b'a'; MAX_HEADER_BYTES + 1]), FrameError::HeadersTooLong);
         assert_eq!(fails(&b"a: b\r\n".repeat(4_000)), FrameError::HeadersTooLong);
     }
 }

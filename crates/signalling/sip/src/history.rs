@@ -14,7 +14,7 @@ const MAX_DIVERSIONS: usize = 10;
 const MAX_ENTRIES: usize = 64;
 
 /// The causes of RFC 4458 with their Diversion reasons. Any other reason has the first cause.
-const CAUSES: [(u16, &str); 7] = [
+const DIVERSION_CAUSES: [(u16, &str); 7] = [
     (404, "unknown"),
     (302, "unconditional"),
     (486, "user-busy"),
@@ -43,7 +43,10 @@ impl Diversion {
     /// A single forwarding by `address`, for a Diversion `reason`.
     #[must_use]
     pub fn new(address: String, reason: &str) -> Self {
-        let (cause, _) = CAUSES.into_iter().find(|(_, known)| known.eq_ignore_ascii_case(reason)).unwrap_or(CAUSES[0]);
+        let (cause, _) = DIVERSION_CAUSES
+            .into_iter()
+            .find(|(_, known)| known.eq_ignore_ascii_case(reason))
+            .unwrap_or(DIVERSION_CAUSES[0]);
         Self { address, cause, reason: reason.to_owned(), is_private: false, counter: 1 }
     }
 
@@ -102,13 +105,13 @@ fn of_history(entries: &[NameAddr<'_>], at: usize, is_hidden: bool) -> Option<Di
     let (target, earlier) = (&entries[at], &entries[..at]);
     let mapped = target.params.get("mp").and_then(|mp| earlier.iter().find(|it| it.params.get("index") == Some(mp)));
     let source = mapped.or(earlier.last())?;
-    let known = |code: u16| CAUSES.into_iter().find(|(cause, _)| *cause == code);
+    let known = |code: u16| DIVERSION_CAUSES.into_iter().find(|(cause, _)| *cause == code);
     let (cause, reason) = match target.parsed_uri()?.params.get("cause") {
         // An entry for the same user, such as its registered contact, may repeat the parameter.
         _ if target.params.has("rc") || target.params.has("np") => return None,
         Some(cause) => known(cause.parse().ok()?)?,
         // A peer without RFC 4458 only records the response that made it try another user.
-        None if user(source) != user(target) => known(response_of(source)?).unwrap_or(CAUSES[0]),
+        None if user(source) != user(target) => known(response_of(source)?).unwrap_or(DIVERSION_CAUSES[0]),
         None => return None,
     };
     Some(Diversion { cause, is_private: is_hidden || is_private(source), ..Diversion::new(bare(source)?, reason) })

@@ -1,14 +1,14 @@
 //! SIP server location (RFC 3263 §4): which DNS names to look up for a URI, and the order in which to try the results.
 //!
-//! [`Locate`] is pure: the I/O layer takes [`Locate::next_query`], queries a resolver, passes the result to
-//! [`Locate::answer`], and reads [`Locate::targets`] when no queries remain. A nonexistent name is an answer without
-//! records; a failed lookup is [`Answer::Unknown`].
+//! [`Locator`] is pure: the I/O layer takes [`Locator::next_query`], queries a resolver, passes the result to
+//! [`Locator::answer`], and reads [`Locator::targets`] when no queries remain. A nonexistent name is an answer without
+//! records; a failed lookup is [`DnsAnswer::Unknown`].
 
 mod order;
 
 use crate::flow::Transport;
 use crate::uri::{Scheme, Uri, host_ip};
-use order::{Shuffle, by_priority};
+use order::{ShuffleRng, by_priority};
 use std::collections::VecDeque;
 use std::net::{IpAddr, SocketAddr};
 
@@ -19,7 +19,7 @@ pub const MAX_TARGETS: usize = 16;
 
 /// A DNS query. Names have no trailing dot.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Query {
+pub enum DnsQuery {
     /// NAPTR records of a domain.
     Naptr(String),
     /// SRV records of a name such as `_sip._udp.example.com`.
@@ -30,12 +30,12 @@ pub enum Query {
 
 /// What the resolver found; an empty list if there are no such records.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Answer {
-    /// For [`Query::Naptr`].
+pub enum DnsAnswer {
+    /// For [`DnsQuery::Naptr`].
     Naptr(Vec<Naptr>),
-    /// For [`Query::Srv`].
+    /// For [`DnsQuery::Srv`].
     Srv(Vec<Srv>),
-    /// For [`Query::Host`].
+    /// For [`DnsQuery::Host`].
     Host(Vec<IpAddr>),
     /// For any query: the lookup failed, so it is unknown whether such records exist (RFC 2308 §7).
     Unknown,
@@ -90,7 +90,7 @@ enum PendingLookup {
 
 /// The search for the targets of one URI.
 #[derive(Clone, Debug)]
-pub struct Locate {
+pub struct Locator {
     steps: VecDeque<PendingLookup>,
     /// The DNS lookup that is in progress.
     asked: Option<PendingLookup>,
@@ -100,10 +100,10 @@ pub struct Locate {
     supported: Vec<Transport>,
     targets: Vec<Target>,
     queries: usize,
-    shuffle: Shuffle,
+    shuffle: ShuffleRng,
 }
 
-impl Locate {
+impl Locator {
     /// Begins the search for a SIP URI. `supported` lists our transports in order of preference, and `seed` spreads the
     /// load over SRV records of equal priority.
     ///
@@ -152,7 +152,7 @@ impl Locate {
             supported,
             targets: Vec::new(),
             queries: 0,
-            shuffle: Shuffle::new(seed),
+            shuffle: ShuffleRng::new(seed),
         }
     }
 
@@ -187,31 +187,31 @@ impl Locate {
     }
 
     /// The next query; `None` when the search is over or an answer is pending.
-    pub fn next_query(&mut self) -> Option<Query> {
+    pub fn next_query(&mut self) -> Option<DnsQuery> {
         if self.asked.is_some() || self.queries >= MAX_QUERIES || self.targets.len() >= MAX_TARGETS {
             return None;
         }
         let step = self.steps.pop_front()?;
         self.queries += 1;
         let query = match &step {
-            PendingLookup::Naptr { domain } => Query::Naptr(domain.clone()),
-            PendingLookup::Srv { name, .. } => Query::Srv(name.clone()),
-            PendingLookup::Host { name, .. } => Query::Host(name.clone()),
+            PendingLookup::Naptr { domain } => DnsQuery::Naptr(domain.clone()),
+            PendingLookup::Srv { name, .. } => DnsQuery::Srv(name.clone()),
+            PendingLookup::Host { name, .. } => DnsQuery::Host(name.clone()),
         };
         self.asked = Some(step);
         Some(query)
     }
 
     /// Supplies the answer to the last query. An answer of the wrong kind counts as empty.
-    pub fn answer(&mut self, answer: Answer) {
+    pub fn answer(&mut self, answer: DnsAnswer) {
         match (self.asked.take(), answer) {
-            (Some(PendingLookup::Naptr { domain }), Answer::Naptr(records)) => self.naptr(&domain, records),
+            (Some(PendingLookup::Naptr { domain }), DnsAnswer::Naptr(records)) => self.naptr(&domain, records),
             (Some(PendingLookup::Naptr { domain }), _) => self.naptr(&domain, Vec::new()),
-            (Some(PendingLookup::Srv { transport, .. }), Answer::Srv(records)) => self.srv(transport, records),
+            (Some(PendingLookup::Srv { transport, .. }), DnsAnswer::Srv(records)) => self.srv(transport, records),
             // Fall back to the domain itself only if it certainly has no SRV records (RFC 3263 §4.2); it is usually a
             // web site.
-            (Some(PendingLookup::Srv { .. }), Answer::Unknown) => self.fallback = None,
-            (Some(PendingLookup::Host { port, transport, .. }), Answer::Host(addresses)) => {
+            (Some(PendingLookup::Srv { .. }), DnsAnswer::Unknown) => self.fallback = None,
+            (Some(PendingLookup::Host { port, transport, .. }), DnsAnswer::Host(addresses)) => {
                 for ip in addresses {
                     self.add(SocketAddr::new(ip, port), transport);
                 }

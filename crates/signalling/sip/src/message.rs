@@ -6,7 +6,7 @@
 mod charset;
 mod check;
 mod extension;
-mod known;
+mod header_cache;
 mod parse;
 mod text;
 mod values;
@@ -19,19 +19,19 @@ use crate::method::Method;
 use crate::name::Name;
 use crate::param::{split_outside_quotes, trim};
 use bytes::Bytes;
-use charset::Written;
-use known::Known;
+use charset::OriginalAddresses;
+use header_cache::HeaderCache;
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use text::Text;
+use text::MessageText;
 
 /// The largest message that we read: the largest UDP payload there is.
-pub const MAX_MESSAGE: usize = 65_535;
+pub const MAX_MESSAGE_BYTES: usize = 65_535;
 /// Maximum number of header lines.
 pub const MAX_FIELDS: usize = 256;
 
-/// A byte range in a message; [`MAX_MESSAGE`] ensures that it fits 16 bits.
+/// A byte range in a message; [`MAX_MESSAGE_BYTES`] ensures that it fits 16 bits.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 struct Span {
     start: u16,
@@ -50,7 +50,7 @@ impl Span {
 
 /// The first line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Start {
+pub enum StartLine {
     /// `METHOD uri SIP/2.0`
     Request {
         /// The method; an extension's text is [`Message::method_text`].
@@ -75,8 +75,8 @@ pub struct Field {
 /// A message with valid framing and line structure.
 #[derive(Clone)]
 pub struct Message {
-    text: Text,
-    start: Start,
+    text: MessageText,
+    start: StartLine,
     /// Method and URI of a request, or code and reason of a response.
     first: Span,
     second: Span,
@@ -87,7 +87,7 @@ pub struct Message {
     repeated: u64,
     /// Whether a CR in the header section is followed by anything but LF.
     has_lone_cr: bool,
-    known: Known,
+    known: HeaderCache,
     body: Span,
     /// The Content-Length, if present and numeric.
     declared_body: Option<u64>,
@@ -98,7 +98,7 @@ pub struct Message {
     /// The sender's names as authenticated by its TLS certificate.
     proven: Option<Arc<[Box<str>]>>,
     /// The original From and To, if display names were converted from another character set.
-    written: Option<Box<Written>>,
+    written: Option<Box<OriginalAddresses>>,
 }
 
 impl Message {
@@ -156,7 +156,7 @@ impl Message {
 
     /// The first line.
     #[must_use]
-    pub fn start(&self) -> Start {
+    pub fn start(&self) -> StartLine {
         self.start
     }
 
@@ -164,8 +164,8 @@ impl Message {
     #[must_use]
     pub fn method(&self) -> Method {
         match self.start {
-            Start::Request { method } => method,
-            Start::Response { .. } => self.cseq().map_or(Method::Other, |cseq| cseq.method),
+            StartLine::Request { method } => method,
+            StartLine::Response { .. } => self.cseq().map_or(Method::Other, |cseq| cseq.method),
         }
     }
 
@@ -178,15 +178,15 @@ impl Message {
     /// Whether this is a request.
     #[must_use]
     pub fn is_request(&self) -> bool {
-        matches!(self.start, Start::Request { .. })
+        matches!(self.start, StartLine::Request { .. })
     }
 
     /// The status code of a response.
     #[must_use]
     pub fn code(&self) -> Option<u16> {
         match self.start {
-            Start::Response { code } => Some(code),
-            Start::Request { .. } => None,
+            StartLine::Response { code } => Some(code),
+            StartLine::Request { .. } => None,
         }
     }
 
@@ -303,8 +303,8 @@ const fn bit(name: Name) -> u64 {
 impl fmt::Debug for Message {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.start {
-            Start::Request { .. } => write!(f, "Message({})", self.method_text()),
-            Start::Response { code } => write!(f, "Message({code})"),
+            StartLine::Request { .. } => write!(f, "Message({})", self.method_text()),
+            StartLine::Response { code } => write!(f, "Message({code})"),
         }
     }
 }

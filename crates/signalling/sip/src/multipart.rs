@@ -20,12 +20,12 @@ pub const MAX_PARTS: usize = 16;
 #[derive(Clone, Debug)]
 pub struct Multipart {
     body: Bytes,
-    parts: Vec<Part>,
+    parts: Vec<PartRanges>,
 }
 
 /// The byte ranges of one part.
 #[derive(Clone, Debug)]
-struct Part {
+struct PartRanges {
     headers: Range<usize>,
     content: Range<usize>,
 }
@@ -175,18 +175,18 @@ fn delimiter_line(body: &[u8], from: usize, delimiter: &[u8]) -> Option<Delimite
 }
 
 /// Cuts a part into headers (each line with its end) and content.
-fn part(body: &[u8], range: Range<usize>) -> Part {
+fn part(body: &[u8], range: Range<usize>) -> PartRanges {
     let mut at = range.start;
     while at < range.end {
         let rest = &body[at..range.end];
         let line = rest.iter().position(|b| *b == b'\n').map_or(rest.len(), |end| end + 1);
         if rest[..line].trim_ascii().is_empty() {
-            return Part { headers: range.start..at, content: at + line..range.end };
+            return PartRanges { headers: range.start..at, content: at + line..range.end };
         }
         at += line;
     }
     // No empty line: headers only.
-    Part { headers: range.clone(), content: range.end..range.end }
+    PartRanges { headers: range.clone(), content: range.end..range.end }
 }
 
 /// Header lines with their continuation lines and line ends.
@@ -213,12 +213,12 @@ fn header_lines(section: &[u8]) -> impl Iterator<Item = &[u8]> {
 mod tests {
     use super::*;
 
-    const TYPE: &str = "multipart/mixed; boundary=\"b 1\"";
+    const CONTENT_TYPE: &str = "multipart/mixed; boundary=\"b 1\"";
     const BODY: &str = "preamble\r\n--b 1\r\nContent-Type: application/isup;version=x\r\n\r\n\0\x01--b 1\r\n\r\n--b 1 \r\n\
                         content-TYPE:\r\n Application/SDP\r\nContent-Length: 5\r\nContent-ID: <1>\r\n\r\nv=0\r\n\r\n--b 1--\r\nepilogue";
 
     fn multipart() -> Multipart {
-        Multipart::parse(TYPE, Bytes::from_static(BODY.as_bytes())).expect("two parts")
+        Multipart::parse(CONTENT_TYPE, Bytes::from_static(BODY.as_bytes())).expect("two parts")
     }
 
     #[test]
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_has_no_parts() {
+    fn invalid_multipart_bodies_have_no_parts() {
         let body = || Bytes::from_static(BODY.as_bytes());
         assert!(Multipart::parse("application/sdp; boundary=x", body()).is_none());
         assert!(Multipart::parse("multipart/mixed", body()).is_none());

@@ -61,7 +61,7 @@ pub enum Name {
 }
 
 /// Name, canonical text, compact form (0 where there is none).
-const NAMES: [(Name, &str, u8); 53] = [
+const HEADER_NAMES: [(Name, &str, u8); 53] = [
     (Name::Accept, "Accept", 0),
     (Name::Allow, "Allow", 0),
     (Name::AllowEvents, "Allow-Events", b'u'),
@@ -118,11 +118,11 @@ const NAMES: [(Name, &str, u8); 53] = [
 ];
 
 /// The header for each compact-form letter.
-const COMPACT: [Name; 26] = {
+const COMPACT_FORMS: [Name; 26] = {
     let mut letters = [Name::Other; 26];
     let mut at = 0;
-    while at < NAMES.len() {
-        let (name, _, compact) = NAMES[at];
+    while at < HEADER_NAMES.len() {
+        let (name, _, compact) = HEADER_NAMES[at];
         if compact != 0 {
             letters[(compact - b'a') as usize] = name;
         }
@@ -131,12 +131,12 @@ const COMPACT: [Name; 26] = {
     letters
 };
 
-/// Maps each [`slot`] to the index in [`NAMES`] of its only candidate. A collision fails to compile.
-const SLOTS: [u8; SLOTS_LEN] = {
-    let mut slots = [u8::MAX; SLOTS_LEN];
+/// Maps each [`slot`] to the index in [`HEADER_NAMES`] of its only candidate. A collision fails to compile.
+const HASH_SLOTS: [u8; HASH_SLOT_COUNT] = {
+    let mut slots = [u8::MAX; HASH_SLOT_COUNT];
     let mut at = 0;
-    while at < NAMES.len() {
-        let slot = slot(NAMES[at].1.as_bytes());
+    while at < HEADER_NAMES.len() {
+        let slot = slot(HEADER_NAMES[at].1.as_bytes());
         assert!(slots[slot] == u8::MAX, "two names of one slot: other factors are needed");
         slots[slot] = at as u8;
         at += 1;
@@ -147,10 +147,10 @@ const SLOTS: [u8; SLOTS_LEN] = {
 /// A case-insensitive perfect hash of a name's length, first letter and last letter.
 const fn slot(text: &[u8]) -> usize {
     let (first, last) = (text[0] | 0x20, text[text.len() - 1] | 0x20);
-    (text.len() + last as usize + first as usize * 22) % SLOTS_LEN
+    (text.len() + last as usize + first as usize * 22) % HASH_SLOT_COUNT
 }
 
-const SLOTS_LEN: usize = 256;
+const HASH_SLOT_COUNT: usize = 256;
 
 impl Name {
     /// Reads a header name, in any case, long or compact.
@@ -160,9 +160,9 @@ impl Name {
             [] => Self::Other,
             [letter] => {
                 let at = letter.to_ascii_lowercase().wrapping_sub(b'a');
-                COMPACT.get(usize::from(at)).copied().unwrap_or(Self::Other)
+                COMPACT_FORMS.get(usize::from(at)).copied().unwrap_or(Self::Other)
             }
-            _ => match NAMES.get(usize::from(SLOTS[slot(text)])) {
+            _ => match HEADER_NAMES.get(usize::from(HASH_SLOTS[slot(text)])) {
                 // Try an exact comparison first, since nearly all peers use the canonical case.
                 Some((name, long, _)) if long.as_bytes() == text || long.as_bytes().eq_ignore_ascii_case(text) => *name,
                 Some(_) | None => Self::Other,
@@ -173,7 +173,7 @@ impl Name {
     /// The canonical text; empty for [`Name::Other`].
     #[must_use]
     pub fn text(self) -> &'static str {
-        NAMES.get(self as usize).map_or("", |(_, long, _)| long)
+        HEADER_NAMES.get(self as usize).map_or("", |(_, long, _)| long)
     }
 }
 
@@ -183,11 +183,11 @@ mod tests {
 
     #[test]
     fn table_is_in_the_order_of_the_enum() {
-        for (index, (name, _, _)) in NAMES.iter().enumerate() {
+        for (index, (name, _, _)) in HEADER_NAMES.iter().enumerate() {
             assert_eq!(*name as usize, index, "{name:?}");
         }
-        assert_eq!(Name::Other as usize, NAMES.len());
-        for (name, long, compact) in NAMES {
+        assert_eq!(Name::Other as usize, HEADER_NAMES.len());
+        for (name, long, compact) in HEADER_NAMES {
             assert_eq!(Name::of(long.as_bytes()), name);
             assert_eq!(Name::of(long.to_uppercase().as_bytes()), name);
             assert_eq!(Name::of(long.replace('-', "\r").as_bytes()) == name, !long.contains('-'), "{long}");

@@ -49,8 +49,8 @@ impl Outline {
 /// Whether a message contains SDP with SRTP keys (RFC 4568 §9.1), including keys wrapped as in RFC 5939. The whole
 /// message is searched, because a trailing empty line does not prove that there is no body.
 fn has_key(message: &[u8]) -> bool {
-    static KEY: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
-    KEY.find(message).is_some()
+    static CRYPTO_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"crypto"));
+    CRYPTO_FINDER.find(message).is_some()
 }
 
 #[cfg(test)]
@@ -58,7 +58,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_key_and_a_proof_are_secrets() {
+    fn srtp_keys_and_digest_responses_are_flagged_as_secret() {
         let keys = b"INVITE sip:h SIP/2.0\r\n\r\nv=0\r\na=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19z\r\n";
         assert!(Outline::request(Method::Invite, keys).has_secret);
         assert!(Outline::response(Method::Invite, 200, keys).has_secret);
@@ -70,7 +70,7 @@ mod tests {
     }
 
     #[test]
-    fn what_begins_something_within_a_dialog_is_distinguished_from_what_ends_it() {
+    fn in_dialog_flag_excludes_ack_prack_cancel_and_responses() {
         let is_within = |method, within: bool| {
             let outline = Outline::request(method, b"");
             if within { outline.within() } else { outline }.is_within

@@ -2,7 +2,7 @@
 
 mod rejection;
 
-pub use rejection::Rejection;
+pub use rejection::OverloadRejection;
 
 use crate::method::Method;
 use crate::param::{decimal, find_outside_quotes_in};
@@ -20,23 +20,23 @@ pub struct Peek<'a> {
     uri: &'a [u8],
     /// What follows the first line.
     rest: &'a [u8],
-    /// The cached values of [`ALL`], in its order, if they were scanned together.
-    found: Option<[&'a [u8]; ALL.len()]>,
+    /// The cached values of [`PEEK_HEADERS`], in its order, if they were scanned together.
+    found: Option<[&'a [u8]; PEEK_HEADERS.len()]>,
 }
 
-/// A header to search for: its name, its compact form (0 if none) and its index in [`ALL`].
+/// A header to search for: its name, its compact form (0 if none) and its index in [`PEEK_HEADERS`].
 #[derive(Clone, Copy)]
-struct Wanted(&'static [u8], u8, usize);
+struct PeekHeader(&'static [u8], u8, usize);
 
-const VIA: Wanted = Wanted(b"via", b'v', 0);
-const FROM: Wanted = Wanted(b"from", b'f', 1);
-const TO: Wanted = Wanted(b"to", b't', 2);
-const CALL_ID: Wanted = Wanted(b"call-id", b'i', 3);
-const CSEQ: Wanted = Wanted(b"cseq", 0, 4);
-const REPLACES: Wanted = Wanted(b"replaces", 0, 5);
-const ALL: [Wanted; 6] = [VIA, FROM, TO, CALL_ID, CSEQ, REPLACES];
+const VIA: PeekHeader = PeekHeader(b"via", b'v', 0);
+const FROM: PeekHeader = PeekHeader(b"from", b'f', 1);
+const TO: PeekHeader = PeekHeader(b"to", b't', 2);
+const CALL_ID: PeekHeader = PeekHeader(b"call-id", b'i', 3);
+const CSEQ: PeekHeader = PeekHeader(b"cseq", 0, 4);
+const REPLACES: PeekHeader = PeekHeader(b"replaces", 0, 5);
+const PEEK_HEADERS: [PeekHeader; 6] = [VIA, FROM, TO, CALL_ID, CSEQ, REPLACES];
 
-impl Wanted {
+impl PeekHeader {
     /// The value of a header line, if the line is the header being searched for.
     #[inline]
     fn value(self, line: &[u8]) -> Option<&[u8]> {
@@ -68,10 +68,10 @@ impl<'a> Peek<'a> {
     /// Finds all values in one pass, for callers that need most of them, as for an initial INVITE.
     #[must_use]
     pub fn whole(self) -> Self {
-        let mut found = [None; ALL.len()];
+        let mut found = [None; PEEK_HEADERS.len()];
         let mut rest = self.rest;
         while let Some((line, after)) = next_header(rest).filter(|(line, _)| !line.is_empty()) {
-            for (value, wanted) in found.iter_mut().zip(ALL) {
+            for (value, wanted) in found.iter_mut().zip(PEEK_HEADERS) {
                 *value = value.or_else(|| wanted.value(line));
             }
             rest = after;
@@ -80,7 +80,7 @@ impl<'a> Peek<'a> {
     }
 
     /// The value of the first line of a header; empty if there is none.
-    fn value(&self, wanted: Wanted) -> &'a [u8] {
+    fn value(&self, wanted: PeekHeader) -> &'a [u8] {
         if let Some(found) = &self.found {
             return found[wanted.2];
         }
@@ -232,7 +232,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_request_and_a_response() {
+    fn peek_reads_a_request_and_a_response() {
         let peek = Peek::of(
             b"INVITE sip:b@h SIP/2.0\r\nVia: SIP/2.0/UDP h:5060;branch=z9hG4bKa, SIP/2.0/UDP i;branch=z9hG4bKb\r\n\
               f: \"x;tag=no\" <sip:a@h;tag=no>;tag=yes\r\nTo: <sip:b@h>\r\ni: id@h\r\nCSeq:  7\tINVITE\r\n\r\n",

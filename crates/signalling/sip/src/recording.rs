@@ -8,7 +8,7 @@ pub const CONTENT_TYPE: &str = "multipart/mixed;boundary=siprec-part";
 pub const SNAPSHOT_REQUEST: &str = "application/rs-metadata-request";
 
 /// The most characters of a name or address that are written. They come from a party's own headers.
-const LONGEST_TEXT: usize = 200;
+const MAX_TEXT_CHARS: usize = 200;
 
 /// A complete snapshot of the metadata of a call with two parties. IDs are UUIDs in base64 (RFC 7865 §6.9), and times
 /// are in the format of RFC 3339.
@@ -65,9 +65,9 @@ impl Display for Metadata<'_> {
              <call xmlns=\"urn:tandem:siprec\">{call}</call></session>"
         )?;
         for Participant { id, aor, name, .. } in participants {
-            write!(f, "<participant participant_id=\"{id}\"><nameID aor=\"{}\">", Text(aor))?;
+            write!(f, "<participant participant_id=\"{id}\"><nameID aor=\"{}\">", XmlText(aor))?;
             if !name.is_empty() {
-                write!(f, "<name>{}</name>", Text(name))?;
+                write!(f, "<name>{}</name>", XmlText(name))?;
             }
             f.write_str("</nameID></participant>")?;
         }
@@ -97,11 +97,11 @@ impl Display for Metadata<'_> {
 }
 
 /// User text in an element or attribute.
-struct Text<'a>(&'a str);
+struct XmlText<'a>(&'a str);
 
-impl Display for Text<'_> {
+impl Display for XmlText<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.chars().take(LONGEST_TEXT).try_for_each(|character| match character {
+        self.0.chars().take(MAX_TEXT_CHARS).try_for_each(|character| match character {
             '&' => f.write_str("&amp;"),
             '<' => f.write_str("&lt;"),
             '>' => f.write_str("&gt;"),
@@ -119,8 +119,8 @@ mod tests {
 
     #[test]
     fn user_text_cannot_add_markup_or_end_the_part() {
-        let written = Text("</name>\"&\r\n--siprec-part--\0é").to_string();
+        let written = XmlText("</name>\"&\r\n--siprec-part--\0é").to_string();
         assert_eq!(written, "&lt;/name&gt;&quot;&amp;  --siprec-part-- é");
-        assert_eq!(Text(&"é".repeat(5_000)).to_string().chars().count(), LONGEST_TEXT);
+        assert_eq!(XmlText(&"é".repeat(5_000)).to_string().chars().count(), MAX_TEXT_CHARS);
     }
 }

@@ -10,11 +10,11 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The minimum interval that RFC 4028 §4 allows, in seconds.
-pub const LEAST_SECONDS: u32 = 90;
+pub const MIN_INTERVAL_SECONDS: u32 = 90;
 /// The default interval, in seconds.
-pub const USUAL_SECONDS: u32 = 1_800;
+pub const DEFAULT_INTERVAL_SECONDS: u32 = 1_800;
 /// The longest accepted interval, in seconds; a longer one is ignored.
-const MOST_SECONDS: u32 = 7 * 24 * 3_600;
+const MAX_INTERVAL_SECONDS: u32 = 7 * 24 * 3_600;
 
 /// Our session timer settings for a leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -27,20 +27,20 @@ pub struct Policy {
 
 impl Default for Policy {
     fn default() -> Self {
-        Self { seconds: USUAL_SECONDS, min_seconds: LEAST_SECONDS }
+        Self { seconds: DEFAULT_INTERVAL_SECONDS, min_seconds: MIN_INTERVAL_SECONDS }
     }
 }
 
 /// The request asked for an interval that is too short: 422 with this Min-SE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TooSmall {
+pub struct IntervalTooSmallError {
     /// The value of Min-SE, in seconds.
     pub min_seconds: u32,
 }
 
 /// The negotiated values for our 2xx, and the resulting timer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Agreed {
+pub struct NegotiatedTimer {
     /// Interval and refresher: the value of Session-Expires.
     pub session_expires: SessionExpires,
     /// Whether the 2xx carries `Require: timer`, which it must when the UAC refreshes (RFC 4028 §9).
@@ -53,14 +53,14 @@ impl Policy {
     /// The Session-Expires and Min-SE values, in seconds, that our request carries along with `Supported: timer`.
     #[must_use]
     pub fn offer(&self) -> (SessionExpires, u32) {
-        let min = self.min_seconds.max(LEAST_SECONDS);
+        let min = self.min_seconds.max(MIN_INTERVAL_SECONDS);
         (SessionExpires { seconds: self.seconds.max(min), refresher: None }, min)
     }
 
     /// The policy for a retry after a 422 (RFC 4028 §7.3). `None` if the response's minimum is no greater than ours.
     #[must_use]
     pub fn after_422(&self, response: &Message) -> Option<Self> {
-        let min = response.min_se().filter(|min| *min <= MOST_SECONDS)?;
+        let min = response.min_se().filter(|min| *min <= MAX_INTERVAL_SECONDS)?;
         let (asked, ours) = self.offer();
         (min > ours || min > asked.seconds)
             .then(|| Self { seconds: asked.seconds.max(min), min_seconds: ours.max(min) })
@@ -69,15 +69,15 @@ impl Policy {
     /// Answers a request as its UAS (RFC 4028 §9 and its table 2). `now` is when the 2xx goes out.
     ///
     /// # Errors
-    /// [`TooSmall`] when the UAC understands timers and asks for less than our minimum.
-    pub fn answer(&self, now: Instant, request: &Message) -> Result<Agreed, TooSmall> {
-        let ours = self.min_seconds.max(LEAST_SECONDS);
+    /// [`IntervalTooSmallError`] when the UAC understands timers and asks for less than our minimum.
+    pub fn answer(&self, now: Instant, request: &Message) -> Result<NegotiatedTimer, IntervalTooSmallError> {
+        let ours = self.min_seconds.max(MIN_INTERVAL_SECONDS);
         let supports = request.lists(Name::Supported, "timer") || request.lists(Name::Require, "timer");
-        let asked = request.session_expires().filter(|asked| asked.seconds <= MOST_SECONDS);
+        let asked = request.session_expires().filter(|asked| asked.seconds <= MAX_INTERVAL_SECONDS);
         // A proxy on the way may have raised the minimum.
-        let least = request.min_se().filter(|min| *min <= MOST_SECONDS).unwrap_or(0).max(ours);
+        let least = request.min_se().filter(|min| *min <= MAX_INTERVAL_SECONDS).unwrap_or(0).max(ours);
         let seconds = match asked {
-            Some(asked) if asked.seconds < ours && supports => return Err(TooSmall { min_seconds: ours }),
+            Some(asked) if asked.seconds < ours && supports => return Err(IntervalTooSmallError { min_seconds: ours }),
             // The UAS may lower the interval to the minimum but never raise it, except when it is below the minimum and
             // the UAC does not support 422.
             Some(asked) => asked.seconds.min(self.seconds.max(least)).max(ours),
@@ -89,7 +89,7 @@ impl Policy {
             None if supports => Refresher::Uac,
             Some(_) | None => Refresher::Uas,
         };
-        Ok(Agreed {
+        Ok(NegotiatedTimer {
             session_expires: SessionExpires { seconds, refresher: Some(refresher) },
             require: refresher == Refresher::Uac,
             timer: SessionTimer::new(now, seconds, refresher == Refresher::Uas),
@@ -100,7 +100,7 @@ impl Policy {
     #[must_use]
     pub fn answered(&self, now: Instant, response: &Message) -> Option<SessionTimer> {
         let agreed = response.session_expires()?;
-        let sane = (LEAST_SECONDS..=MOST_SECONDS).contains(&agreed.seconds);
+        let sane = (MIN_INTERVAL_SECONDS..=MAX_INTERVAL_SECONDS).contains(&agreed.seconds);
         // Without a refresher parameter the UAC refreshes, which is us.
         sane.then(|| SessionTimer::new(now, agreed.seconds, agreed.refresher != Some(Refresher::Uas)))
     }
@@ -109,7 +109,7 @@ impl Policy {
 /// What the owner of a [`SessionTimer`] has to do.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use = "the timer has already moved on"]
-pub enum Expiry {
+pub enum SessionTimerAction {
     /// Nothing is due.
     Nothing,
     /// Send a refresh: UPDATE, or re-INVITE where UPDATE is not allowed.
@@ -158,24 +158,24 @@ impl SessionTimer {
     }
 
     /// Handles a timer expiry.
-    pub fn handle_timeout(&mut self, now: Instant) -> Expiry {
+    pub fn handle_timeout(&mut self, now: Instant) -> SessionTimerAction {
         if now >= self.expires_at() {
-            return Expiry::Expired;
+            return SessionTimerAction::Expired;
         }
         if self.refresh_at.is_some_and(|refresh| now >= refresh) {
             self.refresh_at = None;
-            return Expiry::Refresh;
+            return SessionTimerAction::Refresh;
         }
-        Expiry::Nothing
+        SessionTimerAction::Nothing
     }
 
-    /// The refresh could not be sent or was temporarily rejected (491, 503). [`Expiry::Refresh`] fires again after
+    /// The refresh could not be sent or was temporarily rejected (491, 503). [`SessionTimerAction::Refresh`] fires again after
     /// `wait`.
     pub fn retry_after(&mut self, now: Instant, wait: Duration) {
         self.refresh_at = Some(now + wait);
     }
 
-    /// After [`Expiry::Expired`], allows the rest of the interval for one last refresh of ours. Returns `false` if that
+    /// After [`SessionTimerAction::Expired`], allows the rest of the interval for one last refresh of ours. Returns `false` if that
     /// time was already used.
     pub fn allow_grace(&mut self, now: Instant) -> bool {
         self.we_refresh = true;

@@ -3,8 +3,8 @@
 /// The usual reason phrase of a status code, spelt as RFC 3261 §21 and the IANA registry do.
 #[must_use]
 pub fn reason(code: u16) -> &'static str {
-    match REASONS.binary_search_by_key(&code, |(known, _)| *known) {
-        Ok(at) => REASONS[at].1,
+    match REASON_PHRASES.binary_search_by_key(&code, |(known, _)| *known) {
+        Ok(at) => REASON_PHRASES[at].1,
         Err(_) => class(code),
     }
 }
@@ -22,7 +22,7 @@ const fn class(code: u16) -> &'static str {
 }
 
 /// The reason phrases, in ascending order of status code.
-const REASONS: [(u16, &str); 75] = [
+const REASON_PHRASES: [(u16, &str); 75] = [
     (100, "Trying"),
     (180, "Ringing"),
     (181, "Call Is Being Forwarded"),
@@ -106,7 +106,7 @@ mod tests {
 
     #[test]
     fn the_table_is_in_order() {
-        assert!(REASONS.is_sorted_by(|a, b| a.0 < b.0));
+        assert!(REASON_PHRASES.is_sorted_by(|a, b| a.0 < b.0));
     }
 
     #[test]

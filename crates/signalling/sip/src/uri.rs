@@ -35,26 +35,26 @@ pub struct Uri<'a> {
 }
 
 /// Control characters, spaces, angle brackets and quotes, which no URI may contain.
-const FORBIDDEN: u8 = 1;
+const CLASS_FORBIDDEN: u8 = 1;
 /// Characters of a host name or IPv4 address.
-const HOST: u8 = 2;
+const CLASS_HOST: u8 = 2;
 /// The character class of `@`. Each delimiter has its own bit, so that one pass over a URI shows which delimiters
 /// occur.
-const AT: u8 = 4;
-const SEMICOLON: u8 = 8;
-const QUESTION: u8 = 16;
+const CLASS_AT: u8 = 4;
+const CLASS_SEMICOLON: u8 = 8;
+const CLASS_QUESTION: u8 = 16;
 
 /// The class of each byte.
-const CLASSES: [u8; 256] = {
+const BYTE_CLASSES: [u8; 256] = {
     let mut table = [0; 256];
     let mut byte = 0_u8;
     while byte < 128 {
         table[byte as usize] = match byte {
-            0..=b' ' | b'<' | b'>' | b'"' | 0x7f => FORBIDDEN,
-            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => HOST,
-            b'@' => AT,
-            b';' => SEMICOLON,
-            b'?' => QUESTION,
+            0..=b' ' | b'<' | b'>' | b'"' | 0x7f => CLASS_FORBIDDEN,
+            b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'.' | b'-' | b'_' => CLASS_HOST,
+            b'@' => CLASS_AT,
+            b';' => CLASS_SEMICOLON,
+            b'?' => CLASS_QUESTION,
             _ => 0,
         };
         byte += 1;
@@ -73,8 +73,8 @@ impl<'a> Uri<'a> {
     /// `None` if it has no scheme, an empty host, a bad port, white space or `<>` inside.
     #[must_use]
     pub fn parse(text: &'a str) -> Option<Self> {
-        let seen = text.bytes().fold(0, |seen, byte| seen | CLASSES[usize::from(byte)]);
-        if seen & FORBIDDEN != 0 {
+        let seen = text.bytes().fold(0, |seen, byte| seen | BYTE_CLASSES[usize::from(byte)]);
+        if seen & CLASS_FORBIDDEN != 0 {
             return None;
         }
         if text.as_bytes().get(..4).is_some_and(|start| start.eq_ignore_ascii_case(b"sip:")) {
@@ -107,7 +107,7 @@ impl<'a> Uri<'a> {
         let (mut user, mut tail) = (None, rest);
         // The user part may contain `;` and `?` (RFC 3261 §25.1 user-unreserved), so find the `@` first. A second `@`
         // would make the URI ambiguous.
-        if seen & AT != 0 {
+        if seen & CLASS_AT != 0 {
             let (info, host) = cut(rest, b'@');
             tail = host.get(1..)?;
             let end = info.bytes().position(|byte| byte == b':').unwrap_or(info.len());
@@ -118,11 +118,11 @@ impl<'a> Uri<'a> {
             }
         }
         let mut headers = "";
-        if seen & QUESTION != 0 {
+        if seen & CLASS_QUESTION != 0 {
             (tail, headers) = cut(tail, b'?');
             headers = headers.get(1..).unwrap_or("");
         }
-        let (hostport, params) = if seen & SEMICOLON == 0 { (tail, "") } else { cut(tail, b';') };
+        let (hostport, params) = if seen & CLASS_SEMICOLON == 0 { (tail, "") } else { cut(tail, b';') };
         let (host, port) = split_host_port(hostport)?;
         Some(Self { scheme, user, host, port, params: Params::new(params), headers })
     }
@@ -174,9 +174,9 @@ impl<'a> Uri<'a> {
     /// The percent-decoded `phone-context` of a local number (RFC 3966 §5.1.5), which some peers put after the host.
     #[must_use]
     pub fn phone_context(&self) -> Option<String> {
-        const NAME: &str = "phone-context";
-        let own = self.user?.split_once(';').and_then(|(_, params)| Params::new(params).get(NAME));
-        unescape(own.or_else(|| self.params.get(NAME))?)
+        const PHONE_CONTEXT: &str = "phone-context";
+        let own = self.user?.split_once(';').and_then(|(_, params)| Params::new(params).get(PHONE_CONTEXT));
+        unescape(own.or_else(|| self.params.get(PHONE_CONTEXT))?)
     }
 }
 
@@ -208,7 +208,7 @@ pub fn split_host_port(text: &str) -> Option<(&str, Option<u16>)> {
         host_ip(host)?;
         (host, rest)
     } else {
-        let end = text.bytes().position(|byte| CLASSES[usize::from(byte)] != HOST).unwrap_or(text.len());
+        let end = text.bytes().position(|byte| BYTE_CLASSES[usize::from(byte)] != CLASS_HOST).unwrap_or(text.len());
         // A multibyte character also ends the host, and then fails the colon check.
         (text.get(..end).filter(|host| !host.is_empty())?, &text[end..])
     };
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_a_uri() {
+    fn invalid_uris_are_rejected() {
         for bad in [
             "",
             "sip:",

@@ -2,7 +2,7 @@
 
 use crate::name_constraints::{NameConstraints, canonical_attributes};
 use crate::policies::Policies;
-use crate::signature::{PublicKey, Signed};
+use crate::signature::{PublicKey, SignedMessage};
 use primitives::clock::Wall;
 use ring::digest::{Context, SHA256};
 use rustls_pki_types::CertificateDer;
@@ -18,21 +18,21 @@ const TN_AUTH_LIST: Oid<'static> = oid!(1.3.6.1.5.5.7.1.26);
 /// The hash of a distinguished name. It ignores string types, case and spacing (RFC 5280 §7.1), and also the order of
 /// attributes, so that a revocation applies however a third party has copied the CA's name.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(crate) struct Name([u8; 32]);
+pub(crate) struct NameHash([u8; 32]);
 
 /// A certificate as a CRL identifies it.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub(crate) struct CertificateId {
-    pub(crate) issuer: Name,
+    pub(crate) issuer: NameHash,
     serial: Box<[u8]>,
 }
 
 #[derive(Debug)]
 pub(crate) struct Certificate {
     pub(crate) id: CertificateId,
-    pub(crate) subject: Name,
+    pub(crate) subject: NameHash,
     pub(crate) key: PublicKey,
-    pub(crate) signed: Signed,
+    pub(crate) signed: SignedMessage,
     pub(crate) not_before: Wall,
     pub(crate) not_after: Wall,
     /// `None` without basic constraints.
@@ -48,7 +48,7 @@ pub(crate) struct Certificate {
     pub(crate) has_unsupported_extension: bool,
 }
 
-impl Name {
+impl NameHash {
     pub(crate) fn new(name: &X509Name<'_>) -> Self {
         let mut attributes = canonical_attributes(name);
         attributes.sort();
@@ -60,7 +60,7 @@ impl Name {
 
 impl CertificateId {
     /// Leading zeros are dropped, because not every CA pads a serial number whose first bit is set.
-    pub(crate) fn new(issuer: Name, serial: &[u8]) -> Self {
+    pub(crate) fn new(issuer: NameHash, serial: &[u8]) -> Self {
         Self { issuer, serial: serial.iter().copied().skip_while(|byte| *byte == 0).collect() }
     }
 }
@@ -78,10 +78,10 @@ impl Certificate {
         let constraints = parsed.basic_constraints().ok()?.map(|extension| extension.value);
         let body = &parsed.tbs_certificate;
         Some(Self {
-            id: CertificateId::new(Name::new(parsed.issuer()), parsed.raw_serial()),
-            subject: Name::new(parsed.subject()),
+            id: CertificateId::new(NameHash::new(parsed.issuer()), parsed.raw_serial()),
+            subject: NameHash::new(parsed.subject()),
             key: PublicKey::new(parsed.public_key()),
-            signed: Signed::x509(body.as_ref(), &body.signature, &parsed.signature_value),
+            signed: SignedMessage::x509(body.as_ref(), &body.signature, &parsed.signature_value),
             not_before: wall(parsed.validity().not_before),
             not_after: wall(parsed.validity().not_after),
             is_ca: constraints.map(|constraints| constraints.ca),

@@ -10,7 +10,7 @@ const MAX_HEADERS: usize = 8;
 /// The most sequences of PASSporTs that are examined, since diversions can be combined in many orders.
 const MAX_PATHS: usize = 16;
 /// The age allowed for a PASSporT that a fresh one diverts, because a call may be transferred late (RFC 8946 §4.2).
-const DIVERTED_AGE: Duration = Duration::from_secs(3 * 3600);
+const MAX_DIVERTED_AGE: Duration = Duration::from_secs(3 * 3600);
 
 /// What a request says about its call.
 #[derive(Clone, Copy, Debug)]
@@ -63,7 +63,7 @@ impl<'a> Chain<'a> {
         }
         let age = |time: Wall| Duration::from_secs((time.0 / 1000).abs_diff(call.at.0 / 1000));
         // A forwarder may leave the Date of the original call.
-        let oldest = if self.0.len() > 1 { DIVERTED_AGE } else { call.max_age };
+        let oldest = if self.0.len() > 1 { MAX_DIVERTED_AGE } else { call.max_age };
         let mut times = self.0.iter().map(|passport| passport.issued()).chain(call.date);
         if age(self.newest().issued()) > call.max_age || times.any(|time| age(time) > oldest) {
             return Err(Failure::Stale);

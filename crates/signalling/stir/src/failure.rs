@@ -67,7 +67,7 @@ impl Failure {
 
 /// A fault in a configured file or a downloaded list, worded to follow its name.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum Unusable {
+pub enum LoadError {
     /// The private key is unreadable, not P-256, or not that of the certificate.
     #[error("is not the unencrypted ECDSA P-256 key of the certificate; name the two that were made together")]
     Key,

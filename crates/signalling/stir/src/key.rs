@@ -1,8 +1,8 @@
 //! The authentication service: signs PASSporTs with ES256 (RFC 8224 §6.1).
 
 use crate::certificate::{Certificate, CertificateId};
-use crate::failure::Unusable;
-use crate::list::List;
+use crate::failure::LoadError;
+use crate::list::TrustList;
 use crate::passport::{Claims, Header, Number, Numbers, encode};
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
@@ -28,21 +28,21 @@ impl Key {
     ///
     /// # Errors
     /// Fails unless the certificate is a SHAKEN certificate for this key.
-    pub fn from_pem(key: &[u8], certificate: &[u8], url: &str) -> Result<Self, Unusable> {
-        let certificate = Certificate::all_in(certificate).next().flatten().ok_or(Unusable::Certificate)?;
+    pub fn from_pem(key: &[u8], certificate: &[u8], url: &str) -> Result<Self, LoadError> {
+        let certificate = Certificate::all_in(certificate).next().flatten().ok_or(LoadError::Certificate)?;
         if !certificate.has_provider_code() {
-            return Err(Unusable::NotShaken);
+            return Err(LoadError::NotShaken);
         }
         let public: &[u8] = &certificate.key.bytes;
         let (algorithm, random) = (&ECDSA_P256_SHA256_FIXED_SIGNING, SystemRandom::new());
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| Unusable::Key)?;
+        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| LoadError::Key)?;
         let pair = if let PrivateKeyDer::Sec1(_) = key {
-            let scalar = sec1_scalar(key.secret_der()).ok_or(Unusable::Key)?;
+            let scalar = sec1_scalar(key.secret_der()).ok_or(LoadError::Key)?;
             EcdsaKeyPair::from_private_key_and_public_key(algorithm, scalar, public, &random)
         } else {
             EcdsaKeyPair::from_pkcs8(algorithm, key.secret_der(), &random)
         };
-        let pair = pair.ok().filter(|pair| pair.public_key().as_ref() == public).ok_or(Unusable::Key)?;
+        let pair = pair.ok().filter(|pair| pair.public_key().as_ref() == public).ok_or(LoadError::Key)?;
         Ok(Self { pair, url: url.into(), expires: certificate.not_after, certificate: certificate.id.clone() })
     }
 
@@ -54,7 +54,7 @@ impl Key {
 
     /// Whether a CRL has the key's certificate.
     #[must_use]
-    pub fn is_revoked_by(&self, list: &List) -> bool {
+    pub fn is_revoked_by(&self, list: &TrustList) -> bool {
         list.revoked.contains(&self.certificate)
     }
 

@@ -17,9 +17,9 @@ mod signature;
 mod trust;
 
 pub use chain::{Call, Chain, Passports};
-pub use failure::{Failure, Unusable};
+pub use failure::{Failure, LoadError};
 pub use key::{Key, origid};
-pub use list::{List, ListKind};
+pub use list::{ListKind, TrustList};
 pub use passport::{Passport, is_other_type, is_x5u};
 pub use service::Service;
-pub use trust::Trust;
+pub use trust::TrustStore;

@@ -1,9 +1,9 @@
 //! Lists of trusted CAs and of revoked certificates: their formats, who may sign them, and their age.
 
-use crate::certificate::{Certificate, CertificateId, Name, objects, wall};
-use crate::failure::Unusable;
-use crate::path::{Path, Search};
-use crate::signature::Signed;
+use crate::certificate::{Certificate, CertificateId, NameHash, objects, wall};
+use crate::failure::LoadError;
+use crate::path::{CertificatePath, PathSearch};
+use crate::signature::SignedMessage;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use primitives::clock::Wall;
@@ -37,10 +37,10 @@ pub enum ListKind {
 
 /// The contents of one file or URL.
 #[derive(Debug, Default)]
-pub struct List {
+pub struct TrustList {
     pub(crate) authorities: Vec<Arc<Certificate>>,
     pub(crate) revoked: Vec<CertificateId>,
-    signatures: Vec<(Signed, Scope)>,
+    signatures: Vec<(SignedMessage, SignatureScope)>,
     /// Untrusted certificates that may lead from a signature to a trusted one.
     attached: Vec<Arc<Certificate>>,
     signer_url: Option<String>,
@@ -54,20 +54,20 @@ pub struct List {
 
 /// What a signature vouches for.
 #[derive(Clone, Copy, Debug)]
-enum Scope {
+enum SignatureScope {
     Authorities,
     /// A CRL of this issuer with only its own certificates.
-    Direct(Name),
+    Direct(NameHash),
     /// A CRL of this issuer with certificates of others.
-    Indirect(Name),
+    Indirect(NameHash),
 }
 
-impl List {
+impl TrustList {
     /// Reads a list, without checking its signature or age.
     ///
     /// # Errors
     /// Fails if the file is damaged, is of another kind, or has no CA.
-    pub fn parse(kind: ListKind, file: &[u8]) -> Result<Self, Unusable> {
+    pub fn parse(kind: ListKind, file: &[u8]) -> Result<Self, LoadError> {
         match kind {
             ListKind::Authorities => {
                 let plain =
@@ -75,15 +75,15 @@ impl List {
                 Self::from_jwt(file)
                     .or_else(plain)
                     .filter(|list| !list.authorities.is_empty())
-                    .ok_or(Unusable::Certificate)
+                    .ok_or(LoadError::Certificate)
             }
             ListKind::Revocations => {
                 let mut list = Self::default();
                 for der in objects::<CertificateRevocationListDer<'static>>(file) {
-                    der.and_then(|der| list.add_crl(&der)).ok_or(Unusable::Crl)?;
+                    der.and_then(|der| list.add_crl(&der)).ok_or(LoadError::Crl)?;
                 }
                 list.attach(file);
-                if list.is_signed() { Ok(list) } else { Err(Unusable::Crl) }
+                if list.is_signed() { Ok(list) } else { Err(LoadError::Crl) }
             }
         }
     }
@@ -100,7 +100,7 @@ impl List {
         Some(Self {
             // The operator cannot repair a signed list, so one damaged entry must not cost the others.
             authorities: entries.flat_map(|pem| Certificate::all_in(pem.as_bytes())).flatten().collect(),
-            signatures: vec![(Signed::es256(message, decode(signature)?), Scope::Authorities)],
+            signatures: vec![(SignedMessage::es256(message, decode(signature)?), SignatureScope::Authorities)],
             signer_url: header["x5u"].as_str().map(str::to_owned),
             sequence: Some(claims["sequence"].as_u64().unwrap_or(0)),
             next_update: Some(Wall(claims["exp"].as_u64()?.saturating_mul(1000))),
@@ -110,18 +110,18 @@ impl List {
 
     fn add_crl(&mut self, der: &[u8]) -> Option<()> {
         let (_, crl) = parse_x509_crl(der).ok()?;
-        let own = Name::new(crl.issuer());
-        let (mut issuer, mut scope) = (own, Scope::Direct(own));
+        let own = NameHash::new(crl.issuer());
+        let (mut issuer, mut scope) = (own, SignatureScope::Direct(own));
         for entry in crl.iter_revoked_certificates() {
             // An entry's issuer also applies to the entries that follow it.
             issuer = issuer_of(entry).unwrap_or(issuer);
             if issuer != own {
-                scope = Scope::Indirect(own);
+                scope = SignatureScope::Indirect(own);
             }
             self.revoked.push(CertificateId::new(issuer, entry.raw_serial()));
         }
         let body = &crl.tbs_cert_list;
-        self.signatures.push((Signed::x509(body.as_ref(), &body.signature, &crl.signature_value), scope));
+        self.signatures.push((SignedMessage::x509(body.as_ref(), &body.signature, &crl.signature_value), scope));
         self.signer_url = self.signer_url.take().or_else(|| crl.extensions().iter().find_map(signer_url));
         self.issued = self.issued.max(Some(wall(crl.last_update())));
         self.next_update = self.next_update.into_iter().chain(crl.next_update().map(wall)).min();
@@ -157,26 +157,33 @@ impl List {
     /// intermediates may only revoke their own certificates. Without `at`, a signer may have expired.
     ///
     /// # Errors
-    /// [`Unusable::Signature`] if a CRL's issuer is known but has not signed it, or else [`Unusable::UnknownSigner`].
-    pub fn verify(&self, signers: Option<&Self>, authorities: Option<&Self>, at: Option<Wall>) -> Result<(), Unusable> {
+    /// [`LoadError::Signature`] if a CRL's issuer is known but has not signed it, or else [`LoadError::UnknownSigner`].
+    pub fn verify(
+        &self,
+        signers: Option<&Self>,
+        authorities: Option<&Self>,
+        at: Option<Wall>,
+    ) -> Result<(), LoadError> {
         let mut verdict = Ok(());
         for (signed, scope) in &self.signatures {
             let fits = |signer: &Certificate| match *scope {
-                Scope::Authorities => signer.usage.digital_signature(),
-                Scope::Direct(issuer) | Scope::Indirect(issuer) => signer.subject == issuer && signer.usage.crl_sign(),
+                SignatureScope::Authorities => signer.usage.digital_signature(),
+                SignatureScope::Direct(issuer) | SignatureScope::Indirect(issuer) => {
+                    signer.subject == issuer && signer.usage.crl_sign()
+                }
             };
             let mut entitled = self.signers_under(signers, at, fits);
-            if let Scope::Direct(_) = scope {
+            if let SignatureScope::Direct(_) = scope {
                 entitled
                     .extend(self.signers_under(authorities, at, |signer| fits(signer) && signer.is_ca == Some(true)));
             }
             if entitled.iter().any(|signer| signed.is_by(&signer.key)) {
                 continue;
             }
-            if !entitled.is_empty() && !matches!(scope, Scope::Authorities) {
-                return Err(Unusable::Signature);
+            if !entitled.is_empty() && !matches!(scope, SignatureScope::Authorities) {
+                return Err(LoadError::Signature);
             }
-            verdict = Err(Unusable::UnknownSigner);
+            verdict = Err(LoadError::UnknownSigner);
         }
         verdict
     }
@@ -189,9 +196,10 @@ impl List {
         fit: impl Fn(&Certificate) -> bool,
     ) -> Vec<Arc<Certificate>> {
         let anchors = trusted.map(|list| list.authorities.as_slice()).unwrap_or_default();
-        let search = Search { anchors, intermediates: &self.attached, revoked: &BTreeSet::new(), at };
+        let search = PathSearch { anchors, intermediates: &self.attached, revoked: &BTreeSet::new(), at };
         // Providers may be under the same root, but neither they nor their subordinates may sign lists.
-        let has_no_provider = |path: Path| path.iter().all(|certificate| certificate.provider_codes.is_none());
+        let has_no_provider =
+            |path: CertificatePath| path.iter().all(|certificate| certificate.provider_codes.is_none());
         anchors
             .iter()
             .chain(&self.attached)
@@ -205,29 +213,29 @@ impl List {
     ///
     /// # Errors
     /// Fails for an older, postdated or partial list, and for an expired list of CAs.
-    pub fn may_replace(&self, current: Option<&Self>, now: Wall) -> Result<(), Unusable> {
+    pub fn may_replace(&self, current: Option<&Self>, now: Wall) -> Result<(), LoadError> {
         let has_expired = |list: &Self| list.sequence.is_some() && list.next_update < Some(now);
         // A publisher that restarts its sequence is followed once the last list of the old one has expired.
         let current = current.filter(|current| !(has_expired(current) && self.is_signed()));
         if self.is_delta {
-            Err(Unusable::Delta)
+            Err(LoadError::Delta)
         } else if has_expired(self) || self.issued > Some(Wall(now.0 + CLOCK_SKEW_MS)) {
-            Err(Unusable::NotCurrent)
+            Err(LoadError::NotCurrent)
         } else if current.is_some_and(|current| (self.sequence, self.issued) < (current.sequence, current.issued)) {
-            Err(Unusable::Superseded)
+            Err(LoadError::Superseded)
         } else {
             Ok(())
         }
     }
 }
 
-fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<Name> {
+fn issuer_of(entry: &RevokedCertificate<'_>) -> Option<NameHash> {
     let extension = entry.extensions().iter().find(|extension| extension.oid == CERTIFICATE_ISSUER)?;
     let mut names = Any::from_der(extension.value).ok()?.1.data;
     loop {
         let (rest, name) = GeneralName::from_der(names).ok()?;
         if let GeneralName::DirectoryName(name) = name {
-            return Some(Name::new(&name));
+            return Some(NameHash::new(&name));
         }
         names = rest;
     }

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// The longest certificate URL or `origid`, in bytes. Both are copied to the CDR.
-const MAX_TEXT: usize = 256;
+const MAX_TEXT_BYTES: usize = 256;
 
 const MALFORMED: Failure = Failure::Invalid("Identity header is malformed");
 
@@ -178,7 +178,7 @@ pub fn is_x5u(url: &str) -> bool {
 }
 
 fn is_text(text: &str) -> bool {
-    (1..=MAX_TEXT).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
+    (1..=MAX_TEXT_BYTES).contains(&text.len()) && text.bytes().all(|byte| byte.is_ascii_graphic())
 }
 
 fn decode<T: DeserializeOwned>(part: &str) -> Result<T, Failure> {

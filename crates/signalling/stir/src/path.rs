@@ -17,10 +17,10 @@ const OUTSIDE_CONSTRAINTS: Failure = Failure::Untrusted("signer's certificate vi
 const UNKNOWN_CA: Failure = Failure::Untrusted("signer's certificate is from an unknown CA");
 
 /// A certificate, followed by its issuers up to a trusted one.
-pub(crate) type Path = Vec<Arc<Certificate>>;
+pub(crate) type CertificatePath = Vec<Arc<Certificate>>;
 
 /// The inputs of a validation.
-pub(crate) struct Search<'a> {
+pub(crate) struct PathSearch<'a> {
     pub(crate) anchors: &'a [Arc<Certificate>],
     /// Untrusted certificates, in any order.
     pub(crate) intermediates: &'a [Arc<Certificate>],
@@ -29,8 +29,8 @@ pub(crate) struct Search<'a> {
     pub(crate) at: Option<Wall>,
 }
 
-impl Search<'_> {
-    pub(crate) fn path_of(&self, certificate: &Arc<Certificate>) -> Result<Path, Failure> {
+impl PathSearch<'_> {
+    pub(crate) fn path_of(&self, certificate: &Arc<Certificate>) -> Result<CertificatePath, Failure> {
         let mut budget = MAX_ISSUERS;
         self.extend(&[], certificate, &mut budget)
     }
@@ -41,7 +41,7 @@ impl Search<'_> {
         below: &[Arc<Certificate>],
         certificate: &Arc<Certificate>,
         budget: &mut u32,
-    ) -> Result<Path, Failure> {
+    ) -> Result<CertificatePath, Failure> {
         let is_anchor = certificate.is_among(self.anchors);
         self.check(certificate)?;
         if let [leaf, cas @ ..] = below {
@@ -56,7 +56,7 @@ impl Search<'_> {
                 return Err(OUTSIDE_CONSTRAINTS);
             }
         }
-        let path: Path = below.iter().chain([certificate]).cloned().collect();
+        let path: CertificatePath = below.iter().chain([certificate]).cloned().collect();
         if is_anchor {
             let policies: Vec<_> = path.iter().rev().map(|certificate| &certificate.policies).collect();
             return if crate::policies::are_satisfied(&policies) { Ok(path) } else { Err(OUTSIDE_CONSTRAINTS) };

@@ -4,8 +4,8 @@ use crate::certificate::Certificate;
 use crate::chain::Chain;
 use crate::failure::Failure;
 use crate::key::Key;
-use crate::path::{EXPIRED, Path};
-use crate::trust::Trust;
+use crate::path::{CertificatePath, EXPIRED};
+use crate::trust::TrustStore;
 use parking_lot::RwLock;
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
@@ -23,31 +23,31 @@ const RETRY_MS: u64 = 60_000;
 pub struct Service {
     /// Held from a validation until its verdict is cached, so that no verdict outlives the lists that it was based on.
     /// Calls never take this lock.
-    trust: RwLock<Trust>,
-    state: RwLock<State>,
+    trust: RwLock<TrustStore>,
+    state: RwLock<ServiceState>,
 }
 
 /// What calls read.
 #[derive(Debug, Default)]
-struct State {
+struct ServiceState {
     keys: BTreeMap<String, Arc<Key>>,
-    cache: BTreeMap<Arc<str>, Cached>,
-    /// A copy of [`Trust::deadline`].
+    cache: BTreeMap<Arc<str>, CachedCertificate>,
+    /// A copy of [`TrustStore::deadline`].
     deadline: Option<Wall>,
 }
 
 #[derive(Debug)]
-struct Cached {
+struct CachedCertificate {
     /// The path with which the certificate was last valid; empty if it never was.
-    path: Path,
+    path: CertificatePath,
     verdict: Result<(), Failure>,
     /// When to fetch it again.
     until: Wall,
 }
 
-impl Cached {
+impl CachedCertificate {
     /// The entry under new lists. `None` for a certificate that never was valid, so that the next call fetches it.
-    fn revalidated(&self, trust: &Trust) -> Option<Self> {
+    fn revalidated(&self, trust: &TrustStore) -> Option<Self> {
         (!self.path.is_empty()).then(|| match trust.revalidate(&self.path) {
             Ok(path) => Self { path, verdict: Ok(()), until: self.until },
             // The signer may already have published a replacement.
@@ -58,12 +58,14 @@ impl Cached {
 
 impl Service {
     /// Replaces the named keys and the lists, and validates the cached certificates against those.
-    pub fn configure(&self, keys: BTreeMap<String, Arc<Key>>, trust: Trust) {
+    pub fn configure(&self, keys: BTreeMap<String, Arc<Key>>, trust: TrustStore) {
         let mut current = self.trust.write();
-        let revalidated = |(url, cached): (&Arc<str>, &Cached)| Some((Arc::clone(url), cached.revalidated(&trust)?));
+        let revalidated =
+            |(url, cached): (&Arc<str>, &CachedCertificate)| Some((Arc::clone(url), cached.revalidated(&trust)?));
         let cache = self.state.read().cache.iter().filter_map(revalidated).collect();
         // Freed after the lock is released, so that calls do not wait for that.
-        let _previous = std::mem::replace(&mut *self.state.write(), State { keys, cache, deadline: trust.deadline });
+        let _previous =
+            std::mem::replace(&mut *self.state.write(), ServiceState { keys, cache, deadline: trust.deadline });
         *current = trust;
     }
 
@@ -97,10 +99,14 @@ impl Service {
             (Ok(path), _) => {
                 let until =
                     path.iter().map(|certificate| certificate.not_after).fold(Wall(now.0 + VALID_MS), Wall::min);
-                Cached { path, verdict: Ok(()), until }
+                CachedCertificate { path, verdict: Ok(()), until }
             }
-            (Err(Failure::Unavailable), Some(former)) if !former.path.is_empty() => Cached { until: retry, ..former },
-            (Err(failure), _) => Cached { path: Path::new(), verdict: Err(failure), until: retry },
+            (Err(Failure::Unavailable), Some(former)) if !former.path.is_empty() => {
+                CachedCertificate { until: retry, ..former }
+            }
+            (Err(failure), _) => {
+                CachedCertificate { path: CertificatePath::new(), verdict: Err(failure), until: retry }
+            }
         };
         if cache.len() >= MAX_CACHED
             && let Some(first) = cache.iter().min_by_key(|(_, cached)| cached.until).map(|(url, _)| Arc::clone(url))

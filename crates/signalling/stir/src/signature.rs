@@ -41,7 +41,7 @@ enum Algorithm {
 
 /// A message with its signature.
 #[derive(Debug)]
-pub(crate) struct Signed {
+pub(crate) struct SignedMessage {
     pub(crate) message: Box<[u8]>,
     algorithm: Algorithm,
     signature: Box<[u8]>,
@@ -74,7 +74,7 @@ impl Hash {
     }
 }
 
-impl Signed {
+impl SignedMessage {
     /// A certificate or CRL. `algorithm` is the one inside `message`, which the signature covers. Its parameters are
     /// ignored, because an approved CA writes a NULL where RFC 5758 §3.2 allows none.
     pub(crate) fn x509(message: &[u8], algorithm: &AlgorithmIdentifier<'_>, signature: &BitString<'_>) -> Self {

@@ -1,9 +1,9 @@
 //! Validates a signer's certificate: its path to a trusted CA, its revocation and its TNAuthList (RFC 8226).
 
 use crate::certificate::{Certificate, CertificateId};
-use crate::failure::{Failure, Unusable};
-use crate::list::{List, ListKind};
-use crate::path::{INVALID, Path, Search};
+use crate::failure::{Failure, LoadError};
+use crate::list::{ListKind, TrustList};
+use crate::path::{CertificatePath, INVALID, PathSearch};
 use crate::signature::KeyType;
 use primitives::clock::Wall;
 use std::cmp::Reverse;
@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The trusted STI-CAs and the revoked certificates.
 #[derive(Debug, Default)]
-pub struct Trust {
+pub struct TrustStore {
     /// The one that expires last is first, so that a renewed root is preferred.
     anchors: Vec<Arc<Certificate>>,
     revoked: BTreeSet<CertificateId>,
@@ -20,30 +20,31 @@ pub struct Trust {
     pub deadline: Option<Wall>,
 }
 
-impl Trust {
+impl TrustStore {
     /// Trusts the CAs in a PEM file.
     ///
     /// # Errors
     /// Fails if there is none, or one is damaged.
-    pub fn from_pem(pem: &[u8]) -> Result<Self, Unusable> {
-        let (list, mut trust) = (List::parse(ListKind::Authorities, pem)?, Self::default());
+    pub fn from_pem(pem: &[u8]) -> Result<Self, LoadError> {
+        let (list, mut trust) = (TrustList::parse(ListKind::Authorities, pem)?, Self::default());
         list.verify(None, None, None)?;
         trust.add(&list);
         Ok(trust)
     }
 
-    /// Adds the CAs or revocations of a list, which the caller has [verified](List::verify) or trusts for its source.
-    pub fn add(&mut self, list: &List) {
+    /// Adds the CAs or revocations of a list, which the caller has [verified](TrustList::verify) or trusts for its source.
+    pub fn add(&mut self, list: &TrustList) {
         self.anchors.extend_from_slice(&list.authorities);
         self.anchors.sort_by_key(|anchor| Reverse(anchor.not_after));
         self.revoked.extend(list.revoked.iter().cloned());
     }
 
     /// Validates the contents of a certificate URL: the signer's certificate and its intermediates.
-    pub(crate) fn validate(&self, chain: &[Arc<Certificate>], at: Option<Wall>) -> Result<Path, Failure> {
+    pub(crate) fn validate(&self, chain: &[Arc<Certificate>], at: Option<Wall>) -> Result<CertificatePath, Failure> {
         let own = chain.iter().find(|certificate| certificate.is_ca != Some(true));
         let own = own.ok_or(if chain.is_empty() { Failure::Unavailable } else { INVALID })?;
-        let path = Search { anchors: &self.anchors, intermediates: chain, revoked: &self.revoked, at }.path_of(own)?;
+        let path =
+            PathSearch { anchors: &self.anchors, intermediates: chain, revoked: &self.revoked, at }.path_of(own)?;
         if !own.has_provider_code() {
             return Err(Failure::Untrusted("signer's certificate has no service provider code"));
         }
@@ -60,7 +61,7 @@ impl Trust {
 
     /// Validates a path that was valid under other lists, except for its expiry. A path that the change does not affect
     /// costs no signature check.
-    pub(crate) fn revalidate(&self, path: &[Arc<Certificate>]) -> Result<Path, Failure> {
+    pub(crate) fn revalidate(&self, path: &[Arc<Certificate>]) -> Result<CertificatePath, Failure> {
         let Some(anchor) = path.last() else { return Err(Failure::Unavailable) };
         let preferred = self.anchors.iter().find(|other| other.key.bytes == anchor.key.bytes);
         let is_unaffected = preferred.is_some_and(|preferred| preferred.signed.message == anchor.signed.message)

@@ -3,8 +3,8 @@
 //! A trace is also evicted when the ring overwrites the entries of its time, even if it is compressed. It would
 //! otherwise keep all later traces in the queue, which are empty by then and hide their copies on disk.
 
-use crate::entries::{Entries, Ladder};
-use crate::ring::{Anchor, Ring};
+use crate::entries::{DecodedTrace, Entries};
+use crate::ring::{EvictionAnchor, Ring};
 use call::CallId;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
@@ -13,7 +13,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Maximum number of calls, however small their traces.
-const CALLS: usize = 200_000;
+const MAX_CALLS: usize = 200_000;
 /// The most traces kept per call. A call that leaves this node and returns has one per stay.
 const MAX_VISITS: u8 = 4;
 
@@ -21,16 +21,16 @@ const MAX_VISITS: u8 = 4;
 type VisitKey = (CallId, u8);
 
 #[derive(Default)]
-struct Inside {
+struct ArchiveState {
     kept: FxHashMap<VisitKey, (Box<Entries>, usize)>,
     /// The stored traces with the time at which each was stored, oldest first.
-    order: VecDeque<(VisitKey, Instant, Anchor)>,
+    order: VecDeque<(VisitKey, Instant, EvictionAnchor)>,
     bytes: usize,
 }
 
 /// A bounded store of finished traces.
 pub(super) struct Archive {
-    inside: Mutex<Inside>,
+    inside: Mutex<ArchiveState>,
     bytes: usize,
     time: Duration,
 }
@@ -54,7 +54,7 @@ impl Archive {
             inside.bytes += size;
             inside.kept.insert(visit, (entries, size));
             inside.order.push_back((visit, now, anchor));
-            while inside.bytes > self.bytes || inside.order.len() > CALLS || inside.is_oldest_overwritten(ring) {
+            while inside.bytes > self.bytes || inside.order.len() > MAX_CALLS || inside.is_oldest_overwritten(ring) {
                 gone.extend(inside.forget());
             }
             ring.taken_elsewhere(inside.bytes);
@@ -78,9 +78,9 @@ impl Archive {
     }
 
     /// A call's traces, one for each time that it was on this node, oldest first.
-    pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<Ladder> {
+    pub(super) fn find(&self, ring: &Ring, id: CallId) -> Vec<DecodedTrace> {
         let inside = self.inside.lock();
-        let mut visits: Vec<Ladder> = (0..MAX_VISITS)
+        let mut visits: Vec<DecodedTrace> = (0..MAX_VISITS)
             .filter_map(|visit| inside.kept.get(&(id, visit)))
             .map(|(entries, _)| entries.show(ring))
             .collect();
@@ -95,7 +95,7 @@ impl Archive {
     }
 }
 
-impl Inside {
+impl ArchiveState {
     fn is_oldest_overwritten(&self, ring: &Ring) -> bool {
         self.order.front().is_some_and(|(.., anchor)| ring.has_lost(*anchor))
     }
@@ -119,7 +119,7 @@ fn evicted(reason: &'static str, count: usize) {
 mod tests {
     use super::*;
     use crate::entry::EntryContent;
-    use crate::ring::Held;
+    use crate::ring::RingHandle;
     use call::effect::MediaSide;
     use primitives::clock::Now;
 
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_goes_when_the_room_or_its_time_is_over() {
+    fn oldest_trace_is_evicted_by_size_or_age() {
         let ring = large();
         let size = entries(&ring, 0).size();
         let archive = Archive::new(3 * size, Duration::from_secs(10));
@@ -156,11 +156,11 @@ mod tests {
     }
 
     #[test]
-    fn what_the_ring_has_lost_is_not_kept() {
+    fn trace_overwritten_in_the_ring_is_not_archived() {
         let (ring, archive) = (Ring::new(0), Archive::new(1 << 20, Duration::from_secs(10)));
         (0..3).for_each(|call| archive.keep(&ring, at(call), id(call), entries(&ring, call)));
         let fill = |room: &mut [u8]| Some(room.len());
-        (0..2).for_each(|_| assert!(ring.append(&mut Held::default(), fill)));
+        (0..2).for_each(|_| assert!(ring.append(&mut RingHandle::default(), fill)));
         archive.keep(&ring, at(3), id(3), entries(&ring, 3));
         let kept: Vec<_> = (0..4).map(|call| archive.find(&ring, id(call)).len()).collect();
         assert_eq!((kept, archive.size().0), (vec![0, 0, 0, 1], 1));
@@ -179,7 +179,7 @@ mod tests {
                     }
                 }
                 // With these messages, the ring has room for fewer than 100 calls.
-                assert!(ring.append(&mut Held::default(), |room| room.get(..10_000).map(<[u8]>::len)));
+                assert!(ring.append(&mut RingHandle::default(), |room| room.get(..10_000).map(<[u8]>::len)));
                 archive.keep(&ring, at(call + 5), id(call), trace);
                 assert_eq!(archive.find(&ring, id(call.saturating_sub(20))).len(), 1);
             }
@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[test]
-    fn a_call_that_was_here_twice_is_found_as_often_and_not_for_ever() {
+    fn returning_call_has_one_trace_per_visit_up_to_a_limit() {
         let (ring, archive) = (large(), Archive::new(1 << 20, Duration::from_secs(10)));
         (0..10).for_each(|visit| archive.keep(&ring, at(visit), id(1), entries(&ring, visit)));
         let began = || -> Vec<_> { archive.find(&ring, id(1)).iter().map(|shown| shown.began.mono).collect() };

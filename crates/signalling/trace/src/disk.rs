@@ -12,9 +12,9 @@ use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
 
 /// The most ended calls that may wait for their trace to be written.
-const WAITING: usize = 20_000;
+const MAX_QUEUED_CALLS: usize = 20_000;
 /// The disk limit is divided into this many segments.
-const SEGMENTS: u64 = 16;
+const SEGMENT_COUNT: u64 = 16;
 /// The largest segment, in bytes. It bounds the index that a lookup holds in memory.
 const SEGMENT_BYTES: u64 = 64 << 20;
 /// A segment takes traces for at most this long, so that it can expire soon after its oldest trace.
@@ -22,11 +22,11 @@ const SEGMENT_AGE: Duration = Duration::from_secs(3_600);
 /// The largest trace, in bytes.
 const TRACE_BYTES: usize = 4 << 20;
 /// The size of an index entry: the call ID, then the block's offset, length and uncompressed length, in little-endian.
-const ENTRY: usize = 16 + 3 * 4;
+const INDEX_ENTRY_BYTES: usize = 16 + 3 * 4;
 
 /// Which traces are kept on disk, and for how long.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Options {
+pub struct DiskOptions {
     /// The directory. It is created when the first trace is written.
     pub folder: PathBuf,
     /// The disk limit, in bytes; 0 keeps no traces.
@@ -38,8 +38,8 @@ pub struct Options {
 }
 
 /// The traces on disk, and the ended calls whose traces are to be written.
-pub struct Disk {
-    options: Options,
+pub struct DiskStore {
+    options: DiskOptions,
     waiting: Mutex<Vec<CallId>>,
     /// The segment that is being written. Only the writer's thread locks it.
     open: Mutex<Option<Segment>>,
@@ -54,10 +54,10 @@ struct Segment {
     created: SystemTime,
 }
 
-impl Disk {
+impl DiskStore {
     /// Opens no file yet.
     #[must_use]
-    pub fn new(options: Options) -> Self {
+    pub fn new(options: DiskOptions) -> Self {
         Self { options, waiting: Mutex::default(), open: Mutex::default() }
     }
 
@@ -65,7 +65,7 @@ impl Disk {
     pub(crate) fn offer(&self, id: CallId, has_failed: bool) {
         if self.options.bytes > 0 && (has_failed || crate::sample::is_chosen(id, self.options.percent)) {
             let mut waiting = self.waiting.lock();
-            if waiting.len() < WAITING {
+            if waiting.len() < MAX_QUEUED_CALLS {
                 waiting.push(id);
             } else {
                 metrics::counter!("tandem_queue_full_total", "queue" => "traces").increment(1);
@@ -84,7 +84,7 @@ impl Disk {
     /// The trace is too large or cannot be written. The next trace then begins a new segment.
     pub fn write(&self, id: CallId, trace: &[u8], now: SystemTime) -> io::Result<()> {
         let block = lz4_flex::compress(trace);
-        let (size, limit) = ((block.len() + ENTRY) as u64, self.segment_bytes());
+        let (size, limit) = ((block.len() + INDEX_ENTRY_BYTES) as u64, self.segment_bytes());
         if trace.len() > TRACE_BYTES || size > limit {
             return Err(io::ErrorKind::FileTooLarge.into());
         }
@@ -120,7 +120,7 @@ impl Disk {
         self.segments().into_iter().find_map(|number| {
             let [blocks, index] = self.paths(number);
             let index = fs::read(index).ok()?;
-            let entry = index.as_chunks::<ENTRY>().0.iter().rfind(|entry| entry.starts_with(&key))?;
+            let entry = index.as_chunks::<INDEX_ENTRY_BYTES>().0.iter().rfind(|entry| entry.starts_with(&key))?;
             let numbers = entry[key.len()..].as_chunks::<4>().0;
             let [offset, length, whole] = [0, 1, 2].map(|at| u32::from_le_bytes(numbers[at]) as usize);
             if length.max(whole) > 2 * TRACE_BYTES {
@@ -133,7 +133,7 @@ impl Disk {
     }
 
     fn segment_bytes(&self) -> u64 {
-        (self.options.bytes / SEGMENTS).min(SEGMENT_BYTES)
+        (self.options.bytes / SEGMENT_COUNT).min(SEGMENT_BYTES)
     }
 
     fn paths(&self, number: u64) -> [PathBuf; 2] {
@@ -190,17 +190,22 @@ mod tests {
     use super::*;
 
     const DAY: Duration = Duration::from_secs(86_400);
-    const LIMIT: u64 = 16_000;
+    const DISK_LIMIT_BYTES: u64 = 16_000;
 
-    fn open(folder: &tempfile::TempDir) -> Disk {
-        Disk::new(Options { folder: folder.path().join("traces"), bytes: LIMIT, kept_for: DAY, percent: 10 })
+    fn open(folder: &tempfile::TempDir) -> DiskStore {
+        DiskStore::new(DiskOptions {
+            folder: folder.path().join("traces"),
+            bytes: DISK_LIMIT_BYTES,
+            kept_for: DAY,
+            percent: 10,
+        })
     }
 
     fn id(call: u64) -> CallId {
         CallId { shard: 1, epoch: 1, call }
     }
 
-    fn write(disk: &Disk, call: u64) {
+    fn write(disk: &DiskStore, call: u64) {
         disk.write(id(call), format!("trace {call}").as_bytes(), SystemTime::now()).unwrap();
     }
 
@@ -209,8 +214,8 @@ mod tests {
         let disk = open(&tempfile::tempdir().unwrap());
         (0..100).for_each(|call| disk.offer(id(call), call == 77));
         assert_eq!(disk.take_waiting(), (0..10).chain([77]).map(id).collect::<Vec<_>>());
-        (0..=WAITING).for_each(|_| disk.offer(id(1), true));
-        assert_eq!(disk.take_waiting().len(), WAITING);
+        (0..=MAX_QUEUED_CALLS).for_each(|_| disk.offer(id(1), true));
+        assert_eq!(disk.take_waiting().len(), MAX_QUEUED_CALLS);
     }
 
     #[test]
@@ -234,7 +239,7 @@ mod tests {
         (0..1_000).for_each(|call| write(&disk, call));
         let files = fs::read_dir(&disk.options.folder).unwrap();
         let used: u64 = files.map(|file| file.unwrap().metadata().unwrap().len()).sum();
-        assert!((LIMIT * 3 / 4..=LIMIT).contains(&used), "{used}");
+        assert!((DISK_LIMIT_BYTES * 3 / 4..=DISK_LIMIT_BYTES).contains(&used), "{used}");
         assert!(disk.find(id(0)).is_none() && disk.find(id(800)).is_some());
         assert_eq!(disk.expire(SystemTime::now()).unwrap(), used);
         assert_eq!((disk.expire(SystemTime::now() + 2 * DAY).unwrap(), disk.find(id(999))), (0, None));

@@ -4,10 +4,10 @@
 //! the call, since a call's messages are repetitive and most calls are idle most of the time. On overflow, entries are
 //! dropped from the middle, keeping the call's start and its current state.
 
-use crate::encoding::{self, Written};
+use crate::encoding::{self, NewEntry};
 use crate::entry::{Entry, EntryContent, Hop, MessageDirection, Section, Tick};
-use crate::ring::{Anchor, Held, Ring};
-use call::record::Row;
+use crate::ring::{EvictionAnchor, Ring, RingHandle};
+use call::record::CdrRow;
 use foldhash::fast::FixedState;
 use primitives::clock::{Instant, Now};
 use smallvec::SmallVec;
@@ -15,18 +15,18 @@ use std::hash::BuildHasher;
 use std::time::Duration;
 
 /// Maximum uncompressed bytes of a call's messages.
-const BYTES: usize = 48 << 10;
+const MAX_TRACE_BYTES: usize = 48 << 10;
 /// Maximum bytes stored per message.
-const MESSAGE: usize = 6 << 10;
+const MAX_MESSAGE_BYTES: usize = 6 << 10;
 /// Idle time after which a trace is compressed. Compression costs a fifth of a call's signalling, so short and failed
 /// calls skip it.
-pub(super) const QUIET: Duration = Duration::from_secs(4);
+pub(super) const COMPRESSION_IDLE_TIME: Duration = Duration::from_secs(4);
 /// Estimated serialised size of a section, excluding its messages.
-const WRITTEN: usize = 2 << 10;
+const SECTION_OVERHEAD_BYTES: usize = 2 << 10;
 /// Approximate fixed overhead of a trace, with its place in the archive's partly filled index and queue.
-const FRAME: usize = size_of::<Entries>() + 160;
+const TRACE_OVERHEAD_BYTES: usize = size_of::<Entries>() + 160;
 /// Text that most traces contain, as a preset dictionary for LZ4. Its blocks stay in memory, so it may change freely.
-const DICTIONARY: &[u8] = b"SIP/2.0 100 Trying\r\nSIP/2.0 180 Ringing\r\nSIP/2.0 183 Session Progress\r\n\
+const LZ4_DICTIONARY: &[u8] = b"SIP/2.0 100 Trying\r\nSIP/2.0 180 Ringing\r\nSIP/2.0 183 Session Progress\r\n\
     SIP/2.0 200 OK\r\nACK sip:INVITE sip:+;user=phone SIP/2.0\r\n\
     Via: SIP/2.0/UDP :5060;branch=z9hG4bK;rport=5060;received=\r\nMax-Forwards: 70\r\n\
     From: <sip:+;user=phone>;tag=\r\nTo: <sip:+>\r\nCall-ID: \r\nCSeq: 1 INVITE\r\n\
@@ -39,7 +39,7 @@ const DICTIONARY: &[u8] = b"SIP/2.0 100 Trying\r\nSIP/2.0 180 Ringing\r\nSIP/2.0
     a=ptime:20\r\na=sendrecv\r\n";
 
 /// The compressed part of a trace.
-struct Packed {
+struct CompressedEntries {
     /// A serialised and compressed [`Section`].
     block: Box<[u8]>,
     /// The number of entries in the compressed block.
@@ -47,29 +47,29 @@ struct Packed {
     /// A hash of each entry's SIP message, for detecting retransmissions; 0 for other entries.
     marks: Box<[u32]>,
     /// The retransmissions of these messages that were seen after they were compressed.
-    echoes: Echoes,
+    echoes: Retransmissions,
 }
 
 /// Retransmissions, one item per entry: its index, the count and the last time.
 #[derive(Default)]
-struct Echoes(Vec<(u16, u16, Tick)>);
+struct Retransmissions(Vec<(u16, u16, Tick)>);
 
 /// A call's trace entries that were written to the shared ring buffer since its trace was last compressed.
 #[derive(Default)]
-struct Fresh {
-    held: Held,
+struct UncompressedEntries {
+    held: RingHandle,
     /// The total size of these entries' SIP messages, in bytes.
     bytes: usize,
     /// A hash of each entry's SIP message, for detecting retransmissions; 0 for other entries.
     marks: SmallVec<[u32; 20]>,
-    echoes: Echoes,
+    echoes: Retransmissions,
 }
 
 /// The entries of one call's trace.
 pub(super) struct Entries {
     began: Now,
-    packed: Option<Box<Packed>>,
-    fresh: Fresh,
+    packed: Option<Box<CompressedEntries>>,
+    fresh: UncompressedEntries,
     left_out: u32,
     touched: Tick,
     /// Whether the call's source was identified as a trunk or SIP user. Only such traces are worth keeping.
@@ -78,7 +78,7 @@ pub(super) struct Entries {
 
 /// A decoded SIP trace.
 #[derive(Clone, Debug)]
-pub struct Ladder {
+pub struct DecodedTrace {
     /// The trace's start time, to which the entries' times are relative.
     pub began: Now,
     /// The entries in order, each with its transport and addresses if it is a message.
@@ -89,7 +89,7 @@ pub struct Ladder {
 
 impl Entries {
     pub(super) fn new(now: Now) -> Self {
-        let (fresh, touched) = (Fresh::default(), Tick::default());
+        let (fresh, touched) = (UncompressedEntries::default(), Tick::default());
         Self { began: now, packed: None, fresh, left_out: 0, touched, recognised: false }
     }
 
@@ -120,26 +120,26 @@ impl Entries {
             return;
         }
         let length = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
-        let bytes = &bytes[..bytes.len().min(MESSAGE)];
+        let bytes = &bytes[..bytes.len().min(MAX_MESSAGE_BYTES)];
         self.make_room(ring, bytes.len(), most);
         self.fresh.bytes += bytes.len();
         self.fresh.marks.push(mark);
-        self.write(ring, &Written::Passed { at, way, hop, length, bytes });
+        self.write(ring, &NewEntry::Passed { at, way, hop, length, bytes });
     }
 
     /// Adds an entry other than a message.
     pub(super) fn note(&mut self, ring: &Ring, now: Instant, what: &EntryContent, most: usize) {
         self.recognised |= !matches!(what, EntryContent::Note(call::note::Note::TurnedAway { .. }));
-        self.add(ring, now, most, |at| Written::Noted { at, what });
+        self.add(ring, now, most, |at| NewEntry::Noted { at, what });
     }
 
     /// Adds the CDR row of a finished attempt or call.
-    pub(super) fn row(&mut self, ring: &Ring, now: Instant, row: &Row, most: usize) {
+    pub(super) fn row(&mut self, ring: &Ring, now: Instant, row: &CdrRow, most: usize) {
         self.recognised = true;
-        self.add(ring, now, most, |at| Written::Row { at, row });
+        self.add(ring, now, most, |at| NewEntry::Row { at, row });
     }
 
-    fn add<'e>(&mut self, ring: &Ring, now: Instant, most: usize, entry: impl FnOnce(Tick) -> Written<'e>) {
+    fn add<'e>(&mut self, ring: &Ring, now: Instant, most: usize, entry: impl FnOnce(Tick) -> NewEntry<'e>) {
         let at = self.touch(now);
         self.make_room(ring, 0, most);
         self.fresh.marks.push(0);
@@ -151,7 +151,7 @@ impl Entries {
         self.touched
     }
 
-    fn write(&mut self, ring: &Ring, entry: &Written<'_>) {
+    fn write(&mut self, ring: &Ring, entry: &NewEntry<'_>) {
         // An entry too large for a block is dropped without affecting later ones.
         ring.append(&mut self.fresh.held, |room| entry.write(room));
     }
@@ -162,7 +162,7 @@ impl Entries {
 
     /// Compresses the trace to make room, if another entry of `bytes` would exceed its limits.
     fn make_room(&mut self, ring: &Ring, bytes: usize, most: usize) {
-        if self.count() >= most || self.fresh.bytes + bytes > BYTES {
+        if self.count() >= most || self.fresh.bytes + bytes > MAX_TRACE_BYTES {
             self.pack(ring, most);
         }
     }
@@ -173,7 +173,7 @@ impl Entries {
             return false;
         }
         let still = Tick::of(self.began.mono, now).span().saturating_sub(self.touched.span());
-        if still < QUIET && !ring.is_pressing(&self.fresh.held) {
+        if still < COMPRESSION_IDLE_TIME && !ring.is_pressing(&self.fresh.held) {
             return false;
         }
         self.pack(ring, most);
@@ -185,14 +185,14 @@ impl Entries {
         self.left_out = self.left_out.saturating_add(missing);
         let bytes = |section: &Section| section.message_bytes();
         // Leave room for new entries.
-        while all.entries.len() > most * 3 / 4 || bytes(&all) > BYTES * 3 / 4 {
+        while all.entries.len() > most * 3 / 4 || bytes(&all) > MAX_TRACE_BYTES * 3 / 4 {
             all.entries.remove((most / 2).min(all.entries.len() - 1));
             self.left_out = self.left_out.saturating_add(1);
         }
-        self.packed = Some(Box::new(Packed {
+        self.packed = Some(Box::new(CompressedEntries {
             count: all.entries.len(),
             marks: all.entries.iter().map(mark_of).collect(),
-            echoes: Echoes::default(),
+            echoes: Retransmissions::default(),
             block: pack(&all),
         }));
         self.leave(ring);
@@ -204,7 +204,7 @@ impl Entries {
     }
 
     /// See [`Ring::anchor`].
-    pub(super) fn anchor(&self, ring: &Ring) -> Anchor {
+    pub(super) fn anchor(&self, ring: &Ring) -> EvictionAnchor {
         ring.anchor(&self.fresh.held)
     }
 
@@ -217,21 +217,22 @@ impl Entries {
     }
 
     /// Decodes the trace for display.
-    pub(super) fn show(&self, ring: &Ring) -> Ladder {
+    pub(super) fn show(&self, ring: &Ring) -> DecodedTrace {
         let (all, missing) = self.read(ring);
         let hop =
             |entry: &Entry| if let EntryContent::Passed(passed) = &entry.what { all.hop_of(passed) } else { None };
         let entries = all.entries.iter().map(|entry| (entry.clone(), hop(entry))).collect();
-        Ladder { began: self.began, entries, left_out: self.left_out.saturating_add(missing) }
+        DecodedTrace { began: self.began, entries, left_out: self.left_out.saturating_add(missing) }
     }
 
     /// The approximate bytes that this trace uses outside the shared ring buffer.
     pub(super) fn size(&self) -> usize {
-        FRAME + self.packed.as_ref().map_or(0, |packed| packed.block.len() + packed.marks.len() * size_of::<u32>())
+        TRACE_OVERHEAD_BYTES
+            + self.packed.as_ref().map_or(0, |packed| packed.block.len() + packed.marks.len() * size_of::<u32>())
     }
 }
 
-impl Fresh {
+impl UncompressedEntries {
     /// The entries that are still in the shared ring buffer, and the number that it has overwritten.
     fn read(&self, ring: &Ring) -> (Section, u32) {
         let mut section = Section::default();
@@ -248,7 +249,7 @@ impl Fresh {
     }
 }
 
-impl Echoes {
+impl Retransmissions {
     /// Counts a retransmission if the message hash `mark` is among `marks`. Returns whether it was.
     fn hears(&mut self, marks: &[u32], mark: u32, at: Tick) -> bool {
         let Some(place) = marks.iter().position(|known| *known == mark) else { return false };
@@ -272,7 +273,7 @@ impl Echoes {
     }
 }
 
-impl Packed {
+impl CompressedEntries {
     fn read(&self) -> Section {
         let mut section = unpack(&self.block);
         self.echoes.count_in(&mut section, 0);
@@ -282,19 +283,20 @@ impl Packed {
 
 fn pack(section: &Section) -> Box<[u8]> {
     // Plain values always serialise.
-    let room = Vec::with_capacity(section.message_bytes() + WRITTEN);
+    let room = Vec::with_capacity(section.message_bytes() + SECTION_OVERHEAD_BYTES);
     let written = postcard::to_extend(section, room).expect("a trace can always be written");
-    lz4_flex::block::compress_prepend_size_with_dict(&written, DICTIONARY).into_boxed_slice()
+    lz4_flex::block::compress_prepend_size_with_dict(&written, LZ4_DICTIONARY).into_boxed_slice()
 }
 
 fn unpack(block: &[u8]) -> Section {
-    let written = lz4_flex::block::decompress_size_prepended_with_dict(block, DICTIONARY).expect("it was packed here");
+    let written =
+        lz4_flex::block::decompress_size_prepended_with_dict(block, LZ4_DICTIONARY).expect("it was packed here");
     postcard::from_bytes(&written).expect("it was packed here")
 }
 
 /// A non-zero hash that identifies a message within a call, over its retained bytes.
 fn mark(way: MessageDirection, length: usize, bytes: &[u8]) -> u32 {
-    let hash = FixedState::default().hash_one((way as u8, length, &bytes[..bytes.len().min(MESSAGE)]));
+    let hash = FixedState::default().hash_one((way as u8, length, &bytes[..bytes.len().min(MAX_MESSAGE_BYTES)]));
     u32::try_from(hash >> 32).unwrap_or(0).max(1)
 }
 
@@ -310,16 +312,16 @@ mod tests {
     use sip::Transport;
     use std::net::SocketAddr;
 
-    const MOST: usize = 16;
+    const MAX_MESSAGES: usize = 16;
 
     fn at(ms: u64) -> Instant {
         Instant::from_micros(1_000_000 + ms * 1_000)
     }
 
     /// A trace with a ring of its own.
-    struct Alone(Entries, Ring);
+    struct TestTrace(Entries, Ring);
 
-    impl Alone {
+    impl TestTrace {
         fn message(&mut self, now: Instant, way: MessageDirection, hop: Hop, bytes: &[u8], most: usize) {
             self.0.message(&self.1, now, way, hop, bytes, most);
         }
@@ -328,13 +330,13 @@ mod tests {
             self.0.settle(&self.1, now, most)
         }
 
-        fn show(&self) -> Ladder {
+        fn show(&self) -> DecodedTrace {
             self.0.show(&self.1)
         }
     }
 
-    fn entries() -> Alone {
-        Alone(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(64 << 20))
+    fn entries() -> TestTrace {
+        TestTrace(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(64 << 20))
     }
 
     fn hop(port: u16) -> Hop {
@@ -346,7 +348,7 @@ mod tests {
         Bytes::from(format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK\r\n\r\n"))
     }
 
-    fn messages(entries: &Alone) -> Vec<(String, u16, Option<u16>)> {
+    fn messages(entries: &TestTrace) -> Vec<(String, u16, Option<u16>)> {
         let message = |(entry, hop): (Entry, Option<Hop>)| {
             let EntryContent::Passed(passed) = entry.what else { return None };
             let text = String::from_utf8(passed.bytes.to_vec()).expect("text");
@@ -357,20 +359,20 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_again_is_counted_where_it_stands_before_and_after_it_is_packed() {
+    fn retransmissions_are_counted_in_place_before_and_after_compression() {
         let mut entries = entries();
-        entries.message(at(0), MessageDirection::In, hop(1), &message(1), MOST);
-        entries.message(at(1), MessageDirection::Out, hop(2), &message(1), MOST);
+        entries.message(at(0), MessageDirection::In, hop(1), &message(1), MAX_MESSAGES);
+        entries.message(at(1), MessageDirection::Out, hop(2), &message(1), MAX_MESSAGES);
         for ms in [500, 1_500] {
-            entries.message(at(ms), MessageDirection::In, hop(1), &message(1), MOST);
+            entries.message(at(ms), MessageDirection::In, hop(1), &message(1), MAX_MESSAGES);
         }
-        assert!(!entries.settle(at(5_000), MOST), "it is not quiet for long enough");
-        assert!(entries.settle(at(5_500), MOST) && !entries.settle(at(19_000), MOST), "once");
-        entries.message(at(19_000), MessageDirection::Out, hop(2), &message(1), MOST);
-        entries.message(at(19_001), MessageDirection::In, hop(3), &message(2), MOST);
+        assert!(!entries.settle(at(5_000), MAX_MESSAGES), "it is not quiet for long enough");
+        assert!(entries.settle(at(5_500), MAX_MESSAGES) && !entries.settle(at(19_000), MAX_MESSAGES), "once");
+        entries.message(at(19_000), MessageDirection::Out, hop(2), &message(1), MAX_MESSAGES);
+        entries.message(at(19_001), MessageDirection::In, hop(3), &message(2), MAX_MESSAGES);
         let expected = [("1".to_owned(), 2, Some(1)), ("1".to_owned(), 1, Some(2)), ("2".to_owned(), 0, Some(3))];
         assert_eq!(messages(&entries), expected);
-        assert!(entries.settle(at(30_000), MOST));
+        assert!(entries.settle(at(30_000), MAX_MESSAGES));
         assert_eq!(messages(&entries), expected, "packing again changes nothing");
         let EntryContent::Passed(passed) = &entries.show().entries[1].0.what else { panic!("a message") };
         assert_eq!(passed.last.span(), Duration::from_millis(19_000));
@@ -387,14 +389,14 @@ mod tests {
                     MessageDirection::In,
                     hop(1),
                     &message(usize::try_from(number).expect("small")),
-                    MOST,
+                    MAX_MESSAGES,
                 );
-                entries.settle(at(number * pause + 10_000), MOST);
+                entries.settle(at(number * pause + 10_000), MAX_MESSAGES);
             }
             let left: Vec<usize> =
                 messages(&entries).iter().map(|(number, ..)| number.parse().expect("a number")).collect();
-            assert!(left.len() <= MOST && left.is_sorted(), "{left:?}");
-            assert_eq!(left[..MOST / 2], (0..MOST / 2).collect::<Vec<_>>());
+            assert!(left.len() <= MAX_MESSAGES && left.is_sorted(), "{left:?}");
+            assert_eq!(left[..MAX_MESSAGES / 2], (0..MAX_MESSAGES / 2).collect::<Vec<_>>());
             assert_eq!(left[left.len() - 4..], [96, 97, 98, 99]);
             assert_eq!(entries.0.left_out as usize, 100 - left.len());
         }
@@ -407,13 +409,13 @@ mod tests {
             let body = "x".repeat(60_000);
             let large = Bytes::from(format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\n\r\n{body}"));
             entries.message(at(number), MessageDirection::In, hop(1), &large, 96);
-            assert!(entries.0.fresh.bytes <= BYTES, "{}", entries.0.fresh.bytes);
-            assert!(entries.0.size() <= BYTES, "{}", entries.0.size());
+            assert!(entries.0.fresh.bytes <= MAX_TRACE_BYTES, "{}", entries.0.fresh.bytes);
+            assert!(entries.0.size() <= MAX_TRACE_BYTES, "{}", entries.0.size());
         }
         let shown = entries.show();
         assert_eq!(shown.entries.len() + shown.left_out as usize, 200);
         let EntryContent::Passed(passed) = &shown.entries[0].0.what else { panic!("a message") };
-        assert!(passed.bytes.len() == MESSAGE && passed.length > 60_000);
+        assert!(passed.bytes.len() == MAX_MESSAGE_BYTES && passed.length > 60_000);
     }
 
     #[test]
@@ -446,39 +448,39 @@ mod tests {
     #[test]
     fn a_flood_of_one_message_takes_no_room() {
         let mut entries = entries();
-        (0..100_000).for_each(|ms| entries.message(at(ms), MessageDirection::In, hop(1), &message(1), MOST));
+        (0..100_000).for_each(|ms| entries.message(at(ms), MessageDirection::In, hop(1), &message(1), MAX_MESSAGES));
         assert_eq!((entries.1.size(), entries.0.fresh.marks.len()), (256 << 10, 1));
         assert_eq!(messages(&entries), [("1".to_owned(), u16::MAX, Some(1))]);
     }
 
     #[test]
-    fn what_the_ring_has_lost_is_counted_and_the_rest_is_shown_in_its_place() {
-        let mut entries = Alone(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(0));
+    fn overwritten_entries_are_counted_and_the_rest_keep_their_order() {
+        let mut entries = TestTrace(Entries::new(Now { mono: at(0), ..Now::default() }), Ring::new(0));
         let large = |number: usize| {
             let text = format!("INFO sip:h SIP/2.0\r\nCSeq: {number} INFO\r\n\r\n{}", "x".repeat(4_000));
             Bytes::from(text)
         };
-        entries.message(at(0), MessageDirection::In, hop(1), &large(1), MOST);
+        entries.message(at(0), MessageDirection::In, hop(1), &large(1), MAX_MESSAGES);
         let mut others = Entries::new(Now { mono: at(0), ..Now::default() });
-        let mut fill = |entries: &Alone, from: usize, count: usize| {
+        let mut fill = |entries: &TestTrace, from: usize, count: usize| {
             (from..from + count).for_each(|number| {
                 others.message(&entries.1, at(0), MessageDirection::In, hop(9), &large(number), 1_000);
                 others.fresh.bytes = 0;
             });
         };
         fill(&entries, 1_000, 100);
-        entries.message(at(1), MessageDirection::In, hop(1), &large(2), MOST);
-        entries.message(at(2), MessageDirection::In, hop(1), &large(3), MOST);
+        entries.message(at(1), MessageDirection::In, hop(1), &large(2), MAX_MESSAGES);
+        entries.message(at(2), MessageDirection::In, hop(1), &large(3), MAX_MESSAGES);
         fill(&entries, 2_000, 40);
-        entries.message(at(3), MessageDirection::In, hop(1), &large(3), MOST);
-        entries.message(at(4), MessageDirection::In, hop(1), &large(4), MOST);
+        entries.message(at(3), MessageDirection::In, hop(1), &large(3), MAX_MESSAGES);
+        entries.message(at(4), MessageDirection::In, hop(1), &large(4), MAX_MESSAGES);
         let left = entries.show();
         assert_eq!(
             messages(&entries),
             [("2".to_owned(), 0, Some(1)), ("3".to_owned(), 1, Some(1)), ("4".to_owned(), 0, Some(1))]
         );
         assert_eq!(left.left_out, 1);
-        assert!(entries.settle(at(5), MOST), "what is left is brought into safety before it is quiet");
+        assert!(entries.settle(at(5), MAX_MESSAGES), "what is left is brought into safety before it is quiet");
         assert_eq!((messages(&entries).len(), entries.show().left_out), (3, 1));
     }
 }

@@ -1,7 +1,7 @@
 //! The entries of a SIP trace: messages, and the decisions between them.
 
 use bytes::Bytes;
-use call::effect::{MediaSide, Moved, Outcome};
+use call::effect::{GatewayOutcome, MediaSide, TakeoverResponse};
 use call::input::MediaStats;
 use call::note::Note;
 use placement::NodeId;
@@ -72,7 +72,7 @@ impl Hop {
 
 /// One message and its retransmissions.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Passed {
+pub struct TracedMessage {
     /// The direction.
     pub way: MessageDirection,
     /// The index of the message's transport and addresses in its section's list of hops.
@@ -91,7 +91,7 @@ pub struct Passed {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum EntryContent {
     /// A message was sent or received.
-    Passed(Passed),
+    Passed(TracedMessage),
     /// A decision made by the call.
     Note(Note),
     /// The CDR row of a finished attempt or call, in the outbox's encoding.
@@ -103,7 +103,7 @@ pub enum EntryContent {
         /// The gateway's name in the tables.
         gateway: Arc<str>,
         /// The failure.
-        fault: Fault,
+        fault: GatewayFault,
     },
     /// The first audio from a side arrived on this node.
     Heard(MediaSide),
@@ -126,13 +126,13 @@ pub enum EntryContent {
         /// The party's address.
         remote: SocketAddr,
         /// The party's response to the takeover request.
-        reply: Reply,
+        reply: TakeoverReply,
     },
 }
 
 /// How a gateway failed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Fault {
+pub enum GatewayFault {
     /// The gateway answered 503, perhaps with Retry-After in seconds.
     Unavailable(Option<u32>),
     /// The gateway did not respond.
@@ -143,15 +143,15 @@ pub enum Fault {
     Tls(sip::TlsFault),
 }
 
-impl Fault {
+impl GatewayFault {
     /// The failure that a gateway outcome indicates, if any.
-    pub(super) const fn of(outcome: Outcome) -> Option<Self> {
+    pub(super) const fn of(outcome: GatewayOutcome) -> Option<Self> {
         match outcome {
-            Outcome::Alive => None,
-            Outcome::Unavailable(seconds) => Some(Self::Unavailable(seconds)),
-            Outcome::Timeout => Some(Self::Silent),
-            Outcome::Unreachable => Some(Self::Unreachable),
-            Outcome::Tls(fault) => Some(Self::Tls(fault)),
+            GatewayOutcome::Alive => None,
+            GatewayOutcome::Unavailable(seconds) => Some(Self::Unavailable(seconds)),
+            GatewayOutcome::Timeout => Some(Self::Silent),
+            GatewayOutcome::Unreachable => Some(Self::Unreachable),
+            GatewayOutcome::Tls(fault) => Some(Self::Tls(fault)),
         }
     }
 }
@@ -167,7 +167,7 @@ pub enum MoveReason {
 
 /// A party's response to a takeover request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Reply {
+pub enum TakeoverReply {
     /// The party accepted the request.
     Follows,
     /// Temporarily unavailable (503).
@@ -178,13 +178,13 @@ pub enum Reply {
     Refuses,
 }
 
-impl Reply {
-    pub(super) const fn of(outcome: Moved) -> Self {
+impl TakeoverReply {
+    pub(super) const fn of(outcome: TakeoverResponse) -> Self {
         match outcome {
-            Moved::Answered => Self::Follows,
-            Moved::Busy => Self::Busy,
-            Moved::Silent => Self::Silent,
-            Moved::Gone => Self::Refuses,
+            TakeoverResponse::Answered => Self::Follows,
+            TakeoverResponse::Busy => Self::Busy,
+            TakeoverResponse::Silent => Self::Silent,
+            TakeoverResponse::Gone => Self::Refuses,
         }
     }
 }
@@ -243,7 +243,7 @@ impl Section {
         self.entries.push(entry);
     }
 
-    pub(super) fn hop_of(&self, passed: &Passed) -> Option<Hop> {
+    pub(super) fn hop_of(&self, passed: &TracedMessage) -> Option<Hop> {
         self.hops.get(usize::from(passed.hop)).copied()
     }
 

@@ -8,8 +8,8 @@ mod packet;
 mod rtcp;
 
 use crate::entry::{Hop, MessageDirection};
+use crate::export_queue::ExportQueue;
 use crate::sample::is_chosen;
-use crate::waiting::Waiting;
 use bytes::Bytes;
 use call::CallId;
 use packet::{Packet, Payload};
@@ -24,15 +24,15 @@ use tokio::time::Instant;
 use transport::may_be_cut;
 
 /// The capacity of the HEP export queue, in SIP messages and RTCP reports.
-const WAITING: usize = 4_096;
+const QUEUE_CAPACITY: usize = 4_096;
 /// Interval for resolving the collector's name again.
-const LOOK_UP: Duration = Duration::from_secs(60);
+const RESOLVE_INTERVAL: Duration = Duration::from_secs(60);
 /// Retry interval after a failed lookup.
-const LOOK_UP_AGAIN: Duration = Duration::from_secs(5);
+const RESOLVE_RETRY_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The HEP settings.
 #[derive(Clone)]
-pub struct Options {
+pub struct HepOptions {
     /// `host:port` of the collector.
     pub collector: String,
     /// The id of this capture agent.
@@ -44,7 +44,7 @@ pub struct Options {
 }
 
 /// Never shows the password.
-impl std::fmt::Debug for Options {
+impl std::fmt::Debug for HepOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let Self { collector, id, percent, .. } = self;
         write!(f, "Options({collector}, {id}, {percent} %)")
@@ -53,10 +53,10 @@ impl std::fmt::Debug for Options {
 
 /// One message, or one packet of RTCP.
 #[derive(Clone, Debug)]
-pub(crate) struct Captured {
+pub(crate) struct CapturedPacket {
     /// The call that the capture belongs to.
     id: CallId,
-    correlation: Correlation,
+    correlation: CorrelationId,
     from: SocketAddr,
     to: SocketAddr,
     is_stream: bool,
@@ -66,7 +66,7 @@ pub(crate) struct Captured {
 }
 
 /// The Call-ID of the caller's leg, shared by all captures of a call.
-pub type Correlation = Arc<str>;
+pub type CorrelationId = Arc<str>;
 
 #[derive(Clone, Debug)]
 enum PacketKind {
@@ -76,10 +76,10 @@ enum PacketKind {
     Rtcp(Bytes),
 }
 
-impl Captured {
+impl CapturedPacket {
     /// Captures a masked SIP message. The time is in Unix microseconds.
     pub(crate) fn message(
-        (id, correlation): (CallId, Correlation),
+        (id, correlation): (CallId, CorrelationId),
         way: MessageDirection,
         hop: Hop,
         unix_us: u64,
@@ -91,8 +91,8 @@ impl Captured {
     }
 
     /// Captures an RTCP packet with the current time.
-    fn reports((id, correlation): (CallId, Correlation), rtcp: &relay::Rtcp<'_>) -> Self {
-        let (relay::Rtcp { from, to, packet }, now) = (*rtcp, supervise::now());
+    fn reports((id, correlation): (CallId, CorrelationId), rtcp: &relay::RtcpPacket<'_>) -> Self {
+        let (relay::RtcpPacket { from, to, packet }, now) = (*rtcp, supervise::now());
         let unix_us = now.wall.0.saturating_mul(1_000);
         Self {
             id,
@@ -108,16 +108,16 @@ impl Captured {
 
 /// The capture queue that calls write to.
 #[derive(Clone)]
-pub struct Queue {
-    options: Options,
-    waiting: Waiting<Captured>,
+pub struct CaptureQueue {
+    options: HepOptions,
+    waiting: ExportQueue<CapturedPacket>,
 }
 
-impl Queue {
+impl CaptureQueue {
     /// Creates a queue for the collector in `options`.
     #[must_use]
-    pub fn new(options: Options) -> Self {
-        Self { options, waiting: Waiting::new(WAITING) }
+    pub fn new(options: HepOptions) -> Self {
+        Self { options, waiting: ExportQueue::new(QUEUE_CAPACITY) }
     }
 
     /// Whether a call is sampled for capture.
@@ -126,23 +126,23 @@ impl Queue {
     }
 
     /// Queues a capture if its call is sampled and the queue is not full.
-    pub(crate) fn offer(&self, captured: Captured) {
+    pub(crate) fn offer(&self, captured: CapturedPacket) {
         if self.wants(captured.id) {
             wait(&self.waiting, captured);
         }
     }
 
     /// A tap for the RTCP of a call's relay session; `None` if the call is not sampled.
-    pub fn tap(&self, id: CallId, correlation: Correlation) -> Option<relay::Tap> {
-        self.wants(id).then(|| -> relay::Tap {
+    pub fn tap(&self, id: CallId, correlation: CorrelationId) -> Option<relay::RtcpTap> {
+        self.wants(id).then(|| -> relay::RtcpTap {
             let waiting = self.waiting.clone();
-            Box::new(move |packet| wait(&waiting, Captured::reports((id, Arc::clone(&correlation)), &packet)))
+            Box::new(move |packet| wait(&waiting, CapturedPacket::reports((id, Arc::clone(&correlation)), &packet)))
         })
     }
 }
 
 /// Queues a capture without blocking, or drops it if the queue is full.
-fn wait(waiting: &Waiting<Captured>, captured: Captured) {
+fn wait(waiting: &ExportQueue<CapturedPacket>, captured: CapturedPacket) {
     if !waiting.put(captured) {
         metrics::counter!("tandem_queue_full_total", "queue" => "hep").increment(1);
     }
@@ -152,7 +152,7 @@ fn wait(waiting: &Waiting<Captured>, captured: Captured) {
 ///
 /// # Errors
 /// Returns ractor's error if the actor fails to start.
-pub async fn spawn(queue: Queue, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
+pub async fn spawn(queue: CaptureQueue, supervisor: ActorCell) -> Result<ActorCell, SpawnErr> {
     let work = async move {
         let mut held = queue.waiting.take().await;
         export(&queue.options, held.receiver()).await;
@@ -162,16 +162,16 @@ pub async fn spawn(queue: Queue, supervisor: ActorCell) -> Result<ActorCell, Spa
 }
 
 /// Sends captures until the queue closes.
-async fn export(options: &Options, waiting: &mut Receiver<Captured>) {
+async fn export(options: &HepOptions, waiting: &mut Receiver<CapturedPacket>) {
     let (mut buffer, mut way, mut look_up) = (Vec::with_capacity(2_048), None, Instant::now());
     while let Some(captured) = waiting.recv().await {
         let Some(payload) = captured.what.payload() else { continue };
         if Instant::now() >= look_up {
             match connect(&options.collector).await {
-                Ok(socket) => (way, look_up) = (Some(socket), Instant::now() + LOOK_UP),
+                Ok(socket) => (way, look_up) = (Some(socket), Instant::now() + RESOLVE_INTERVAL),
                 Err(error) => {
                     tracing::warn!(collector = %options.collector, %error, "hep: the collector is unreachable");
-                    look_up = Instant::now() + LOOK_UP_AGAIN;
+                    look_up = Instant::now() + RESOLVE_RETRY_INTERVAL;
                 }
             }
         }
@@ -210,8 +210,8 @@ async fn connect(collector: &str) -> std::io::Result<UdpSocket> {
 }
 
 /// Writes a packet; `false` if it is too long for a datagram.
-fn write(buffer: &mut Vec<u8>, options: &Options, captured: &Captured, payload: &[u8]) -> bool {
-    let Captured { id: _, correlation, from, to, is_stream, unix_us, what } = captured;
+fn write(buffer: &mut Vec<u8>, options: &HepOptions, captured: &CapturedPacket, payload: &[u8]) -> bool {
+    let CapturedPacket { id: _, correlation, from, to, is_stream, unix_us, what } = captured;
     packet::write(
         buffer,
         &Packet {
@@ -235,31 +235,31 @@ mod tests {
     use super::*;
     use sip::Transport;
 
-    fn options(percent: u8) -> Options {
-        Options { collector: "127.0.0.1:9060".into(), id: 7, password: Some("secret".into()), percent }
+    fn options(percent: u8) -> HepOptions {
+        HepOptions { collector: "127.0.0.1:9060".into(), id: 7, password: Some("secret".into()), percent }
     }
 
     fn name(call: u64) -> CallId {
         CallId { shard: 1, epoch: 2, call }
     }
 
-    fn captured(call: u64) -> Captured {
+    fn captured(call: u64) -> CapturedPacket {
         let address = SocketAddr::from(([192, 0, 2, 1], 5060));
         let hop = Hop { transport: Transport::Udp, local: address, remote: address };
-        Captured::message((name(call), "c@192.0.2.1".into()), MessageDirection::In, hop, 1, Bytes::new())
+        CapturedPacket::message((name(call), "c@192.0.2.1".into()), MessageDirection::In, hop, 1, Bytes::new())
     }
 
     #[test]
     fn a_queue_that_is_full_drops_and_never_waits() {
-        let queue = Queue::new(options(100));
-        (0..2 * WAITING as u64).for_each(|call| queue.offer(captured(call)));
+        let queue = CaptureQueue::new(options(100));
+        (0..2 * QUEUE_CAPACITY as u64).for_each(|call| queue.offer(captured(call)));
         let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
-        assert_eq!(kept, (0..WAITING as u64).collect::<Vec<_>>());
+        assert_eq!(kept, (0..QUEUE_CAPACITY as u64).collect::<Vec<_>>());
     }
 
     #[test]
     fn a_share_of_the_calls_is_sent_whole() {
-        let queue = Queue::new(options(30));
+        let queue = CaptureQueue::new(options(30));
         (0..200).for_each(|call| (0..3).for_each(|_| queue.offer(captured(call))));
         let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
         assert_eq!(kept.len(), 60 * 3);
@@ -268,18 +268,18 @@ mod tests {
     }
 
     #[test]
-    fn rtcp_of_the_calls_that_are_sent_is_taken_as_it_came_and_never_waits() {
-        let queue = Queue::new(options(30));
+    fn rtcp_of_sampled_calls_is_queued_verbatim_without_blocking() {
+        let queue = CaptureQueue::new(options(30));
         let (from, to) = (SocketAddr::from(([192, 0, 2, 1], 4_001)), SocketAddr::from(([192, 0, 2, 9], 20_001)));
-        let rtcp = relay::Rtcp { from, to, packet: &[0x80, 201, 0, 1, 0, 0, 0, 7] };
+        let rtcp = relay::RtcpPacket { from, to, packet: &[0x80, 201, 0, 1, 0, 0, 0, 7] };
         assert!(
             (30..100).all(|call| queue.tap(name(call), "c".into()).is_none()),
             "nothing is asked of the relay for the others"
         );
         let tap = queue.tap(name(7), "c@192.0.2.1".into()).expect("it is among thirty of a hundred");
-        (0..2 * WAITING).for_each(|_| tap(rtcp));
+        (0..2 * QUEUE_CAPACITY).for_each(|_| tap(rtcp));
         let kept = queue.waiting.drain();
-        assert_eq!(kept.len(), WAITING);
+        assert_eq!(kept.len(), QUEUE_CAPACITY);
         let one = &kept[0];
         assert_eq!((one.id, one.from, one.to, one.is_stream), (name(7), from, to, false));
         let mut buffer = Vec::new();
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_copy_that_is_too_long_for_a_link_may_be_cut() {
+    async fn hep_socket_allows_ip_fragmentation() {
         let socket = connect("127.0.0.1:9").await.expect("an address");
         let cut = rustix::net::sockopt::ip_mtu_discover(&socket).expect("known");
         assert_eq!(cut, rustix::net::sockopt::Ipv4PathMtuDiscovery::DONT);

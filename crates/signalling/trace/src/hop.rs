@@ -6,26 +6,26 @@ use sip::Transport;
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
 /// The size of an encoded socket address: the IP address as IPv6, the port, the scope, and whether it is IPv4.
-const ADDRESS: usize = 16 + 2 + 4 + 1;
+const ADDRESS_BYTES: usize = 16 + 2 + 4 + 1;
 /// The encoded size of a message's transport and two addresses.
-pub(super) const LENGTH: usize = 1 + 2 * ADDRESS;
+pub(super) const ENCODED_BYTES: usize = 1 + 2 * ADDRESS_BYTES;
 const TRANSPORTS: [Transport; 5] = [Transport::Udp, Transport::Tcp, Transport::Tls, Transport::Ws, Transport::Wss];
 
 /// Encodes a message's transport and two addresses.
-pub(super) fn write(hop: &Hop) -> [u8; LENGTH] {
-    let mut bytes = [0; LENGTH];
+pub(super) fn write(hop: &Hop) -> [u8; ENCODED_BYTES] {
+    let mut bytes = [0; ENCODED_BYTES];
     bytes[0] =
         TRANSPORTS.iter().position(|one| *one == hop.transport).and_then(|at| u8::try_from(at).ok()).unwrap_or(0);
-    let (local, remote) = bytes[1..].split_at_mut(ADDRESS);
+    let (local, remote) = bytes[1..].split_at_mut(ADDRESS_BYTES);
     write_address(local, &hop.local);
     write_address(remote, &hop.remote);
     bytes
 }
 
 /// Decodes a message's transport and two addresses; `None` if invalid.
-pub(super) fn read(bytes: &[u8; LENGTH]) -> Option<Hop> {
+pub(super) fn read(bytes: &[u8; ENCODED_BYTES]) -> Option<Hop> {
     let (transport, rest) = bytes.split_first()?;
-    let (local, remote) = rest.split_at_checked(ADDRESS)?;
+    let (local, remote) = rest.split_at_checked(ADDRESS_BYTES)?;
     let transport = *TRANSPORTS.get(usize::from(*transport))?;
     Some(Hop { transport, local: address(local)?, remote: address(remote)? })
 }
@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn addresses_come_back_as_they_were() {
+    fn addresses_round_trip() {
         let addresses =
             ["192.0.2.1:5060", "[2001:db8::1]:65535", "[::ffff:192.0.2.1]:1", "[fe80::1%7]:5060", "0.0.0.0:0"];
         for (one, other) in addresses.iter().zip(addresses.iter().rev()) {

@@ -68,7 +68,7 @@ fn leg(peek: &Peek<'_>, way: MessageDirection, attempt: u32) -> Option<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::entry::{Passed, Tick};
+    use crate::entry::{Tick, TracedMessage};
     use bytes::Bytes;
 
     fn passed(way: MessageDirection, start: &str, call_id: &str, from_tag: &str, to_tag: &str) -> Entry {
@@ -77,7 +77,7 @@ mod tests {
             "{start}\r\nFrom: <sip:a@h>;tag={from_tag}\r\nTo: <sip:b@h>{to}\r\nCall-ID: {call_id}\r\nCSeq: 1 X\r\n\r\n"
         );
         let bytes = Bytes::from(text);
-        let passed = Passed { way, hop: 0, repeats: 0, last: Tick::default(), length: 0, bytes };
+        let passed = TracedMessage { way, hop: 0, repeats: 0, last: Tick::default(), length: 0, bytes };
         Entry { at: Tick::default(), what: EntryContent::Passed(passed) }
     }
 
@@ -94,7 +94,7 @@ mod tests {
     }
 
     #[test]
-    fn each_attempt_is_a_leg_and_what_has_no_tag_of_ours_goes_by_its_call_id() {
+    fn each_attempt_is_a_leg_and_untagged_messages_match_by_call_id() {
         let entries = [
             passed(MessageDirection::In, "INVITE sip:b@h SIP/2.0", "caller", "x", ""),
             passed(MessageDirection::Out, "SIP/2.0 100 Trying", "caller", "x", ""),

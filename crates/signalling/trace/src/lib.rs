@@ -11,6 +11,7 @@ pub mod disk;
 mod encoding;
 mod entries;
 mod entry;
+mod export_queue;
 pub mod hep;
 mod hop;
 mod legs;
@@ -20,19 +21,20 @@ mod prefetch;
 mod ring;
 mod sample;
 mod sweeper;
-mod waiting;
 
 use archive::Archive;
 use bytes::Bytes;
-use call::effect::{MediaSide, Moved, Outcome};
+use call::effect::{GatewayOutcome, MediaSide, TakeoverResponse};
 use call::input::MediaStats;
 use call::note::Note;
-use call::record::{EndedBy, Record, Row};
+use call::record::{CdrOperation, CdrRow, EndedBy};
 use call::{Call, CallId};
-use disk::Disk;
+use disk::DiskStore;
+pub use entries::DecodedTrace;
 use entries::Entries;
-pub use entries::Ladder;
-pub use entry::{Entry, EntryContent, Fault, Hop, MessageDirection, MoveReason, Passed, Reply, Tick};
+pub use entry::{
+    Entry, EntryContent, GatewayFault, Hop, MessageDirection, MoveReason, TakeoverReply, Tick, TracedMessage,
+};
 pub use legs::Legs;
 use otlp::{Phases, SpanEvent};
 use placement::NodeId;
@@ -64,7 +66,7 @@ impl Default for Options {
 
 /// An outgoing message, whether or not sending succeeded.
 #[derive(Clone, Copy, Debug)]
-pub struct Sent<'a> {
+pub struct OutgoingMessage<'a> {
     /// The whole message.
     pub bytes: &'a Bytes,
     /// The destination.
@@ -82,7 +84,7 @@ pub struct CallTrace {
     /// The call's phases, such as routing and attempts, for export as OTLP spans. Set only if the call is sampled.
     phases: Option<Box<Phases>>,
     /// The caller's Call-ID, if the call is sampled for HEP.
-    correlation: Option<hep::Correlation>,
+    correlation: Option<hep::CorrelationId>,
     /// Whether the call ended unanswered, or Tandem ended it.
     has_failed: bool,
     /// Whether a message had a secret, which the call may pass on in a header such as Refer-To.
@@ -99,7 +101,7 @@ impl CallTrace {
 
     /// The HEP correlation ID.
     #[must_use]
-    pub fn correlation(&self) -> hep::Correlation {
+    pub fn correlation(&self) -> hep::CorrelationId {
         self.correlation.clone().unwrap_or_default()
     }
 }
@@ -110,15 +112,15 @@ pub struct Traces {
     /// Uncompressed entries of live and ended calls.
     ring: Ring,
     archive: Archive,
-    disk: OnceLock<Arc<Disk>>,
-    hep: Option<hep::Queue>,
-    otlp: Option<otlp::Queue>,
+    disk: OnceLock<Arc<DiskStore>>,
+    hep: Option<hep::CaptureQueue>,
+    otlp: Option<otlp::SpanQueue>,
 }
 
 impl Traces {
     /// Creates the state with the limits in `options` and optional collector queues.
     #[must_use]
-    pub fn new(options: Options, hep: Option<hep::Queue>, otlp: Option<otlp::Queue>) -> Self {
+    pub fn new(options: Options, hep: Option<hep::CaptureQueue>, otlp: Option<otlp::SpanQueue>) -> Self {
         let (ring, archive) = (Ring::new(options.kept_bytes), Archive::new(options.kept_bytes / 2, options.kept_for));
         Self { options, ring, archive, disk: OnceLock::new(), hep, otlp }
     }
@@ -135,7 +137,13 @@ impl Traces {
     }
 
     /// Records a sent message or a failed send.
-    pub fn sent(&self, id: CallId, trace: &mut CallTrace, now: Now, Sent { bytes, to, outline, handed }: Sent<'_>) {
+    pub fn sent(
+        &self,
+        id: CallId,
+        trace: &mut CallTrace,
+        now: Now,
+        OutgoingMessage { bytes, to, outline, handed }: OutgoingMessage<'_>,
+    ) {
         let way = if handed { MessageDirection::Out } else { MessageDirection::Unsent };
         self.passed(id, trace, now, (way, to, Some(outline)), bytes);
     }
@@ -188,7 +196,7 @@ impl Traces {
                 String::from_utf8_lossy(call_id).into()
             };
             let correlation = Arc::clone(trace.correlation.get_or_insert_with(of_caller));
-            hep.offer(hep::Captured::message((id, correlation), way, Hop::of(flow), unix_us, bytes.clone()));
+            hep.offer(hep::CapturedPacket::message((id, correlation), way, Hop::of(flow), unix_us, bytes.clone()));
         }
     }
 
@@ -200,7 +208,7 @@ impl Traces {
     }
 
     /// Updates the call's OTLP phases, if it is sampled.
-    fn phased(&self, trace: &mut CallTrace, add: impl FnOnce(&mut Phases, &otlp::Queue)) {
+    fn phased(&self, trace: &mut CallTrace, add: impl FnOnce(&mut Phases, &otlp::SpanQueue)) {
         if let (Some(queue), Some(phases)) = (&self.otlp, &mut trace.phases) {
             add(phases, queue);
         }
@@ -227,9 +235,9 @@ impl Traces {
     }
 
     /// Records a CDR event of an attempt or call.
-    pub fn recorded(&self, trace: &mut CallTrace, now: Now, record: &Record) {
+    pub fn recorded(&self, trace: &mut CallTrace, now: Now, record: &CdrOperation) {
         self.phased(trace, |phases, queue| phases.recorded(queue, now, record));
-        if let Record::Close(row) = record
+        if let CdrOperation::Close(row) = record
             && let Some(entries) = self.entries(trace, now)
         {
             entries.row(&self.ring, now.mono, row, self.options.messages);
@@ -238,8 +246,14 @@ impl Traces {
     }
 
     /// Records a gateway outcome.
-    pub fn learnt(&self, trace: &mut CallTrace, now: Now, (trunk, gateway): (&Arc<str>, &Arc<str>), outcome: Outcome) {
-        if let Some(fault) = Fault::of(outcome) {
+    pub fn learnt(
+        &self,
+        trace: &mut CallTrace,
+        now: Now,
+        (trunk, gateway): (&Arc<str>, &Arc<str>),
+        outcome: GatewayOutcome,
+    ) {
+        if let Some(fault) = GatewayFault::of(outcome) {
             self.phased(trace, |phases, _| {
                 phases.happened(now, SpanEvent::Gateway { trunk: Arc::clone(trunk), fault })
             });
@@ -281,9 +295,9 @@ impl Traces {
     }
 
     /// Records a party's response to a takeover request.
-    pub fn followed(&self, trace: &mut CallTrace, now: Now, remote: SocketAddr, outcome: Moved) {
-        self.phased(trace, |phases, _| phases.happened(now, SpanEvent::Followed(Reply::of(outcome))));
-        self.note(trace, now, || EntryContent::Followed { remote, reply: Reply::of(outcome) });
+    pub fn followed(&self, trace: &mut CallTrace, now: Now, remote: SocketAddr, outcome: TakeoverResponse) {
+        self.phased(trace, |phases, _| phases.happened(now, SpanEvent::Followed(TakeoverReply::of(outcome))));
+        self.note(trace, now, || EntryContent::Followed { remote, reply: TakeoverReply::of(outcome) });
     }
 
     /// Archives the trace of a call that has left this node, if its source was identified.
@@ -302,36 +316,36 @@ impl Traces {
 
     /// The trace of a live call.
     #[must_use]
-    pub fn live(&self, trace: &CallTrace) -> Option<Ladder> {
+    pub fn live(&self, trace: &CallTrace) -> Option<DecodedTrace> {
         trace.entries.as_ref().map(|entries| entries.show(&self.ring))
     }
 
     /// The archived traces of a call, one per stay on this node.
     #[must_use]
-    pub fn ended(&self, id: CallId) -> Vec<Ladder> {
+    pub fn ended(&self, id: CallId) -> Vec<DecodedTrace> {
         self.archive.find(&self.ring, id)
     }
 
     /// Starts to queue ended calls for the disk. The caller writes their traces.
-    pub fn keep_on_disk(&self, options: disk::Options) -> Arc<Disk> {
-        Arc::clone(self.disk.get_or_init(|| Arc::new(Disk::new(options))))
+    pub fn keep_on_disk(&self, options: disk::DiskOptions) -> Arc<DiskStore> {
+        Arc::clone(self.disk.get_or_init(|| Arc::new(DiskStore::new(options))))
     }
 
     /// The traces on disk, once [`Traces::keep_on_disk`] was called.
     #[must_use]
-    pub fn disk(&self) -> Option<Arc<Disk>> {
+    pub fn disk(&self) -> Option<Arc<DiskStore>> {
         self.disk.get().cloned()
     }
 
     /// The HEP queue, if configured.
     #[must_use]
-    pub const fn hep(&self) -> Option<&hep::Queue> {
+    pub const fn hep(&self) -> Option<&hep::CaptureQueue> {
         self.hep.as_ref()
     }
 
     /// The OTLP queue, if configured.
     #[must_use]
-    pub const fn otlp(&self) -> Option<&otlp::Queue> {
+    pub const fn otlp(&self) -> Option<&otlp::SpanQueue> {
         self.otlp.as_ref()
     }
 
@@ -352,6 +366,6 @@ impl Traces {
 
 /// Decodes the CDR row stored in a [`EntryContent::Row`].
 #[must_use]
-pub fn row(written: &[u8]) -> Option<Row> {
+pub fn row(written: &[u8]) -> Option<CdrRow> {
     postcard::from_bytes(written).ok()
 }

@@ -9,11 +9,11 @@ use memchr::{memchr, memchr_iter, memchr2_iter};
 use std::sync::LazyLock;
 
 /// The replacement for each masked byte.
-const BLANK: u8 = b'x';
+const MASK_BYTE: u8 = b'x';
 /// Headers that carry credentials.
-const SECRET: [&[u8]; 2] = [b"authorization", b"proxy-authorization"];
+const CREDENTIAL_HEADERS: [&[u8]; 2] = [b"authorization", b"proxy-authorization"];
 /// The prefix of an SRTP key (RFC 4568 §9.1).
-const INLINE: &[u8] = b"inline:";
+const INLINE_KEY_PREFIX: &[u8] = b"inline:";
 /// Occurs in `a=crypto`, and in lines that wrap it, such as `a=acap` (RFC 5939).
 const KEY_LINE: &[u8] = b"crypto";
 /// The URI parameters with which an app can be woken (RFC 8599 §13). Older Linphone apps use `pn-tok`.
@@ -32,7 +32,7 @@ pub(super) fn masked(message: &[u8]) -> Option<Bytes> {
         return None;
     }
     let mut copy = message.to_vec();
-    secrets.into_iter().for_each(|secret| copy[secret].fill(BLANK));
+    secrets.into_iter().for_each(|secret| copy[secret].fill(MASK_BYTE));
     Some(copy.into())
 }
 
@@ -55,7 +55,7 @@ fn push_tokens(text: &[u8]) -> impl Iterator<Item = Range> {
 
 /// A fast case-insensitive check for "authorization", by its rarest letter. It runs on every message, and few match.
 fn may_prove(message: &[u8]) -> bool {
-    let [word, _] = SECRET;
+    let [word, _] = CREDENTIAL_HEADERS;
     let before = word.iter().position(|b| *b == b'z').unwrap_or(0);
     let found = |at: usize| {
         let place = at.checked_sub(before).and_then(|from| message.get(from..from + word.len()));
@@ -89,7 +89,7 @@ fn name_ends(line: &[u8]) -> Option<usize> {
     }
     let colon = memchr(b':', line)?;
     let name = line[..colon].trim_ascii_end();
-    SECRET.iter().any(|secret| secret.eq_ignore_ascii_case(name)).then_some(colon)
+    CREDENTIAL_HEADERS.iter().any(|secret| secret.eq_ignore_ascii_case(name)).then_some(colon)
 }
 
 /// The secret part of a header value: a digest's `response`, or everything after any other scheme.
@@ -130,16 +130,16 @@ fn response(parameters: &[u8]) -> Option<Range> {
 }
 
 fn find_keys(message: &[u8], secrets: &mut Vec<Range>) {
-    static LINES: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(KEY_LINE));
+    static KEY_LINE_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(KEY_LINE));
     let mut at = 0;
-    while let Some(line) = LINES.find(&message[at..]) {
+    while let Some(line) = KEY_LINE_FINDER.find(&message[at..]) {
         let start = at + line + KEY_LINE.len();
         let end = memchr(b'\n', &message[start..]).map_or(message.len(), |length| start + length);
         let mut from = start;
         // Some peers write `inline:` in upper case.
-        let is_key = |word: &[u8]| word.eq_ignore_ascii_case(INLINE);
-        while let Some(inline) = message[from..end].windows(INLINE.len()).position(is_key) {
-            let key = from + inline + INLINE.len();
+        let is_key = |word: &[u8]| word.eq_ignore_ascii_case(INLINE_KEY_PREFIX);
+        while let Some(inline) = message[from..end].windows(INLINE_KEY_PREFIX.len()).position(is_key) {
+            let key = from + inline + INLINE_KEY_PREFIX.len();
             let length = message[key..end].iter().position(|b| matches!(b, b'|' | b';') || b.is_ascii_whitespace());
             from = length.map_or(end, |length| key + length);
             secrets.push(key..from);
@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_secret_stays_and_is_not_even_copied() {
+    fn message_without_secrets_is_neither_changed_nor_copied() {
         let text = "ACK sip:h SIP/2.0\r\nAccept: a\r\nCall-ID: c\r\n\r\nAuthorization: Digest response=\"1\"\r\n";
         assert_eq!(shown(text), text, "a body is no header");
         assert_eq!(masked(b"BYE sip:h SIP/2.0\r\nCall-ID: c\r\n\r\n"), None);
@@ -224,7 +224,8 @@ mod tests {
         let address = std::net::SocketAddr::from(([192, 0, 2, 1], 5060));
         let to = &sip::Flow::new(sip::Transport::Udp, address, address);
         let bytes = &Bytes::from_static(b"BYE sip:a@h;pn-prid=token SIP/2.0\r\nCall-ID: c\r\n\r\n");
-        let sent = crate::Sent { bytes, to, outline: sip::Outline::request(sip::Method::Bye, bytes), handed: true };
+        let sent =
+            crate::OutgoingMessage { bytes, to, outline: sip::Outline::request(sip::Method::Bye, bytes), handed: true };
         traces.sent(call::CallId { shard: 1, epoch: 1, call: 1 }, &mut trace, Default::default(), sent);
         assert!(format!("{:?}", traces.live(&trace)).contains(";pn-prid=xxxxx SIP/2.0"));
     }

@@ -8,8 +8,8 @@
 mod phases;
 mod span;
 
+use crate::export_queue::ExportQueue;
 use crate::sample::is_chosen;
-use crate::waiting::Waiting;
 use call::CallId;
 use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
 use opentelemetry_proto::tonic::collector::trace::v1::trace_service_client::TraceServiceClient;
@@ -17,7 +17,7 @@ use phases::Phase;
 pub(crate) use phases::{Phases, SpanEvent};
 use placement::NodeId;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, SpawnErr};
-pub use span::Origin;
+pub use span::OriginNode;
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::Task;
@@ -29,27 +29,27 @@ use tonic::{Code, Status};
 use tonic_types::StatusExt as _;
 
 /// The capacity of the OTLP export queue, in spans.
-const WAITING: usize = 4_096;
+const QUEUE_CAPACITY: usize = 4_096;
 /// Maximum spans per request.
-const BATCH: usize = 512;
+const MAX_BATCH_SPANS: usize = 512;
 /// Maximum time to wait for a batch to fill.
-const GATHER: Duration = Duration::from_secs(1);
+const BATCH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Connect timeout.
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Response timeout.
-const ANSWER: Duration = Duration::from_secs(10);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Retry delays for a batch, unless the collector specifies its own. After the last retry the batch is dropped.
-const PAUSES: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
+const RETRY_DELAYS: [Duration; 3] = [Duration::from_secs(1), Duration::from_secs(2), Duration::from_secs(4)];
 /// Upper bound on a retry delay requested by the collector.
-const LONGEST_PAUSE: Duration = Duration::from_secs(30);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(30);
 /// TCP keepalive time, to detect a firewall that has dropped an idle connection.
-const KEEPALIVE: Duration = Duration::from_secs(30);
+const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
 /// How long shutdown waits for unsent spans.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The OTLP settings.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Options {
+pub struct OtlpOptions {
     /// The collector's gRPC endpoint, as `http://host:port`.
     pub endpoint: String,
     /// Percentage of calls traced, 0 to 100. Every node samples the same calls.
@@ -58,16 +58,16 @@ pub struct Options {
 
 /// The span queue that calls write to.
 #[derive(Clone)]
-pub struct Queue {
-    options: Options,
-    waiting: Waiting<Phase>,
+pub struct SpanQueue {
+    options: OtlpOptions,
+    waiting: ExportQueue<Phase>,
 }
 
-impl Queue {
+impl SpanQueue {
     /// Creates a queue for the collector in `options`.
     #[must_use]
-    pub fn new(options: Options) -> Self {
-        Self { options, waiting: Waiting::new(WAITING) }
+    pub fn new(options: OtlpOptions) -> Self {
+        Self { options, waiting: ExportQueue::new(QUEUE_CAPACITY) }
     }
 
     /// Whether a call is sampled.
@@ -87,10 +87,10 @@ impl Queue {
 struct Exporter;
 
 /// Reports that the export task has ended.
-struct Ended(String);
+struct ExportTaskExit(String);
 
 /// The export task and its shutdown signal.
-struct Exporting {
+struct ExportTask {
     task: Task,
     end: Option<oneshot::Sender<()>>,
 }
@@ -100,9 +100,9 @@ struct Exporting {
 /// # Errors
 /// Returns ractor's error if the actor fails to start.
 pub async fn spawn(
-    queue: Queue,
-    origin: Origin,
-    name_of: Arc<Names>,
+    queue: SpanQueue,
+    origin: OriginNode,
+    name_of: Arc<NodeNameLookup>,
     supervisor: ActorCell,
 ) -> Result<ActorCell, SpawnErr> {
     let (actor, _) = Actor::spawn_linked(None, Exporter, (queue, origin, name_of), supervisor).await?;
@@ -110,13 +110,13 @@ pub async fn spawn(
 }
 
 impl Actor for Exporter {
-    type Msg = Ended;
-    type State = Exporting;
-    type Arguments = (Queue, Origin, Arc<Names>);
+    type Msg = ExportTaskExit;
+    type State = ExportTask;
+    type Arguments = (SpanQueue, OriginNode, Arc<NodeNameLookup>);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Ended>,
+        myself: ActorRef<ExportTaskExit>,
         (queue, origin, name_of): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
         let collector = Collector::new(&queue.options, origin)?;
@@ -126,15 +126,24 @@ impl Actor for Exporter {
             export(collector, &*name_of, held.receiver(), ended).await;
             "the queue is closed".to_owned()
         };
-        let task = Task::spawn(exporting, move |why| drop(myself.cast(Ended(why))));
-        Ok(Exporting { task, end: Some(end) })
+        let task = Task::spawn(exporting, move |why| drop(myself.cast(ExportTaskExit(why))));
+        Ok(ExportTask { task, end: Some(end) })
     }
 
-    async fn handle(&self, _: ActorRef<Ended>, Ended(why): Ended, _: &mut Exporting) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        _: ActorRef<ExportTaskExit>,
+        ExportTaskExit(why): ExportTaskExit,
+        _: &mut ExportTask,
+    ) -> Result<(), ActorProcessingErr> {
         Err(why.into())
     }
 
-    async fn post_stop(&self, _: ActorRef<Ended>, exporting: &mut Exporting) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<ExportTaskExit>,
+        exporting: &mut ExportTask,
+    ) -> Result<(), ActorProcessingErr> {
         // Flush the spans of the calls that have just ended.
         let _ = exporting.end.take().map(|end| end.send(()));
         if timeout(FLUSH_TIMEOUT, exporting.task.ended()).await.is_err() {
@@ -145,22 +154,22 @@ impl Actor for Exporter {
 }
 
 /// Maps a node ID to its name.
-pub type Names = dyn Fn(NodeId) -> String + Send + Sync;
+pub type NodeNameLookup = dyn Fn(NodeId) -> String + Send + Sync;
 
 /// Exports batches until shutdown or until the queue closes, then flushes the rest.
 async fn export(
     mut collector: Collector,
-    name_of: &Names,
+    name_of: &NodeNameLookup,
     waiting: &mut Receiver<Phase>,
     mut ended: oneshot::Receiver<()>,
 ) {
-    let mut phases = Vec::with_capacity(BATCH);
+    let mut phases = Vec::with_capacity(MAX_BATCH_SPANS);
     loop {
         let goes_on = tokio::select! {
             goes_on = gather(waiting, &mut phases) => goes_on,
             _ = &mut ended => false,
         };
-        while !goes_on && phases.len() < WAITING {
+        while !goes_on && phases.len() < QUEUE_CAPACITY {
             match waiting.try_recv() {
                 Ok(phase) => phases.push(phase),
                 Err(_) => break,
@@ -179,12 +188,12 @@ async fn export(
 /// Collects a batch to export: waits for one completed call phase, then briefly for more. Returns `false` if the queue
 /// is closed.
 async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool {
-    if waiting.recv_many(phases, BATCH).await == 0 {
+    if waiting.recv_many(phases, MAX_BATCH_SPANS).await == 0 {
         return false;
     }
-    let until = Instant::now() + GATHER;
-    while phases.len() < BATCH {
-        match timeout_at(until, waiting.recv_many(phases, BATCH - phases.len())).await {
+    let until = Instant::now() + BATCH_TIMEOUT;
+    while phases.len() < MAX_BATCH_SPANS {
+        match timeout_at(until, waiting.recv_many(phases, MAX_BATCH_SPANS - phases.len())).await {
             Ok(0) | Err(_) => break,
             Ok(_) => {}
         }
@@ -196,24 +205,24 @@ async fn gather(waiting: &mut Receiver<Phase>, phases: &mut Vec<Phase>) -> bool 
 struct Collector {
     client: TraceServiceClient<Channel>,
     endpoint: Endpoint,
-    origin: Origin,
+    origin: OriginNode,
     /// The last request failed, and that was logged.
     is_away: bool,
 }
 
 impl Collector {
     /// Creates a client that connects on first use.
-    fn new(options: &Options, origin: Origin) -> Result<Self, tonic::transport::Error> {
+    fn new(options: &OtlpOptions, origin: OriginNode) -> Result<Self, tonic::transport::Error> {
         let endpoint = Endpoint::from_shared(options.endpoint.clone())?
-            .connect_timeout(CONNECT)
-            .timeout(ANSWER)
-            .tcp_keepalive(Some(KEEPALIVE));
+            .connect_timeout(CONNECT_TIMEOUT)
+            .timeout(RESPONSE_TIMEOUT)
+            .tcp_keepalive(Some(TCP_KEEPALIVE));
         let client = TraceServiceClient::new(endpoint.connect_lazy());
         Ok(Self { client, endpoint, origin, is_away: false })
     }
 
     /// Sends a batch and counts sent and failed spans.
-    async fn send(&mut self, phases: &[Phase], name_of: &Names) {
+    async fn send(&mut self, phases: &[Phase], name_of: &NodeNameLookup) {
         let spans = span::batch(&self.origin, phases, name_of);
         let request = ExportTraceServiceRequest { resource_spans: vec![spans] };
         let all = phases.len() as u64;
@@ -238,7 +247,7 @@ impl Collector {
 
     /// Sends a request with retries. Returns the number of spans that the collector rejected.
     async fn try_send(&mut self, request: ExportTraceServiceRequest) -> Result<u64, Status> {
-        let mut pauses = PAUSES.iter();
+        let mut pauses = RETRY_DELAYS.iter();
         loop {
             match self.client.export(request.clone()).await {
                 Ok(response) => {
@@ -251,7 +260,7 @@ impl Collector {
                         self.client = TraceServiceClient::new(self.endpoint.connect_lazy());
                     }
                     match (again(&status), pauses.next()) {
-                        (Some(asked), Some(usual)) => sleep(asked.unwrap_or(*usual).min(LONGEST_PAUSE)).await,
+                        (Some(asked), Some(usual)) => sleep(asked.unwrap_or(*usual).min(MAX_RETRY_DELAY)).await,
                         (_, _) => return Err(status),
                     }
                 }

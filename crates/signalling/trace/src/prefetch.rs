@@ -2,7 +2,7 @@
 
 /// The cache line size in bytes.
 #[cfg(target_arch = "x86_64")]
-const LINE: usize = 64;
+const CACHE_LINE_BYTES: usize = 64;
 
 /// Prefetches the whole value for writing. A no-op except on x86-64.
 #[cfg(target_arch = "x86_64")]
@@ -10,7 +10,7 @@ const LINE: usize = 64;
 pub(super) fn fetch<T: ?Sized>(of: &T) {
     use std::arch::x86_64::{_MM_HINT_ET0, _mm_prefetch};
     let start = std::ptr::from_ref(of).cast::<i8>();
-    for at in (0..size_of_val(of)).step_by(LINE) {
+    for at in (0..size_of_val(of)).step_by(CACHE_LINE_BYTES) {
         // SAFETY: a prefetch is only a hint and is valid for any address.
         unsafe { _mm_prefetch::<_MM_HINT_ET0>(start.wrapping_add(at)) }
     }

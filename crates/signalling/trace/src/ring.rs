@@ -20,23 +20,23 @@ use std::num::NonZero;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Block size in bytes.
-const BLOCK: usize = 256 << 10;
+const BLOCK_BYTES: usize = 256 << 10;
 /// Minimum number of blocks regardless of the limit: the active block and its predecessor.
-const LEAST: usize = 2;
+const MIN_BLOCKS: usize = 2;
 /// Active, partly filled blocks may use at most `1 / WRITTEN` of the memory limit.
-const WRITTEN: usize = 4;
+const ACTIVE_MEMORY_DIVISOR: usize = 4;
 /// Empty blocks kept for reuse. Blocks are freed in bursts, and the kernel is slow to zero a new one.
-const SPARE: usize = 4;
+const MAX_SPARE_BLOCKS: usize = 4;
 /// Entry header size: the position of the trace's previous entry, and the length.
-const HEAD: usize = 12;
+const ENTRY_HEADER_BYTES: usize = 12;
 /// The previous-entry position stored in a trace's first entry.
-const NONE: u64 = u64::MAX;
+const NO_PREVIOUS_ENTRY: u64 = u64::MAX;
 /// Prefetch distance in bytes; larger than most entries.
-const AHEAD: usize = 1 << 10;
+const PREFETCH_BYTES: usize = 1 << 10;
 
 thread_local! {
     /// The index of the write slot (lane) of the ring buffer that this thread used last.
-    static LANE: Cell<usize> = const { Cell::new(0) };
+    static LAST_LANE: Cell<usize> = const { Cell::new(0) };
 }
 
 /// An entry's position: the byte offset from the start of the first block, counting freed blocks.
@@ -45,23 +45,23 @@ struct RingOffset(u64);
 
 impl RingOffset {
     const fn block(self) -> u64 {
-        self.0 / BLOCK as u64
+        self.0 / BLOCK_BYTES as u64
     }
 
     fn offset(self) -> usize {
-        usize::try_from(self.0 % BLOCK as u64).unwrap_or(BLOCK)
+        usize::try_from(self.0 % BLOCK_BYTES as u64).unwrap_or(BLOCK_BYTES)
     }
 }
 
 /// A trace's handle into the ring: its newest entry and the distinct blocks it wrote to. The blocks are listed so that
 /// releasing them need not read entries that have left the CPU cache.
 #[derive(Default, Debug)]
-pub(super) struct Held {
+pub(super) struct RingHandle {
     newest: Option<RingOffset>,
     blocks: SmallVec<[u64; 3]>,
 }
 
-impl Held {
+impl RingHandle {
     /// Whether the trace has no entries in the ring.
     pub(super) const fn is_empty(&self) -> bool {
         self.newest.is_none()
@@ -85,7 +85,7 @@ impl Held {
 
 /// The block with which an ended trace is evicted.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Anchor {
+pub(super) enum EvictionAnchor {
     /// Its uncompressed entries begin in this block.
     In(u64),
     /// It is wholly compressed, and ended when this many blocks had been started.
@@ -95,7 +95,7 @@ pub(super) enum Anchor {
 /// The blocks and lanes of the shared trace buffer.
 pub(super) struct Ring {
     lanes: Box<[Lane]>,
-    shared: Mutex<Shared>,
+    shared: Mutex<RingState>,
     limit: usize,
     /// The bytes of the trace memory limit that are used outside the ring buffer, by archived traces.
     elsewhere: AtomicUsize,
@@ -109,16 +109,16 @@ struct Lane(Mutex<Option<Block>>);
 
 /// The state of all blocks, except the contents of those being written. Lock order: lane first, then this.
 #[derive(Default)]
-struct Shared {
+struct RingState {
     /// Full blocks by number. Numbers are never reused.
     full: BTreeMap<u64, Block>,
     /// The blocks being written.
-    written: Vec<Written>,
+    written: Vec<ActiveBlock>,
     /// The number of the next block.
     next: u64,
     /// One more than the highest number of an evicted block.
     evicted: u64,
-    /// The memory of empty blocks kept for reuse, at most [`SPARE`].
+    /// The memory of empty blocks kept for reuse, at most [`MAX_SPARE_BLOCKS`].
     spare: Vec<MmapMut>,
     /// Number of traces whose first block was evicted.
     lost: u64,
@@ -137,7 +137,7 @@ struct Block {
 }
 
 /// Bookkeeping for a ring buffer block while it is being written.
-struct Written {
+struct ActiveBlock {
     number: u64,
     lane: usize,
     /// The number of traces that have released this block while it was being written, and are still included in its
@@ -151,7 +151,7 @@ impl Ring {
     /// Creates a ring limited to `limit` bytes.
     pub(super) fn new(limit: usize) -> Self {
         let threads = std::thread::available_parallelism().map_or(1, NonZero::get);
-        Self::with_lanes(limit, (limit / BLOCK / WRITTEN).clamp(1, threads))
+        Self::with_lanes(limit, (limit / BLOCK_BYTES / ACTIVE_MEMORY_DIVISOR).clamp(1, threads))
     }
 
     fn with_lanes(limit: usize, lanes: usize) -> Self {
@@ -161,7 +161,7 @@ impl Ring {
 
     /// Appends an entry to a trace; `write` fills the given buffer and returns the length. Returns whether the entry
     /// was appended. An entry larger than a block is not.
-    pub(super) fn append(&self, held: &mut Held, mut write: impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
+    pub(super) fn append(&self, held: &mut RingHandle, mut write: impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
         let (lane, mut block) = self.lane();
         for is_full in [false, true] {
             if is_full {
@@ -177,18 +177,18 @@ impl Ring {
     /// Locks this thread's write slot (lane). On contention the thread moves to the next lane and stays, so concurrent
     /// writers spread out and a quiet node uses one block.
     fn lane(&self) -> (usize, MutexGuard<'_, Option<Block>>) {
-        let own = LANE.get() % self.lanes.len();
+        let own = LAST_LANE.get() % self.lanes.len();
         if let Some(block) = self.lanes[own].0.try_lock() {
             return (own, block);
         }
         let next = (own + 1) % self.lanes.len();
-        LANE.set(next);
+        LAST_LANE.set(next);
         (next, self.lanes[next].0.lock())
     }
 
     /// The maximum number of blocks.
     fn room(&self) -> usize {
-        (self.limit.saturating_sub(self.elsewhere.load(Ordering::Relaxed)) / BLOCK).max(LEAST)
+        (self.limit.saturating_sub(self.elsewhere.load(Ordering::Relaxed)) / BLOCK_BYTES).max(MIN_BLOCKS)
     }
 
     /// Starts the next block in a write slot (lane), evicting the oldest block if necessary.
@@ -196,7 +196,7 @@ impl Ring {
         let (number, spare, gone) = self.shared.lock().renew(lane, block.take(), self.room());
         // Unmap and map memory outside the shared lock.
         drop(gone);
-        let bytes = spare.or_else(|| MmapMut::map_anon(BLOCK).ok());
+        let bytes = spare.or_else(|| MmapMut::map_anon(BLOCK_BYTES).ok());
         if bytes.is_none() {
             // If the mapping fails, only the trace entry is lost.
             self.shared.lock().written.retain(|written| written.number != number);
@@ -205,7 +205,7 @@ impl Ring {
     }
 
     /// Visits a trace's entries from the newest to the oldest that has not been evicted.
-    pub(super) fn walk(&self, held: &Held, mut visit: impl FnMut(&[u8])) {
+    pub(super) fn walk(&self, held: &RingHandle, mut visit: impl FnMut(&[u8])) {
         let mut next = held.newest;
         while let Some(place) = next {
             next = self.look(place.block(), |block| block.walk(place, &mut visit)).flatten();
@@ -225,7 +225,7 @@ impl Ring {
     }
 
     /// Releases a trace's blocks.
-    pub(super) fn leave(&self, held: &Held) {
+    pub(super) fn leave(&self, held: &RingHandle) {
         let gone: SmallVec<[MmapMut; 2]> = {
             let mut shared = self.shared.lock();
             held.blocks.iter().filter_map(|number| shared.leave(*number, held.origin() == Some(*number))).collect()
@@ -235,21 +235,21 @@ impl Ring {
     }
 
     /// The anchor of a trace that ends now.
-    pub(super) fn anchor(&self, held: &Held) -> Anchor {
-        held.origin().map_or_else(|| Anchor::After(self.shared.lock().next), Anchor::In)
+    pub(super) fn anchor(&self, held: &RingHandle) -> EvictionAnchor {
+        held.origin().map_or_else(|| EvictionAnchor::After(self.shared.lock().next), EvictionAnchor::In)
     }
 
     /// Whether eviction has reached a trace that has not left the ring.
-    pub(super) fn has_lost(&self, anchor: Anchor) -> bool {
+    pub(super) fn has_lost(&self, anchor: EvictionAnchor) -> bool {
         let shared = self.shared.lock();
         match anchor {
-            Anchor::In(origin) => shared.written(origin).is_none() && !shared.full.contains_key(&origin),
-            Anchor::After(started) => started <= shared.evicted,
+            EvictionAnchor::In(origin) => shared.written(origin).is_none() && !shared.full.contains_key(&origin),
+            EvictionAnchor::After(started) => started <= shared.evicted,
         }
     }
 
     /// Whether a trace's first block is among the next to be evicted.
-    pub(super) fn is_pressing(&self, held: &Held) -> bool {
+    pub(super) fn is_pressing(&self, held: &RingHandle) -> bool {
         let Some(origin) = held.origin() else { return false };
         let (shared, room) = (self.shared.lock(), self.room());
         // Below half the limit nothing is urgent; above it, the oldest blocks are.
@@ -264,7 +264,7 @@ impl Ring {
 
     /// Memory use in bytes.
     pub(super) fn size(&self) -> usize {
-        self.shared.lock().count() * BLOCK
+        self.shared.lock().count() * BLOCK_BYTES
     }
 
     /// Returns and resets the number of traces whose first block was evicted.
@@ -275,15 +275,15 @@ impl Ring {
 
 impl Block {
     /// Appends an entry to a trace; `write` fills the remaining space. Returns whether the entry fit.
-    fn append(&mut self, held: &mut Held, write: &mut impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
-        let Some((head, body)) = self.bytes[self.used..].split_at_mut_checked(HEAD) else { return false };
+    fn append(&mut self, held: &mut RingHandle, write: &mut impl FnMut(&mut [u8]) -> Option<usize>) -> bool {
+        let Some((head, body)) = self.bytes[self.used..].split_at_mut_checked(ENTRY_HEADER_BYTES) else { return false };
         let written = write(body).and_then(|length| Some((length, u32::try_from(length).ok()?)));
         let Some((length, written)) = written else { return false };
         // A trace's first entry stores a sentinel as its predecessor.
-        head[..8].copy_from_slice(&held.newest.map_or(NONE, |place| place.0).to_le_bytes());
+        head[..8].copy_from_slice(&held.newest.map_or(NO_PREVIOUS_ENTRY, |place| place.0).to_le_bytes());
         head[8..].copy_from_slice(&written.to_le_bytes());
-        let at = RingOffset(self.number * BLOCK as u64 + self.used as u64);
-        self.used += HEAD + length;
+        let at = RingOffset(self.number * BLOCK_BYTES as u64 + self.used as u64);
+        self.used += ENTRY_HEADER_BYTES + length;
         self.begun += usize::from(held.is_empty());
         self.holds += usize::from(held.add(at));
         self.fetch_ahead();
@@ -293,7 +293,7 @@ impl Block {
     /// Prefetches the space for the next entry. Otherwise its writer would stall on a cache miss while holding the
     /// lock.
     fn fetch_ahead(&mut self) {
-        let end = (self.used + AHEAD).min(self.bytes.len());
+        let end = (self.used + PREFETCH_BYTES).min(self.bytes.len());
         if let Some(ahead) = self.bytes.get(self.used.max(self.fetched)..end) {
             fetch(ahead);
             self.fetched = end;
@@ -316,18 +316,18 @@ impl Block {
         let entry = self.bytes[..self.used].get(place.offset()..)?;
         let (before, rest) = entry.split_first_chunk::<8>()?;
         let (length, rest) = rest.split_first_chunk::<4>()?;
-        let before = Some(u64::from_le_bytes(*before)).filter(|before| *before != NONE).map(RingOffset);
+        let before = Some(u64::from_le_bytes(*before)).filter(|before| *before != NO_PREVIOUS_ENTRY).map(RingOffset);
         Some((before, rest.get(..u32::from_le_bytes(*length) as usize)?))
     }
 }
 
-impl Shared {
+impl RingState {
     fn count(&self) -> usize {
         self.full.len() + self.written.len()
     }
 
     /// The bookkeeping for a block, if it is being written.
-    fn written(&self, number: u64) -> Option<&Written> {
+    fn written(&self, number: u64) -> Option<&ActiveBlock> {
         self.written.iter().find(|written| written.number == number)
     }
 
@@ -337,7 +337,7 @@ impl Shared {
         let mut gone = Vec::new();
         gone.extend(full.and_then(|block| self.put_aside(block)));
         // Active blocks count towards the limit, and the newest full block is always kept.
-        let most = room.saturating_sub(self.written.len() + 1).max(LEAST - 1);
+        let most = room.saturating_sub(self.written.len() + 1).max(MIN_BLOCKS - 1);
         while self.full.len() > most
             && let Some((_, block)) = self.full.pop_first()
         {
@@ -347,14 +347,14 @@ impl Shared {
         }
         let number = self.next;
         self.next += 1;
-        self.written.push(Written { number, lane, left: 0, left_begun: 0 });
+        self.written.push(ActiveBlock { number, lane, left: 0, left_begun: 0 });
         (number, self.spare.pop(), gone)
     }
 
     /// Retires a block that is no longer being written. Returns its memory if that should be unmapped.
     fn put_aside(&mut self, mut block: Block) -> Option<MmapMut> {
         if let Some(at) = self.written.iter().position(|written| written.number == block.number) {
-            let Written { left, left_begun, .. } = self.written.swap_remove(at);
+            let ActiveBlock { left, left_begun, .. } = self.written.swap_remove(at);
             (block.holds, block.begun) = (block.holds - left, block.begun - left_begun);
         }
         if block.holds == 0 {
@@ -384,7 +384,7 @@ impl Shared {
 
     /// Keeps memory as a spare block, or returns it if there are enough spares.
     fn keep(&mut self, bytes: MmapMut) -> Option<MmapMut> {
-        if self.spare.len() == SPARE {
+        if self.spare.len() == MAX_SPARE_BLOCKS {
             return Some(bytes);
         }
         self.spare.push(bytes);
@@ -397,7 +397,7 @@ mod tests {
     use super::*;
     use std::thread;
 
-    fn put(ring: &Ring, held: &mut Held, text: &[u8]) {
+    fn put(ring: &Ring, held: &mut RingHandle, text: &[u8]) {
         let write = |room: &mut [u8]| {
             room.get_mut(..text.len())?.copy_from_slice(text);
             Some(text.len())
@@ -405,26 +405,26 @@ mod tests {
         assert!(ring.append(held, write), "it fits");
     }
 
-    fn begun(ring: &Ring, text: &[u8]) -> Held {
-        let mut held = Held::default();
+    fn begun(ring: &Ring, text: &[u8]) -> RingHandle {
+        let mut held = RingHandle::default();
         put(ring, &mut held, text);
         held
     }
 
     /// An entry that fills more than half a block, including its header.
     fn large() -> Vec<u8> {
-        vec![7; BLOCK / 2]
+        vec![7; BLOCK_BYTES / 2]
     }
 
-    fn read(ring: &Ring, held: &Held) -> Vec<usize> {
+    fn read(ring: &Ring, held: &RingHandle) -> Vec<usize> {
         let mut found = Vec::new();
         ring.walk(held, |text| found.push(text.len()));
         found
     }
 
     #[test]
-    fn traces_that_are_written_in_turn_are_read_apart() {
-        let ring = Ring::new(8 * BLOCK);
+    fn interleaved_traces_are_read_separately() {
+        let ring = Ring::new(8 * BLOCK_BYTES);
         let (mut a, mut b) = (begun(&ring, b"1"), begun(&ring, b"22"));
         for _ in 0..3 {
             put(&ring, &mut a, b"333");
@@ -436,52 +436,52 @@ mod tests {
     }
 
     #[test]
-    fn a_block_is_given_back_when_no_trace_has_anything_in_it_wherever_it_is() {
-        let ring = Ring::new(100 * BLOCK);
-        let mut traces: Vec<Held> = (0..8).map(|_| begun(&ring, &large())).collect();
-        assert_eq!(ring.size(), 8 * BLOCK);
+    fn block_is_freed_once_no_trace_uses_it() {
+        let ring = Ring::new(100 * BLOCK_BYTES);
+        let mut traces: Vec<RingHandle> = (0..8).map(|_| begun(&ring, &large())).collect();
+        assert_eq!(ring.size(), 8 * BLOCK_BYTES);
         traces.drain(1..6).for_each(|held| ring.leave(&held));
-        assert_eq!(ring.size(), 3 * BLOCK, "the first and the last two");
+        assert_eq!(ring.size(), 3 * BLOCK_BYTES, "the first and the last two");
         let found = traces.iter().map(|held| read(&ring, held).len());
         assert_eq!(found.collect::<Vec<_>>(), [1, 1, 1]);
         traces.iter().for_each(|held| ring.leave(held));
-        assert_eq!((ring.size(), ring.lost()), (BLOCK, 0), "the one that is written");
+        assert_eq!((ring.size(), ring.lost()), (BLOCK_BYTES, 0), "the one that is written");
         begun(&ring, &large());
-        assert_eq!(ring.size(), BLOCK, "nobody needed it any more");
+        assert_eq!(ring.size(), BLOCK_BYTES, "nobody needed it any more");
     }
 
     #[test]
     fn a_busy_moment_leaves_no_more_than_a_few_spare_blocks() {
-        let ring = Ring::new(100 * BLOCK);
-        let traces: Vec<Held> = (0..20).map(|_| begun(&ring, &large())).collect();
-        assert_eq!(ring.size(), 20 * BLOCK);
+        let ring = Ring::new(100 * BLOCK_BYTES);
+        let traces: Vec<RingHandle> = (0..20).map(|_| begun(&ring, &large())).collect();
+        assert_eq!(ring.size(), 20 * BLOCK_BYTES);
         traces.iter().for_each(|held| ring.leave(held));
-        assert_eq!((ring.size(), ring.shared.lock().spare.len()), (BLOCK, SPARE));
+        assert_eq!((ring.size(), ring.shared.lock().spare.len()), (BLOCK_BYTES, MAX_SPARE_BLOCKS));
     }
 
     #[test]
     fn a_trace_holds_each_block_that_it_has_written_to_and_lets_go_of_all_of_them() {
-        let ring = Ring::new(100 * BLOCK);
+        let ring = Ring::new(100 * BLOCK_BYTES);
         let (other, mut held) = (begun(&ring, b"1"), begun(&ring, b"22"));
         for _ in 0..4 {
             put(&ring, &mut held, &large());
             put(&ring, &mut held, b"333");
         }
-        assert_eq!((read(&ring, &held).len(), ring.size()), (9, 4 * BLOCK));
+        assert_eq!((read(&ring, &held).len(), ring.size()), (9, 4 * BLOCK_BYTES));
         ring.leave(&held);
         assert_eq!(
             (read(&ring, &other), ring.size()),
-            (vec![1], 2 * BLOCK),
+            (vec![1], 2 * BLOCK_BYTES),
             "the other's, and the one that is written"
         );
         ring.leave(&other);
-        assert_eq!(ring.size(), BLOCK);
+        assert_eq!(ring.size(), BLOCK_BYTES);
     }
 
     #[test]
-    fn the_oldest_goes_when_there_is_too_much_and_what_others_take_counts() {
-        let ring = Ring::new(4 * BLOCK);
-        assert!(!ring.is_pressing(&Held::default()), "nothing is there");
+    fn oldest_block_is_evicted_at_a_limit_that_includes_external_usage() {
+        let ring = Ring::new(4 * BLOCK_BYTES);
+        assert!(!ring.is_pressing(&RingHandle::default()), "nothing is there");
         let (first, mut held) = (begun(&ring, b"1"), begun(&ring, &large()));
         for _ in 0..3 {
             put(&ring, &mut held, &large());
@@ -491,22 +491,22 @@ mod tests {
         assert!(ring.is_pressing(&held) && !ring.has_lost(ring.anchor(&held)));
         assert!(!ring.is_pressing(&last), "it is not its turn");
         put(&ring, &mut held, &large());
-        assert_eq!((read(&ring, &held).len(), ring.size(), ring.lost()), (4, 4 * BLOCK, 2));
+        assert_eq!((read(&ring, &held).len(), ring.size(), ring.lost()), (4, 4 * BLOCK_BYTES, 2));
         assert!(
             ring.has_lost(ring.anchor(&held)) && ring.has_lost(ring.anchor(&first)) && read(&ring, &first).is_empty()
         );
         ring.leave(&first);
-        ring.taken_elsewhere(3 * BLOCK);
+        ring.taken_elsewhere(3 * BLOCK_BYTES);
         put(&ring, &mut held, &large());
-        assert_eq!((read(&ring, &held).len(), ring.size()), (2, 2 * BLOCK), "so much stays in any case");
+        assert_eq!((read(&ring, &held).len(), ring.size()), (2, 2 * BLOCK_BYTES), "so much stays in any case");
         assert_eq!((ring.lost(), ring.has_lost(ring.anchor(&last))), (1, true), "the last one, with its block");
         [last, held].iter().for_each(|held| ring.leave(held));
-        assert_eq!((ring.size(), ring.lost()), (BLOCK, 0));
+        assert_eq!((ring.size(), ring.lost()), (BLOCK_BYTES, 0));
     }
 
     #[test]
-    fn who_meets_another_writes_elsewhere_and_a_trace_is_read_over_the_blocks_of_both() {
-        let ring = Ring::with_lanes(8 * BLOCK, 2);
+    fn contending_writer_uses_another_lane_and_its_trace_spans_both() {
+        let ring = Ring::with_lanes(8 * BLOCK_BYTES, 2);
         let mut held = begun(&ring, b"1");
         thread::scope(|scope| {
             // A writer that waited for this lane would block forever.
@@ -515,22 +515,22 @@ mod tests {
             drop(busy);
         });
         put(&ring, &mut held, b"333");
-        assert_eq!((read(&ring, &held), ring.size()), (vec![3, 2, 1], 2 * BLOCK));
+        assert_eq!((read(&ring, &held), ring.size()), (vec![3, 2, 1], 2 * BLOCK_BYTES));
         let other = begun(&ring, &large());
         put(&ring, &mut held, &large());
-        assert_eq!((read(&ring, &held).len(), ring.size()), (4, 3 * BLOCK), "one of them is full");
+        assert_eq!((read(&ring, &held).len(), ring.size()), (4, 3 * BLOCK_BYTES), "one of them is full");
         ring.leave(&held);
-        assert_eq!((read(&ring, &other).len(), ring.size()), (1, 3 * BLOCK));
+        assert_eq!((read(&ring, &other).len(), ring.size()), (1, 3 * BLOCK_BYTES));
         ring.leave(&other);
-        assert_eq!((ring.size(), ring.lost()), (2 * BLOCK, 0), "those that are written");
+        assert_eq!((ring.size(), ring.lost()), (2 * BLOCK_BYTES, 0), "those that are written");
     }
 
     #[test]
     fn traces_that_many_threads_write_at_once_stay_whole_and_leave_nothing_behind() {
-        let ring = Ring::with_lanes(64 * BLOCK, 3);
+        let ring = Ring::with_lanes(64 * BLOCK_BYTES, 3);
         let rounds = |mark: u8| {
             for _ in 0..20 {
-                let mut traces: [Held; 8] = Default::default();
+                let mut traces: [RingHandle; 8] = Default::default();
                 for length in 1..=20 {
                     traces.iter_mut().for_each(|held| put(&ring, held, &vec![mark; length * 100]));
                 }

@@ -1,15 +1,15 @@
 //! Periodically compresses idle calls' traces at a bounded rate, and evicts expired ones.
 
-use crate::entries::QUIET;
+use crate::entries::COMPRESSION_IDLE_TIME;
 use crate::{CallTrace, Traces};
 use ractor::{ActorCell, SpawnErr};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval between sweeps, each of which covers some of the calls.
-const LOOK: Duration = Duration::from_millis(100);
+const SWEEP_INTERVAL: Duration = Duration::from_millis(100);
 /// Maximum traces compressed per sweep, which bounds the cost at 1,000 per second.
-const PACKED: usize = 100;
+const MAX_COMPRESSED_PER_SWEEP: usize = 100;
 
 /// A node's live calls, in partitions that are swept in turn.
 pub trait LiveCalls: Send + Sync + 'static {
@@ -32,7 +32,7 @@ pub async fn sweep(
     let work = async move {
         let mut next = 0;
         loop {
-            tokio::time::sleep(supervise::until_tick(LOOK)).await;
+            tokio::time::sleep(supervise::until_tick(SWEEP_INTERVAL)).await;
             next = look(&traces, &*calls, next);
         }
     };
@@ -47,15 +47,15 @@ fn look(traces: &Traces, calls: &dyn LiveCalls, next: usize) -> usize {
         return next;
     }
     let parts = calls.parts();
-    let looks = usize::try_from(QUIET.as_millis() / LOOK.as_millis()).unwrap_or(1);
+    let looks = usize::try_from(COMPRESSION_IDLE_TIME.as_millis() / SWEEP_INTERVAL.as_millis()).unwrap_or(1);
     let mut packed = 0;
     for part in next..next + parts.div_ceil(looks) {
         calls.each(part % parts, &mut |trace| {
-            if packed < PACKED {
+            if packed < MAX_COMPRESSED_PER_SWEEP {
                 packed += usize::from(traces.settle(trace, now));
             }
         });
-        if packed == PACKED {
+        if packed == MAX_COMPRESSED_PER_SWEEP {
             return part % parts;
         }
     }

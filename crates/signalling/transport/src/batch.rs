@@ -15,7 +15,7 @@ const INITIAL_BYTES: usize = 8 << 10;
 
 /// What datagrams must have in common to be sent together.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub struct Segments {
+pub struct BatchKey {
     /// The destination.
     pub to: SocketAddr,
     /// The source address; unspecified if the kernel may choose it.
@@ -26,19 +26,19 @@ pub struct Segments {
 
 /// Datagrams that wait to be sent.
 #[derive(Default)]
-pub(super) struct Batch(BTreeMap<Segments, Vec<u8>>);
+pub(super) struct Batch(BTreeMap<BatchKey, Vec<u8>>);
 
 impl Batch {
     /// Adds a datagram. Returns `false` if it is empty or too long for a batch.
     pub(super) fn add(&mut self, bytes: &[u8], to: SocketAddr, from: IpAddr) -> bool {
         let Ok(length @ 1..) = u16::try_from(bytes.len()) else { return false };
-        let group = self.0.entry(Segments { to, from, length }).or_insert_with(|| Vec::with_capacity(INITIAL_BYTES));
+        let group = self.0.entry(BatchKey { to, from, length }).or_insert_with(|| Vec::with_capacity(INITIAL_BYTES));
         group.extend_from_slice(bytes);
         true
     }
 
     /// The datagrams, concatenated in groups that one system call can send.
-    pub(super) fn groups(&self) -> impl Iterator<Item = (Segments, &[u8])> {
+    pub(super) fn groups(&self) -> impl Iterator<Item = (BatchKey, &[u8])> {
         self.0.iter().flat_map(|(segments, bytes)| {
             let length = usize::from(segments.length);
             bytes.chunks((MAX_BYTES / length).clamp(1, MAX_SEGMENTS) * length).map(|group| (*segments, group))
@@ -57,7 +57,7 @@ mod tests {
             assert!((0..count).all(|_| batch.add(&vec![0; length], SocketAddr::new(from, port), from)));
         }
         assert!(!batch.add(b"", SocketAddr::new(from, 1), from));
-        let count = |(segments, bytes): (Segments, &[u8])| (segments.to.port(), bytes.len() / segments.length as usize);
+        let count = |(segments, bytes): (BatchKey, &[u8])| (segments.to.port(), bytes.len() / segments.length as usize);
         let groups: Vec<_> = batch.groups().map(count).collect();
         assert_eq!(groups, [(1, 64), (1, 6), (1, 46), (1, 4), (2, 2), (3, 1), (3, 1)]);
     }

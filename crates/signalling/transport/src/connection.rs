@@ -1,11 +1,11 @@
 //! One actor per connection. It opens the connection, writes in order, reads and frames, and ends on close, framing
 //! error, stall or idle timeout.
 
-use super::link::{ALERT, HANDSHAKE, Link, Open, Reader, Writer};
-use super::notices::Trouble;
-use super::silence::Silence;
-use super::tls::Names;
-use super::{Handling, Inbox, Outgoing, Transports, WRITES, web};
+use super::link::{ConnectionOrigin, OpenConnection, Reader, TLS_FAILURE_ALERT, TLS_HANDSHAKE_BYTE, Writer};
+use super::silence::SilenceMonitor;
+use super::tls::CertificateNames;
+use super::warnings::ConnectionProblem;
+use super::{DispatchMode, Inbox, OutgoingMessage, Transports, WRITE_QUEUE_CAPACITY, websocket};
 use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
@@ -24,12 +24,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// Write timeout, after which the peer is considered dead.
-const STALL: Duration = Duration::from_secs(10);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Messages read from a connection with a backlog before its loop yields.
-const BURST: usize = 16;
+const READ_BURST: usize = 16;
 /// The longest pause after each read while the write queue is half full. Reading never stops altogether, because the
 /// peer may be unable to read until it has finished writing.
-const PAUSE: Duration = Duration::from_millis(100);
+const MAX_READ_PAUSE: Duration = Duration::from_millis(100);
 /// Timeout for a graceful close.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -60,41 +60,41 @@ impl Default for Timeouts {
     }
 }
 
-struct Entry {
-    actor: ActorRef<Act>,
-    remote: Remote,
+struct ConnectionEntry {
+    actor: ActorRef<ConnectionCommand>,
+    remote: ConnectionKey,
     /// Never sends. Its receivers notice when the entry is dropped.
     closed: Option<watch::Sender<()>>,
     pending: Arc<AtomicUsize>,
-    silence: Arc<Silence>,
-    names: Arc<OnceLock<Names>>,
+    silence: Arc<SilenceMonitor>,
+    names: Arc<OnceLock<CertificateNames>>,
 }
 
 /// State shared between the connection table and a connection's actor.
 #[derive(Clone)]
-pub(super) struct Shared {
-    pub(super) silence: Arc<Silence>,
+pub(super) struct SharedConnectionState {
+    pub(super) silence: Arc<SilenceMonitor>,
     /// The number of messages in the write queue.
     pub(super) pending: Arc<AtomicUsize>,
     /// The host names that the peer's TLS certificate authenticates.
-    pub(super) names: Arc<OnceLock<Names>>,
+    pub(super) names: Arc<OnceLock<CertificateNames>>,
 }
 
 /// A connection key. It includes the transport, since plain and TLS connections to one address are distinct. A
 /// connection that we opened also has our address, by which a carrier may tell two trunks apart.
-type Remote = (Transport, SocketAddr, Option<IpAddr>);
+type ConnectionKey = (Transport, SocketAddr, Option<IpAddr>);
 
 #[derive(Default)]
-struct Table {
-    by_id: FxHashMap<u64, Entry>,
-    by_remote: FxHashMap<Remote, u64>,
+struct ConnectionTable {
+    by_id: FxHashMap<u64, ConnectionEntry>,
+    by_remote: FxHashMap<ConnectionKey, u64>,
     /// The newest connection that each host has opened.
     by_host: FxHashMap<(Transport, IpAddr), u64>,
     by_source: FxHashMap<IpAddr, usize>,
     by_actor: FxHashMap<ActorId, u64>,
 }
 
-impl Table {
+impl ConnectionTable {
     /// The connections that lead to a flow's remote address, newest first.
     fn leading_to(&self, flow: &Flow) -> impl Iterator<Item = u64> + use<> {
         let id = |local| self.by_remote.get(&(flow.transport, flow.remote, local)).copied();
@@ -105,7 +105,7 @@ impl Table {
 
 /// The open connections.
 pub(super) struct Connections {
-    table: Mutex<Table>,
+    table: Mutex<ConnectionTable>,
     last: AtomicU64,
 }
 
@@ -124,8 +124,14 @@ impl Connections {
     }
 
     /// Registers a connection. `is_ours` means that this node opened it, so the peer is known.
-    pub(super) fn add(&self, flow: Flow, actor: ActorRef<Act>, shared: Shared, is_ours: bool) {
-        let Shared { silence, pending, names } = shared;
+    pub(super) fn add(
+        &self,
+        flow: Flow,
+        actor: ActorRef<ConnectionCommand>,
+        shared: SharedConnectionState,
+        is_ours: bool,
+    ) {
+        let SharedConnectionState { silence, pending, names } = shared;
         let (mut table, remote) = (self.table.lock(), (flow.transport, flow.remote, is_ours.then(|| flow.local.ip())));
         // Connecting from a carrier's address does not prove identity (RFC 5923 §9), so an inbound TLS connection is
         // not reused for that address.
@@ -137,7 +143,7 @@ impl Connections {
         }
         *table.by_source.entry(network(flow.remote.ip())).or_default() += 1;
         table.by_actor.insert(actor.get_id(), flow.connection);
-        let entry = Entry { actor, remote, closed: None, pending, silence, names };
+        let entry = ConnectionEntry { actor, remote, closed: None, pending, silence, names };
         table.by_id.insert(flow.connection, entry);
     }
 
@@ -165,7 +171,7 @@ impl Connections {
     /// Empties the connection table after its supervising actor has restarted, because the connections ended with that
     /// actor.
     pub(super) fn clear(&self) {
-        *self.table.lock() = Table::default();
+        *self.table.lock() = ConnectionTable::default();
     }
 
     /// The number of connections in total, and with one source.
@@ -175,7 +181,7 @@ impl Connections {
     }
 
     /// The host names that the peer's TLS certificate authenticates.
-    pub(super) fn names(&self, connection: u64) -> Option<Names> {
+    pub(super) fn names(&self, connection: u64) -> Option<CertificateNames> {
         self.table.lock().by_id.get(&connection).and_then(|entry| entry.names.get().cloned())
     }
 
@@ -191,7 +197,7 @@ impl Connections {
         let mut queues = Vec::new();
         for entry in self.table.lock().by_id.values().filter(|entry| entry.pending.load(Ordering::Relaxed) > 0) {
             let (done, written) = oneshot::channel();
-            let _ = entry.actor.cast(Act::Written(done));
+            let _ = entry.actor.cast(ConnectionCommand::Written(done));
             queues.push(written);
         }
         let deadline = Instant::now() + CLOSE_TIMEOUT;
@@ -205,7 +211,7 @@ impl Connections {
     /// # Errors
     /// Returns the message if there is no such connection, or `None` if the queue is full (the message is dropped and
     /// counted).
-    pub(super) fn enqueue(&self, flow: &Flow, outgoing: Outgoing) -> Result<(), Option<Outgoing>> {
+    pub(super) fn enqueue(&self, flow: &Flow, outgoing: OutgoingMessage) -> Result<(), Option<OutgoingMessage>> {
         let table = self.table.lock();
         let living = |id: &u64| table.by_id.get(id).filter(|entry| !entry.is_given_up());
         let by_remote = || table.leading_to(flow).find_map(|id| living(&id));
@@ -214,46 +220,46 @@ impl Connections {
             connection => living(&connection).or_else(by_remote),
         };
         let Some(entry) = entry else { return Err(Some(outgoing)) };
-        if entry.pending.fetch_add(1, Ordering::Relaxed) >= WRITES {
+        if entry.pending.fetch_add(1, Ordering::Relaxed) >= WRITE_QUEUE_CAPACITY {
             entry.pending.fetch_sub(1, Ordering::Relaxed);
             metrics::counter!("tandem_queue_full_total", "queue" => "connection").increment(1);
             return Err(None);
         }
-        let permit = Permit(Arc::clone(&entry.pending));
-        match entry.actor.send_message(Act::Write(outgoing, permit)) {
+        let permit = WritePermit(Arc::clone(&entry.pending));
+        match entry.actor.send_message(ConnectionCommand::Write(outgoing, permit)) {
             Ok(()) => Ok(()),
             // The connection has just ended but is still in the table.
-            Err(MessagingErr::SendErr(Act::Write(outgoing, _))) => Err(Some(outgoing)),
+            Err(MessagingErr::SendErr(ConnectionCommand::Write(outgoing, _))) => Err(Some(outgoing)),
             Err(_) => Err(None),
         }
     }
 }
 
-impl Entry {
+impl ConnectionEntry {
     /// Whether a request timed out with nothing received since. If so, closes the connection, as a new one may work.
     fn is_given_up(&self) -> bool {
         let is_final = self.silence.is_final();
         if is_final {
-            let _ = self.actor.cast(Act::Closed);
+            let _ = self.actor.cast(ConnectionCommand::Closed);
         }
         is_final
     }
 }
 
 /// A slot in a connection's write queue, released on drop.
-pub(super) struct Permit(Arc<AtomicUsize>);
+pub(super) struct WritePermit(Arc<AtomicUsize>);
 
-impl Drop for Permit {
+impl Drop for WritePermit {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 /// A message to a connection actor.
-pub(super) enum Act {
+pub(super) enum ConnectionCommand {
     /// Connect if necessary, complete the TLS handshake, then start reading. Writes queue behind this in order.
-    Begin(Link),
-    Write(Outgoing, Permit),
+    Begin(ConnectionOrigin),
+    Write(OutgoingMessage, WritePermit),
     /// Report when all earlier writes are done.
     Written(oneshot::Sender<()>),
     /// Answer a keep-alive (RFC 5626 §4.4.1).
@@ -266,18 +272,18 @@ pub(super) enum Act {
     Closed,
 }
 
-pub(super) struct Arguments {
+pub(super) struct ConnectionArgs {
     pub(super) flow: Flow,
     pub(super) transports: Arc<Transports>,
     pub(super) inbox: Arc<dyn Inbox>,
-    pub(super) shared: Shared,
+    pub(super) shared: SharedConnectionState,
 }
 
-pub(super) struct State {
+pub(super) struct ConnectionState {
     flow: Flow,
     transports: Arc<Transports>,
     inbox: Arc<dyn Inbox>,
-    shared: Shared,
+    shared: SharedConnectionState,
     writer: Option<Writer>,
     reading: Option<Task>,
     /// Why the connection could not be opened, for the messages that were queued for it.
@@ -288,7 +294,7 @@ pub(super) struct State {
 
 /// The read loop's access to the connection's write queue.
 struct WriteQueue {
-    actor: ActorRef<Act>,
+    actor: ActorRef<ConnectionCommand>,
     pending: Arc<AtomicUsize>,
     pong_waits: Arc<AtomicBool>,
 }
@@ -297,17 +303,17 @@ impl WriteQueue {
     /// Coalesces keepalive replies, so that a peer that sends keepalives without reading cannot fill the mailbox.
     fn pong(&self) {
         if !self.pong_waits.swap(true, Ordering::AcqRel) {
-            let _ = self.actor.cast(Act::Pong);
+            let _ = self.actor.cast(ConnectionCommand::Pong);
         }
     }
 
     /// Slows down a peer that sends requests faster than their responses are written. A response that does not fit into
     /// the queue is lost, and a request on a connection is not retransmitted (RFC 3261 §17.1.1.2).
     async fn make_room(&self) {
-        if self.pending.load(Ordering::Relaxed) >= WRITES / 2 {
+        if self.pending.load(Ordering::Relaxed) >= WRITE_QUEUE_CAPACITY / 2 {
             let (done, written) = oneshot::channel();
-            let _ = self.actor.cast(Act::Written(done));
-            let _ = timeout(PAUSE, written).await;
+            let _ = self.actor.cast(ConnectionCommand::Written(done));
+            let _ = timeout(MAX_READ_PAUSE, written).await;
         }
     }
 }
@@ -316,13 +322,17 @@ impl WriteQueue {
 pub(super) struct Connection;
 
 impl Actor for Connection {
-    type Msg = Act;
-    type State = State;
-    type Arguments = Arguments;
+    type Msg = ConnectionCommand;
+    type State = ConnectionState;
+    type Arguments = ConnectionArgs;
 
-    async fn pre_start(&self, _: ActorRef<Act>, arguments: Arguments) -> Result<State, ActorProcessingErr> {
-        let Arguments { flow, transports, inbox, shared } = arguments;
-        Ok(State {
+    async fn pre_start(
+        &self,
+        _: ActorRef<ConnectionCommand>,
+        arguments: ConnectionArgs,
+    ) -> Result<ConnectionState, ActorProcessingErr> {
+        let ConnectionArgs { flow, transports, inbox, shared } = arguments;
+        Ok(ConnectionState {
             flow,
             transports,
             inbox,
@@ -334,16 +344,26 @@ impl Actor for Connection {
         })
     }
 
-    async fn post_stop(&self, _: ActorRef<Act>, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<ConnectionCommand>,
+        state: &mut ConnectionState,
+    ) -> Result<(), ActorProcessingErr> {
         if state.reading.take().is_some() {
             state.inbox.closed(state.flow);
         }
         Ok(())
     }
 
-    async fn handle(&self, myself: ActorRef<Act>, act: Act, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        myself: ActorRef<ConnectionCommand>,
+        act: ConnectionCommand,
+        state: &mut ConnectionState,
+    ) -> Result<(), ActorProcessingErr> {
         match act {
-            Act::Begin(link) => match state.transports.open(link, state.flow, state.inbox.as_ref()).await {
+            ConnectionCommand::Begin(link) => match state.transports.open(link, state.flow, state.inbox.as_ref()).await
+            {
                 Ok(open) => state.begin(&myself, open),
                 Err(fault) => {
                     // Draining fails the queued writes, which notifies their senders.
@@ -351,7 +371,7 @@ impl Actor for Connection {
                     myself.drain()?;
                 }
             },
-            Act::Write(outgoing, _permit) => {
+            ConnectionCommand::Write(outgoing, _permit) => {
                 state.shared.silence.asks(&outgoing.bytes, outgoing.sender);
                 if !state.write(&outgoing.bytes).await {
                     if let Some(sender) = outgoing.sender {
@@ -360,27 +380,27 @@ impl Actor for Connection {
                     state.give_up(&myself)?;
                 }
             }
-            Act::Written(done) => {
+            ConnectionCommand::Written(done) => {
                 let _ = done.send(());
             }
-            Act::Pong => {
+            ConnectionCommand::Pong => {
                 // A keep-alive that arrives from now on gets its own reply.
                 state.pong_waits.store(false, Ordering::Release);
                 if !state.write(&Bytes::from_static(b"\r\n")).await {
                     state.give_up(&myself)?;
                 }
             }
-            Act::Ping => {
+            ConnectionCommand::Ping => {
                 if let Some(writer) = state.writer.as_mut()
-                    && !matches!(timeout(STALL, writer.ping()).await, Ok(Ok(())))
+                    && !matches!(timeout(WRITE_TIMEOUT, writer.ping()).await, Ok(Ok(())))
                 {
                     state.give_up(&myself)?;
                 }
             }
-            Act::Alert => {
-                state.write(&Bytes::from_static(&ALERT)).await;
+            ConnectionCommand::Alert => {
+                state.write(&Bytes::from_static(&TLS_FAILURE_ALERT)).await;
             }
-            Act::Closed => {
+            ConnectionCommand::Closed => {
                 if let Some(mut writer) = state.writer.take() {
                     let _ = timeout(CLOSE_TIMEOUT, writer.close()).await;
                 }
@@ -391,8 +411,12 @@ impl Actor for Connection {
     }
 }
 
-impl State {
-    fn begin(&mut self, myself: &ActorRef<Act>, Open { reader, writer, names }: Open) {
+impl ConnectionState {
+    fn begin(
+        &mut self,
+        myself: &ActorRef<ConnectionCommand>,
+        OpenConnection { reader, writer, names }: OpenConnection,
+    ) {
         let _ = self.shared.names.set(names);
         self.writer = Some(writer);
         let (flow, inbox, transports) = (self.flow, Arc::clone(&self.inbox), Arc::clone(&self.transports));
@@ -406,16 +430,16 @@ impl State {
             }
             String::new()
         };
-        self.reading = Some(Task::spawn(reading, move |_| drop(reported.cast(Act::Closed))));
+        self.reading = Some(Task::spawn(reading, move |_| drop(reported.cast(ConnectionCommand::Closed))));
     }
 
     async fn write(&mut self, bytes: &Bytes) -> bool {
         let Some(writer) = self.writer.as_mut() else { return false };
-        matches!(timeout(STALL, writer.send(bytes)).await, Ok(Ok(())))
+        matches!(timeout(WRITE_TIMEOUT, writer.send(bytes)).await, Ok(Ok(())))
     }
 
     /// Closes the connection after a failed write, and notifies the senders of pending requests.
-    fn give_up(&mut self, myself: &ActorRef<Act>) -> Result<(), ActorProcessingErr> {
+    fn give_up(&mut self, myself: &ActorRef<ConnectionCommand>) -> Result<(), ActorProcessingErr> {
         self.shared.silence.fail(self.inbox.as_ref(), self.tls_fault);
         self.writer = None;
         myself.drain()?;
@@ -428,7 +452,7 @@ async fn read(
     flow: Flow,
     inbox: &dyn Inbox,
     transports: &Transports,
-    silence: &Silence,
+    silence: &SilenceMonitor,
     writes: &WriteQueue,
 ) {
     let (timeouts, mut framer) = (transports.timeouts, Framer::default());
@@ -453,9 +477,13 @@ async fn read(
             Err(_) if partial => return reject("unfinished"),
             Err(_) => return,
         };
-        if std::mem::take(&mut is_first) && buffer[0] == HANDSHAKE {
-            let _ = writes.actor.cast(Act::Alert);
-            return transports.notices.report(flow.remote.ip(), Trouble::Encrypted, &"it starts with a TLS handshake");
+        if std::mem::take(&mut is_first) && buffer[0] == TLS_HANDSHAKE_BYTE {
+            let _ = writes.actor.cast(ConnectionCommand::Alert);
+            return transports.notices.report(
+                flow.remote.ip(),
+                ConnectionProblem::Encrypted,
+                &"it starts with a TLS handshake",
+            );
         }
         silence.is_broken();
         framer.push(&buffer[..length]);
@@ -470,7 +498,7 @@ async fn read(
         partial = framer.is_partial();
         writes.make_room().await;
         burst += messages;
-        if burst >= BURST {
+        if burst >= READ_BURST {
             burst = 0;
             tokio::task::yield_now().await;
         }
@@ -479,11 +507,11 @@ async fn read(
 
 /// The read loop for WebSocket, where messages arrive already framed.
 async fn listen(
-    mut reader: web::Reader,
+    mut reader: websocket::Reader,
     flow: Flow,
     inbox: &dyn Inbox,
     transports: &Transports,
-    silence: &Silence,
+    silence: &SilenceMonitor,
     writes: &WriteQueue,
 ) {
     let (timeouts, mut heard) = (transports.timeouts, Instant::now());
@@ -491,7 +519,7 @@ async fn listen(
         let message = match timeout(timeouts.ping.min(timeouts.idle), reader.next()).await {
             Ok(Ok(Some(message))) => message,
             Ok(Err(error)) => {
-                if let web::Error::Io(error) = &error {
+                if let websocket::Error::Io(error) = &error {
                     transports.broken(flow, error);
                 } else {
                     // A WebSocket protocol error or an oversized message.
@@ -500,7 +528,7 @@ async fn listen(
                 return silence.fail(inbox, None);
             }
             Err(_) if heard.elapsed() < timeouts.idle => {
-                let _ = writes.actor.cast(Act::Ping);
+                let _ = writes.actor.cast(ConnectionCommand::Ping);
                 continue;
             }
             Ok(Ok(None)) | Err(_) => return,
@@ -510,7 +538,7 @@ async fn listen(
         if message[..] == *b"\r\n\r\n" {
             writes.pong();
         } else if !message.is_empty() {
-            inbox.receive(&message, flow, Handling::Inline, transports.udp_backlog());
+            inbox.receive(&message, flow, DispatchMode::Inline, transports.udp_backlog());
             writes.make_room().await;
         }
     }
@@ -532,7 +560,7 @@ fn take(
     while let Some(frame) = framer.next_frame()? {
         match frame {
             Frame::Message(bytes) => {
-                inbox.receive(&bytes, flow, Handling::Inline, waited);
+                inbox.receive(&bytes, flow, DispatchMode::Inline, waited);
                 messages += 1;
             }
             Frame::Ping => writes.pong(),

@@ -17,7 +17,7 @@ pub enum Error {
     },
     /// A file in `[sip.tls]` is unusable.
     #[error(transparent)]
-    Certificate(#[from] net::certificates::Unfit),
+    Certificate(#[from] net::certificates::PemFileError),
     /// An actor did not start.
     #[error("actor: {0}")]
     Spawn(#[from] ractor::SpawnErr),

@@ -9,10 +9,9 @@ mod balancer;
 mod batch;
 mod connection;
 mod error;
-pub mod gate;
 mod link;
 pub mod net;
-mod notices;
+pub mod rate_limiter;
 pub mod resolver;
 pub mod routes;
 mod silence;
@@ -25,31 +24,32 @@ mod tcp;
 mod tests;
 pub mod tls;
 mod udp;
-mod web;
+mod warnings;
+mod websocket;
 mod wildcard;
 
 use bytes::Bytes;
 use connection::{Connections, Timeouts};
 pub use error::Error;
-use gate::Gate;
-use notices::Notices;
 use ractor::Actor;
+use rate_limiter::RateLimiter;
 use sip::{Flow, TlsFault, Transport};
 pub use socket::{SIP_DSCP, may_be_cut};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{ActorHandle, Child, Plan, Strategy};
-pub use system::System;
-use tls::{Certificates, Names};
+use supervise::{ActorHandle, Child, Strategy, SupervisorSpec};
+pub use system::SystemNet;
+use tls::{CertificateNames, Certificates};
 use tokio::sync::{Semaphore, broadcast};
+use warnings::WarningThrottle;
 
 /// Write queue capacity per connection.
-const WRITES: usize = 1024;
+const WRITE_QUEUE_CAPACITY: usize = 1024;
 
 /// The most messages that may wait for the actors of new outgoing connections to start.
-const CONNECTS: usize = 16_384;
+const CONNECT_QUEUE_CAPACITY: usize = 16_384;
 
 /// Limits on concurrent connections. Excess connections are refused and counted.
 struct Limits {
@@ -70,9 +70,9 @@ pub trait Inbox: Send + Sync + 'static {
     /// Delivers one datagram or one framed message. Called from a read loop, so it must not block. `waited` estimates
     /// its time in the socket's queue, and is zero without a backlog. On a connection, it is at least the delay of the
     /// UDP sockets.
-    fn receive(&self, bytes: &[u8], flow: Flow, handling: Handling, waited: Duration);
+    fn receive(&self, bytes: &[u8], flow: Flow, handling: DispatchMode, waited: Duration);
     /// A message could not be delivered; `tls` is the cause if TLS failed.
-    fn unreachable(&self, sender: Sender, tls: Option<TlsFault>);
+    fn unreachable(&self, sender: SenderToken, tls: Option<TlsFault>);
     /// A connection that delivered messages to [`Inbox::receive`] has closed.
     fn closed(&self, _: Flow) {}
     /// The names in the tables for a peer that this node connects to over TLS. Its certificate must match one of them.
@@ -81,7 +81,7 @@ pub trait Inbox: Send + Sync + 'static {
 
 /// Where a received message is processed.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Handling {
+pub enum DispatchMode {
     /// In the read loop, immediately, because there is no backlog.
     Inline,
     /// Through a queue, so that other workers can help with a backlog.
@@ -90,7 +90,7 @@ pub enum Handling {
 
 /// An opaque token returned to the sender if its message cannot be delivered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Sender {
+pub struct SenderToken {
     /// Identifies the sender.
     pub who: u128,
     /// Identifies the message among the sender's.
@@ -123,9 +123,9 @@ pub struct Options {
 }
 
 /// A message queued on a connection.
-struct Outgoing {
+struct OutgoingMessage {
     bytes: Bytes,
-    sender: Option<Sender>,
+    sender: Option<SenderToken>,
 }
 
 /// The bound sockets and open connections.
@@ -134,16 +134,16 @@ pub struct Transports {
     /// The listeners for all transports except UDP.
     listeners: Vec<stream::Listener>,
     connections: Connections,
-    streams: ActorHandle<stream::Spawn>,
-    /// Limits the messages that wait for a new outgoing connection to [`CONNECTS`].
+    streams: ActorHandle<stream::SupervisorMessage>,
+    /// Limits the messages that wait for a new outgoing connection to [`CONNECT_QUEUE_CAPACITY`].
     connects: Arc<Semaphore>,
     tls: Option<Certificates>,
     /// Rate limit for handshakes, each of which costs as much as a hundred messages.
-    handshakes: Gate,
+    handshakes: RateLimiter,
     /// Limits how many TLS handshake signatures are computed at once: one per two worker threads.
     signing: Semaphore,
-    notices: Notices,
-    /// TLS failures by peer, for requests that have no [`Sender`]. A subscriber that misses a failure falls back on its
+    notices: WarningThrottle,
+    /// TLS failures by peer, for requests that have no [`SenderToken`]. A subscriber that misses a failure falls back on its
     /// own timeout.
     tls_faults: broadcast::Sender<(SocketAddr, TlsFault)>,
     options: Options,
@@ -176,11 +176,11 @@ impl Transports {
             listeners,
             connections: Connections::default(),
             streams: ActorHandle::default(),
-            connects: Arc::new(Semaphore::new(CONNECTS)),
+            connects: Arc::new(Semaphore::new(CONNECT_QUEUE_CAPACITY)),
             tls: options.certificates.clone(),
-            handshakes: Gate::default(),
+            handshakes: RateLimiter::default(),
             signing: Semaphore::new((options.workers / 2).max(1)),
-            notices: Notices::default(),
+            notices: WarningThrottle::default(),
             tls_faults: broadcast::Sender::new(256),
             options,
             limits: Limits::default(),
@@ -223,7 +223,7 @@ impl Transports {
 
     /// The host names that the peer's TLS certificate authenticates; `None` without TLS.
     #[must_use]
-    pub fn names(&self, flow: &Flow) -> Option<Names> {
+    pub fn names(&self, flow: &Flow) -> Option<CertificateNames> {
         // Another node's connection ID could collide with a local one.
         let is_ours = flow.edge == 0 && matches!(flow.transport, Transport::Tls | Transport::Wss);
         let names = if is_ours { self.connections.names(flow.connection) } else { None };
@@ -247,10 +247,10 @@ impl Transports {
 
     /// Sends one message without blocking: a datagram goes straight to the kernel, a stream message into the
     /// connection's queue. `sender` is notified if delivery from that queue fails.
-    pub fn send(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
+    pub fn send(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<SenderToken>) -> SendOutcome {
         match to.transport {
             Transport::Udp => self.send_datagram(&bytes, to),
-            Transport::Tls if self.tls.is_none() => Sent::Unreachable,
+            Transport::Tls if self.tls.is_none() => SendOutcome::Unreachable,
             Transport::Tcp | Transport::Tls | Transport::Ws | Transport::Wss => self.send_stream(bytes, to, sender),
         }
     }
@@ -290,38 +290,42 @@ impl Transports {
         self.udp.iter().find(|listener| listener.is_at(local))
     }
 
-    fn send_datagram(&self, bytes: &[u8], to: &Flow) -> Sent {
+    fn send_datagram(&self, bytes: &[u8], to: &Flow) -> SendOutcome {
         let asked = self.listener_at(to.local).map(|listener| (listener, to.local.ip()));
         let listener = asked.or_else(|| {
             let other = self.udp.iter().find(|listener| listener.local.is_ipv4() == to.remote.is_ipv4());
             other.map(|listener| (listener, listener.local.ip()))
         });
         match listener.map(|(listener, from)| listener.send(bytes, to.remote, from)) {
-            Some(true) => Sent::Handed,
-            Some(false) | None => Sent::Unreachable,
+            Some(true) => SendOutcome::Handed,
+            Some(false) | None => SendOutcome::Unreachable,
         }
     }
 
-    fn send_stream(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<Sender>) -> Sent {
-        let outgoing = Outgoing { bytes, sender };
+    fn send_stream(self: &Arc<Self>, bytes: Bytes, to: &Flow, sender: Option<SenderToken>) -> SendOutcome {
+        let outgoing = OutgoingMessage { bytes, sender };
         let refused = match self.connections.enqueue(to, outgoing) {
-            Ok(()) => return Sent::Handed,
+            Ok(()) => return SendOutcome::Handed,
             Err(refused) => refused,
         };
         // The request's connection is gone, so a response may open a new one to the same address (RFC 3261 §18.2.2).
         let may_connect = !link::is_web(to.transport) && to.connection != Flow::ANY_CONNECTION;
-        let Some(outgoing) = refused.filter(|_| may_connect) else { return Sent::Unreachable };
+        let Some(outgoing) = refused.filter(|_| may_connect) else { return SendOutcome::Unreachable };
         let Ok(permit) = Arc::clone(&self.connects).try_acquire_owned() else {
             metrics::counter!("tandem_queue_full_total", "queue" => "connection").increment(1);
-            return Sent::Unreachable;
+            return SendOutcome::Unreachable;
         };
-        if self.streams.cast(stream::Spawn::Connect(*to, outgoing, permit)) { Sent::Handed } else { Sent::Unreachable }
+        if self.streams.cast(stream::SupervisorMessage::Connect(*to, outgoing, permit)) {
+            SendOutcome::Handed
+        } else {
+            SendOutcome::Unreachable
+        }
     }
 }
 
 /// The result of a send.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Sent {
+pub enum SendOutcome {
     /// The message was handed to the kernel or the connection's queue.
     Handed,
     /// The destination is unreachable.
@@ -329,13 +333,14 @@ pub enum Sent {
 }
 
 /// The supervision plan for the listeners, each of which restarts independently.
-pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> Plan {
+pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> SupervisorSpec {
     let mut children = Vec::new();
     let (shared, taker) = (Arc::clone(transports), Arc::clone(inbox));
     children.push(Child::new("streams", move |supervisor| {
         let (shared, taker) = (Arc::clone(&shared), Arc::clone(&taker));
         async move {
-            let (actor, _) = Actor::spawn_linked(None, stream::Streams, (shared, taker), supervisor).await?;
+            let (actor, _) =
+                Actor::spawn_linked(None, stream::ConnectionSupervisor, (shared, taker), supervisor).await?;
             Ok::<_, Error>(actor.get_cell())
         }
     }));
@@ -344,10 +349,10 @@ pub fn plan(transports: &Arc<Transports>, inbox: &Arc<dyn Inbox>) -> Plan {
         children.push(Child::new("udp", move |supervisor| {
             let args = (Arc::clone(&shared), index, Arc::clone(&taker));
             async move {
-                let (actor, _) = Actor::spawn_linked(None, udp::Udp, args, supervisor).await?;
+                let (actor, _) = Actor::spawn_linked(None, udp::UdpActor, args, supervisor).await?;
                 Ok::<_, Error>(actor.get_cell())
             }
         }));
     }
-    Plan { name: "transports", strategy: Strategy::OneForOne, children }
+    SupervisorSpec { name: "transports", strategy: Strategy::OneForOne, children }
 }

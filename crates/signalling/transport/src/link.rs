@@ -1,9 +1,9 @@
 //! Connection setup: TCP, then the TLS and WebSocket handshakes where needed.
 
-use crate::notices::Trouble;
-use crate::tcp::Tcp;
-use crate::tls::{Names, Tls, fault};
-use crate::web::{self, Carrier};
+use crate::tcp::TcpConnection;
+use crate::tls::{CertificateNames, Tls, fault};
+use crate::warnings::ConnectionProblem;
+use crate::websocket::{self, ByteStream};
 use crate::{Inbox, Transports, socket};
 use bytes::Bytes;
 use sip::{Builder, Flow, Message, Method, TlsFault, Transport};
@@ -16,16 +16,16 @@ use tokio::sync::broadcast::error::RecvError;
 use tokio::time::timeout;
 
 /// Connect timeout, shorter than the call's own timers (timer B).
-const CONNECT: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake (RFC 8446 §5.1). No SIP message starts with it.
-pub(crate) const HANDSHAKE: u8 = 0x16;
+pub(crate) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 /// The reply to a TLS handshake on a plain port: the fatal alert `handshake_failure` (RFC 8446 §6).
-pub(crate) const ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 40];
+pub(crate) const TLS_FAILURE_ALERT: [u8; 7] = [0x15, 3, 3, 0, 2, 2, 40];
 /// Bytes read from a plain-text message on a TLS port, in order to respond to it.
-const FIRST: usize = 8192;
+const PLAINTEXT_READ_BYTES: usize = 8192;
 
 /// The direction of a connection.
-pub(crate) enum Link {
+pub(crate) enum ConnectionOrigin {
     /// Incoming, already accepted.
     Accepted(TcpStream),
     /// Outgoing, still to be opened.
@@ -33,11 +33,11 @@ pub(crate) enum Link {
 }
 
 /// A connection that carries SIP.
-pub(crate) struct Open {
+pub(crate) struct OpenConnection {
     pub(crate) reader: Reader,
     pub(crate) writer: Writer,
     /// The host names that the peer's TLS certificate authenticates.
-    pub(crate) names: Names,
+    pub(crate) names: CertificateNames,
 }
 
 /// The read half of a connection.
@@ -45,7 +45,7 @@ pub(crate) enum Reader {
     /// A byte stream that needs framing.
     Stream(Box<dyn AsyncRead + Send + Unpin>),
     /// WebSocket messages, already framed.
-    Web(web::Reader),
+    Web(websocket::Reader),
 }
 
 /// The write half of a connection.
@@ -53,7 +53,7 @@ pub(crate) enum Writer {
     /// A byte stream.
     Stream(Box<dyn AsyncWrite + Send + Unpin>),
     /// One WebSocket message per SIP message.
-    Web(web::Writer),
+    Web(websocket::Writer),
 }
 
 impl Writer {
@@ -83,12 +83,12 @@ impl Writer {
     }
 }
 
-impl Open {
+impl OpenConnection {
     fn plain(stream: TcpStream) -> Self {
-        Self::stream(Tcp::new(stream), Names::default())
+        Self::stream(TcpConnection::new(stream), CertificateNames::default())
     }
 
-    fn stream(stream: impl Carrier + 'static, names: Names) -> Self {
+    fn stream(stream: impl ByteStream + 'static, names: CertificateNames) -> Self {
         let (reader, writer) = tokio::io::split(stream);
         Self { reader: Reader::Stream(Box::new(reader)), writer: Writer::Stream(Box::new(writer)), names }
     }
@@ -99,19 +99,26 @@ impl Transports {
     ///
     /// # Errors
     /// Returns the cause if TLS failed, which is also logged, and `None` for any other failure.
-    pub(crate) async fn open(&self, link: Link, flow: Flow, inbox: &dyn Inbox) -> Result<Open, Option<TlsFault>> {
+    pub(crate) async fn open(
+        &self,
+        link: ConnectionOrigin,
+        flow: Flow,
+        inbox: &dyn Inbox,
+    ) -> Result<OpenConnection, Option<TlsFault>> {
         let shaking = async {
             match link {
-                Link::Accepted(stream) if flow.transport == Transport::Tcp => Ok(Some(Open::plain(stream))),
-                Link::Accepted(stream) => self.accept(stream, flow).await,
-                Link::ToOpen if flow.transport == Transport::Tcp => {
-                    Ok(connect(flow, self.options.dscp).await.ok().map(Open::plain))
+                ConnectionOrigin::Accepted(stream) if flow.transport == Transport::Tcp => {
+                    Ok(Some(OpenConnection::plain(stream)))
                 }
-                Link::ToOpen => self.greet(flow, inbox).await,
+                ConnectionOrigin::Accepted(stream) => self.accept(stream, flow).await,
+                ConnectionOrigin::ToOpen if flow.transport == Transport::Tcp => {
+                    Ok(connect(flow, self.options.dscp).await.ok().map(OpenConnection::plain))
+                }
+                ConnectionOrigin::ToOpen => self.greet(flow, inbox).await,
             }
         };
         // Plain TCP has no handshake, and `connect` has its own timeout.
-        let timeouts = if flow.transport == Transport::Tcp { 2 * CONNECT } else { self.timeouts.handshake };
+        let timeouts = if flow.transport == Transport::Tcp { 2 * CONNECT_TIMEOUT } else { self.timeouts.handshake };
         match timeout(timeouts, shaking).await.unwrap_or_else(|_| Err(io::Error::other("timed out"))) {
             Ok(open) => open.ok_or(None),
             Err(error) => Err(self.broken(flow, &error)),
@@ -120,50 +127,60 @@ impl Transports {
 
     /// Performs the TLS and WebSocket handshakes on an incoming connection. Returns `None` if the peer does not speak
     /// the expected protocol.
-    async fn accept(&self, stream: TcpStream, flow: Flow) -> io::Result<Option<Open>> {
-        let (stream, names): (Box<dyn Carrier>, Names) = match self.tls.as_ref().filter(|_| is_secure(flow.transport)) {
-            None => (Box::new(Tcp::new(stream)), Names::default()),
-            Some(certificates) => match self.decrypt(&certificates.now(), stream, flow).await? {
-                Some(decrypted) => decrypted,
-                None => return Ok(None),
-            },
-        };
+    async fn accept(&self, stream: TcpStream, flow: Flow) -> io::Result<Option<OpenConnection>> {
+        let (stream, names): (Box<dyn ByteStream>, CertificateNames) =
+            match self.tls.as_ref().filter(|_| is_secure(flow.transport)) {
+                None => (Box::new(TcpConnection::new(stream)), CertificateNames::default()),
+                Some(certificates) => match self.decrypt(&certificates.now(), stream, flow).await? {
+                    Some(decrypted) => decrypted,
+                    None => return Ok(None),
+                },
+            };
         if !is_web(flow.transport) {
-            return Ok(Some(Open::stream(stream, names)));
+            return Ok(Some(OpenConnection::stream(stream, names)));
         }
-        match web::accept(stream).await {
+        match websocket::accept(stream).await {
             Ok(Some((reader, writer))) => {
-                Ok(Some(Open { reader: Reader::Web(reader), writer: Writer::Web(writer), names }))
+                Ok(Some(OpenConnection { reader: Reader::Web(reader), writer: Writer::Web(writer), names }))
             }
             Ok(None) => Ok(None),
             Err(error) => {
-                self.notices.report(flow.remote.ip(), Trouble::Upgrade, &error);
+                self.notices.report(flow.remote.ip(), ConnectionProblem::Upgrade, &error);
                 Ok(None)
             }
         }
     }
 
-    async fn decrypt(&self, tls: &Tls, stream: TcpStream, flow: Flow) -> io::Result<Option<(Box<dyn Carrier>, Names)>> {
+    async fn decrypt(
+        &self,
+        tls: &Tls,
+        stream: TcpStream,
+        flow: Flow,
+    ) -> io::Result<Option<(Box<dyn ByteStream>, CertificateNames)>> {
         let mut first = [0];
         // A port probe sends nothing.
         if stream.peek(&mut first).await? == 0 {
             return Ok(None);
         }
-        if first[0] != HANDSHAKE {
-            self.notices.report(flow.remote.ip(), Trouble::Plain, &"it does not start with a TLS handshake");
+        if first[0] != TLS_HANDSHAKE_BYTE {
+            self.notices.report(flow.remote.ip(), ConnectionProblem::Plain, &"it does not start with a TLS handshake");
             refuse(stream).await?;
             return Ok(None);
         }
-        let accepted = tls.accept(Tcp::new(stream), &flow, &self.signing).await?;
+        let accepted = tls.accept(TcpConnection::new(stream), &flow, &self.signing).await?;
         let names = tls.names(accepted.get_ref().1.peer_certificates()).unwrap_or_else(|why| {
-            self.notices.report(flow.remote.ip(), Trouble::Stranger, &fault::explain(fault::classify(&why), &why));
-            Names::default()
+            self.notices.report(
+                flow.remote.ip(),
+                ConnectionProblem::Stranger,
+                &fault::explain(fault::classify(&why), &why),
+            );
+            CertificateNames::default()
         });
         Ok(Some((Box::new(accepted), names)))
     }
 
     /// The outgoing TLS handshake. WebSocket connections are never opened from here.
-    async fn greet(&self, flow: Flow, inbox: &dyn Inbox) -> io::Result<Option<Open>> {
+    async fn greet(&self, flow: Flow, inbox: &dyn Inbox) -> io::Result<Option<OpenConnection>> {
         let Some(certificates) = self.tls.as_ref().filter(|_| flow.transport == Transport::Tls) else {
             return Ok(None);
         };
@@ -174,16 +191,16 @@ impl Transports {
         else {
             return Ok(None);
         };
-        let opened = tls.connect(Tcp::new(stream), &names).await?;
+        let opened = tls.connect(TcpConnection::new(stream), &names).await?;
         let names = tls.names(opened.get_ref().1.peer_certificates()).unwrap_or_default();
-        Ok(Some(Open::stream(opened, names)))
+        Ok(Some(OpenConnection::stream(opened, names)))
     }
 
     /// Returns, logs and publishes the cause if TLS broke a connection. With TLS 1.3 a peer rejects our certificate
     /// only after the handshake, so read errors come here too.
     pub(crate) fn broken(&self, flow: Flow, error: &io::Error) -> Option<TlsFault> {
         let fault = fault::of(error).filter(|_| is_secure(flow.transport))?;
-        self.notices.report(flow.remote.ip(), Trouble::Handshake, &fault::explain(fault, error));
+        self.notices.report(flow.remote.ip(), ConnectionProblem::Handshake, &fault::explain(fault, error));
         let _ = self.tls_faults.send((flow.remote, fault));
         Some(fault)
     }
@@ -205,7 +222,7 @@ impl Transports {
 
 /// Answers a plain SIP request on a TLS port with 400.
 async fn refuse(mut stream: TcpStream) -> io::Result<()> {
-    let mut begun = vec![0; FIRST];
+    let mut begun = vec![0; PLAINTEXT_READ_BYTES];
     let length = stream.read(&mut begun).await?;
     begun.truncate(length);
     let request =
@@ -233,5 +250,5 @@ async fn connect(flow: Flow, dscp: u8) -> io::Result<TcpStream> {
     if flow.local.is_ipv4() == flow.remote.is_ipv4() {
         socket.bind(SocketAddr::new(flow.local.ip(), 0))?;
     }
-    timeout(CONNECT, socket.connect(flow.remote)).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
+    timeout(CONNECT_TIMEOUT, socket.connect(flow.remote)).await.unwrap_or_else(|_| Err(io::ErrorKind::TimedOut.into()))
 }

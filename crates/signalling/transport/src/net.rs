@@ -1,6 +1,6 @@
 //! An abstraction of the UDP sockets for SIP, so that a simulation can replace the OS sockets.
 
-pub use crate::batch::Segments;
+pub use crate::batch::BatchKey;
 use std::fmt::Debug;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -8,7 +8,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 /// A datagram's length in bytes, its source, and its destination address if the socket has several.
-pub type Received = (usize, SocketAddr, Option<IpAddr>);
+pub type DatagramInfo = (usize, SocketAddr, Option<IpAddr>);
 
 /// A factory for UDP sockets.
 pub trait Net: Debug + Send + Sync + 'static {
@@ -16,17 +16,17 @@ pub trait Net: Debug + Send + Sync + 'static {
     ///
     /// # Errors
     /// Returns the OS error, including when the address is already in use.
-    fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn Datagrams>>>;
+    fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn DatagramSocket>>>;
 
     /// Opens a socket connected to one peer, on its own port.
     ///
     /// # Errors
     /// Returns the OS error.
-    fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Datagrams>>;
+    fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn DatagramSocket>>;
 }
 
-/// A bound, non-blocking socket. Only [`Datagrams::poll_readable`] waits, and it wakes one task at a time.
-pub trait Datagrams: Send + Sync + 'static {
+/// A bound, non-blocking socket. Only [`DatagramSocket::poll_readable`] waits, and it wakes one task at a time.
+pub trait DatagramSocket: Send + Sync + 'static {
     /// The bound address.
     ///
     /// # Errors
@@ -52,19 +52,19 @@ pub trait Datagrams: Send + Sync + 'static {
     /// Returns [`io::ErrorKind::WouldBlock`] if none is queued.
     fn try_receive(&self, buffer: &mut [u8]) -> io::Result<(usize, SocketAddr)>;
 
-    /// Like [`Datagrams::try_receive`], but also returns the destination address if the socket has several.
+    /// Like [`DatagramSocket::try_receive`], but also returns the destination address if the socket has several.
     ///
     /// # Errors
-    /// As [`Datagrams::try_receive`].
-    fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<Received> {
+    /// As [`DatagramSocket::try_receive`].
+    fn try_receive_at(&self, buffer: &mut [u8]) -> io::Result<DatagramInfo> {
         self.try_receive(buffer).map(|(length, from)| (length, from, None))
     }
 
     /// Receives at least one datagram, and at most one per buffer. Appends their details to `received`, in order.
     ///
     /// # Errors
-    /// As [`Datagrams::try_receive`].
-    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<Received>) -> io::Result<()> {
+    /// As [`DatagramSocket::try_receive`].
+    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<DatagramInfo>) -> io::Result<()> {
         received.push(self.try_receive_at(&mut buffers[0])?);
         Ok(())
     }
@@ -75,10 +75,10 @@ pub trait Datagrams: Send + Sync + 'static {
     /// Returns [`io::ErrorKind::WouldBlock`] if the send buffer is full.
     fn try_send(&self, bytes: &[u8], to: SocketAddr) -> io::Result<usize>;
 
-    /// Like [`Datagrams::try_send`], but with the given source address if the socket has several.
+    /// Like [`DatagramSocket::try_send`], but with the given source address if the socket has several.
     ///
     /// # Errors
-    /// As [`Datagrams::try_send`].
+    /// As [`DatagramSocket::try_send`].
     fn try_send_from(&self, bytes: &[u8], to: SocketAddr, _from: IpAddr) -> io::Result<usize> {
         self.try_send(bytes, to)
     }
@@ -87,7 +87,7 @@ pub trait Datagrams: Send + Sync + 'static {
     ///
     /// # Errors
     /// Fails, with nothing sent, if the kernel or the route does not support it, or if the send buffer is full.
-    fn try_send_segments(&self, _bytes: &[u8], _segments: Segments) -> io::Result<usize> {
+    fn try_send_segments(&self, _bytes: &[u8], _segments: BatchKey) -> io::Result<usize> {
         Err(io::ErrorKind::Unsupported.into())
     }
 }
@@ -96,6 +96,6 @@ pub trait Datagrams: Send + Sync + 'static {
 ///
 /// # Errors
 /// Returns the OS error.
-pub async fn readable(socket: &dyn Datagrams) -> io::Result<()> {
+pub async fn readable(socket: &dyn DatagramSocket) -> io::Result<()> {
     std::future::poll_fn(|cx| socket.poll_readable(cx)).await
 }

@@ -1,17 +1,17 @@
 //! Resolves host names to SIP targets (RFC 3263). The only user of DNS.
 //!
 //! [`sip::locate`] decides which names to query and the order of targets. This module queries ([`dns`]) with timeouts
-//! and caches the answers ([`memory`]). A literal address needs no query.
+//! and caches the answers ([`cache`]). A literal address needs no query.
 
+mod cache;
 mod dns;
-mod memory;
 mod servers;
 #[cfg(test)]
 mod tests;
 
-use dns::{Dns, Families};
+use dns::{AddressFamilies, Dns};
 use sip::Transport;
-use sip::locate::{Answer, Locate, Query, Target};
+use sip::locate::{DnsAnswer, DnsQuery, Locator, Target};
 use std::fmt;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -19,24 +19,24 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum targets that a call tries per name.
-const TARGETS: usize = 8;
+const MAX_TARGETS: usize = 8;
 /// Timeout for resolving one name. After it, the results so far and cached records are used.
-const TIMEOUT: Duration = Duration::from_secs(3);
+const RESOLVE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A caching RFC 3263 resolver.
 #[derive(Clone)]
 pub struct Resolver {
     dns: Dns,
     /// The transports and IP address families of this node's listeners. Only matching targets are reachable.
-    reachable: Arc<[Reach]>,
+    reachable: Arc<[TransportFamily]>,
 }
 
 /// A transport and an address family (`true` for IPv4).
-type Reach = (Transport, bool);
+type TransportFamily = (Transport, bool);
 
 /// Why a name did not resolve to a usable target.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Unresolved {
+pub enum ResolveError {
     /// There is no such name, or it has no address.
     Nowhere,
     /// No name server gave an answer.
@@ -45,7 +45,7 @@ pub enum Unresolved {
     Foreign,
 }
 
-impl fmt::Display for Unresolved {
+impl fmt::Display for ResolveError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Nowhere => "name does not resolve",
@@ -62,9 +62,9 @@ impl Resolver {
     pub fn new(name_servers: &[SocketAddr], listeners: impl IntoIterator<Item = (Transport, SocketAddr)>) -> Self {
         // WebSocket peers are never dialled; they connect to this node.
         let ours = listeners.into_iter().filter(|(transport, _)| !matches!(transport, Transport::Ws | Transport::Wss));
-        let reachable: Arc<[Reach]> = ours.map(|(transport, at)| (transport, at.is_ipv4())).collect();
+        let reachable: Arc<[TransportFamily]> = ours.map(|(transport, at)| (transport, at.is_ipv4())).collect();
         let speaks = |v4| reachable.iter().any(|(_, is_v4)| *is_v4 == v4);
-        let families = Families { v4: speaks(true), v6: speaks(false) };
+        let families = AddressFamilies { v4: speaks(true), v6: speaks(false) };
         Self { dns: Dns::new(name_servers, families), reachable }
     }
 
@@ -79,32 +79,32 @@ impl Resolver {
         port: Option<u16>,
         transport: Option<Transport>,
         seed: u64,
-    ) -> Result<Vec<Target>, Unresolved> {
-        let mut locate = Locate::host(host, port, transport, &self.transports(), seed);
-        let until = Instant::now() + TIMEOUT;
+    ) -> Result<Vec<Target>, ResolveError> {
+        let mut locate = Locator::host(host, port, transport, &self.transports(), seed);
+        let until = Instant::now() + RESOLVE_TIMEOUT;
         let (mut asked, mut unanswered) = (false, false);
         while let Some(query) = locate.next_query() {
             let answer = self.dns.ask(&query, until).await;
             asked = true;
             // An unanswered NAPTR query is treated as having no records.
-            unanswered |= answer == Answer::Unknown && !matches!(query, Query::Naptr(_));
+            unanswered |= answer == DnsAnswer::Unknown && !matches!(query, DnsQuery::Naptr(_));
             locate.answer(answer);
-            if matches!(query, Query::Srv(_)) {
+            if matches!(query, DnsQuery::Srv(_)) {
                 // Query all hosts in parallel, so that one unresponsive zone does not use up the timeout.
-                locate.hosts().take(TARGETS).for_each(|host| self.dns.prepare(host));
+                locate.hosts().take(MAX_TARGETS).for_each(|host| self.dns.prepare(host));
             }
         }
         if Instant::now() >= until {
             metrics::counter!("tandem_dns_timeouts_total").increment(1);
         }
         let reachable = |target: &&Target| self.reachable.contains(&(target.transport, target.address.is_ipv4()));
-        let targets: Vec<Target> = locate.targets().iter().filter(reachable).take(TARGETS).copied().collect();
+        let targets: Vec<Target> = locate.targets().iter().filter(reachable).take(MAX_TARGETS).copied().collect();
         match () {
             () if !targets.is_empty() => Ok(targets),
             // No query is made if this node lacks the configured transport.
-            () if !asked || !locate.targets().is_empty() => Err(Unresolved::Foreign),
-            () if unanswered => Err(Unresolved::Unanswered),
-            () => Err(Unresolved::Nowhere),
+            () if !asked || !locate.targets().is_empty() => Err(ResolveError::Foreign),
+            () if unanswered => Err(ResolveError::Unanswered),
+            () => Err(ResolveError::Nowhere),
         }
     }
 

@@ -12,11 +12,12 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long results are reused, and so how late a changed route is noticed.
-const LIFETIME: Duration = Duration::from_secs(2);
+const CACHE_TTL: Duration = Duration::from_secs(2);
 /// The most cached results. Peers choose the addresses in their SDP.
-const MOST: usize = 4_096;
+const CACHE_CAPACITY: usize = 4_096;
 /// Addresses that no host has, so that only a default route covers them (RFC 7600, RFC 9637).
-const UNASSIGNED: (Ipv4Addr, Ipv6Addr) = (Ipv4Addr::new(192, 0, 0, 8), Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 1));
+const UNASSIGNED_ADDRESSES: (Ipv4Addr, Ipv6Addr) =
+    (Ipv4Addr::new(192, 0, 0, 8), Ipv6Addr::new(0x3fff, 0, 0, 0, 0, 0, 0, 1));
 
 /// The routing table for a node with these SIP and media addresses; `None` if neither list leaves a choice.
 #[must_use]
@@ -28,34 +29,34 @@ pub fn for_addresses(sip: &[IpAddr], media: &[IpAddr]) -> Option<Arc<dyn Routes>
     if !has_choice(sip) && !has_choice(media) {
         return None;
     }
-    Some(Arc::new(Kernel(Mutex::new(Cache { since: Instant::now(), sources: HashMap::new() }))))
+    Some(Arc::new(KernelRoutes(Mutex::new(RouteCache { since: Instant::now(), sources: HashMap::new() }))))
 }
 
 #[derive(Debug)]
-struct Kernel(Mutex<Cache>);
+struct KernelRoutes(Mutex<RouteCache>);
 
 #[derive(Debug)]
-struct Cache {
+struct RouteCache {
     since: Instant,
     /// The source address for each destination.
     sources: HashMap<IpAddr, Option<IpAddr>>,
 }
 
-impl Routes for Kernel {
+impl Routes for KernelRoutes {
     fn to(&self, address: IpAddr) -> Option<Route> {
         let address = Some(address.to_canonical()).filter(|address| !address.is_unspecified())?;
         let mut cache = self.0.lock();
-        if cache.since.elapsed() >= LIFETIME || cache.sources.len() >= MOST {
+        if cache.since.elapsed() >= CACHE_TTL || cache.sources.len() >= CACHE_CAPACITY {
             cache.since = Instant::now();
             cache.sources.clear();
         }
         let network = cache.network(address)?;
-        let elsewhere = if address.is_ipv4() { UNASSIGNED.0.into() } else { UNASSIGNED.1.into() };
+        let elsewhere = if address.is_ipv4() { UNASSIGNED_ADDRESSES.0.into() } else { UNASSIGNED_ADDRESSES.1.into() };
         Some(Route { network, is_default: cache.network(elsewhere) == Some(network) })
     }
 }
 
-impl Cache {
+impl RouteCache {
     /// An address that is the same for all local addresses of one subnet, and for the peers behind it.
     fn network(&mut self, address: IpAddr) -> Option<IpAddr> {
         match self.source(address)? {

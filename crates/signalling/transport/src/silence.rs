@@ -1,42 +1,42 @@
 //! Tracks requests sent on a connection since the peer last sent anything. A stale firewall or hung peer accepts bytes
 //! without replying, where a new connection would work.
 
-use super::{Inbox, Sender};
+use super::{Inbox, SenderToken};
 use parking_lot::Mutex;
 use sip::TlsFault;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// Maximum senders to notify of a failure. The rest rely on their own timers.
-const SENDERS: usize = 64;
+const MAX_SENDERS: usize = 64;
 
 /// The unanswered requests of one connection.
-pub(super) struct Silence {
+pub(super) struct SilenceMonitor {
     /// The request timeout (timers B and F, RFC 3261 §17.1), after which the connection also counts as dead.
     limit: Duration,
-    asked: Mutex<Asked>,
+    asked: Mutex<UnansweredRequests>,
 }
 
 #[derive(Default)]
-struct Asked {
+struct UnansweredRequests {
     since: Option<Instant>,
-    senders: Vec<Sender>,
+    senders: Vec<SenderToken>,
 }
 
-impl Silence {
+impl SilenceMonitor {
     pub(super) fn new(limit: Duration) -> Self {
         Self { limit, asked: Mutex::default() }
     }
 
     /// Records an outgoing message.
-    pub(super) fn asks(&self, bytes: &[u8], sender: Option<Sender>) {
+    pub(super) fn asks(&self, bytes: &[u8], sender: Option<SenderToken>) {
         // Responses and ACKs get no reply.
         if bytes.starts_with(b"SIP/2.0 ") || bytes.starts_with(b"ACK ") {
             return;
         }
         let mut asked = self.asked.lock();
         asked.since.get_or_insert_with(Instant::now);
-        if asked.senders.len() < SENDERS {
+        if asked.senders.len() < MAX_SENDERS {
             asked.senders.extend(sender);
         }
     }

@@ -12,14 +12,14 @@ use tokio::io::unix::AsyncFd;
 /// The default DSCP of SIP: CS5 (RFC 4594 §4.2).
 pub const SIP_DSCP: u8 = 40;
 /// The kernel buffer size. At 1 KB per message, it holds about 4,000 during a stall.
-const BUFFER: usize = 4 << 20;
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 /// The minimum IPv6 link MTU (RFC 8200 §5).
-const LEAST_MTU: libc::c_int = 1_280;
+const MIN_IPV6_MTU: libc::c_int = 1_280;
 /// The listen backlog, which the kernel caps at `somaxconn`.
-const BACKLOG: i32 = 4_096;
+const LISTEN_BACKLOG: i32 = 4_096;
 /// TCP keepalive idle time and probe interval. They keep firewall state alive, and detect its loss within the timeout of
 /// [`crate::tcp`].
-const KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
+const TCP_KEEPALIVE: (Duration, Duration) = (Duration::from_secs(30), Duration::from_secs(5));
 
 /// Creates a UDP socket. `shared` lets several sockets bind the same address.
 pub(super) fn datagrams(address: SocketAddr, shared: bool, dscp: u8) -> io::Result<Socket> {
@@ -27,8 +27,8 @@ pub(super) fn datagrams(address: SocketAddr, shared: bool, dscp: u8) -> io::Resu
     socket.set_reuse_port(shared)?;
     socket.set_nonblocking(true)?;
     // The kernel caps the sizes at its own limits.
-    let _ = socket.set_recv_buffer_size(BUFFER);
-    let _ = socket.set_send_buffer_size(BUFFER);
+    let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
+    let _ = socket.set_send_buffer_size(SOCKET_BUFFER_BYTES);
     mark(&SockRef::from(&socket), address, dscp);
     let _ = may_be_cut(&socket, address);
     Ok(socket)
@@ -36,11 +36,11 @@ pub(super) fn datagrams(address: SocketAddr, shared: bool, dscp: u8) -> io::Resu
 
 /// A UDP socket that the runtime watches only for reading. Watching it for writing too, as tokio's own socket does,
 /// wakes the runtime after every datagram sent.
-pub(super) type Registered = AsyncFd<UdpSocket>;
+pub(super) type ReadWatchedSocket = AsyncFd<UdpSocket>;
 
 /// Registers a non-blocking socket with the current runtime.
 #[allow(unsafe_code, reason = "tokio has no safe way to register a socket only for reading")]
-pub(super) fn register(socket: UdpSocket) -> io::Result<Registered> {
+pub(super) fn register(socket: UdpSocket) -> io::Result<ReadWatchedSocket> {
     // SAFETY: the socket owns its descriptor, and is never replaced inside the `AsyncFd`.
     Ok(unsafe { AsyncFd::register_with_interest(socket, Interest::READABLE) }?)
 }
@@ -55,7 +55,7 @@ pub fn may_be_cut(socket: &impl AsFd, address: SocketAddr) -> io::Result<()> {
         return Ok(set_ip_mtu_discover(socket, Ipv4PathMtuDiscovery::DONT)?);
     }
     // In IPv6 only the sender fragments, so use a size that fits every link.
-    set_ipv6_mtu(socket, LEAST_MTU)
+    set_ipv6_mtu(socket, MIN_IPV6_MTU)
 }
 
 #[allow(unsafe_code, reason = "IPV6_MTU has no safe form in the libraries")]
@@ -81,20 +81,20 @@ pub(super) fn listener(address: SocketAddr, dscp: u8) -> io::Result<std::net::Tc
     socket.set_reuse_address(true)?;
     // With a small window a backlog stays at the sender, where overload control cannot measure it. The handshake limits
     // the window, so accepted connections must inherit the size.
-    let _ = socket.set_recv_buffer_size(BUFFER);
+    let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
     socket.set_nonblocking(true)?;
     mark(&SockRef::from(&socket), address, dscp);
     socket.bind(&address.into())?;
-    socket.listen(BACKLOG)?;
+    socket.listen(LISTEN_BACKLOG)?;
     Ok(socket.into())
 }
 
 /// Sets the options of a TCP socket, before connecting or right after accepting.
 pub(super) fn stream(socket: &impl AsFd, remote: SocketAddr, dscp: u8) {
-    let (socket, (idle, interval)) = (SockRef::from(socket), KEEPALIVE);
+    let (socket, (idle, interval)) = (SockRef::from(socket), TCP_KEEPALIVE);
     let _ = socket.set_tcp_nodelay(true);
     // For outgoing connections; see `listener`.
-    let _ = socket.set_recv_buffer_size(BUFFER);
+    let _ = socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES);
     let _ = socket.set_tcp_keepalive(&TcpKeepalive::new().with_time(idle).with_interval(interval));
     mark(&socket, remote, dscp);
 }
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_may_be_cut_and_are_marked_as_signalling() {
+    fn udp_socket_allows_fragmentation_and_sets_the_sip_dscp() {
         let four = datagrams(at("127.0.0.1:0"), false, SIP_DSCP).expect("a socket");
         assert_eq!(rustix::net::sockopt::ip_mtu_discover(&four).expect("known"), Ipv4PathMtuDiscovery::DONT);
         assert_eq!(four.tos_v4().expect("known") >> 2, 40);
@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_was_forgotten_on_the_way_is_noticed() {
+    fn tcp_keepalive_is_set_to_detect_dropped_connections() {
         let listener = listener(at("127.0.0.1:0"), SIP_DSCP).expect("a port");
         let client = std::net::TcpStream::connect(listener.local_addr().expect("bound")).expect("connects");
         stream(&client, at("127.0.0.1:1"), SIP_DSCP);
@@ -141,7 +141,7 @@ mod tests {
         assert!(client.keepalive().expect("known") && client.tcp_nodelay().expect("known"));
         assert_eq!(
             (client.tcp_keepalive_time().expect("known"), client.tos_v4().expect("known") >> 2),
-            (KEEPALIVE.0, 40)
+            (TCP_KEEPALIVE.0, 40)
         );
     }
 }

@@ -1,7 +1,7 @@
 //! OS sockets for SIP over UDP.
 
-use crate::net::{Datagrams, Net, Received, Segments};
-use crate::socket::Registered;
+use crate::net::{BatchKey, DatagramInfo, DatagramSocket, Net};
+use crate::socket::ReadWatchedSocket;
 use crate::wildcard::WildcardSocket;
 use crate::{backlog, socket};
 use net::pktinfo;
@@ -18,10 +18,10 @@ use tokio::net::UdpSocket;
 
 /// The [`Net`] implementation that uses OS sockets.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct System;
+pub struct SystemNet;
 
-impl Net for System {
-    fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn Datagrams>>> {
+impl Net for SystemNet {
+    fn bind(&self, at: SocketAddr, sockets: usize, dscp: u8) -> io::Result<Vec<Box<dyn DatagramSocket>>> {
         // Bind exclusively first: SO_REUSEPORT would let a second node share the address, and the kernel would split
         // the traffic. That socket stays open, because a closed one keeps its port while another thread refers to it.
         let first = open(at, false, dscp)?;
@@ -33,16 +33,16 @@ impl Net for System {
         Ok(all)
     }
 
-    fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn Datagrams>> {
+    fn connect(&self, to: SocketAddr) -> io::Result<Box<dyn DatagramSocket>> {
         let from: SocketAddr = if to.is_ipv4() { ([0; 4], 0).into() } else { ([0_u16; 8], 0).into() };
         let socket = std::net::UdpSocket::bind(from)?;
         socket.connect(to)?;
         socket.set_nonblocking(true)?;
-        Ok(Box::new(Connected(UdpSocket::from_std(socket)?, to)))
+        Ok(Box::new(ConnectedSocket(UdpSocket::from_std(socket)?, to)))
     }
 }
 
-impl Datagrams for Registered {
+impl DatagramSocket for ReadWatchedSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         self.get_ref().local_addr()
     }
@@ -63,7 +63,7 @@ impl Datagrams for Registered {
         self.try_io(Interest::READABLE, |socket| socket.recv_from(buffer))
     }
 
-    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<Received>) -> io::Result<()> {
+    fn try_receive_many(&self, buffers: &mut [Vec<u8>], received: &mut Vec<DatagramInfo>) -> io::Result<()> {
         if let [only] = buffers {
             received.push(self.try_receive_at(only)?);
             return Ok(());
@@ -83,7 +83,7 @@ impl Datagrams for Registered {
         self.get_ref().send_to(bytes, to)
     }
 
-    fn try_send_segments(&self, bytes: &[u8], Segments { to, from, length }: Segments) -> io::Result<usize> {
+    fn try_send_segments(&self, bytes: &[u8], BatchKey { to, from, length }: BatchKey) -> io::Result<usize> {
         // A kernel without this option would ignore the control message and send one long datagram.
         getsockopt(self, UdpGsoSegment)?;
         let segments = Some(ControlMessage::UdpGsoSegments(&length));
@@ -96,9 +96,9 @@ fn internet_address(address: &SockaddrStorage) -> Option<SocketAddr> {
 }
 
 /// A connected UDP socket, on which the OS reports an unreachable peer.
-struct Connected(UdpSocket, SocketAddr);
+struct ConnectedSocket(UdpSocket, SocketAddr);
 
-impl Datagrams for Connected {
+impl DatagramSocket for ConnectedSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
     }
@@ -129,7 +129,7 @@ fn is_assigned(address: SocketAddr) -> bool {
 }
 
 /// Binds a socket that later ones can join. Only with `joins` may the address be in use already.
-fn open(address: SocketAddr, joins: bool, dscp: u8) -> io::Result<Box<dyn Datagrams>> {
+fn open(address: SocketAddr, joins: bool, dscp: u8) -> io::Result<Box<dyn DatagramSocket>> {
     let socket = socket::datagrams(address, joins, dscp)?;
     socket.bind(&address.into())?;
     socket.set_reuse_port(true)?;
@@ -143,10 +143,10 @@ mod tests {
 
     #[tokio::test]
     async fn sockets_of_one_node_share_an_address_but_a_second_node_cannot() {
-        let sockets = System.bind("127.0.0.1:0".parse().unwrap(), 3, 0).unwrap();
+        let sockets = SystemNet.bind("127.0.0.1:0".parse().unwrap(), 3, 0).unwrap();
         let at = sockets[0].local().unwrap();
         assert_eq!(Vec::from_iter(sockets.iter().map(|socket| socket.local().unwrap())), [at; 3]);
-        assert_eq!(System.bind(at, 1, 0).err().map(|error| error.kind()), Some(io::ErrorKind::AddrInUse));
+        assert_eq!(SystemNet.bind(at, 1, 0).err().map(|error| error.kind()), Some(io::ErrorKind::AddrInUse));
     }
 
     #[tokio::test]
@@ -170,7 +170,7 @@ mod tests {
         for host in ["127.0.0.1:0", "[::1]:0"] {
             let (socket, peer) = (open(host.parse().unwrap(), false, 0).unwrap(), UdpSocket::bind(host).await.unwrap());
             let (to, from) = (peer.local_addr().unwrap(), socket.local().unwrap().ip());
-            assert_eq!(socket.try_send_segments(b"aabbcc", Segments { to, from, length: 2 }).unwrap(), 6);
+            assert_eq!(socket.try_send_segments(b"aabbcc", BatchKey { to, from, length: 2 }).unwrap(), 6);
             for expected in [b"aa", b"bb", b"cc"] {
                 let mut buffer = [0; 8];
                 let length = peer.recv(&mut buffer).await.unwrap();

@@ -14,16 +14,16 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 /// The connection fails if data stays unacknowledged this long. By default Linux retransmits for 15 minutes.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(10);
+const UNACKED_DATA_TIMEOUT: Duration = Duration::from_secs(10);
 /// An idle connection fails if nothing arrives for this long, not even the response to a keepalive probe.
-const UNREACHABLE: Duration = Duration::from_secs(120);
+const DEAD_PEER_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time after a write by which its data has been acknowledged, or the connection has failed. Linux starts the user
 /// timeout only with the first retransmission.
-const SETTLED: Duration = Duration::from_secs(20);
+const WRITE_SETTLE_TIME: Duration = Duration::from_secs(20);
 
 /// An established connection. Its timeout returns to that of an idle one only while a read is pending.
 #[derive(Debug)]
-pub(crate) struct Tcp {
+pub(crate) struct TcpConnection {
     socket: TcpStream,
     /// The time of the last write, unless the connection is idle.
     written: Option<Instant>,
@@ -32,10 +32,10 @@ pub(crate) struct Tcp {
     reader: Option<Waker>,
 }
 
-impl Tcp {
+impl TcpConnection {
     pub(crate) fn new(socket: TcpStream) -> Self {
         let tcp = Self { socket, written: None, timer: Box::pin(sleep_until(Instant::now())), reader: None };
-        tcp.set_timeout(UNREACHABLE);
+        tcp.set_timeout(DEAD_PEER_TIMEOUT);
         tcp
     }
 
@@ -45,7 +45,7 @@ impl Tcp {
 
     fn note_write(&mut self) {
         if self.written.replace(Instant::now()).is_none() {
-            self.set_timeout(UNACKNOWLEDGED);
+            self.set_timeout(UNACKED_DATA_TIMEOUT);
             self.reader.take().into_iter().for_each(Waker::wake);
         }
     }
@@ -56,18 +56,18 @@ impl Tcp {
             if self.timer.as_mut().poll(context).is_pending() {
                 return;
             }
-            if self.timer.deadline() < written + SETTLED {
-                self.timer.as_mut().reset(written + SETTLED);
+            if self.timer.deadline() < written + WRITE_SETTLE_TIME {
+                self.timer.as_mut().reset(written + WRITE_SETTLE_TIME);
             } else {
                 self.written = None;
-                self.set_timeout(UNREACHABLE);
+                self.set_timeout(DEAD_PEER_TIMEOUT);
             }
         }
         self.reader = Some(context.waker().clone());
     }
 }
 
-impl AsyncRead for Tcp {
+impl AsyncRead for TcpConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -81,7 +81,7 @@ impl AsyncRead for Tcp {
     }
 }
 
-impl AsyncWrite for Tcp {
+impl AsyncWrite for TcpConnection {
     fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         self.note_write();
         Pin::new(&mut self.socket).poll_write(context, bytes)
@@ -122,16 +122,16 @@ mod tests {
         let socket = TcpStream::connect(listener.local_addr().expect("bound")).await.expect("connects");
         let observed = SockRef::from(&socket).try_clone().expect("a descriptor");
         let timeout = || observed.tcp_user_timeout().expect("known");
-        let (mut reader, mut writer) = tokio::io::split(Tcp::new(socket));
+        let (mut reader, mut writer) = tokio::io::split(TcpConnection::new(socket));
         let reading = tokio::spawn(async move { reader.read_u8().await });
         let second = Duration::from_secs(1);
         for _ in 0..2 {
             sleep(second).await;
-            assert_eq!(timeout(), Some(UNREACHABLE));
+            assert_eq!(timeout(), Some(DEAD_PEER_TIMEOUT));
             for _ in 0..2 {
                 writer.write_all(b"\r\n").await.expect("written");
-                sleep(SETTLED - second).await;
-                assert_eq!(timeout(), Some(UNACKNOWLEDGED));
+                sleep(WRITE_SETTLE_TIME - second).await;
+                assert_eq!(timeout(), Some(UNACKED_DATA_TIMEOUT));
             }
             sleep(second).await;
         }

@@ -3,32 +3,32 @@
 mod backlog;
 mod secure;
 mod trust;
-mod web;
+mod websocket;
 
 use super::*;
 use ractor::ActorRef;
 use std::time::Duration;
-use supervise::{Inspect, Supervisor};
+use supervise::{StatusRequest, Supervisor};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream, UdpSocket};
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const TEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 struct Memory {
     /// The expected certificate names of outgoing TLS connections.
     names: Vec<Box<str>>,
     received: mpsc::UnboundedSender<(Bytes, Flow)>,
-    unreachable: mpsc::UnboundedSender<Sender>,
+    unreachable: mpsc::UnboundedSender<SenderToken>,
 }
 
 impl Inbox for Memory {
-    fn receive(&self, bytes: &[u8], flow: Flow, _: Handling, _: std::time::Duration) {
+    fn receive(&self, bytes: &[u8], flow: Flow, _: DispatchMode, _: std::time::Duration) {
         let _ = self.received.send((Bytes::copy_from_slice(bytes), flow));
     }
 
-    fn unreachable(&self, sender: Sender, _: Option<TlsFault>) {
+    fn unreachable(&self, sender: SenderToken, _: Option<TlsFault>) {
         let _ = self.unreachable.send(sender);
     }
 
@@ -41,8 +41,8 @@ impl Inbox for Memory {
 struct Bench {
     transports: Arc<Transports>,
     received: mpsc::UnboundedReceiver<(Bytes, Flow)>,
-    unreachable: mpsc::UnboundedReceiver<Sender>,
-    root: ActorRef<Inspect>,
+    unreachable: mpsc::UnboundedReceiver<SenderToken>,
+    root: ActorRef<StatusRequest>,
 }
 
 impl Bench {
@@ -53,7 +53,7 @@ impl Bench {
     }
 
     async fn with(options: Options, limits: Limits, timeouts: Timeouts, names: Vec<Box<str>>) -> Self {
-        let transports = Arc::into_inner(Transports::bind(options, &System).expect("ports")).expect("nobody else's");
+        let transports = Arc::into_inner(Transports::bind(options, &SystemNet).expect("ports")).expect("nobody else's");
         let transports = Arc::new(Transports { limits, timeouts, ..transports });
         let (received, unreachable) = (mpsc::unbounded_channel(), mpsc::unbounded_channel());
         let inbox: Arc<dyn Inbox> = Arc::new(Memory { names, received: received.0, unreachable: unreachable.0 });
@@ -75,7 +75,7 @@ impl Bench {
     }
 
     async fn next(&mut self) -> (Bytes, Flow) {
-        timeout(TIMEOUT, self.received.recv()).await.expect("in time").expect("open")
+        timeout(TEST_TIMEOUT, self.received.recv()).await.expect("in time").expect("open")
     }
 
     fn outbound(&self, remote: SocketAddr) -> Flow {
@@ -92,13 +92,13 @@ fn message(body: &str) -> Vec<u8> {
     format!("{head}{}\r\n\r\n{body}", body.len()).into_bytes()
 }
 
-const fn sender(mark: u32) -> Sender {
-    Sender { who: 9 << 100, mark }
+const fn sender(mark: u32) -> SenderToken {
+    SenderToken { who: 9 << 100, mark }
 }
 
 async fn closes(peer: &mut TcpStream) -> bool {
     let mut rest = Vec::new();
-    timeout(TIMEOUT, peer.read_to_end(&mut rest)).await.is_ok()
+    timeout(TEST_TIMEOUT, peer.read_to_end(&mut rest)).await.is_ok()
 }
 
 #[tokio::test]
@@ -128,11 +128,11 @@ async fn flush_writes_the_queued_messages() {
     let mut peer = bench.connect().await;
     peer.write_all(&message("")).await.expect("writes");
     let (_, flow) = bench.next().await;
-    assert_eq!(bench.transports.send(Bytes::from_static(b"ACK"), &flow, None), Sent::Handed);
+    assert_eq!(bench.transports.send(Bytes::from_static(b"ACK"), &flow, None), SendOutcome::Handed);
     bench.transports.flush().await;
     // A blocking read stops the only thread, so the connection cannot write any later.
     let mut peer = peer.into_std().expect("a socket");
-    peer.set_nonblocking(false).and_then(|()| peer.set_read_timeout(Some(TIMEOUT))).expect("a socket");
+    peer.set_nonblocking(false).and_then(|()| peer.set_read_timeout(Some(TEST_TIMEOUT))).expect("a socket");
     std::io::Read::read_exact(&mut peer, &mut [0; 3]).expect("the message was written");
     bench.stop().await;
 }
@@ -143,9 +143,9 @@ async fn a_response_goes_back_over_the_connection_of_its_request() {
     let mut peer = bench.connect().await;
     peer.write_all(&message("")).await.expect("writes");
     let (_, flow) = bench.next().await;
-    assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, Some(sender(1))), Sent::Handed);
+    assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, Some(sender(1))), SendOutcome::Handed);
     let mut got = [0; 6];
-    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"answer");
     assert_eq!(bench.transports.connections.count(flow.remote.ip()).0, 1, "no second connection");
     bench.stop().await;
@@ -157,12 +157,15 @@ async fn we_connect_from_the_address_that_we_listen_on_and_once_only() {
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     for text in ["one,", "two,", "three"] {
-        assert_eq!(bench.transports.send(Bytes::from_static(text.as_bytes()), &flow, Some(sender(1))), Sent::Handed);
+        assert_eq!(
+            bench.transports.send(Bytes::from_static(text.as_bytes()), &flow, Some(sender(1))),
+            SendOutcome::Handed
+        );
     }
-    let (mut peer, from) = timeout(TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
+    let (mut peer, from) = timeout(TEST_TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
     assert_eq!(from.ip(), bench.local(Transport::Tcp).ip());
     let mut got = [0; 13];
-    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"one,two,three", "in their order");
     // Messages that the peer sends over it are delivered to us.
     peer.write_all(&message("")).await.expect("writes");
@@ -172,33 +175,33 @@ async fn we_connect_from_the_address_that_we_listen_on_and_once_only() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_delivered_is_reported_to_its_sender() {
+async fn undeliverable_message_is_reported_to_its_sender() {
     let mut bench = Bench::usual().await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     drop(listener);
-    assert_eq!(bench.transports.send(Bytes::from_static(b"x"), &flow, Some(sender(7))), Sent::Handed);
-    let reported = timeout(TIMEOUT, bench.unreachable.recv()).await.expect("in time");
+    assert_eq!(bench.transports.send(Bytes::from_static(b"x"), &flow, Some(sender(7))), SendOutcome::Handed);
+    let reported = timeout(TEST_TIMEOUT, bench.unreachable.recv()).await.expect("in time");
     assert_eq!(reported, Some(sender(7)));
     // A transport that we do not speak is refused at once.
     let tls = Flow { transport: Transport::Tls, ..flow };
-    assert_eq!(bench.transports.send(Bytes::from_static(b"x"), &tls, Some(sender(8))), Sent::Unreachable);
+    assert_eq!(bench.transports.send(Bytes::from_static(b"x"), &tls, Some(sender(8))), SendOutcome::Unreachable);
     bench.stop().await;
 }
 
 #[tokio::test]
-async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one() {
+async fn unresponsive_connection_is_replaced() {
     let timeouts = Timeouts { answer: Duration::from_secs(1), ..Timeouts::default() };
     let bench = Bench::start(Limits::default(), timeouts).await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
     let ask = || bench.transports.send(message("").into(), &flow, None);
-    assert_eq!(ask(), Sent::Handed);
-    let (mut forgotten, _) = timeout(TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    assert_eq!(ask(), SendOutcome::Handed);
+    let (mut forgotten, _) = timeout(TEST_TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
+    let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
     let (mut next, _) = loop {
         assert!(tokio::time::Instant::now() < deadline, "every request goes into the silence");
-        assert_eq!(ask(), Sent::Handed);
+        assert_eq!(ask(), SendOutcome::Handed);
         if let Ok(accepted) = timeout(Duration::from_millis(20), listener.accept()).await {
             break accepted.expect("accepts");
         }
@@ -207,10 +210,10 @@ async fn a_connection_over_which_nothing_is_answered_is_given_up_for_a_new_one()
     // Any traffic keeps the connection open.
     for _ in 0..10 {
         let mut got = vec![0; message("").len()];
-        timeout(TIMEOUT, next.read_exact(&mut got)).await.expect("over the same one").expect("reads");
+        timeout(TEST_TIMEOUT, next.read_exact(&mut got)).await.expect("over the same one").expect("reads");
         next.write_all(b"\r\n").await.expect("writes");
         tokio::time::sleep(timeouts.answer / 8).await;
-        assert_eq!(ask(), Sent::Handed);
+        assert_eq!(ask(), SendOutcome::Handed);
     }
     bench.stop().await;
 }
@@ -220,13 +223,13 @@ async fn senders_waiting_on_a_broken_connection_are_notified() {
     let mut bench = Bench::usual().await;
     let listener = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let flow = bench.outbound(listener.local_addr().expect("bound"));
-    assert_eq!(bench.transports.send(message("").into(), &flow, Some(sender(7))), Sent::Handed);
-    let (mut peer, _) = timeout(TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
+    assert_eq!(bench.transports.send(message("").into(), &flow, Some(sender(7))), SendOutcome::Handed);
+    let (mut peer, _) = timeout(TEST_TIMEOUT, listener.accept()).await.expect("in time").expect("accepts");
     let mut got = vec![0; message("").len()];
-    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     socket2::SockRef::from(&peer).set_linger(Some(Duration::ZERO)).expect("a socket");
     drop(peer);
-    assert_eq!(timeout(TIMEOUT, bench.unreachable.recv()).await.expect("in time"), Some(sender(7)));
+    assert_eq!(timeout(TEST_TIMEOUT, bench.unreachable.recv()).await.expect("in time"), Some(sender(7)));
     bench.stop().await;
 }
 
@@ -238,16 +241,16 @@ async fn a_peer_that_does_not_read_holds_up_no_other() {
     let (_, to_slow) = bench.next().await;
     // More than the kernel's buffers and the queue of the connection take.
     let big = Bytes::from(vec![b'x'; 64 * 1024]);
-    let refused = (0..2 * WRITES)
-        .filter(|_| bench.transports.send(big.clone(), &to_slow, Some(sender(1))) != Sent::Handed)
+    let refused = (0..2 * WRITE_QUEUE_CAPACITY)
+        .filter(|_| bench.transports.send(big.clone(), &to_slow, Some(sender(1))) != SendOutcome::Handed)
         .count();
     assert!(refused > 0, "the queue of one connection is bounded");
     let mut quick = bench.connect().await;
     quick.write_all(&message("quick")).await.expect("writes");
     let (_, to_quick) = bench.next().await;
-    assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &to_quick, Some(sender(2))), Sent::Handed);
+    assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &to_quick, Some(sender(2))), SendOutcome::Handed);
     let mut got = [0; 6];
-    timeout(TIMEOUT, quick.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, quick.read_exact(&mut got)).await.expect("in time").expect("reads");
     bench.stop().await;
 }
 
@@ -278,7 +281,7 @@ async fn one_source_cannot_take_every_connection() {
     assert!(closes(&mut full).await, "too many in all");
     // A place is free again when a peer leaves.
     kept.clear();
-    let deadline = tokio::time::Instant::now() + TIMEOUT;
+    let deadline = tokio::time::Instant::now() + TEST_TIMEOUT;
     while bench.transports.connections.count([127, 0, 0, 1].into()).0 > 1 {
         assert!(tokio::time::Instant::now() < deadline, "connections are never forgotten");
         tokio::time::sleep(Duration::from_millis(10)).await;
@@ -290,20 +293,20 @@ async fn one_source_cannot_take_every_connection() {
 }
 
 #[tokio::test]
-async fn strangers_who_take_every_place_keep_us_from_no_carrier() {
+async fn inbound_connection_flood_does_not_block_connections_to_carriers() {
     let mut bench = Bench::start(Limits { connections: 1, of_source: 1 }, Timeouts::default()).await;
     let mut stranger = bench.connect().await;
     stranger.write_all(&message("")).await.expect("writes");
     bench.next().await;
     let carrier = TcpListener::bind("127.0.61.2:0").await.expect("a port");
     let to = bench.outbound(carrier.local_addr().expect("bound"));
-    assert_eq!(bench.transports.send(message("").into(), &to, Some(sender(7))), Sent::Handed);
-    timeout(TIMEOUT, carrier.accept()).await.expect("it is called").expect("accepts");
+    assert_eq!(bench.transports.send(message("").into(), &to, Some(sender(7))), SendOutcome::Handed);
+    timeout(TEST_TIMEOUT, carrier.accept()).await.expect("it is called").expect("accepts");
     bench.stop().await;
 }
 
 #[tokio::test]
-async fn who_has_one_address_of_ipv6_has_no_more_connections_with_another() {
+async fn addresses_of_one_ipv6_network_share_a_connection_limit() {
     let bench = Bench::usual().await;
     let inbox: Arc<dyn Inbox> = Arc::new(Memory {
         names: Vec::new(),
@@ -314,10 +317,10 @@ async fn who_has_one_address_of_ipv6_has_no_more_connections_with_another() {
     for (number, last) in (1..).zip(["1::1", "1:9:9:9:9", "2::1"]) {
         let remote = format!("[2001:db8:0:{last}]:5060").parse().expect("an address");
         let flow = Flow { connection: number, ..bench.outbound(remote) };
-        let silence = Arc::new(silence::Silence::new(TIMEOUT));
-        let shared = connection::Shared { silence, pending: Arc::default(), names: Arc::default() };
+        let silence = Arc::new(silence::SilenceMonitor::new(TEST_TIMEOUT));
+        let shared = connection::SharedConnectionState { silence, pending: Arc::default(), names: Arc::default() };
         let (transports, inbox) = (Arc::clone(&bench.transports), Arc::clone(&inbox));
-        let arguments = connection::Arguments { flow, transports, inbox, shared: shared.clone() };
+        let arguments = connection::ConnectionArgs { flow, transports, inbox, shared: shared.clone() };
         let (actor, _) = Actor::spawn(None, connection::Connection, arguments).await.expect("starts");
         connections.add(flow, actor, shared, false);
     }
@@ -327,17 +330,17 @@ async fn who_has_one_address_of_ipv6_has_no_more_connections_with_another() {
 }
 
 #[tokio::test]
-async fn keep_alives_without_end_fill_no_queue() {
-    const MANY: usize = 100_000;
+async fn keepalive_flood_fills_no_queue() {
+    const KEEPALIVE_COUNT: usize = 100_000;
     let mut bench = Bench::usual().await;
     let mut peer = bench.connect().await;
-    peer.write_all(&b"\r\n\r\n".repeat(MANY)).await.expect("writes");
+    peer.write_all(&b"\r\n\r\n".repeat(KEEPALIVE_COUNT)).await.expect("writes");
     peer.write_all(&message("")).await.expect("writes");
     bench.next().await;
     peer.shutdown().await.expect("it has said all");
     let mut answers = Vec::new();
-    timeout(TIMEOUT, peer.read_to_end(&mut answers)).await.expect("in time").expect("reads");
-    assert!(!answers.is_empty() && answers.len() < MANY / 4, "{} bytes", answers.len());
+    timeout(TEST_TIMEOUT, peer.read_to_end(&mut answers)).await.expect("in time").expect("reads");
+    assert!(!answers.is_empty() && answers.len() < KEEPALIVE_COUNT / 4, "{} bytes", answers.len());
     bench.stop().await;
 }
 
@@ -347,13 +350,13 @@ async fn a_double_line_end_is_answered_with_one() {
     let mut peer = bench.connect().await;
     peer.write_all(b"\r\n\r\n").await.expect("writes");
     let mut got = [0; 2];
-    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"\r\n");
     bench.stop().await;
 }
 
 #[tokio::test]
-async fn half_a_message_is_waited_for_a_while_only_and_a_quiet_connection_for_long() {
+async fn partial_message_times_out_sooner_than_an_idle_connection() {
     let timeouts = Timeouts { message: Duration::from_millis(300), ..Timeouts::default() };
     let mut bench = Bench::start(Limits::default(), timeouts).await;
     let (mut quiet, mut half, mut trickle) = (bench.connect().await, bench.connect().await, bench.connect().await);
@@ -389,9 +392,9 @@ async fn datagrams_come_in_and_go_out_by_the_listener_s_own_port() {
     peer.send_to(b"question", to).await.expect("sends");
     let (bytes, flow) = bench.next().await;
     assert_eq!((&*bytes, flow.remote), (&b"question"[..], peer.local_addr().expect("bound")));
-    assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, None), Sent::Handed);
+    assert_eq!(bench.transports.send(Bytes::from_static(b"answer"), &flow, None), SendOutcome::Handed);
     let mut got = [0; 16];
-    let (length, from) = timeout(TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
+    let (length, from) = timeout(TEST_TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
     assert_eq!((&got[..length], from), (&b"answer"[..], to));
     bench.stop().await;
 }
@@ -421,10 +424,10 @@ async fn no_datagram_waits_for_the_next_one_however_close_they_follow() {
 }
 
 #[tokio::test]
-async fn a_socket_on_all_addresses_answers_from_the_one_that_was_asked() {
+async fn wildcard_socket_replies_from_the_contacted_address() {
     for (any, asked, peer) in [("0.0.0.0:0", "127.0.61.9", "127.0.61.5:0"), ("[::]:0", "::1", "[::1]:0")] {
         let options = Options { udp: vec![any.parse().expect("an address")], workers: 2, ..Options::default() };
-        let transports = Transports::bind(options, &System).expect("binds");
+        let transports = Transports::bind(options, &SystemNet).expect("binds");
         let (received, mut inbox) = mpsc::unbounded_channel();
         let memory: Arc<dyn Inbox> =
             Arc::new(Memory { names: Vec::new(), received, unreachable: mpsc::unbounded_channel().0 });
@@ -432,17 +435,17 @@ async fn a_socket_on_all_addresses_answers_from_the_one_that_was_asked() {
         let at = SocketAddr::new(asked.parse().expect("an address"), transports.locals()[0].1.port());
         let peer = UdpSocket::bind(peer).await.expect("a port");
         peer.send_to(b"question", at).await.expect("sends");
-        let (_, flow) = timeout(TIMEOUT, inbox.recv()).await.expect("in time").expect("open");
+        let (_, flow) = timeout(TEST_TIMEOUT, inbox.recv()).await.expect("in time").expect("open");
         assert_eq!((flow.local, flow.remote), (at, peer.local_addr().expect("bound")));
-        assert_eq!(transports.send(Bytes::from_static(b"answer"), &flow, None), Sent::Handed);
+        assert_eq!(transports.send(Bytes::from_static(b"answer"), &flow, None), SendOutcome::Handed);
         let mut got = [0; 16];
-        let (_, from) = timeout(TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
+        let (_, from) = timeout(TEST_TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
         assert_eq!(from, at);
         // A call that came from another node knows an address that is none of this one's.
         let foreign = Flow { local: SocketAddr::new([192, 0, 2, 1].into(), at.port()), ..flow };
         let foreign = if at.is_ipv4() { foreign } else { flow };
-        assert_eq!(transports.send(Bytes::from_static(b"again"), &foreign, None), Sent::Handed);
-        timeout(TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
+        assert_eq!(transports.send(Bytes::from_static(b"again"), &foreign, None), SendOutcome::Handed);
+        timeout(TEST_TIMEOUT, peer.recv_from(&mut got)).await.expect("in time").expect("reads");
         root.stop_and_wait(None, None).await.expect("stops");
     }
 }
@@ -453,7 +456,7 @@ async fn peers_get_the_advertised_address_of_their_own_family() {
     let reported = |advertise: &[&str]| {
         let advertise = advertise.iter().map(|ip| ip.parse().expect("an address")).collect();
         let options = Options { udp: vec![four, six], advertise, workers: 1, ..Options::default() };
-        let transports = Transports::bind(options, &System).expect("binds");
+        let transports = Transports::bind(options, &SystemNet).expect("binds");
         transports.locals().iter().map(|local| local.2.ip().to_string()).collect::<Vec<_>>()
     };
     assert_eq!(reported(&["203.0.113.1"]), ["203.0.113.1", "::1"]);

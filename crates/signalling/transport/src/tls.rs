@@ -8,9 +8,9 @@ mod trust;
 mod verifiers;
 
 use crate::Error;
-use crate::tcp::Tcp;
+use crate::tcp::TcpConnection;
 use arc_swap::ArcSwap;
-use net::certificates::{Named, Unfit, pair};
+use net::certificates::{ConfiguredFile, PemFileError, pair};
 use rustls::crypto::ring;
 use rustls::pki_types::{CertificateDer, ServerName};
 use rustls::server::danger::ClientCertVerifier;
@@ -25,13 +25,13 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
 use tokio_rustls::{LazyConfigAcceptor, TlsConnector, client, server};
-use trust::Trust;
+use trust::TrustStore;
 use verifiers::{ClientVerifier, GatewayVerifier};
 use webpki::EndEntityCert;
 
 /// `[sip.tls]` of node.toml. All files are PEM.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Files {
+pub struct TlsFiles {
     /// The node's certificate, followed by its intermediates.
     pub cert: PathBuf,
     /// Its private key.
@@ -49,7 +49,7 @@ pub struct Files {
     pub name: Option<String>,
 }
 
-impl Files {
+impl TlsFiles {
     fn requests_certificate(&self, flow: &Flow) -> bool {
         match &self.request_certificate {
             Some(listeners) => listeners.contains(&flow.local),
@@ -59,12 +59,12 @@ impl Files {
 }
 
 /// The SIP domains that a peer's certificate proves, in lower case (RFC 5922 §7.1).
-pub type Names = Arc<[Box<str>]>;
+pub type CertificateNames = Arc<[Box<str>]>;
 
 /// A running node's certificates, shared between clones.
 #[derive(Clone)]
 pub struct Certificates {
-    files: Files,
+    files: TlsFiles,
     now: Arc<ArcSwap<Tls>>,
 }
 
@@ -73,7 +73,7 @@ impl Certificates {
     ///
     /// # Errors
     /// [`Error::Certificate`] names the unusable file and the problem.
-    pub fn load(files: Files) -> Result<Self, Error> {
+    pub fn load(files: TlsFiles) -> Result<Self, Error> {
         let now = Arc::new(ArcSwap::from_pointee(Tls::load(&files)?));
         Ok(Self { files, now })
     }
@@ -105,21 +105,21 @@ impl std::fmt::Debug for Certificates {
 
 /// The loaded certificates, ready for handshakes in both directions.
 pub(crate) struct Tls {
-    files: Files,
+    files: TlsFiles,
     /// The TLS configuration for listeners that request a client certificate.
     mutual: Arc<ServerConfig>,
     /// The TLS configuration for listeners that request no client certificate.
     server_only: Arc<ServerConfig>,
     /// Template for outgoing connections; each gets a verifier for its own gateway names.
     client: ClientConfig,
-    trust: Arc<Trust>,
+    trust: Arc<TrustStore>,
 }
 
 impl Tls {
-    fn load(files: &Files) -> Result<Self, Error> {
+    fn load(files: &TlsFiles) -> Result<Self, Error> {
         let provider = Arc::new(ring::default_provider());
-        let trust = Arc::new(Trust::load(files, provider.signature_verification_algorithms)?);
-        let named = |key, path| Named { section: "sip.tls", key, path };
+        let trust = Arc::new(TrustStore::load(files, provider.signature_verification_algorithms)?);
+        let named = |key, path| ConfiguredFile { section: "sip.tls", key, path };
         let cert = named("cert", &files.cert);
         let own = pair(cert, named("key", &files.key))?;
         if let Some(name) = &files.name {
@@ -151,10 +151,10 @@ impl Tls {
     /// how many run at once: otherwise thousands of reconnecting phones would starve calls.
     pub(crate) async fn accept(
         &self,
-        stream: Tcp,
+        stream: TcpConnection,
         flow: &Flow,
         signing: &Semaphore,
-    ) -> io::Result<server::TlsStream<Tcp>> {
+    ) -> io::Result<server::TlsStream<TcpConnection>> {
         let config = if self.files.requests_certificate(flow) { &self.mutual } else { &self.server_only };
         let hello = LazyConfigAcceptor::new(Acceptor::default(), stream).await?;
         let permit = signing.acquire().await.map_err(io::Error::other)?;
@@ -165,7 +165,11 @@ impl Tls {
     }
 
     /// The client side of a handshake. The peer must prove one of `names`; the first is sent as SNI (RFC 6066 §3).
-    pub(crate) async fn connect(&self, stream: Tcp, names: &[Box<str>]) -> io::Result<client::TlsStream<Tcp>> {
+    pub(crate) async fn connect(
+        &self,
+        stream: TcpConnection,
+        names: &[Box<str>],
+    ) -> io::Result<client::TlsStream<TcpConnection>> {
         let names: Vec<ServerName<'static>> =
             names.iter().filter_map(|name| ServerName::try_from(String::from(&**name)).ok()).collect();
         let Some(first) = names.first().cloned() else {
@@ -183,13 +187,13 @@ impl Tls {
     ///
     /// # Errors
     /// Returns the reason if the certificate is not trusted.
-    pub(crate) fn names(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<Names, rustls::Error> {
+    pub(crate) fn names(&self, chain: Option<&[CertificateDer<'_>]>) -> Result<CertificateNames, rustls::Error> {
         self.trust.peer_names(chain.unwrap_or_default())
     }
 }
 
 /// Checks that the certificate covers the advertised name; otherwise peers connecting to that name would reject it.
-fn check_name(cert: Named<'_>, chain: &[CertificateDer<'_>], name: &str) -> Result<(), Unfit> {
+fn check_name(cert: ConfiguredFile<'_>, chain: &[CertificateDer<'_>], name: &str) -> Result<(), PemFileError> {
     let Ok(wanted) = ServerName::try_from(name) else {
         return Err(
             cert.unfit(format!("cannot be for `{name}`, which is not a host name; correct `name`, or leave it out"))

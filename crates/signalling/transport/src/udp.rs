@@ -1,8 +1,8 @@
 //! UDP listeners: one socket per worker for each address, each read until it is empty.
 
 use super::batch::Batch;
-use super::net::{Datagrams, Net, readable};
-use super::{Error, Handling, Inbox, Transports};
+use super::net::{DatagramSocket, Net, readable};
+use super::{DispatchMode, Error, Inbox, Transports};
 use parking_lot::Mutex;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use sip::{Flow, Transport};
@@ -14,21 +14,21 @@ use std::time::Duration;
 use supervise::Task;
 
 /// The size of a receive buffer in bytes, which holds any datagram.
-const LONGEST: usize = 65_536;
+const RECEIVE_BUFFER_BYTES: usize = 65_536;
 /// Messages read before the loop yields.
-const BURST: usize = 64;
+const READ_BURST: usize = 64;
 /// Consecutive messages that the loop processes inline. Further ones are queued for other workers, since a single
 /// sender may be saturating this socket.
-const ALONE: usize = 8;
+const MAX_INLINE_MESSAGES: usize = 8;
 /// While the socket is not empty, its queue delay is measured once per this many messages.
-const MEASURE: usize = 8;
+const MESSAGES_PER_DELAY_SAMPLE: usize = 8;
 /// The queue delay from which the loop yields after [`SHORT_BURST`] messages. Timers and messages from other nodes share
 /// its threads, and must not wait for a full burst at each step.
-const BACKLOG: Duration = Duration::from_millis(20);
+const BACKLOG_DELAY: Duration = Duration::from_millis(20);
 const SHORT_BURST: usize = 16;
 /// The most messages that a loop reads before it sends the batched responses. It also sends them when its socket is
 /// empty.
-const FLUSH: usize = 128;
+const MAX_READS_PER_FLUSH: usize = 128;
 /// The most datagrams discarded from a socket at startup. Its buffer holds fewer, but a flood keeps refilling it.
 const MAX_STALE: usize = 20_000;
 
@@ -36,7 +36,7 @@ const MAX_STALE: usize = 20_000;
 pub(super) struct Listener {
     pub(super) local: SocketAddr,
     /// The sockets; at least one.
-    sockets: Vec<Arc<dyn Datagrams>>,
+    sockets: Vec<Arc<dyn DatagramSocket>>,
     /// The queue delay of each socket in microseconds, as its read loop last measured it.
     delays: Vec<AtomicU64>,
     batch: Mutex<Batch>,
@@ -45,7 +45,7 @@ pub(super) struct Listener {
 impl Listener {
     pub(super) fn bind(net: &dyn Net, address: SocketAddr, workers: usize, dscp: u8) -> Result<Self, Error> {
         let failed = |source| Error::Listen { transport: "udp", address, source };
-        let sockets: Vec<Arc<dyn Datagrams>> =
+        let sockets: Vec<Arc<dyn DatagramSocket>> =
             net.bind(address, workers.max(1), dscp).map_err(failed)?.into_iter().map(Arc::from).collect();
         let first = sockets.first().ok_or_else(|| failed(io::ErrorKind::NotFound.into()))?;
         let delays = sockets.iter().map(|_| AtomicU64::new(0)).collect();
@@ -71,9 +71,10 @@ impl Listener {
 
     /// Discards the queued datagrams, and returns their number.
     pub(super) fn discard_queued(&self) -> usize {
-        let mut buffer = vec![0; LONGEST];
-        let mut discard =
-            |socket: &dyn Datagrams| (0..MAX_STALE).take_while(|_| socket.try_receive_at(&mut buffer).is_ok()).count();
+        let mut buffer = vec![0; RECEIVE_BUFFER_BYTES];
+        let mut discard = |socket: &dyn DatagramSocket| {
+            (0..MAX_STALE).take_while(|_| socket.try_receive_at(&mut buffer).is_ok()).count()
+        };
         self.sockets.iter().map(|socket| discard(socket.as_ref())).sum()
     }
 
@@ -113,33 +114,33 @@ impl Listener {
 }
 
 /// The actor for one address. It owns the read loops and fails if one ends.
-pub(super) struct Udp;
+pub(super) struct UdpActor;
 
 /// A reading loop has ended.
-pub(super) struct Ended(String);
+pub(super) struct ReadLoopExit(String);
 
-impl Actor for Udp {
-    type Msg = Ended;
+impl Actor for UdpActor {
+    type Msg = ReadLoopExit;
     type State = Vec<Task>;
     type Arguments = (Arc<Transports>, usize, Arc<dyn Inbox>);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Ended>,
+        myself: ActorRef<ReadLoopExit>,
         (transports, index, inbox): Self::Arguments,
     ) -> Result<Self::State, ActorProcessingErr> {
         let read = |nth: usize| {
             let (transports, inbox, myself) = (Arc::clone(&transports), Arc::clone(&inbox), myself.clone());
             let reading = async move { read(&transports.udp[index], nth, inbox.as_ref()).await.to_string() };
-            Task::spawn(reading, move |why| drop(myself.cast(Ended(why))))
+            Task::spawn(reading, move |why| drop(myself.cast(ReadLoopExit(why))))
         };
         Ok((0..transports.udp[index].sockets.len()).map(read).collect())
     }
 
     async fn handle(
         &self,
-        _: ActorRef<Ended>,
-        Ended(why): Ended,
+        _: ActorRef<ReadLoopExit>,
+        ReadLoopExit(why): ReadLoopExit,
         _: &mut Self::State,
     ) -> Result<(), ActorProcessingErr> {
         Err(why.into())
@@ -149,7 +150,7 @@ impl Actor for Udp {
 async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error {
     let (socket, delay) = (listener.sockets[index].as_ref(), &listener.delays[index]);
     let (local, helped) = (listener.local, listener.sockets.len() > 1);
-    let (mut buffers, mut received) = (vec![vec![0_u8; LONGEST]], Vec::new());
+    let (mut buffers, mut received) = (vec![vec![0_u8; RECEIVE_BUFFER_BYTES]], Vec::new());
     let mut waited = Duration::ZERO;
     // The messages since the last flush whose responses may have been batched.
     let mut unflushed = 0;
@@ -158,12 +159,14 @@ async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error
             return error;
         }
         // With a backlog, one system call reads the whole burst.
-        let (burst, batch) = if waited < BACKLOG { (BURST, 1) } else { (SHORT_BURST, SHORT_BURST) };
-        buffers.resize_with(buffers.len().max(batch), || vec![0; LONGEST]);
+        let (burst, batch) = if waited < BACKLOG_DELAY { (READ_BURST, 1) } else { (SHORT_BURST, SHORT_BURST) };
+        buffers.resize_with(buffers.len().max(batch), || vec![0; RECEIVE_BUFFER_BYTES]);
         let (mut nth, mut is_empty) = (0, false);
         while nth < burst && !is_empty {
             match socket.try_receive_many(&mut buffers[..batch], &mut received) {
-                Ok(()) if nth % MEASURE == 0 && (nth > 0 || !waited.is_zero()) => waited = socket.queue_delay(),
+                Ok(()) if nth % MESSAGES_PER_DELAY_SAMPLE == 0 && (nth > 0 || !waited.is_zero()) => {
+                    waited = socket.queue_delay()
+                }
                 Ok(()) => {}
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => (is_empty, waited) = (true, Duration::ZERO),
                 // An ICMP error of an earlier datagram: the socket itself is fine.
@@ -172,8 +175,8 @@ async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error
             }
             for ((length, remote, at), buffer) in received.drain(..).zip(&buffers) {
                 let local = at.map_or(local, |ip| SocketAddr::new(ip, local.port()));
-                let is_shared = helped && (nth >= ALONE || waited >= BACKLOG);
-                let handling = if is_shared { Handling::Queued } else { Handling::Inline };
+                let is_shared = helped && (nth >= MAX_INLINE_MESSAGES || waited >= BACKLOG_DELAY);
+                let handling = if is_shared { DispatchMode::Queued } else { DispatchMode::Inline };
                 inbox.receive(&buffer[..length], Flow::new(Transport::Udp, local, remote), handling, waited);
                 nth += 1;
                 unflushed += usize::from(!waited.is_zero());
@@ -184,7 +187,7 @@ async fn read(listener: &Listener, index: usize, inbox: &dyn Inbox) -> io::Error
         if delay.load(Relaxed) != micros {
             delay.store(micros, Relaxed);
         }
-        if unflushed >= FLUSH || unflushed > 0 && waited.is_zero() {
+        if unflushed >= MAX_READS_PER_FLUSH || unflushed > 0 && waited.is_zero() {
             listener.flush();
             unflushed = 0;
         }

@@ -2,8 +2,8 @@
 //! be sent from the address that received the request (RFC 3581 §4), or the peer's firewall drops it.
 
 use super::backlog;
-use super::net::{Datagrams, Segments};
-use super::socket::Registered;
+use super::net::{BatchKey, DatagramSocket};
+use super::socket::ReadWatchedSocket;
 use net::pktinfo;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -13,16 +13,16 @@ use std::time::Duration;
 use tokio::io::Interest;
 
 /// A wildcard UDP socket that replies from the address that was contacted.
-pub(super) struct WildcardSocket(Registered);
+pub(super) struct WildcardSocket(ReadWatchedSocket);
 
 impl WildcardSocket {
-    pub(super) fn new(socket: Registered) -> io::Result<Self> {
+    pub(super) fn new(socket: ReadWatchedSocket) -> io::Result<Self> {
         pktinfo::prepare(&socket, socket.local()?.is_ipv4())?;
         Ok(Self(socket))
     }
 }
 
-impl Datagrams for WildcardSocket {
+impl DatagramSocket for WildcardSocket {
     fn local(&self) -> io::Result<SocketAddr> {
         self.0.local()
     }
@@ -56,7 +56,7 @@ impl Datagrams for WildcardSocket {
         }
     }
 
-    fn try_send_segments(&self, bytes: &[u8], segments: Segments) -> io::Result<usize> {
+    fn try_send_segments(&self, bytes: &[u8], segments: BatchKey) -> io::Result<usize> {
         self.0.try_send_segments(bytes, segments)
     }
 }

@@ -8,12 +8,12 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// One token, in millionths of a call.
-const CALL: u64 = 1_000_000;
+const UNITS_PER_TOKEN: u64 = 1_000_000;
 
 /// A token bucket that enforces a limit on calls per second (CPS). Its level is counted in millionths of a call, so
 /// that each microsecond adds exactly the CPS value.
 #[derive(Clone, Debug)]
-pub(crate) struct Bucket {
+pub(crate) struct TokenBucket {
     per_second: u32,
     level: u64,
     lent: u64,
@@ -24,9 +24,9 @@ pub(crate) struct Bucket {
     held_back_from: Instant,
 }
 
-impl Bucket {
+impl TokenBucket {
     pub(crate) fn full(per_second: u32, now: Instant) -> Self {
-        Self { level: u64::from(per_second) * CALL, ..Self::empty(per_second, now) }
+        Self { level: u64::from(per_second) * UNITS_PER_TOKEN, ..Self::empty(per_second, now) }
     }
 
     pub(crate) const fn empty(per_second: u32, now: Instant) -> Self {
@@ -44,21 +44,21 @@ impl Bucket {
     /// The whole tokens that can be spent or allocated.
     pub(crate) fn available(&mut self, now: Instant) -> u32 {
         self.settle(now);
-        u32::try_from(self.level / CALL).unwrap_or(u32::MAX)
+        u32::try_from(self.level / UNITS_PER_TOKEN).unwrap_or(u32::MAX)
     }
 
     /// Spends one token immediately, if available.
     pub(crate) fn take(&mut self, now: Instant) -> bool {
         let there = self.available(now) > 0;
         if there {
-            self.level -= CALL;
+            self.level -= UNITS_PER_TOKEN;
         }
         there
     }
 
     /// Allocates `tokens` to a node that will spend them later. They must be available.
     pub(crate) fn lend(&mut self, tokens: u32) {
-        let tokens = u64::from(tokens) * CALL;
+        let tokens = u64::from(tokens) * UNITS_PER_TOKEN;
         debug_assert!(tokens <= self.level, "more is lent than there is");
         self.level = self.level.saturating_sub(tokens);
         self.lent += tokens;
@@ -67,7 +67,7 @@ impl Bucket {
     /// Returns allocated tokens that were not spent.
     pub(crate) fn give_back(&mut self, now: Instant, tokens: u32) {
         self.settle(now);
-        let tokens = (u64::from(tokens) * CALL).min(self.lent);
+        let tokens = (u64::from(tokens) * UNITS_PER_TOKEN).min(self.lent);
         self.lent -= tokens;
         self.level = (self.level + tokens).min(self.depth().saturating_sub(self.lent));
     }
@@ -76,7 +76,7 @@ impl Bucket {
     /// from refilling, so this also adds the refill that was missed since `when`.
     pub(crate) fn spend(&mut self, now: Instant, tokens: u32, when: Instant) {
         self.settle(now);
-        let tokens = (u64::from(tokens) * CALL).min(self.lent);
+        let tokens = (u64::from(tokens) * UNITS_PER_TOKEN).min(self.lent);
         self.lent -= tokens;
         let from = self.held_back_from.max(when).min(self.at);
         let room = self.depth().saturating_sub(self.lent).saturating_sub(self.level);
@@ -104,7 +104,7 @@ impl Bucket {
     }
 
     const fn depth(&self) -> u64 {
-        self.per_second as u64 * CALL
+        self.per_second as u64 * UNITS_PER_TOKEN
     }
 
     fn gain(&self, over: Duration) -> u64 {
@@ -128,8 +128,8 @@ mod tests {
     }
 
     #[test]
-    fn lent_tokens_take_room_until_they_are_spent() {
-        let mut bucket = Bucket::full(10, ZERO);
+    fn allocated_tokens_count_against_capacity_until_spent() {
+        let mut bucket = TokenBucket::full(10, ZERO);
         bucket.lend(10);
         assert_eq!(bucket.available(at(400)), 0, "all ten may still be spent at once");
         bucket.spend(at(400), 10, at(400));
@@ -137,8 +137,8 @@ mod tests {
     }
 
     #[test]
-    fn what_was_held_back_is_credited_from_the_moment_of_spending_and_only_once() {
-        let mut bucket = Bucket::full(10, ZERO);
+    fn withheld_refill_is_credited_once_from_the_time_of_spending() {
+        let mut bucket = TokenBucket::full(10, ZERO);
         bucket.lend(10);
         bucket.spend(at(500), 5, at(200));
         assert_eq!(bucket.available(at(500)), 3);
@@ -148,7 +148,7 @@ mod tests {
 
     #[test]
     fn tokens_spent_just_now_do_not_hide_that_others_were_spent_long_ago() {
-        let mut bucket = Bucket::full(10, ZERO);
+        let mut bucket = TokenBucket::full(10, ZERO);
         bucket.lend(10);
         bucket.spend(at(500), 0, at(500));
         bucket.spend(at(500), 5, at(500));
@@ -158,7 +158,7 @@ mod tests {
 
     #[test]
     fn unspent_tokens_come_back_whole() {
-        let mut bucket = Bucket::full(10, ZERO);
+        let mut bucket = TokenBucket::full(10, ZERO);
         bucket.lend(10);
         bucket.give_back(at(900), 10);
         assert_eq!(bucket.available(at(900)), 10);

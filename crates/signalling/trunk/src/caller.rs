@@ -1,14 +1,14 @@
 //! Caller ID: the number and name to present, from the trunk's caller policy and the caller's privacy request. This
 //! module writes no headers.
 
-use crate::translate::{MIN_INTERNATIONAL, shown};
+use crate::translate::{MIN_INTERNATIONAL_DIGITS, shown};
 use routing::{Attempt, CallerId, Origin, Target, View};
 use schema::{CallerPolicy, Extension, Ingress};
 use schema::{E164, Notation};
 
 /// The caller identity in the incoming INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Presented<'a> {
+pub struct IncomingIdentity<'a> {
     /// User part of From; empty if there is none.
     pub from: &'a str,
     /// The user part of P-Asserted-Identity (RFC 3325), or else of P-Preferred-Identity. It is set only if the trunk is
@@ -30,14 +30,14 @@ pub struct Identity {
     /// The caller requests privacy, so `Privacy: id` is sent.
     pub privacy: bool,
     /// Which of the caller's display names are passed on.
-    pub names: Names,
+    pub names: DisplayNamePolicy,
     /// The caller's extension, which replaces `from` within its account.
     pub extension: Option<Box<str>>,
 }
 
 /// Which display names are presented.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Names {
+pub enum DisplayNamePolicy {
     /// No display name is presented, because the number that came with the names is not presented either.
     #[default]
     None,
@@ -72,9 +72,9 @@ impl Identity {
     #[must_use]
     pub fn shows(&self, name: &str) -> bool {
         match self.names {
-            Names::None => false,
-            Names::All => true,
-            Names::WithoutNumbers => {
+            DisplayNamePolicy::None => false,
+            DisplayNamePolicy::All => true,
+            DisplayNamePolicy::WithoutNumbers => {
                 let own = [&self.asserted, &self.from].into_iter().flatten();
                 numbers_in(name).all(|number| own.clone().any(|own| own.ends_with(&number)))
             }
@@ -94,20 +94,20 @@ fn numbers_in(text: &str) -> impl Iterator<Item = String> {
     text.split(char::is_alphabetic).filter_map(|part| {
         let digits = part.chars().filter(|sign| sign.is_numeric());
         let digits: String = digits.map(|sign| if sign.is_ascii_digit() { sign } else { '?' }).collect();
-        (digits.len() >= MIN_INTERNATIONAL).then(|| digits.trim_start_matches('0').to_owned())
+        (digits.len() >= MIN_INTERNATIONAL_DIGITS).then(|| digits.trim_start_matches('0').to_owned())
     })
 }
 
 /// The caller identity for a call from `origin`, by the policy of its trunk or SIP user.
 #[must_use]
-pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> Identity {
+pub fn of_origin(view: &View, origin: Origin<'_>, presented: &IncomingIdentity<'_>) -> Identity {
     let owned = |number: E164| origin.account().is_some_and(|account| view.owns(account, number));
     // The caller ID policy applies to what the trunk's rules make of the numbers.
     let ingress = origin.trunk().and_then(|trunk| trunk.ingress.as_ref());
-    let by_rule = |number: &str| ingress?.rules.number(rules::Number::Caller, number).map(|(new, _)| new);
+    let by_rule = |number: &str| ingress?.rules.number(rules::NumberField::Caller, number).map(|(new, _)| new);
     let (from, asserted) = (by_rule(presented.from), presented.asserted.and_then(by_rule));
     let (from, asserted) = (from.as_deref().unwrap_or(presented.from), asserted.as_deref().or(presented.asserted));
-    let presented = &Presented { from, asserted, ..*presented };
+    let presented = &IncomingIdentity { from, asserted, ..*presented };
     let mut identity = match origin {
         Origin::Trunk(trunk) => {
             let usual = Ingress::default();
@@ -142,7 +142,7 @@ pub fn of_origin(view: &View, origin: Origin<'_>, presented: &Presented<'_>) -> 
 
 /// The caller identity for a call from this trunk. `owned` tests whether a number belongs to the trunk's account.
 #[must_use]
-pub fn identity(ingress: &Ingress, presented: &Presented<'_>, owned: impl Fn(E164) -> bool) -> Identity {
+pub fn identity(ingress: &Ingress, presented: &IncomingIdentity<'_>, owned: impl Fn(E164) -> bool) -> Identity {
     identify(ingress.caller_policy, ingress.default_caller, presented, owned)
 }
 
@@ -153,7 +153,7 @@ pub fn identity(ingress: &Ingress, presented: &Presented<'_>, owned: impl Fn(E16
 pub fn identify(
     policy: CallerPolicy,
     default: Option<E164>,
-    presented: &Presented<'_>,
+    presented: &IncomingIdentity<'_>,
     owned: impl Fn(E164) -> bool,
 ) -> Identity {
     let claimed = presented.asserted.unwrap_or(presented.from);
@@ -183,11 +183,11 @@ pub fn identify(
     let privacy = presented.privacy || (anonymous && !is_unknown);
     // Drop a name that came with another party's number.
     let names = match policy {
-        CallerPolicy::Pass => Names::All,
+        CallerPolicy::Pass => DisplayNamePolicy::All,
         CallerPolicy::Owned | CallerPolicy::Replace if shown(claimed).as_ref().is_none_or(is_owned) => {
-            Names::WithoutNumbers
+            DisplayNamePolicy::WithoutNumbers
         }
-        CallerPolicy::Owned | CallerPolicy::Replace => Names::None,
+        CallerPolicy::Owned | CallerPolicy::Replace => DisplayNamePolicy::None,
     };
     Identity { from: from.filter(|_| !anonymous), privacy, asserted: number, names, extension: None }
 }
@@ -221,7 +221,7 @@ mod tests {
     const DEFAULT: &str = "+442071230000";
 
     fn of(policy: CallerPolicy, from: &str, asserted: Option<&str>, privacy: bool) -> (String, String, bool) {
-        let presented = Presented { from, asserted, privacy, notation: Notation::default() };
+        let presented = IncomingIdentity { from, asserted, privacy, notation: Notation::default() };
         let identity = identify(policy, DEFAULT.parse().ok(), &presented, |number| number.to_string() == OWN);
         (identity.from.unwrap_or_default(), identity.asserted.unwrap_or_default(), identity.privacy)
     }
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn pass_believes() {
+    fn pass_policy_keeps_the_presented_caller_id() {
         assert_eq!(
             of(CallerPolicy::Pass, "00447700900000", None, false),
             shows("+447700900000", "+447700900000", false)
@@ -268,7 +268,7 @@ mod tests {
     #[test]
     fn a_name_is_shown_with_its_own_number_only() {
         let names = |policy, from| {
-            let presented = Presented { from, ..Presented::default() };
+            let presented = IncomingIdentity { from, ..IncomingIdentity::default() };
             let identity = identify(policy, DEFAULT.parse().ok(), &presented, |number| number.to_string() == OWN);
             [
                 "Example 24 Ltd",
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn without_a_default_a_foreign_number_is_not_shown() {
-        let presented = Presented { from: "+447700900000", ..Presented::default() };
+        let presented = IncomingIdentity { from: "+447700900000", ..IncomingIdentity::default() };
         assert_eq!(identify(CallerPolicy::Owned, None, &presented, |_| false), Identity::default());
     }
 }

@@ -3,7 +3,7 @@
 //! In a cluster, [`crate::quota`] enforces the same limits across nodes, with the same bucket. Emergency calls bypass
 //! them.
 
-use crate::bucket::Bucket;
+use crate::bucket::TokenBucket;
 use crate::quota::{Limits, Refusal};
 use primitives::clock::Instant;
 use schema::Trunk;
@@ -14,7 +14,7 @@ pub struct Capacity {
     limits: Limits,
     used: u32,
     /// The token bucket for the CPS limit. It is created on the first call, when the time is first known.
-    rate: Option<Bucket>,
+    rate: Option<TokenBucket>,
 }
 
 impl Capacity {
@@ -40,7 +40,7 @@ impl Capacity {
             return Err(Refusal::Channels);
         }
         if let Some(cps) = self.limits.cps
-            && !self.rate.get_or_insert_with(|| Bucket::full(cps, now)).take(now)
+            && !self.rate.get_or_insert_with(|| TokenBucket::full(cps, now)).take(now)
         {
             return Err(Refusal::Rate);
         }
@@ -96,7 +96,7 @@ mod tests {
     const ZERO: Instant = Instant::ORIGIN;
 
     #[test]
-    fn channels_are_limited_and_come_back() {
+    fn channels_are_limited_and_reusable_after_release() {
         let mut capacity = Capacity::new(Some(2), None);
         assert_eq!((capacity.try_acquire(ZERO), capacity.try_acquire(ZERO)), (Ok(()), Ok(())));
         assert_eq!(capacity.try_acquire(ZERO), Err(Refusal::Channels));
@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_for_channels_costs_no_rate() {
+    fn channel_refusal_spends_no_cps_token() {
         let mut capacity = Capacity::new(Some(1), Some(2));
         capacity.try_acquire(ZERO).unwrap();
         for _ in 0..5 {

@@ -6,8 +6,8 @@
 //! carrier without free circuits implies nothing about the callee.
 
 use crate::Reject;
-use crate::gateway::Outcome;
-use routing::Missed;
+use crate::gateway::RequestOutcome;
+use routing::MissedReason;
 use std::time::Duration;
 
 /// How an attempt failed.
@@ -80,10 +80,10 @@ impl Failure {
 
     /// The gateway health outcome, given the response's Retry-After; `None` if nothing was sent.
     #[must_use]
-    pub const fn outcome(self, retry_after: Option<Duration>) -> Option<Outcome> {
+    pub const fn outcome(self, retry_after: Option<Duration>) -> Option<RequestOutcome> {
         match self {
-            Self::Response { code, .. } => Some(Outcome::of(code, retry_after)),
-            Self::Timeout | Self::Transport | Self::Tls(_) => Some(Outcome::Silence),
+            Self::Response { code, .. } => Some(RequestOutcome::of(code, retry_after)),
+            Self::Timeout | Self::Transport | Self::Tls(_) => Some(RequestOutcome::Silence),
             Self::Capacity | Self::Unfit | Self::Absent => None,
         }
     }
@@ -114,7 +114,7 @@ impl Failure {
     /// calls count as reached.
     #[must_use]
     pub fn is_missed(self, rang: bool) -> bool {
-        matches!(self.missed(rang), Some(Missed::NoAnswer | Missed::Unreachable))
+        matches!(self.missed(rang), Some(MissedReason::NoAnswer | MissedReason::Unreachable))
     }
 
     /// Whether the failure concerns the callee or called number, rather than only the carrier.
@@ -130,17 +130,17 @@ impl Failure {
 
     /// Why the callee did not take the call, if the failure indicates that.
     #[must_use]
-    pub fn missed(self, rang: bool) -> Option<Missed> {
+    pub fn missed(self, rang: bool) -> Option<MissedReason> {
         match self {
             Self::Timeout | Self::Transport | Self::Tls(_) | Self::Capacity | Self::Unfit | Self::Absent => {
-                Some(Missed::Unreachable)
+                Some(MissedReason::Unreachable)
             }
             // Subscriber absent.
-            Self::Response { q850: Some(20), .. } => Some(Missed::Unreachable),
+            Self::Response { q850: Some(20), .. } => Some(MissedReason::Unreachable),
             Self::Response { code, q850 } => match meant(code, q850, rang) {
-                None => Some(Missed::NoAnswer),
-                Some(486 | 600 | 603) => Some(Missed::Busy),
-                Some(404 | 408 | 410 | 480 | 500..=599) => Some(Missed::Unreachable),
+                None => Some(MissedReason::NoAnswer),
+                Some(486 | 600 | 603) => Some(MissedReason::Busy),
+                Some(404 | 408 | 410 | 480 | 500..=599) => Some(MissedReason::Unreachable),
                 Some(_) => None,
             },
         }
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[test]
-    fn busy_and_no_such_number_come_back_as_they_went() {
+    fn busy_and_unallocated_number_round_trip() {
         for code in [404, 486, 410, 403, 484, 501, 488, 504] {
             assert_eq!(sip_of_q850(q850_of_sip(code)), code);
         }
@@ -247,16 +247,16 @@ mod tests {
 
     /// Whether a response with this cause triggers failover under the default `reroute` list.
     fn goes_on(code: u16, cause: u8, rang: bool) -> bool {
-        Failure::Response { code, q850: Some(cause) }.reroutes(&Egress::REROUTE, rang)
+        Failure::Response { code, q850: Some(cause) }.reroutes(&Egress::DEFAULT_REROUTE_CODES, rang)
     }
 
     #[test]
     fn the_list_decides_and_an_unreached_carrier_always_reroutes() {
         for code in [408, 480, 500, 502, 503, 504] {
-            assert!(response(code).reroutes(&Egress::REROUTE, false), "{code}");
+            assert!(response(code).reroutes(&Egress::DEFAULT_REROUTE_CODES, false), "{code}");
         }
         for code in [302, 404, 486, 487, 488, 600, 603] {
-            assert!(!response(code).reroutes(&Egress::REROUTE, false), "{code}");
+            assert!(!response(code).reroutes(&Egress::DEFAULT_REROUTE_CODES, false), "{code}");
         }
         assert!(response(486).reroutes(&[486], false));
         let ours =
@@ -267,7 +267,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_true_of_the_person_is_so_through_every_carrier() {
+    fn callee_specific_failures_do_not_fail_over() {
         for code in [480, 500, 503] {
             for cause in [1, 17, 19, 20, 21, 22, 28] {
                 assert!(!goes_on(code, cause, false), "{code} with cause {cause}");
@@ -285,9 +285,9 @@ mod tests {
     #[test]
     fn a_target_that_rang_unanswered_is_not_rung_again() {
         for code in [408, 480, 504] {
-            assert!(!response(code).reroutes(&Egress::REROUTE, true), "{code}");
+            assert!(!response(code).reroutes(&Egress::DEFAULT_REROUTE_CODES, true), "{code}");
         }
-        assert!(response(503).reroutes(&Egress::REROUTE, true), "the carrier has failed, not the person");
+        assert!(response(503).reroutes(&Egress::DEFAULT_REROUTE_CODES, true), "the carrier has failed, not the person");
         assert!(!goes_on(480, 102, true) && goes_on(480, 102, false));
         assert!(goes_on(302, 25, false) && !goes_on(482, 25, false));
     }
@@ -296,14 +296,14 @@ mod tests {
     fn busy_unanswered_and_unreachable_are_distinguished() {
         let cause = |code, cause| Failure::Response { code, q850: Some(cause) };
         for (failure, rang, why) in [
-            (response(486), true, Some(Missed::Busy)),
-            (response(603), true, Some(Missed::Busy)),
-            (cause(480, 17), false, Some(Missed::Busy)),
-            (cause(480, 19), false, Some(Missed::NoAnswer)),
-            (response(480), true, Some(Missed::NoAnswer)),
-            (response(480), false, Some(Missed::Unreachable)),
-            (Failure::Absent, false, Some(Missed::Unreachable)),
-            (Failure::Timeout, false, Some(Missed::Unreachable)),
+            (response(486), true, Some(MissedReason::Busy)),
+            (response(603), true, Some(MissedReason::Busy)),
+            (cause(480, 17), false, Some(MissedReason::Busy)),
+            (cause(480, 19), false, Some(MissedReason::NoAnswer)),
+            (response(480), true, Some(MissedReason::NoAnswer)),
+            (response(480), false, Some(MissedReason::Unreachable)),
+            (Failure::Absent, false, Some(MissedReason::Unreachable)),
+            (Failure::Timeout, false, Some(MissedReason::Unreachable)),
             (response(403), false, None),
             (response(488), true, None),
         ] {
@@ -325,7 +325,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fallback_is_for_those_who_are_missed() {
+    fn fallback_applies_only_if_the_callee_was_not_reached() {
         for missed in [Failure::Absent, Failure::Response { code: 480, q850: Some(19) }, response(404), response(503)] {
             assert!(missed.is_missed(true), "{missed:?}");
         }
@@ -337,9 +337,12 @@ mod tests {
     #[test]
     fn only_sent_requests_affect_gateway_health() {
         let pause = Some(Duration::from_secs(5));
-        assert_eq!(response(486).outcome(None), Some(Outcome::Response));
-        assert_eq!(response(503).outcome(pause), Some(Outcome::Unavailable { retry_after: pause }));
-        assert_eq!((Failure::Timeout.outcome(None), Failure::Capacity.outcome(None)), (Some(Outcome::Silence), None));
+        assert_eq!(response(486).outcome(None), Some(RequestOutcome::Response));
+        assert_eq!(response(503).outcome(pause), Some(RequestOutcome::Unavailable { retry_after: pause }));
+        assert_eq!(
+            (Failure::Timeout.outcome(None), Failure::Capacity.outcome(None)),
+            (Some(RequestOutcome::Silence), None)
+        );
     }
 
     #[test]

@@ -8,33 +8,33 @@ mod set;
 
 pub use set::GatewaySet;
 
-use crate::seed::Seed;
+use crate::rng::SplitMix;
 use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// Consecutive failures after which a gateway is taken out of service.
-pub const FAILURES: u32 = 3;
+pub const FAILURE_THRESHOLD: u32 = 3;
 /// Timeout for a ping's response.
 pub const PING_TIMEOUT: Duration = Duration::from_secs(4);
 /// Delay of the ping after a first failure, to distinguish a lost packet from a failed gateway.
-pub const RECHECK: Duration = Duration::from_secs(1);
+pub const RECHECK_DELAY: Duration = Duration::from_secs(1);
 /// Maximum ping interval for a gateway that is down.
 pub const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// Interval between probe calls to a failed gateway without pings.
-pub const TRIAL: Duration = Duration::from_secs(30);
+pub const PROBE_CALL_INTERVAL: Duration = Duration::from_secs(30);
 /// The longest Retry-After that is honoured.
-pub const MAX_PAUSE: Duration = Duration::from_secs(300);
+pub const MAX_RETRY_AFTER: Duration = Duration::from_secs(300);
 
 /// A gateway's health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum State {
+pub enum GatewayState {
     /// No ping or call has completed yet. Calls may use the gateway.
     Unknown,
     /// The gateway responds.
     Up,
-    /// The gateway has failed [`FAILURES`] times in a row.
+    /// The gateway has failed [`FAILURE_THRESHOLD`] times in a row.
     Down,
 }
 
@@ -44,12 +44,12 @@ pub enum Effect {
     /// Send an OPTIONS outside a dialog and report its answer.
     Ping,
     /// The state has changed, for metrics and logs.
-    Changed(State),
+    Changed(GatewayState),
 }
 
 /// The outcome of a call attempt or ping, as it bears on gateway health.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum RequestOutcome {
     /// Any response except 503, which shows that the gateway is alive.
     Response,
     /// A 503, with its Retry-After.
@@ -61,7 +61,7 @@ pub enum Outcome {
     Silence,
 }
 
-impl Outcome {
+impl RequestOutcome {
     /// The outcome for a response with this status code.
     #[must_use]
     pub const fn of(code: u16, retry_after: Option<Duration>) -> Self {
@@ -73,7 +73,7 @@ impl Outcome {
 #[derive(Clone, Debug)]
 pub struct Gateway {
     row: schema::Gateway,
-    state: State,
+    state: GatewayState,
     /// The number of consecutive failed pings and call attempts.
     failures: u32,
     /// The time at which the outstanding OPTIONS ping counts as unanswered.
@@ -90,10 +90,10 @@ impl Gateway {
     /// thousand gateways at once.
     #[must_use]
     pub fn new(row: schema::Gateway, now: Instant, seed: u64) -> Self {
-        let spread = Duration::from_millis(Seed(seed).below(1000));
+        let spread = Duration::from_millis(SplitMix(seed).below(1000));
         let pings = row.ping_seconds > 0;
         Self {
-            state: if pings { State::Unknown } else { State::Up },
+            state: if pings { GatewayState::Unknown } else { GatewayState::Up },
             next_ping: pings.then_some(now + spread),
             row,
             failures: 0,
@@ -112,7 +112,7 @@ impl Gateway {
 
     /// The gateway's health.
     #[must_use]
-    pub const fn state(&self) -> State {
+    pub const fn state(&self) -> GatewayState {
         self.state
     }
 
@@ -120,52 +120,52 @@ impl Gateway {
     #[must_use]
     pub fn is_usable(&self, now: Instant) -> bool {
         let is_over = |pause: Option<Instant>| pause.is_none_or(|until| until <= now);
-        self.state != State::Down && is_over(self.paused_until) && is_over(self.spared_until)
+        self.state != GatewayState::Down && is_over(self.paused_until) && is_over(self.spared_until)
     }
 
     /// Records that a call is about to use the gateway. If the gateway is down and this call tests whether it has
     /// recovered, other calls keep avoiding it.
     fn handle_trial(&mut self, now: Instant) {
         if self.spared_until.is_some() {
-            self.spared_until = Some(now + TRIAL);
+            self.spared_until = Some(now + PROBE_CALL_INTERVAL);
         }
     }
 
     /// Handles a ping's response or send failure. A late response still shows that the gateway is alive.
-    pub fn handle_ping(&mut self, now: Instant, outcome: Outcome) {
+    pub fn handle_ping(&mut self, now: Instant, outcome: RequestOutcome) {
         let expected = self.ping_lost_at.take().is_some();
         match outcome {
-            Outcome::Response => self.succeed(now),
-            Outcome::Unavailable { .. } | Outcome::Silence if expected => self.ping_failed(now),
-            Outcome::Unavailable { .. } | Outcome::Silence => {}
+            RequestOutcome::Response => self.succeed(now),
+            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence if expected => self.ping_failed(now),
+            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence => {}
         }
     }
 
     /// Updates the gateway's health from the outcome of a call attempt. A failure can bring the next OPTIONS ping
     /// forward but never postpones it, because a stream of failing calls would otherwise prevent all pings.
-    pub fn handle_call(&mut self, now: Instant, outcome: Outcome) {
-        if let Outcome::Unavailable { retry_after: Some(pause) } = outcome {
-            self.paused_until = Some(now + pause.min(MAX_PAUSE));
+    pub fn handle_call(&mut self, now: Instant, outcome: RequestOutcome) {
+        if let RequestOutcome::Unavailable { retry_after: Some(pause) } = outcome {
+            self.paused_until = Some(now + pause.min(MAX_RETRY_AFTER));
         }
         match outcome {
-            Outcome::Response => self.succeed(now),
+            RequestOutcome::Response => self.succeed(now),
             // Without Retry-After a 503 may concern one destination (RFC 3261 §21.5.4): the next ping decides.
-            Outcome::Unavailable { retry_after: None } if self.state != State::Down => {
-                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK));
+            RequestOutcome::Unavailable { retry_after: None } if self.state != GatewayState::Down => {
+                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK_DELAY));
             }
-            Outcome::Unavailable { .. } | Outcome::Silence
-                if self.row.ping_seconds > 0 && self.state != State::Down =>
+            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence
+                if self.row.ping_seconds > 0 && self.state != GatewayState::Down =>
             {
                 self.fail();
-                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK));
+                self.next_ping = self.next_ping.map(|planned| planned.min(now + RECHECK_DELAY));
             }
-            Outcome::Silence if self.row.ping_seconds == 0 => {
+            RequestOutcome::Silence if self.row.ping_seconds == 0 => {
                 self.failures = self.failures.saturating_add(1);
-                if self.failures >= FAILURES {
-                    self.spared_until = Some(now + TRIAL);
+                if self.failures >= FAILURE_THRESHOLD {
+                    self.spared_until = Some(now + PROBE_CALL_INTERVAL);
                 }
             }
-            Outcome::Unavailable { .. } | Outcome::Silence => {}
+            RequestOutcome::Unavailable { .. } | RequestOutcome::Silence => {}
         }
     }
 
@@ -203,7 +203,7 @@ impl Gateway {
             self.spared_until = None;
             if row.ping_seconds == 0 {
                 self.failures = 0;
-                self.become_state(State::Up);
+                self.become_state(GatewayState::Up);
             }
         }
         self.row = row;
@@ -212,14 +212,14 @@ impl Gateway {
     fn succeed(&mut self, now: Instant) {
         self.failures = 0;
         self.spared_until = None;
-        self.become_state(State::Up);
+        self.become_state(GatewayState::Up);
         self.next_ping = self.next_ping.map(|_| now + self.interval());
     }
 
     fn fail(&mut self) {
         self.failures = self.failures.saturating_add(1);
-        if self.failures >= FAILURES {
-            self.become_state(State::Down);
+        if self.failures >= FAILURE_THRESHOLD {
+            self.become_state(GatewayState::Down);
         }
     }
 
@@ -230,8 +230,8 @@ impl Gateway {
 
     /// The pause before the next ping after a failure: short until the gateway counts as down, then doubling.
     fn backoff(&self) -> Duration {
-        match self.failures.checked_sub(FAILURES) {
-            None => RECHECK.min(self.interval()),
+        match self.failures.checked_sub(FAILURE_THRESHOLD) {
+            None => RECHECK_DELAY.min(self.interval()),
             Some(doublings) => {
                 Backoff::new(self.interval(), MAX_BACKOFF.max(self.interval())).delay_after(doublings + 1)
             }
@@ -242,7 +242,7 @@ impl Gateway {
         Duration::from_secs(u64::from(self.row.ping_seconds.max(1)))
     }
 
-    fn become_state(&mut self, state: State) {
+    fn become_state(&mut self, state: GatewayState) {
         if std::mem::replace(&mut self.state, state) != state {
             self.effects.push_back(Effect::Changed(state));
         }

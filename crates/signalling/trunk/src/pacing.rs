@@ -11,25 +11,25 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// A peer's initial window, in requests.
-const FIRST: usize = 50;
+const INITIAL_WINDOW: usize = 50;
 /// A peer's smallest window.
-const LEAST: usize = 4;
+const MIN_WINDOW: usize = 4;
 /// A peer's largest window.
-const MOST: usize = 400;
+const MAX_WINDOW: usize = 400;
 /// The window of all peers together.
-const NODE: usize = 1_000;
+const NODE_WINDOW: usize = 1_000;
 /// When a request counts as lost: T1 (RFC 3261 §17.1.1.1). A window is halved at most once in this time.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a ringing call occupies the windows. It sends no re-INVITE whose response would free them.
-const SETUP: Duration = Duration::from_millis(100);
+const RINGING_SLOT_TIME: Duration = Duration::from_millis(100);
 
 /// A peer's response to a takeover.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum PeerResponse {
     /// A normal response: the call continues or had already ended.
-    Well,
+    Success,
     /// 503 or no response.
-    Badly,
+    Failure,
 }
 
 /// The order in which calls move.
@@ -45,7 +45,7 @@ pub enum Priority {
 
 /// What the takeover of one call sends.
 #[derive(Clone, Debug)]
-pub struct Requests {
+pub struct TakeoverRequests {
     /// Identifies the call in [`Pacer::on_response`].
     pub call: u64,
     /// The recipients.
@@ -65,14 +65,14 @@ struct Window {
 
 impl Window {
     fn halve(&mut self, now: Instant) {
-        if self.halved.is_none_or(|at| now.since(at) >= TIMEOUT) {
-            (self.size, self.halved) = ((self.size / 2).max(LEAST), Some(now));
+        if self.halved.is_none_or(|at| now.since(at) >= RESPONSE_TIMEOUT) {
+            (self.size, self.halved) = ((self.size / 2).max(MIN_WINDOW), Some(now));
         }
     }
 }
 
 #[derive(Debug)]
-struct Unanswered {
+struct PendingRequest {
     call: u64,
     peer: SocketAddr,
     is_ringing: bool,
@@ -83,9 +83,9 @@ struct Unanswered {
 #[derive(Debug)]
 pub struct Pacer<T> {
     /// One queue per [`Priority`].
-    queues: [Vec<(T, Requests)>; 3],
+    queues: [Vec<(T, TakeoverRequests)>; 3],
     windows: FxHashMap<SocketAddr, Window>,
-    unanswered: Vec<Unanswered>,
+    unanswered: Vec<PendingRequest>,
     polled: Instant,
 }
 
@@ -97,7 +97,7 @@ impl<T> Pacer<T> {
     }
 
     /// Queues a call.
-    pub fn push(&mut self, what: T, priority: Priority, requests: Requests) {
+    pub fn push(&mut self, what: T, priority: Priority, requests: TakeoverRequests) {
         self.queues[priority as usize].push((what, requests));
     }
 
@@ -105,14 +105,14 @@ impl<T> Pacer<T> {
     pub fn due(&mut self, now: Instant) -> Vec<T> {
         self.expire(now);
         let Self { queues, windows, unanswered, .. } = self;
-        let mut admit = |Requests { call, peers, is_ringing, not_before }: &Requests| {
+        let mut admit = |TakeoverRequests { call, peers, is_ringing, not_before }: &TakeoverRequests| {
             let has_room = |peer: &SocketAddr| windows.get(peer).is_none_or(|window| window.used < window.size);
-            if unanswered.len() >= NODE || now < *not_before || !peers.iter().all(has_room) {
+            if unanswered.len() >= NODE_WINDOW || now < *not_before || !peers.iter().all(has_room) {
                 return false;
             }
             for peer in peers {
-                windows.entry(*peer).or_insert(Window { size: FIRST, used: 0, halved: None }).used += 1;
-                unanswered.push(Unanswered { call: *call, peer: *peer, is_ringing: *is_ringing, sent: now });
+                windows.entry(*peer).or_insert(Window { size: INITIAL_WINDOW, used: 0, halved: None }).used += 1;
+                unanswered.push(PendingRequest { call: *call, peer: *peer, is_ringing: *is_ringing, sent: now });
             }
             true
         };
@@ -125,11 +125,13 @@ impl<T> Pacer<T> {
 
     fn expire(&mut self, now: Instant) {
         // After a pause, the windows belong to an earlier failure.
-        if now.since(std::mem::replace(&mut self.polled, now)) > 2 * TIMEOUT {
+        if now.since(std::mem::replace(&mut self.polled, now)) > 2 * RESPONSE_TIMEOUT {
             self.windows.clear();
             self.unanswered.clear();
         }
-        let is_over = |it: &mut Unanswered| now.since(it.sent) >= if it.is_ringing { SETUP } else { TIMEOUT };
+        let is_over = |it: &mut PendingRequest| {
+            now.since(it.sent) >= if it.is_ringing { RINGING_SLOT_TIME } else { RESPONSE_TIMEOUT }
+        };
         for request in self.unanswered.extract_if(.., is_over) {
             let Some(window) = self.windows.get_mut(&request.peer) else { continue };
             window.used -= 1;
@@ -142,10 +144,10 @@ impl<T> Pacer<T> {
     /// Adapts a peer's window to its response. A rejected request stays in the window until its timeout.
     pub fn on_response(&mut self, now: Instant, call: u64, peer: SocketAddr, response: PeerResponse) {
         let Some(window) = self.windows.get_mut(&peer) else { return };
-        if response == PeerResponse::Badly {
+        if response == PeerResponse::Failure {
             return window.halve(now);
         }
-        window.size = (window.size + 1).min(MOST);
+        window.size = (window.size + 1).min(MAX_WINDOW);
         if let Some(at) = self.unanswered.iter().position(|it| it.call == call && it.peer == peer) {
             self.unanswered.swap_remove(at);
             window.used -= 1;
@@ -182,8 +184,8 @@ mod tests {
         ([127, 0, 9, 1], port).into()
     }
 
-    fn requests(call: u64, port: u16) -> Requests {
-        Requests { call, peers: SmallVec::from_slice(&[peer(port)]), is_ringing: false, not_before: ms(0) }
+    fn requests(call: u64, port: u16) -> TakeoverRequests {
+        TakeoverRequests { call, peers: SmallVec::from_slice(&[peer(port)]), is_ringing: false, not_before: ms(0) }
     }
 
     fn filled(count: u64) -> Pacer<u64> {
@@ -204,13 +206,13 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_that_answers_gets_more_and_one_in_trouble_less() {
-        assert_eq!(sent(&mut filled(10_000), 0..1_500, Some(PeerResponse::Well)), 10_000);
-        for response in [Some(PeerResponse::Badly), None] {
+    fn window_grows_for_a_responsive_peer_and_shrinks_for_a_failing_one() {
+        assert_eq!(sent(&mut filled(10_000), 0..1_500, Some(PeerResponse::Success)), 10_000);
+        for response in [Some(PeerResponse::Failure), None] {
             let mut pacer = filled(10_000);
             assert!(sent(&mut pacer, 0..1_000, response) <= 100);
             sent(&mut pacer, 1_000..5_000, response);
-            assert_eq!(sent(&mut pacer, 5_000..6_000, response), 2 * LEAST);
+            assert_eq!(sent(&mut pacer, 5_000..6_000, response), 2 * MIN_WINDOW);
         }
     }
 
@@ -218,7 +220,7 @@ mod tests {
     fn the_node_keeps_room_for_new_calls_whatever_the_peers_take() {
         let mut pacer = Pacer::new(ms(0));
         (0..10_000_u16).for_each(|port| pacer.push(0, Priority::Silent, requests(port.into(), port)));
-        assert_eq!(sent(&mut pacer, 0..500, None), NODE);
+        assert_eq!(sent(&mut pacer, 0..500, None), NODE_WINDOW);
     }
 
     #[test]
@@ -228,14 +230,18 @@ mod tests {
         pacer.push(6_000, Priority::Silent, requests(6_000, 2));
         pacer.push(5_000, Priority::Emergency, requests(5_000, 1));
         let first = pacer.due(ms(0));
-        assert_eq!((first[0], &first[FIRST..]), (5_000, &[6_000, 7_000][..]));
+        assert_eq!((first[0], &first[INITIAL_WINDOW..]), (5_000, &[6_000, 7_000][..]));
     }
 
     #[test]
     fn ringing_calls_need_no_response_and_none_starts_early() {
         let mut pacer = Pacer::new(ms(0));
         for call in 0..500 {
-            pacer.push(call, Priority::Silent, Requests { is_ringing: true, not_before: ms(200), ..requests(call, 1) });
+            pacer.push(
+                call,
+                Priority::Silent,
+                TakeoverRequests { is_ringing: true, not_before: ms(200), ..requests(call, 1) },
+            );
         }
         assert_eq!([0..200, 200..1_200].map(|period| sent(&mut pacer, period, None)), [0, 500]);
     }

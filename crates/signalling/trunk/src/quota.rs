@@ -9,7 +9,7 @@
 //!   leader does not know members that joined after it was replaced. A member is created once the tables contain its
 //!   own incarnation's join.
 //! - A node is fenced only when it can no longer use any quota. A new leader is notified again of each fencing not
-//!   older than [`SETTLE`], and waits out failed nodes whose usage it does not know.
+//!   older than [`SETTLE_TIME`], and waits out failed nodes whose usage it does not know.
 
 pub mod leader;
 pub mod member;
@@ -17,7 +17,7 @@ mod message;
 mod wire;
 
 pub use leader::Leader;
-pub use member::{Acquire, Member, Ticket};
+pub use member::{AcquireOutcome, Member, Ticket};
 pub use message::{Amount, Notice, Reply, Request};
 
 use schema::Trunk;
@@ -25,36 +25,36 @@ use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Retransmission interval of unanswered messages.
-pub const RETRY: Duration = Duration::from_millis(150);
+pub const RETRY_INTERVAL: Duration = Duration::from_millis(150);
 /// How long calls wait for a response from the node that allocates a trunk's limits (the trunk's leader) before it
 /// counts as unreachable. This allows time to replace a failed leader, whose successor may have to wait 1.2 s before it
 /// grants anything.
-pub const TIMEOUT: Duration = Duration::from_secs(2);
+pub const LEADER_TIMEOUT: Duration = Duration::from_secs(2);
 /// The interval at which a node retries an unreachable leader of a trunk's limits.
-pub const PROBE: Duration = Duration::from_secs(1);
-/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds [`SETTLE`]
+pub const LEADER_PROBE_INTERVAL: Duration = Duration::from_secs(1);
+/// The longest that a call waits for its node to be granted a channel or call start on a trunk. It exceeds [`SETTLE_TIME`]
 /// plus the time to replace the node that allocates the trunk's limits, so that a node failure alone rejects no call.
 pub const MAX_WAIT: Duration = Duration::from_secs(5);
 /// The most calls on one node that may wait for a trunk's quota at the same time.
 pub const MAX_WAITING: usize = 4096;
 /// How long a node may use the CPS tokens (permissions to start a call) that it was granted, counted from when it
 /// requested them.
-pub const VALID: Duration = Duration::from_millis(500);
+pub const TOKEN_LIFETIME: Duration = Duration::from_millis(500);
 /// The delay between spending a CPS token and reporting it to the leader.
 pub const REPORT_DELAY: Duration = Duration::from_millis(50);
 /// The idle time after which a node returns unused channels.
-pub const IDLE: Duration = Duration::from_secs(5);
+pub const IDLE_RETURN_DELAY: Duration = Duration::from_secs(5);
 /// How long a node's share of a trunk's limits still counts as in use after the node is declared failed. The trunk's
 /// leader then asks all nodes twice for their usage. It thereby waits for whichever node took over the calls, even if
 /// that node is unreachable.
-pub const SETTLE: Duration = Duration::from_secs(1);
+pub const SETTLE_TIME: Duration = Duration::from_secs(1);
 /// How long a node's request for channels or call starts waits if an unreachable node holds what it needs. In that time
 /// the unreachable node may be declared failed or become reachable again.
-pub const MISSED: Duration = Duration::from_secs(2);
+pub const UNREACHABLE_MEMBER_WAIT: Duration = Duration::from_secs(2);
 /// Limits the spare quota that a node holds in order to save requests: at most the trunk's limit divided by this value.
-const STOCK_SHARE: u32 = 16;
+const SPARE_QUOTA_DIVISOR: u32 = 16;
 /// The most spare channels or CPS tokens that a node may hold, however high the trunk's limit.
-const MAX_STOCK: u32 = 64;
+const MAX_SPARE_QUOTA: u32 = 64;
 
 /// Which limit refused a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash, Serialize, Deserialize)]
@@ -94,7 +94,7 @@ impl Limits {
 
     /// The most channels and CPS tokens that one node may hold in reserve under these limits.
     fn stock(self) -> Amount {
-        let share = |limit: Option<u32>| (limit.unwrap_or(0) / STOCK_SHARE).min(MAX_STOCK);
+        let share = |limit: Option<u32>| (limit.unwrap_or(0) / SPARE_QUOTA_DIVISOR).min(MAX_SPARE_QUOTA);
         Amount { channels: share(self.channels), starts: share(self.cps) }
     }
 }

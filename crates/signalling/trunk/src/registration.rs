@@ -1,7 +1,7 @@
 //! Our registration with a carrier (RFC 3261 §10.2), as a state machine that decides what to send and when. The caller
 //! builds the REGISTER, keeps Call-ID, CSeq and the challenge, and reports the result.
 
-use crate::seed::Seed;
+use crate::rng::SplitMix;
 use primitives::backoff::Backoff;
 use primitives::clock::Instant;
 use std::collections::VecDeque;
@@ -15,7 +15,7 @@ pub const MAX_BACKOFF: Duration = Duration::from_secs(600);
 /// does not accept the credentials.
 pub const MAX_CHALLENGES: u8 = 2;
 /// Longest expiry that a 423 may ask for, in seconds.
-pub const MAX_EXPIRES: u32 = 86_400;
+pub const MAX_EXPIRES_SECONDS: u32 = 86_400;
 
 /// An action for the state machine's host to execute.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -37,7 +37,7 @@ pub enum Effect {
 
 /// How a REGISTER ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum RegisterOutcome {
     /// 2xx. `expires` is the expiry granted to our Contact, in seconds; `None` if the response specifies none.
     Accepted {
         /// Granted seconds.
@@ -60,7 +60,7 @@ pub enum Answer {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Phase {
+enum RegistrationPhase {
     /// Idle until this time.
     Waiting(Instant),
     /// A REGISTER is under way.
@@ -79,12 +79,12 @@ pub struct Registration {
     wanted: u32,
     /// The expiry to request; more than `wanted` after a 423.
     expires: u32,
-    phase: Phase,
+    phase: RegistrationPhase,
     /// Until when the registrar holds our binding.
     registered_until: Option<Instant>,
     challenges: u8,
     failures: u32,
-    seed: Seed,
+    seed: SplitMix,
     effects: VecDeque<Effect>,
 }
 
@@ -93,12 +93,12 @@ impl Registration {
     /// not send a thousand at once.
     #[must_use]
     pub fn new(expires: u32, now: Instant, seed: u64) -> Self {
-        let mut seed = Seed(seed);
+        let mut seed = SplitMix(seed);
         let first = now + Duration::from_millis(seed.below(1000));
         Self {
             wanted: expires,
             expires,
-            phase: Phase::Waiting(first),
+            phase: RegistrationPhase::Waiting(first),
             registered_until: None,
             challenges: 0,
             failures: 0,
@@ -122,16 +122,16 @@ impl Registration {
     /// Whether the registration has stopped and no REGISTER is outstanding.
     #[must_use]
     pub const fn is_stopped(&self) -> bool {
-        matches!(self.phase, Phase::Stopped)
+        matches!(self.phase, RegistrationPhase::Stopped)
     }
 
     /// Handles the result of the outstanding REGISTER. An unexpected one is ignored.
-    pub fn handle_answer(&mut self, now: Instant, answer: Answer) {
+    pub fn handle_answer(&mut self, now: Instant, answer: RegisterOutcome) {
         match self.phase {
-            Phase::Trying => self.answered(now, answer),
-            Phase::LeavingSoon => self.leave(),
-            Phase::Leaving => self.left(answer),
-            Phase::Waiting(_) | Phase::Stopped => {}
+            RegistrationPhase::Trying => self.answered(now, answer),
+            RegistrationPhase::LeavingSoon => self.leave(),
+            RegistrationPhase::Leaving => self.left(answer),
+            RegistrationPhase::Waiting(_) | RegistrationPhase::Stopped => {}
         }
     }
 
@@ -140,7 +140,7 @@ impl Registration {
         if self.registered_until.is_some_and(|until| until <= now) {
             self.become_registered(None);
         }
-        if let Phase::Waiting(at) = self.phase
+        if let RegistrationPhase::Waiting(at) = self.phase
             && at <= now
         {
             self.challenges = 0;
@@ -152,8 +152,11 @@ impl Registration {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let next = match self.phase {
-            Phase::Waiting(at) => Some(at),
-            Phase::Trying | Phase::LeavingSoon | Phase::Leaving | Phase::Stopped => None,
+            RegistrationPhase::Waiting(at) => Some(at),
+            RegistrationPhase::Trying
+            | RegistrationPhase::LeavingSoon
+            | RegistrationPhase::Leaving
+            | RegistrationPhase::Stopped => None,
         };
         next.into_iter().chain(self.registered_until).min()
     }
@@ -165,62 +168,66 @@ impl Registration {
 
     /// Re-registers by `at`, because our contact address changed or the carrier may have lost our binding.
     pub fn refresh(&mut self, at: Instant) {
-        if let Phase::Waiting(due) = self.phase {
-            self.phase = Phase::Waiting(due.min(at));
+        if let RegistrationPhase::Waiting(due) = self.phase {
+            self.phase = RegistrationPhase::Waiting(due.min(at));
         }
     }
 
     /// Stops the registration, and removes our binding if the registrar may hold one.
     pub fn stop(&mut self) {
         match self.phase {
-            Phase::Waiting(_) if self.registered_until.is_some() => self.leave(),
-            Phase::Waiting(_) => self.phase = Phase::Stopped,
-            Phase::Trying => self.phase = Phase::LeavingSoon,
-            Phase::LeavingSoon | Phase::Leaving | Phase::Stopped => {}
+            RegistrationPhase::Waiting(_) if self.registered_until.is_some() => self.leave(),
+            RegistrationPhase::Waiting(_) => self.phase = RegistrationPhase::Stopped,
+            RegistrationPhase::Trying => self.phase = RegistrationPhase::LeavingSoon,
+            RegistrationPhase::LeavingSoon | RegistrationPhase::Leaving | RegistrationPhase::Stopped => {}
         }
         self.become_registered(None);
     }
 
-    fn answered(&mut self, now: Instant, answer: Answer) {
+    fn answered(&mut self, now: Instant, answer: RegisterOutcome) {
         match answer {
-            Answer::Accepted { expires: Some(0) } => self.failed(now, None),
-            Answer::Accepted { expires } => {
-                let granted = expires.unwrap_or(self.expires).min(MAX_EXPIRES);
+            RegisterOutcome::Accepted { expires: Some(0) } => self.failed(now, None),
+            RegisterOutcome::Accepted { expires } => {
+                let granted = expires.unwrap_or(self.expires).min(MAX_EXPIRES_SECONDS);
                 self.failures = 0;
                 self.become_registered(Some(now + Duration::from_secs(u64::from(granted))));
-                self.phase = Phase::Waiting(now + self.refresh_after(granted));
+                self.phase = RegistrationPhase::Waiting(now + self.refresh_after(granted));
             }
-            Answer::Challenged if self.challenges < MAX_CHALLENGES => {
+            RegisterOutcome::Challenged if self.challenges < MAX_CHALLENGES => {
                 self.challenges += 1;
                 self.send(true);
             }
             // Retry only with a strictly longer expiry, or the exchange could loop forever.
-            Answer::TooBrief { min_expires } if min_expires > self.expires && min_expires <= MAX_EXPIRES => {
+            RegisterOutcome::TooBrief { min_expires }
+                if min_expires > self.expires && min_expires <= MAX_EXPIRES_SECONDS =>
+            {
                 self.expires = min_expires;
                 self.send(false);
             }
-            Answer::Refused { retry_after } => self.failed(now, retry_after),
-            Answer::Challenged | Answer::TooBrief { .. } | Answer::Silence => self.failed(now, None),
+            RegisterOutcome::Refused { retry_after } => self.failed(now, retry_after),
+            RegisterOutcome::Challenged | RegisterOutcome::TooBrief { .. } | RegisterOutcome::Silence => {
+                self.failed(now, None)
+            }
         }
     }
 
     fn leave(&mut self) {
-        self.phase = Phase::Leaving;
+        self.phase = RegistrationPhase::Leaving;
         self.challenges = 0;
         self.effects.push_back(Effect::Register { expires: 0, challenged: false });
     }
 
-    fn left(&mut self, answer: Answer) {
-        if answer == Answer::Challenged && self.challenges < MAX_CHALLENGES {
+    fn left(&mut self, answer: RegisterOutcome) {
+        if answer == RegisterOutcome::Challenged && self.challenges < MAX_CHALLENGES {
             self.challenges += 1;
             self.effects.push_back(Effect::Register { expires: 0, challenged: true });
         } else {
-            self.phase = Phase::Stopped;
+            self.phase = RegistrationPhase::Stopped;
         }
     }
 
     fn send(&mut self, challenged: bool) {
-        self.phase = Phase::Trying;
+        self.phase = RegistrationPhase::Trying;
         self.effects.push_back(Effect::Register { expires: self.expires, challenged });
     }
 
@@ -230,7 +237,7 @@ impl Registration {
         self.failures = self.failures.saturating_add(1);
         self.expires = self.wanted;
         let pause = self.share(Backoff::new(BASE_BACKOFF, MAX_BACKOFF).delay_after(self.failures), 50, 100);
-        self.phase = Phase::Waiting(now + pause.max(retry_after.unwrap_or_default().min(MAX_BACKOFF)));
+        self.phase = RegistrationPhase::Waiting(now + pause.max(retry_after.unwrap_or_default().min(MAX_BACKOFF)));
     }
 
     /// The delay before a registration is refreshed: a random 50 to 90 % of its expiry, so that many registrations do
@@ -275,7 +282,7 @@ mod tests {
 
     fn registered(seed: u64) -> (Registration, Instant) {
         let (mut machine, now) = trying(seed);
-        machine.handle_answer(now, Answer::Accepted { expires: Some(300) });
+        machine.handle_answer(now, RegisterOutcome::Accepted { expires: Some(300) });
         assert_eq!(effects(&mut machine), [Effect::Changed { registered: true }]);
         (machine, now)
     }
@@ -284,10 +291,10 @@ mod tests {
     fn a_challenge_is_answered_but_not_for_ever() {
         let (mut machine, now) = trying(1);
         for _ in 0..MAX_CHALLENGES {
-            machine.handle_answer(now, Answer::Challenged);
+            machine.handle_answer(now, RegisterOutcome::Challenged);
             assert_eq!(effects(&mut machine), [Effect::Register { expires: 300, challenged: true }]);
         }
-        machine.handle_answer(now, Answer::Challenged);
+        machine.handle_answer(now, RegisterOutcome::Challenged);
         assert_eq!((effects(&mut machine), machine.failures()), (vec![], 1));
     }
 
@@ -295,18 +302,18 @@ mod tests {
     fn the_binding_is_refreshed_between_half_and_nine_tenths_of_what_was_granted() {
         for seed in 0..200 {
             let (mut machine, now) = trying(seed);
-            machine.handle_answer(now, Answer::Accepted { expires: Some(100) });
+            machine.handle_answer(now, RegisterOutcome::Accepted { expires: Some(100) });
             let pause = machine.poll_timeout().unwrap() - now;
             assert!((50..=90).contains(&pause.as_secs()), "{pause:?}");
         }
     }
 
     #[test]
-    fn a_423_is_answered_with_what_it_asks_for() {
+    fn a_423_is_retried_with_its_min_expires() {
         let (mut machine, now) = trying(1);
-        machine.handle_answer(now, Answer::TooBrief { min_expires: 1800 });
+        machine.handle_answer(now, RegisterOutcome::TooBrief { min_expires: 1800 });
         assert_eq!(effects(&mut machine), [Effect::Register { expires: 1800, challenged: false }]);
-        machine.handle_answer(now, Answer::TooBrief { min_expires: 1800 });
+        machine.handle_answer(now, RegisterOutcome::TooBrief { min_expires: 1800 });
         assert_eq!((effects(&mut machine), machine.failures()), (vec![], 1), "the same again is a fault of theirs");
     }
 
@@ -315,14 +322,14 @@ mod tests {
         let (mut machine, now) = registered(3);
         let due = machine.poll_timeout().unwrap();
         machine.handle_timeout(due);
-        machine.handle_answer(due, Answer::Silence);
+        machine.handle_answer(due, RegisterOutcome::Silence);
         assert!(machine.is_registered(due));
         let expiry = now + Duration::from_secs(300);
         assert_eq!(effects(&mut machine), [Effect::Register { expires: 300, challenged: false }]);
         while machine.is_registered(machine.poll_timeout().unwrap()) {
             let due = machine.poll_timeout().unwrap();
             machine.handle_timeout(due);
-            machine.handle_answer(due, Answer::Silence);
+            machine.handle_answer(due, RegisterOutcome::Silence);
         }
         machine.handle_timeout(expiry);
         assert!(effects(&mut machine).contains(&Effect::Changed { registered: false }));
@@ -332,7 +339,7 @@ mod tests {
     #[test]
     fn retry_after_is_respected() {
         let (mut machine, now) = trying(1);
-        machine.handle_answer(now, Answer::Refused { retry_after: Some(Duration::from_secs(120)) });
+        machine.handle_answer(now, RegisterOutcome::Refused { retry_after: Some(Duration::from_secs(120)) });
         assert_eq!(machine.poll_timeout(), Some(now + Duration::from_secs(120)));
     }
 
@@ -342,9 +349,9 @@ mod tests {
         machine.stop();
         let sent = effects(&mut machine);
         assert!(sent.contains(&Effect::Register { expires: 0, challenged: false }) && !machine.is_stopped());
-        machine.handle_answer(now, Answer::Challenged);
+        machine.handle_answer(now, RegisterOutcome::Challenged);
         assert_eq!(effects(&mut machine), [Effect::Register { expires: 0, challenged: true }]);
-        machine.handle_answer(now, Answer::Accepted { expires: None });
+        machine.handle_answer(now, RegisterOutcome::Accepted { expires: None });
         assert!(machine.is_stopped() && machine.poll_timeout().is_none());
         let mut never = Registration::new(300, ZERO, 1);
         never.stop();
@@ -356,15 +363,15 @@ mod tests {
         let (mut machine, now) = trying(1);
         machine.stop();
         assert!(effects(&mut machine).is_empty() && !machine.is_stopped());
-        machine.handle_answer(now, Answer::Accepted { expires: None });
+        machine.handle_answer(now, RegisterOutcome::Accepted { expires: None });
         assert_eq!(effects(&mut machine), [Effect::Register { expires: 0, challenged: false }]);
-        machine.handle_answer(now, Answer::Silence);
+        machine.handle_answer(now, RegisterOutcome::Silence);
         assert!(machine.is_stopped());
     }
 
     proptest! {
         #[test]
-        fn it_always_goes_on_and_never_at_once(seed: u64, answers in prop::collection::vec(0..6u8, 0..100)) {
+        fn registration_always_retries_and_never_without_a_delay(seed: u64, answers in prop::collection::vec(0..6u8, 0..100)) {
             let mut machine = Registration::new(300, ZERO, seed);
             let mut now = ZERO;
             let mut under_way = false;
@@ -374,12 +381,12 @@ mod tests {
                     machine.handle_timeout(now);
                 }
                 let answer = match answer {
-                    0 => Answer::Accepted { expires: Some(60) },
-                    1 => Answer::Accepted { expires: Some(0) },
-                    2 => Answer::Challenged,
-                    3 => Answer::TooBrief { min_expires: 600 },
-                    4 => Answer::Refused { retry_after: None },
-                    _ => Answer::Silence,
+                    0 => RegisterOutcome::Accepted { expires: Some(60) },
+                    1 => RegisterOutcome::Accepted { expires: Some(0) },
+                    2 => RegisterOutcome::Challenged,
+                    3 => RegisterOutcome::TooBrief { min_expires: 600 },
+                    4 => RegisterOutcome::Refused { retry_after: None },
+                    _ => RegisterOutcome::Silence,
                 };
                 let sent = |effects: Vec<Effect>| effects.iter().filter(|e| matches!(e, Effect::Register { .. })).count();
                 under_way |= sent(effects(&mut machine)) > 0;

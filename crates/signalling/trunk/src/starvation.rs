@@ -7,37 +7,41 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// A timer that fires this late shows a stall that callers hear.
-const LATE: Duration = Duration::from_millis(150);
+const STALL_THRESHOLD: Duration = Duration::from_millis(150);
 /// The most that one stall adds to the debt.
-const STEP: Duration = Duration::from_millis(1500);
+const MAX_DEBT_PER_STALL: Duration = Duration::from_millis(1500);
 /// The debt at which a node is starved.
-const LIMIT: Duration = Duration::from_secs(6);
+const DEBT_LIMIT: Duration = Duration::from_secs(6);
 /// How long a node stays starved after its debt was last at the limit. A drained node has little to do and may only
 /// seem well, so this doubles with each relapse within [`MAX_HOLD`].
-const HOLD: Duration = Duration::from_secs(30);
+const INITIAL_HOLD: Duration = Duration::from_secs(30);
 const MAX_HOLD: Duration = Duration::from_secs(480);
 
 /// The scheduling delays of one node.
 #[derive(Clone, Debug, Default)]
-pub struct Starvation {
+pub struct StarvationDetector {
     /// The time in intervals that ended late, less the time in the others.
     debt: Duration,
     hold: Duration,
     until: Option<Instant>,
 }
 
-impl Starvation {
+impl StarvationDetector {
     /// Records that a timer, set for `wanted`, has fired after `took`.
     pub fn handle_timer(&mut self, now: Instant, wanted: Duration, took: Duration) {
-        let is_late = took >= wanted + LATE;
-        self.debt = if is_late { (self.debt + took.min(STEP)).min(LIMIT) } else { self.debt.saturating_sub(took) };
-        if self.debt < LIMIT {
+        let is_late = took >= wanted + STALL_THRESHOLD;
+        self.debt = if is_late {
+            (self.debt + took.min(MAX_DEBT_PER_STALL)).min(DEBT_LIMIT)
+        } else {
+            self.debt.saturating_sub(took)
+        };
+        if self.debt < DEBT_LIMIT {
             return;
         }
         self.hold = match self.until {
             Some(until) if now < until => self.hold,
             Some(until) if now < until + MAX_HOLD => (self.hold * 2).min(MAX_HOLD),
-            Some(_) | None => HOLD,
+            Some(_) | None => INITIAL_HOLD,
         };
         self.until = Some(now + self.hold);
     }
@@ -60,7 +64,7 @@ mod tests {
     use super::*;
 
     /// Runs timers of 250 ms that take `pattern` milliseconds, `times` over. Returns whether the node is then starved.
-    fn run((node, now): &mut (Starvation, Instant), pattern: &[u64], times: usize) -> bool {
+    fn run((node, now): &mut (StarvationDetector, Instant), pattern: &[u64], times: usize) -> bool {
         for took in pattern.repeat(times).into_iter().map(Duration::from_millis) {
             *now = *now + took;
             node.handle_timer(*now, Duration::from_millis(250), took);

@@ -1,15 +1,15 @@
 //! Number translation on each side of a trunk. It does not decide whether a number may be called.
 //!
 //! Internally, international numbers are E.164 with `+`. A partner may send and receive them in its country's format
-//! ([`dialled`], [`written`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such as
+//! ([`dialled`], [`formatting`]), with a tech prefix or with visual separators (RFC 3966 §5.1.1). Anything else, such as
 //! `112`, `*21` or a user name, is left unchanged.
 
 mod context;
+mod formatting;
 mod porting;
-mod written;
 
 pub use context::{called_in_context, in_context};
-pub use schema::dialled::{MAX_INTERNATIONAL, MIN_INTERNATIONAL, Read, Unread};
+pub use schema::dialled::{DialledNumber, DiallingError, MAX_INTERNATIONAL_DIGITS, MIN_INTERNATIONAL_DIGITS};
 
 pub use porting::with_porting_prefix;
 use schema::dialled;
@@ -46,23 +46,23 @@ fn emergency_in_plain<'v>(view: &'v View, origin: Origin<'_>, plain: &str) -> Op
 /// place (`*67+12025550199`). `dialled` is the user part of the Request-URI, or a `tel:` URI.
 ///
 /// # Errors
-/// [`Unread`] if the digits are not a valid number under the caller's dialling rules.
-pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<Read, Unread> {
+/// [`DiallingError`] if the digits are not a valid number under the caller's dialling rules.
+pub fn called(view: &View, origin: Origin<'_>, dialled: &str) -> Result<DialledNumber, DiallingError> {
     if dialled.get(..4).is_some_and(|scheme| scheme.eq_ignore_ascii_case("urn:")) {
-        return Ok(Read::as_it_is(dialled));
+        return Ok(DialledNumber::as_it_is(dialled));
     }
     let (plain, rewritten) = (plain(dialled), called_by_rule(view, origin, dialled));
     let rewritten = rewritten.as_ref().map(|(number, _)| number.as_str());
     if let Some(emergency) = emergency_in_plain(view, origin, rewritten.unwrap_or(&plain)) {
-        return Ok(Read::as_it_is(&emergency.number.to_string()));
+        return Ok(DialledNumber::as_it_is(&emergency.number.to_string()));
     }
     let number = dialled::without_terminator(rewritten.unwrap_or_else(|| without_own_prefix(origin, &plain)));
     if view.is_internal_number(origin, number) {
-        return Ok(Read::as_it_is(number));
+        return Ok(DialledNumber::as_it_is(number));
     }
     let notation = view.notation(origin);
     if let Some(ported) = porting::split(view, origin, &notation, number) {
-        Ok(Read::as_it_is(&ported.number.to_string()))
+        Ok(DialledNumber::as_it_is(&ported.number.to_string()))
     } else if dialled::is_service_code(number) {
         dialled::service_code(number, &notation)
     } else {
@@ -84,12 +84,12 @@ pub fn porting_prefix(view: &View, origin: Origin<'_>, dialled: &str) -> Option<
 
 /// The dialled number as an ingress rule rewrites it; `None` if no rule applies. A rule cannot divert an emergency call.
 #[must_use]
-pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<(String, rules::Acted)> {
+pub fn called_by_rule(view: &View, origin: Origin<'_>, dialled: &str) -> Option<(String, rules::AppliedRule)> {
     let ingress = origin.trunk()?.ingress.as_ref().filter(|ingress| !ingress.rules.is_empty())?;
     let plain = plain(dialled);
     let number = without_own_prefix(origin, &plain);
     let is_emergency = emergency_in_plain(view, origin, &plain).is_some();
-    ingress.rules.number(rules::Number::Called, number).filter(|_| !is_emergency && !dialled.starts_with("urn:"))
+    ingress.rules.number(rules::NumberField::Called, number).filter(|_| !is_emergency && !dialled.starts_with("urn:"))
 }
 
 /// Strips the origin's tech prefix. A call without it was authenticated by digest. Emergency calls need no prefix.
@@ -102,15 +102,15 @@ fn without_own_prefix<'n>(origin: Origin<'_>, plain: &'n str) -> &'n str {
 #[must_use]
 pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency: bool) -> String {
     let text = if number.starts_with('+') {
-        written::number(number, notation.called, notation)
+        formatting::number(number, notation.called, notation)
     } else if let Some(plus) = number.find('+') {
         // The number inside a service code.
         let (code, rest) = number.split_at(plus);
         let (inner, suffix) = rest.split_at(rest.find(['*', '#']).unwrap_or(rest.len()));
-        Cow::Owned([code, &written::number(inner, notation.called, notation), suffix].concat())
+        Cow::Owned([code, &formatting::number(inner, notation.called, notation), suffix].concat())
     } else {
         let how = if is_emergency { notation.emergency } else { notation.short };
-        written::short(number, how, notation)
+        formatting::short(number, how, notation)
     };
     if tech_prefix.is_empty() || text.starts_with("urn:") {
         return text.into_owned();
@@ -122,13 +122,13 @@ pub fn egress(number: &str, tech_prefix: &str, notation: &Notation, is_emergency
 #[must_use]
 pub fn sent(text: &str, tech_prefix: &str, notation: &Notation) -> String {
     let rest = text.strip_prefix(tech_prefix).unwrap_or(text);
-    written::back(rest, notation.called, notation).unwrap_or_else(|| rest.to_owned())
+    formatting::back(rest, notation.called, notation).unwrap_or_else(|| rest.to_owned())
 }
 
 /// Formats a caller number for a partner.
 #[must_use]
 pub fn caller<'n>(number: &'n str, notation: &Notation) -> Cow<'n, str> {
-    written::number(number, notation.caller, notation)
+    formatting::number(number, notation.caller, notation)
 }
 
 /// Normalises a presented caller number; `None` if it is not an international number.

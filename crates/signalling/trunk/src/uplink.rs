@@ -13,23 +13,23 @@ pub const CHECK_WAIT: Duration = Duration::from_millis(600);
 /// The timeout of a probe: three transmissions of an OPTIONS over UDP (RFC 3261 §17.1.2.2).
 pub const CHECK_TIMEOUT: Duration = Duration::from_secs(2);
 /// The period without SIP or media after which a node with [`LossImpact::Calls`] probes its peers to check its uplink.
-pub const QUIET: Duration = Duration::from_millis(1200);
+pub const QUIET_PERIOD: Duration = Duration::from_millis(1200);
 /// The period without SIP or media after which a node with [`LossImpact::Standby`] probes its peers to check its uplink.
-const QUIET_STANDBY: Duration = Duration::from_secs(15);
+const STANDBY_QUIET_PERIOD: Duration = Duration::from_secs(15);
 /// The pause after an uplink check that found no fault on this node. It limits the OPTIONS that an idle node sends.
-const PAUSE: Duration = Duration::from_secs(10);
+const CHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// Pause between checks while the uplink counts as lost.
-const PAUSE_LOST: Duration = Duration::from_secs(2);
+const LOST_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// The number of consecutive uplink checks in which only other nodes must get responses before this node's uplink
 /// counts as lost. One is not enough: a peer may recover in the middle of a check.
-const CONFIRMATIONS: u8 = 2;
+const REQUIRED_CONFIRMATIONS: u8 = 2;
 /// How long traffic from peers must have resumed before the node returns to service.
-const HOLD: Duration = Duration::from_secs(15);
-/// The longest wait before a node whose uplink has recovered returns to service. The wait starts at `HOLD`, and doubles
-/// whenever the uplink is lost again within [`STABLE`] of a return to service.
+const INITIAL_HOLD: Duration = Duration::from_secs(15);
+/// The longest wait before a node whose uplink has recovered returns to service. The wait starts at `INITIAL_HOLD`, and doubles
+/// whenever the uplink is lost again within [`STABLE_PERIOD`] of a return to service.
 const MAX_HOLD: Duration = Duration::from_secs(480);
 /// The time in service after which earlier uplink losses are forgotten.
-const STABLE: Duration = Duration::from_secs(600);
+const STABLE_PERIOD: Duration = Duration::from_secs(600);
 
 /// The current impact of losing the uplink.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -44,7 +44,7 @@ pub enum LossImpact {
 
 /// An uplink check that is due, in which SIP peers are probed with OPTIONS.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Check {
+pub enum UplinkCheck {
     /// Only this node probes its partners.
     Alone,
     /// Other nodes probe the same partners at the same time.
@@ -53,7 +53,7 @@ pub enum Check {
 
 /// The result of an uplink check.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Finding {
+pub enum CheckResult {
     /// This node received SIP or media from a partner during the check.
     Heard,
     /// This node received nothing, and other nodes got no response either or were not asked.
@@ -63,7 +63,7 @@ pub enum Finding {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum State {
+enum UplinkState {
     Up,
     /// No peer answered the last uplink check.
     Suspect {
@@ -79,7 +79,7 @@ enum State {
 /// The uplink of one node.
 #[derive(Clone, Debug)]
 pub struct Uplink {
-    state: State,
+    state: UplinkState,
     heard_at: Instant,
     next_check: Instant,
     hold: Duration,
@@ -90,26 +90,26 @@ impl Uplink {
     /// The uplink of a node that has just started; it counts as working.
     #[must_use]
     pub const fn new(now: Instant) -> Self {
-        Self { state: State::Up, heard_at: now, next_check: now, hold: HOLD, returned_at: None }
+        Self { state: UplinkState::Up, heard_at: now, next_check: now, hold: INITIAL_HOLD, returned_at: None }
     }
 
     /// Whether the uplink is neither lost nor under suspicion.
     #[must_use]
     pub fn is_up(&self) -> bool {
-        self.state == State::Up
+        self.state == UplinkState::Up
     }
 
     /// Whether the node has lost its uplink and should be out of service.
     #[must_use]
     pub const fn is_lost(&self) -> bool {
-        matches!(self.state, State::Lost | State::Recovering { .. })
+        matches!(self.state, UplinkState::Lost | UplinkState::Recovering { .. })
     }
 
     /// Whether the node currently receives nothing. This ends with the first packet, before the node returns to
     /// service.
     #[must_use]
     pub fn is_unreachable(&self) -> bool {
-        self.state == State::Lost
+        self.state == UplinkState::Lost
     }
 
     /// The time since SIP or media last arrived.
@@ -122,9 +122,9 @@ impl Uplink {
     pub fn handle_heard(&mut self, now: Instant) {
         self.heard_at = now;
         self.state = match self.state {
-            State::Up | State::Suspect { .. } => State::Up,
-            State::Lost => State::Recovering { since: now },
-            recovering @ State::Recovering { .. } => recovering,
+            UplinkState::Up | UplinkState::Suspect { .. } => UplinkState::Up,
+            UplinkState::Lost => UplinkState::Recovering { since: now },
+            recovering @ UplinkState::Recovering { .. } => recovering,
         };
     }
 
@@ -138,45 +138,47 @@ impl Uplink {
 
     /// The check to run now, if any. Its result goes to [`Self::handle_finding`].
     #[must_use]
-    pub fn poll_check(&self, now: Instant, impact: LossImpact) -> Option<Check> {
+    pub fn poll_check(&self, now: Instant, impact: LossImpact) -> Option<UplinkCheck> {
         let quiet = self.quiet(now);
         match (self.state, impact) {
             _ if now < self.next_check => None,
-            (State::Suspect { .. }, _) => Some(Check::Compared),
-            (State::Lost | State::Recovering { .. }, _) => Some(Check::Alone),
-            (State::Up, LossImpact::Calls) => (quiet >= QUIET).then_some(Check::Alone),
-            (State::Up, LossImpact::Standby) => (quiet >= QUIET_STANDBY).then_some(Check::Alone),
-            (State::Up, LossImpact::Nothing) => None,
+            (UplinkState::Suspect { .. }, _) => Some(UplinkCheck::Compared),
+            (UplinkState::Lost | UplinkState::Recovering { .. }, _) => Some(UplinkCheck::Alone),
+            (UplinkState::Up, LossImpact::Calls) => (quiet >= QUIET_PERIOD).then_some(UplinkCheck::Alone),
+            (UplinkState::Up, LossImpact::Standby) => (quiet >= STANDBY_QUIET_PERIOD).then_some(UplinkCheck::Alone),
+            (UplinkState::Up, LossImpact::Nothing) => None,
         }
     }
 
     /// Handles the result of a check.
-    pub fn handle_finding(&mut self, now: Instant, finding: Finding) {
-        if finding == Finding::Heard {
+    pub fn handle_finding(&mut self, now: Instant, finding: CheckResult) {
+        if finding == CheckResult::Heard {
             self.handle_heard(now);
         }
         self.state = match (self.state, finding) {
-            (State::Recovering { since }, Finding::Heard) if now.since(since) >= self.hold => {
+            (UplinkState::Recovering { since }, CheckResult::Heard) if now.since(since) >= self.hold => {
                 self.returned_at = Some(now);
-                State::Up
+                UplinkState::Up
             }
-            (state, Finding::Heard) => state,
-            (State::Lost | State::Recovering { .. }, _) => State::Lost,
-            (State::Up, _) => State::Suspect { confirmations: 0 },
-            (State::Suspect { .. }, Finding::Silent) => State::Up,
-            (State::Suspect { confirmations }, Finding::SilentOnlyHere) if confirmations + 1 < CONFIRMATIONS => {
-                State::Suspect { confirmations: confirmations + 1 }
+            (state, CheckResult::Heard) => state,
+            (UplinkState::Lost | UplinkState::Recovering { .. }, _) => UplinkState::Lost,
+            (UplinkState::Up, _) => UplinkState::Suspect { confirmations: 0 },
+            (UplinkState::Suspect { .. }, CheckResult::Silent) => UplinkState::Up,
+            (UplinkState::Suspect { confirmations }, CheckResult::SilentOnlyHere)
+                if confirmations + 1 < REQUIRED_CONFIRMATIONS =>
+            {
+                UplinkState::Suspect { confirmations: confirmations + 1 }
             }
-            (State::Suspect { .. }, Finding::SilentOnlyHere) => {
-                let is_flapping = self.returned_at.is_some_and(|at| now.since(at) < STABLE);
-                self.hold = if is_flapping { (self.hold * 2).min(MAX_HOLD) } else { HOLD };
-                State::Lost
+            (UplinkState::Suspect { .. }, CheckResult::SilentOnlyHere) => {
+                let is_flapping = self.returned_at.is_some_and(|at| now.since(at) < STABLE_PERIOD);
+                self.hold = if is_flapping { (self.hold * 2).min(MAX_HOLD) } else { INITIAL_HOLD };
+                UplinkState::Lost
             }
         };
         self.next_check = match self.state {
-            State::Up => now + PAUSE,
-            State::Suspect { .. } => now,
-            State::Lost | State::Recovering { .. } => now + PAUSE_LOST,
+            UplinkState::Up => now + CHECK_INTERVAL,
+            UplinkState::Suspect { .. } => now,
+            UplinkState::Lost | UplinkState::Recovering { .. } => now + LOST_CHECK_INTERVAL,
         };
     }
 }
@@ -214,9 +216,9 @@ mod tests {
                     continue;
                 };
                 let finding = match check {
-                    _ if here => Finding::Heard,
-                    Check::Compared if there => Finding::SilentOnlyHere,
-                    Check::Compared | Check::Alone => Finding::Silent,
+                    _ if here => CheckResult::Heard,
+                    UplinkCheck::Compared if there => CheckResult::SilentOnlyHere,
+                    UplinkCheck::Compared | UplinkCheck::Alone => CheckResult::Silent,
                 };
                 let was_lost = self.uplink.is_lost();
                 self.now = self.now + if here { Duration::from_millis(50) } else { CHECK_TIMEOUT };
@@ -252,10 +254,10 @@ mod tests {
     #[test]
     fn the_end_of_steady_traffic_is_checked_without_a_pause() {
         let (mut uplink, now) = (Uplink::new(Instant::ORIGIN), Instant::ORIGIN);
-        uplink.handle_finding(now, Finding::Heard);
-        assert_eq!(uplink.poll_check(now + QUIET, LossImpact::Calls), None);
+        uplink.handle_finding(now, CheckResult::Heard);
+        assert_eq!(uplink.poll_check(now + QUIET_PERIOD, LossImpact::Calls), None);
         uplink.handle_steady(now);
-        assert_eq!(uplink.poll_check(now + QUIET, LossImpact::Calls), Some(Check::Alone));
+        assert_eq!(uplink.poll_check(now + QUIET_PERIOD, LossImpact::Calls), Some(UplinkCheck::Alone));
     }
 
     #[test]

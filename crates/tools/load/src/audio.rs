@@ -16,29 +16,29 @@ use crate::histogram::Histogram;
 use crate::net::Poller;
 use crate::{AudioReport, Codec};
 use receiver::Receiver;
-use srtp::{Keys, Progress, Protector, TRAILER, Unprotector};
-use tone::SECOND;
+use srtp::{IndexSnapshot, Keys, MAX_TRAILER_BYTES, Protector, Unprotector};
+use tone::SAMPLES_PER_SECOND;
 
 /// Samples in a packet of 20 ms.
-const FRAME: usize = 160;
+const FRAME_SAMPLES: usize = 160;
 /// The resolution of the send schedule in microseconds. It is fine-grained so that packets are spread out as on a real
 /// network.
-const TICK: u64 = 100;
+const TICK_US: u64 = 100;
 /// Ticks between two packets of a leg (20 ms), which is also the number of slots in the send wheel.
-const PERIOD: u64 = 200;
+const PACKET_INTERVAL_TICKS: u64 = 200;
 /// Ticks per second. Packets delayed longer than this by a stall of the thread are never sent.
-const LATEST: u64 = 10_000;
+const MAX_LAG_TICKS: u64 = 10_000;
 /// The first and the last port tried for RTP, even ones only.
-const PORTS: (u16, u16) = (16_384, 65_000);
+const RTP_PORT_RANGE: (u16, u16) = (16_384, 65_000);
 /// A leg that has received nothing for this many microseconds counts as silent.
-const SILENCE: u64 = 200_000;
+const SILENCE_THRESHOLD_US: u64 = 200_000;
 
 /// A leg of a call. It is valid until it is closed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LegId(usize);
 
 /// All legs of one thread.
-pub struct Audio {
+pub struct AudioLegs {
     legs: Vec<Option<Leg>>,
     free: Vec<usize>,
     /// Which legs send in which tick of the period.
@@ -48,7 +48,7 @@ pub struct Audio {
     next_port: u16,
     poller: Poller,
     tokens: Vec<u64>,
-    tones: tone::Tones,
+    tones: tone::ToneCache,
     gaps: Histogram,
     moved_gaps: Histogram,
     report: AudioReport,
@@ -63,11 +63,11 @@ struct Leg {
     receiver: Option<Receiver>,
     slot: Option<usize>,
     moved: bool,
-    guard: Option<Box<Guard>>,
+    guard: Option<Box<SrtpState>>,
 }
 
 /// The SRTP state of an encrypted leg.
-struct Guard {
+struct SrtpState {
     theirs: Keys,
     protector: Protector,
     unprotector: Unprotector,
@@ -81,7 +81,7 @@ struct Sender {
     ssrc: u32,
 }
 
-impl Audio {
+impl AudioLegs {
     /// Creates an empty set of legs.
     ///
     /// # Errors
@@ -90,12 +90,12 @@ impl Audio {
         Ok(Self {
             legs: Vec::new(),
             free: Vec::new(),
-            slots: (0..PERIOD).map(|_| Vec::new()).collect(),
+            slots: (0..PACKET_INTERVAL_TICKS).map(|_| Vec::new()).collect(),
             sent_until: 0,
-            next_port: PORTS.0,
+            next_port: RTP_PORT_RANGE.0,
             poller: Poller::new(1024)?,
             tokens: Vec::new(),
-            tones: tone::Tones::default(),
+            tones: tone::ToneCache::default(),
             gaps: Histogram::default(),
             moved_gaps: Histogram::default(),
             report: AudioReport::default(),
@@ -126,7 +126,7 @@ impl Audio {
         let mut refused = io::ErrorKind::AddrNotAvailable.into();
         for _ in 0..1000 {
             let port = self.next_port;
-            self.next_port = if port >= PORTS.1 { PORTS.0 } else { port + 2 };
+            self.next_port = if port >= RTP_PORT_RANGE.1 { RTP_PORT_RANGE.0 } else { port + 2 };
             match UdpSocket::bind((ip, port)) {
                 Ok(socket) => return Ok(socket),
                 Err(error) => refused = error,
@@ -170,9 +170,9 @@ impl Audio {
         if open.guard.as_ref().is_some_and(|guard| guard.theirs == *theirs) {
             return;
         }
-        let (begin, now) = (Progress::default(), primitives::clock::Wall::default());
+        let (begin, now) = (IndexSnapshot::default(), primitives::clock::Wall::default());
         let (protector, unprotector) = (Protector::new(ours), Unprotector::new(theirs, &begin, now));
-        open.guard = Some(Box::new(Guard { theirs: theirs.clone(), protector, unprotector }));
+        open.guard = Some(Box::new(SrtpState { theirs: theirs.clone(), protector, unprotector }));
     }
 
     /// Marks a leg whose far end moved to another address, so that its gap is reported separately.
@@ -186,7 +186,7 @@ impl Audio {
     pub fn speak(&mut self, leg: LegId, now: u64) {
         let Some(open) = &mut self.legs[leg.0] else { return };
         if open.slot.is_none() {
-            let slot = usize::try_from((now / TICK + 1) % PERIOD).unwrap_or(0);
+            let slot = usize::try_from((now / TICK_US + 1) % PACKET_INTERVAL_TICKS).unwrap_or(0);
             open.slot = Some(slot);
             self.slots[slot].push(leg.0);
         }
@@ -216,13 +216,13 @@ impl Audio {
     /// Sends the packets due at `now` (microseconds on the calling code's clock) and processes received ones. Call it
     /// at least once per millisecond.
     pub fn step(&mut self, now: u64) {
-        let until = now / TICK;
-        let pause_ms = until.saturating_sub(self.sent_until) * TICK / 1000;
+        let until = now / TICK_US;
+        let pause_ms = until.saturating_sub(self.sent_until) * TICK_US / 1000;
         self.report.own_pause_ms = self.report.own_pause_ms.max(pause_ms);
-        self.sent_until = self.sent_until.max(until.saturating_sub(LATEST));
+        self.sent_until = self.sent_until.max(until.saturating_sub(MAX_LAG_TICKS));
         while self.sent_until < until {
             self.sent_until += 1;
-            self.send_slot(usize::try_from(self.sent_until % PERIOD).unwrap_or(0));
+            self.send_slot(usize::try_from(self.sent_until % PACKET_INTERVAL_TICKS).unwrap_or(0));
         }
         self.hear(now);
     }
@@ -231,7 +231,7 @@ impl Audio {
         for &at in &self.slots[slot] {
             let Some(leg) = &mut self.legs[at] else { continue };
             let (Some(far), Some(sender)) = (leg.far, &mut leg.sender) else { continue };
-            let (mut packet, mut length) = (sender.next_packet(leg.codec), 12 + FRAME);
+            let (mut packet, mut length) = (sender.next_packet(leg.codec), 12 + FRAME_SAMPLES);
             if let Some(guard) = &mut leg.guard {
                 length = guard.protector.seal_rtp(&mut packet, length).unwrap_or(0);
             }
@@ -270,7 +270,7 @@ impl Audio {
     pub fn legs_hearing(&self, now: u64) -> u64 {
         let hearing = |leg: &&Leg| {
             let last = leg.receiver.as_ref().and_then(|receiver| receiver.last_at);
-            last.is_some_and(|last| now.saturating_sub(last) < SILENCE)
+            last.is_some_and(|last| now.saturating_sub(last) < SILENCE_THRESHOLD_US)
         };
         self.legs.iter().flatten().filter(hearing).count() as u64
     }
@@ -285,17 +285,17 @@ impl Audio {
 
 impl Sender {
     /// The next packet, with space for the SRTP trailer.
-    fn next_packet(&mut self, codec: Codec) -> [u8; 12 + FRAME + TRAILER] {
-        let mut packet = [0; 12 + FRAME + TRAILER];
+    fn next_packet(&mut self, codec: Codec) -> [u8; 12 + FRAME_SAMPLES + MAX_TRAILER_BYTES] {
+        let mut packet = [0; 12 + FRAME_SAMPLES + MAX_TRAILER_BYTES];
         packet[0] = 0x80;
         packet[1] = codec.payload_type();
         packet[2..4].copy_from_slice(&self.sequence.to_be_bytes());
         packet[4..8].copy_from_slice(&self.timestamp.to_be_bytes());
         packet[8..12].copy_from_slice(&self.ssrc.to_be_bytes());
-        packet[12..12 + FRAME].copy_from_slice(&self.samples[self.position..self.position + FRAME]);
+        packet[12..12 + FRAME_SAMPLES].copy_from_slice(&self.samples[self.position..self.position + FRAME_SAMPLES]);
         self.sequence = self.sequence.wrapping_add(1);
-        self.timestamp = self.timestamp.wrapping_add(FRAME as u32);
-        self.position = (self.position + FRAME) % SECOND;
+        self.timestamp = self.timestamp.wrapping_add(FRAME_SAMPLES as u32);
+        self.position = (self.position + FRAME_SAMPLES) % SAMPLES_PER_SECOND;
         packet
     }
 }
@@ -304,7 +304,7 @@ impl Sender {
 mod tests {
     use super::*;
 
-    fn talk(audio: &mut Audio, legs: [LegId; 2], ends: [u64; 2]) {
+    fn talk(audio: &mut AudioLegs, legs: [LegId; 2], ends: [u64; 2]) {
         let ip = IpAddr::from([127, 0, 0, 1]);
         let far = |leg| SocketAddr::new(ip, audio.port(leg));
         let (a, b) = (far(legs[0]), far(legs[1]));
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn two_legs_hear_each_other_s_tone() {
-        let mut audio = Audio::new().expect("a poller");
+        let mut audio = AudioLegs::new().expect("a poller");
         let legs = [(); 2].map(|()| audio.open(IpAddr::from([127, 0, 0, 1])).expect("a port"));
         talk(&mut audio, legs, [0, 1]);
         let report = audio.report();
@@ -333,7 +333,7 @@ mod tests {
         let keys =
             [7, 8].map(|byte| Keys::from_bytes(srtp::Suite::AesCm128HmacSha1_80, &[byte; 30]).expect("30 bytes"));
         for (both, heard) in [(true, 100), (false, 50)] {
-            let mut audio = Audio::new().expect("a poller");
+            let mut audio = AudioLegs::new().expect("a poller");
             let legs = [(); 2].map(|()| audio.open(IpAddr::from([127, 0, 0, 1])).expect("a port"));
             audio.protect(legs[0], &keys[0], &keys[1]);
             if both {
@@ -346,8 +346,8 @@ mod tests {
     }
 
     #[test]
-    fn a_leg_that_hears_its_own_tone_complains() {
-        let mut audio = Audio::new().expect("a poller");
+    fn leg_that_receives_its_own_tone_reports_an_error() {
+        let mut audio = AudioLegs::new().expect("a poller");
         let legs = [(); 2].map(|()| audio.open(IpAddr::from([127, 0, 0, 1])).expect("a port"));
         talk(&mut audio, legs, [0, 0]);
         assert_eq!(audio.report().bad_packets, 50);

@@ -3,18 +3,18 @@
 use srtp::{Keys, Suite};
 use std::net::SocketAddr;
 
-use crate::audio::{Audio, LegId, Tone};
-use crate::compose::Echo;
-use crate::dialog::{Dialog, Line};
+use crate::audio::{AudioLegs, LegId, Tone};
+use crate::compose::EchoedHeaders;
+use crate::counters::{CallOutcome, RunCounters};
+use crate::dialog::{Dialog, RequestParts};
 use crate::net::Outbox;
 use crate::options::{Codec, Options, Scenario};
-use crate::tally::{End, Tally};
 use crate::{callee, caller, sdp};
 
 /// Timer T2 (RFC 3261 §17.1.2.2), in units of T1.
 pub(crate) const T2: u64 = 8;
 /// How long an ended call is kept to answer retransmissions (T4 of RFC 3261, table 4).
-const LINGER: u64 = 5_000_000;
+const LINGER_US: u64 = 5_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Role {
@@ -23,7 +23,7 @@ pub(crate) enum Role {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum State {
+pub(crate) enum CallState {
     /// Caller: INVITE sent, no response yet.
     Calling,
     /// Caller: a provisional response came.
@@ -45,30 +45,30 @@ pub(crate) enum State {
 }
 
 /// The retransmission state of a message (timers A/B, E/F, G/H).
-pub(crate) struct Retry {
+pub(crate) struct Retransmission {
     pub(crate) at: u64,
     every: u64,
     most: u64,
     until: u64,
 }
 
-impl Retry {
+impl Retransmission {
     /// Starts a retransmission timer. The interval begins at T1 and doubles up to `most` times T1; it times out after
     /// 64 times T1.
-    pub(crate) fn new(cx: &Context<'_>, most: u64) -> Self {
+    pub(crate) fn new(cx: &CallContext<'_>, most: u64) -> Self {
         let t1 = caller::micros(cx.options.t1);
         Self { at: cx.now + t1, every: t1, most: most.saturating_mul(t1), until: cx.now + 64 * t1 }
     }
 }
 
 /// The engine state that a call needs while it handles an input.
-pub(crate) struct Context<'a> {
+pub(crate) struct CallContext<'a> {
     pub(crate) now: u64,
     pub(crate) own: SocketAddr,
     pub(crate) options: &'a Options,
     pub(crate) out: &'a mut Outbox,
-    pub(crate) tally: &'a mut Tally,
-    pub(crate) audio: &'a mut Option<Audio>,
+    pub(crate) tally: &'a mut RunCounters,
+    pub(crate) audio: &'a mut Option<AudioLegs>,
 }
 
 pub(crate) struct Call {
@@ -76,7 +76,7 @@ pub(crate) struct Call {
     pub(crate) serial: u64,
     pub(crate) index: Option<u64>,
     pub(crate) scenario: Scenario,
-    pub(crate) state: State,
+    pub(crate) state: CallState,
     pub(crate) dialog: Dialog,
     pub(crate) invite_cseq: u32,
     /// The highest CSeq number received from the switch in this call.
@@ -89,15 +89,15 @@ pub(crate) struct Call {
     pub(crate) rang_at: Option<Box<str>>,
     /// The To tags of the additional 2xx responses, whose dialogs were ended with ACK and BYE.
     pub(crate) dismissed: Vec<Box<str>>,
-    pub(crate) retry: Option<Retry>,
+    pub(crate) retry: Option<Retransmission>,
     /// When the scenario takes its next step.
     pub(crate) due: Option<u64>,
     /// The earliest timer in the wheel for this call.
     pub(crate) timer: Option<u64>,
     pub(crate) authorization: String,
     /// The INVITE that we answer: the first one at the callee, later a re-INVITE at either side.
-    pub(crate) echo: Option<Echo>,
-    pub(crate) reinvite: Option<Retry>,
+    pub(crate) echo: Option<EchoedHeaders>,
+    pub(crate) reinvite: Option<Retransmission>,
     pub(crate) leg: Option<LegId>,
     pub(crate) codecs: [Codec; 2],
     /// The number of ingress nodes skipped by failover.
@@ -117,7 +117,7 @@ impl Call {
     }
 
     /// Processes expired timers. Returns `false` once the call can be dropped.
-    pub(crate) fn on_time(&mut self, cx: &mut Context<'_>) -> bool {
+    pub(crate) fn on_time(&mut self, cx: &mut CallContext<'_>) -> bool {
         if expired(&mut self.reinvite, cx).is_some_and(|over| !over) {
             self.answer_reinvite(cx);
         }
@@ -129,8 +129,8 @@ impl Call {
         if self.due.is_some_and(|due| due <= cx.now) {
             self.due = None;
             match (self.state, self.role) {
-                (State::Ended, _) => return false,
-                (State::Established, _) => self.leave(cx),
+                (CallState::Ended, _) => return false,
+                (CallState::Established, _) => self.leave(cx),
                 (_, Role::Caller) => caller::on_due(self, cx),
                 (_, Role::Callee) => callee::on_due(self, cx),
             }
@@ -138,58 +138,59 @@ impl Call {
         true
     }
 
-    fn send_again(&mut self, cx: &mut Context<'_>) {
+    fn send_again(&mut self, cx: &mut CallContext<'_>) {
         match self.state {
-            State::Calling => caller::send_invite(self, cx),
-            State::Cancelling => caller::send_cancel(self, cx),
-            State::Leaving => self.send_bye(cx),
-            State::Accepting => callee::send_accept(self, cx),
-            State::Refusing(code) => callee::send_refusal(self, cx, code),
-            State::Proceeding | State::Ringing | State::Established | State::Ended => {}
+            CallState::Calling => caller::send_invite(self, cx),
+            CallState::Cancelling => caller::send_cancel(self, cx),
+            CallState::Leaving => self.send_bye(cx),
+            CallState::Accepting => callee::send_accept(self, cx),
+            CallState::Refusing(code) => callee::send_refusal(self, cx, code),
+            CallState::Proceeding | CallState::Ringing | CallState::Established | CallState::Ended => {}
         }
     }
 
-    fn give_up(&mut self, cx: &mut Context<'_>) {
+    fn give_up(&mut self, cx: &mut CallContext<'_>) {
         let reason = match self.state {
-            State::Calling => "no response to INVITE",
-            State::Cancelling => "no response to CANCEL",
-            State::Leaving => "no response to BYE",
-            State::Accepting | State::Refusing(_) => "no ACK",
-            State::Proceeding | State::Ringing | State::Established | State::Ended => return,
+            CallState::Calling => "no response to INVITE",
+            CallState::Cancelling => "no response to CANCEL",
+            CallState::Leaving => "no response to BYE",
+            CallState::Accepting | CallState::Refusing(_) => "no ACK",
+            CallState::Proceeding | CallState::Ringing | CallState::Established | CallState::Ended => return,
         };
-        self.end(cx, End::Failed(reason.into()));
+        self.end(cx, CallOutcome::Failed(reason.into()));
     }
 
     /// Sends BYE and waits for its answer.
-    pub(crate) fn leave(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn leave(&mut self, cx: &mut CallContext<'_>) {
         self.dialog.cseq += 1;
-        self.state = State::Leaving;
-        self.retry = Some(Retry::new(cx, T2));
+        self.state = CallState::Leaving;
+        self.retry = Some(Retransmission::new(cx, T2));
         self.due = None;
         self.close_leg(cx);
         self.send_bye(cx);
     }
 
     /// Ends the call on the final response to our BYE.
-    pub(crate) fn on_bye_response(&mut self, cx: &mut Context<'_>, code: u16) {
-        if self.state != State::Leaving || code < 200 {
+    pub(crate) fn on_bye_response(&mut self, cx: &mut CallContext<'_>, code: u16) {
+        if self.state != CallState::Leaving || code < 200 {
             return;
         }
-        let end = if code < 300 { End::Completed } else { End::Failed(format!("BYE refused with {code}")) };
+        let end =
+            if code < 300 { CallOutcome::Completed } else { CallOutcome::Failed(format!("BYE refused with {code}")) };
         self.end(cx, end);
     }
 
-    fn send_bye(&self, cx: &mut Context<'_>) {
-        self.send(cx, Line { method: "BYE", cseq: self.dialog.cseq, suffix: "", extra: "", body: "" });
+    fn send_bye(&self, cx: &mut CallContext<'_>) {
+        self.send(cx, RequestParts { method: "BYE", cseq: self.dialog.cseq, suffix: "", extra: "", body: "" });
     }
 
-    pub(crate) fn send(&self, cx: &mut Context<'_>, line: Line<'_>) {
+    pub(crate) fn send(&self, cx: &mut CallContext<'_>, line: RequestParts<'_>) {
         let own = cx.own;
         cx.out.push(self.dialog.next_hop, |out| self.dialog.write(out, own, line));
     }
 
     /// Answers the INVITE in `echo` with 200 and our SDP.
-    pub(crate) fn answer_reinvite(&self, cx: &mut Context<'_>) {
+    pub(crate) fn answer_reinvite(&self, cx: &mut CallContext<'_>) {
         let Some(echo) = &self.echo else { return };
         let body = self.description(cx);
         let own = cx.own;
@@ -197,21 +198,21 @@ impl Call {
     }
 
     /// Counts the call's end, once, and keeps it only for retransmissions.
-    pub(crate) fn end(&mut self, cx: &mut Context<'_>, end: End) {
-        if self.state == State::Ended {
+    pub(crate) fn end(&mut self, cx: &mut CallContext<'_>, end: CallOutcome) {
+        if self.state == CallState::Ended {
             return;
         }
         self.close_leg(cx);
-        self.state = State::Ended;
+        self.state = CallState::Ended;
         (self.retry, self.reinvite) = (None, None);
-        self.due = Some(cx.now + LINGER);
-        if let End::Failed(reason) = &end {
+        self.due = Some(cx.now + LINGER_US);
+        if let CallOutcome::Failed(reason) = &end {
             cx.tally.log(cx.options, &self.dialog.call_id, |log| log.problems.push(reason.clone()));
         }
         match self.role {
             Role::Caller => {
-                cx.tally.target(cx.options, self.serial).failed += u64::from(matches!(end, End::Failed(_)));
-                if matches!(end, End::Failed(_)) {
+                cx.tally.target(cx.options, self.serial).failed += u64::from(matches!(end, CallOutcome::Failed(_)));
+                if matches!(end, CallOutcome::Failed(_)) {
                     cx.tally.caller_failed(self.started, self.rang, self.answered);
                 }
                 cx.tally.caller_ended(end);
@@ -221,27 +222,27 @@ impl Call {
     }
 
     /// Opens the RTP socket of this side where calls carry audio.
-    pub(crate) fn open_leg(&mut self, cx: &mut Context<'_>) {
+    pub(crate) fn open_leg(&mut self, cx: &mut CallContext<'_>) {
         if let Some(audio) = cx.audio {
             self.leg = audio.open(cx.own.ip()).ok();
         }
     }
 
     /// Starts sending our tone.
-    pub(crate) fn speak(&self, cx: &mut Context<'_>) {
+    pub(crate) fn speak(&self, cx: &mut CallContext<'_>) {
         if let (Some(audio), Some(leg)) = (cx.audio.as_mut(), self.leg) {
             audio.speak(leg, cx.now);
         }
     }
 
-    fn close_leg(&mut self, cx: &mut Context<'_>) {
+    fn close_leg(&mut self, cx: &mut CallContext<'_>) {
         if let (Some(audio), Some(leg)) = (cx.audio.as_mut(), self.leg.take()) {
             audio.close(leg, cx.now);
         }
     }
 
     /// Records that the switch continues the call from another address.
-    pub(crate) fn follow(&mut self, cx: &mut Context<'_>, from: SocketAddr) {
+    pub(crate) fn follow(&mut self, cx: &mut CallContext<'_>, from: SocketAddr) {
         self.left.retain(|left| *left != from.ip());
         self.left.push(self.dialog.next_hop.ip());
         if !std::mem::replace(&mut self.moved, true) {
@@ -256,7 +257,7 @@ impl Call {
     }
 
     /// Points our audio at the address in the SDP `body`, starting or redirecting the stream.
-    pub(crate) fn hear(&mut self, cx: &mut Context<'_>, body: &str) {
+    pub(crate) fn hear(&mut self, cx: &mut CallContext<'_>, body: &str) {
         let Some(far) = sdp::read(body) else { return };
         self.codecs = [far.codec, far.codec];
         let ours = self.keys(cx.options);
@@ -283,7 +284,7 @@ impl Call {
     }
 
     /// Our SDP.
-    pub(crate) fn description(&self, cx: &Context<'_>) -> String {
+    pub(crate) fn description(&self, cx: &CallContext<'_>) -> String {
         // Without audio, advertise an unused port that differs between concurrent calls.
         let silent = 16_384 + u16::try_from(self.serial % 20_000).unwrap_or(0) * 2;
         let port = cx.audio.as_ref().zip(self.leg).map_or(silent, |(audio, leg)| audio.port(leg));
@@ -300,7 +301,7 @@ impl Call {
 
 /// Checks a retransmission timer. Returns `None` if it is not due, `Some(false)` to retransmit, and `Some(true)` on
 /// timeout.
-fn expired(retry: &mut Option<Retry>, cx: &mut Context<'_>) -> Option<bool> {
+fn expired(retry: &mut Option<Retransmission>, cx: &mut CallContext<'_>) -> Option<bool> {
     let running = retry.as_mut().filter(|retry| retry.at <= cx.now)?;
     if cx.now >= running.until {
         *retry = None;
@@ -320,11 +321,11 @@ mod tests {
     fn an_invite_is_sent_again_after_1_3_7_15_31_and_63_times_t1_and_given_up_after_64() {
         let at = SocketAddr::from(([127, 0, 0, 1], 5060));
         let options = Options::new(at, None, at);
-        let (mut out, mut tally, mut audio) = (Outbox::default(), Tally::default(), None);
+        let (mut out, mut tally, mut audio) = (Outbox::default(), RunCounters::default(), None);
         let mut cx =
-            Context { now: 0, own: at, options: &options, out: &mut out, tally: &mut tally, audio: &mut audio };
+            CallContext { now: 0, own: at, options: &options, out: &mut out, tally: &mut tally, audio: &mut audio };
         let t1 = caller::micros(options.t1);
-        let mut retry = Some(Retry::new(&cx, u64::MAX));
+        let mut retry = Some(Retransmission::new(&cx, u64::MAX));
         let mut sent = Vec::new();
         while let Some(next) = retry.as_ref().map(|retry| retry.at) {
             cx.now = next - 1;

@@ -6,17 +6,17 @@ mod tests;
 use std::fmt::Write;
 use std::net::SocketAddr;
 
-use crate::call::{Call, Context, Retry, Role, State, T2};
-use crate::dialog::{Dialog, Line};
-use crate::options::{Codec, Hangup, Scenario};
-use crate::tally::End;
+use crate::call::{Call, CallContext, CallState, Retransmission, Role, T2};
+use crate::counters::CallOutcome;
+use crate::dialog::{Dialog, RequestParts};
+use crate::options::{Codec, HangupSide, Scenario};
 use crate::{digest, wire};
 
 /// A call that rings for longer than this beyond the callee's ringing time is cancelled.
-const TIMEOUT: u64 = 60_000_000;
+const RING_TIMEOUT_US: u64 = 60_000_000;
 
 /// Starts call number `serial` of the run with ID `run`.
-pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
+pub(crate) fn start(serial: u64, run: u64, cx: &mut CallContext<'_>) -> Call {
     let options = cx.options;
     let index = serial % options.called_numbers.count;
     let (caller, called) = (options.caller_numbers.number(serial), options.called_numbers.number(serial));
@@ -29,7 +29,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         serial,
         index: Some(index),
         scenario: options.mix.scenario(index),
-        state: State::Calling,
+        state: CallState::Calling,
         dialog: Dialog {
             call_id: format!("{serial:x}-{run:x}@{}", own.ip()).into(),
             local: format!("<sip:{caller}@{host}>;tag=c{serial:x}").into(),
@@ -47,7 +47,7 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
         rang: false,
         rang_at: None,
         dismissed: Vec::new(),
-        retry: Some(Retry::new(cx, u64::MAX)),
+        retry: Some(Retransmission::new(cx, u64::MAX)),
         due: None,
         timer: None,
         authorization: String::new(),
@@ -67,34 +67,34 @@ pub(crate) fn start(serial: u64, run: u64, cx: &mut Context<'_>) -> Call {
     call
 }
 
-pub(crate) fn send_invite(call: &Call, cx: &mut Context<'_>) {
+pub(crate) fn send_invite(call: &Call, cx: &mut CallContext<'_>) {
     let body = call.description(cx);
     let mut extra = format!("Contact: <sip:load@{}>\r\n", cx.own);
     if !call.authorization.is_empty() {
         let _ = write!(extra, "{}\r\n", call.authorization);
     }
-    call.send(cx, Line { method: "INVITE", cseq: call.invite_cseq, suffix: "", extra: &extra, body: &body });
+    call.send(cx, RequestParts { method: "INVITE", cseq: call.invite_cseq, suffix: "", extra: &extra, body: &body });
 }
 
-pub(crate) fn send_cancel(call: &Call, cx: &mut Context<'_>) {
-    call.send(cx, Line { method: "CANCEL", cseq: call.invite_cseq, suffix: "", extra: "", body: "" });
+pub(crate) fn send_cancel(call: &Call, cx: &mut CallContext<'_>) {
+    call.send(cx, RequestParts { method: "CANCEL", cseq: call.invite_cseq, suffix: "", extra: "", body: "" });
 }
 
 /// Performs the caller's next planned step before the call is answered.
-pub(crate) fn on_due(call: &mut Call, cx: &mut Context<'_>) {
-    if call.state == State::Proceeding {
-        call.state = State::Cancelling;
-        call.retry = Some(Retry::new(cx, T2));
+pub(crate) fn on_due(call: &mut Call, cx: &mut CallContext<'_>) {
+    if call.state == CallState::Proceeding {
+        call.state = CallState::Cancelling;
+        call.retry = Some(Retransmission::new(cx, T2));
         send_cancel(call, cx);
-    } else if call.state == State::Calling {
+    } else if call.state == CallState::Calling {
         pass_over(call, cx);
-    } else if call.state == State::Cancelling {
-        call.end(cx, End::Failed("no final response after CANCEL".into()));
+    } else if call.state == CallState::Cancelling {
+        call.end(cx, CallOutcome::Failed("no final response after CANCEL".into()));
     }
 }
 
 /// Fails over to the next ingress node, with a new branch (RFC 3263 §4.3).
-fn pass_over(call: &mut Call, cx: &mut Context<'_>) {
+fn pass_over(call: &mut Call, cx: &mut CallContext<'_>) {
     let options = cx.options;
     if usize::from(call.passed_over) >= options.more_targets.len() {
         return;
@@ -107,7 +107,7 @@ fn pass_over(call: &mut Call, cx: &mut Context<'_>) {
     call.dialog.next_hop = next;
     call.dialog.target = format!("sip:{called}@{next}").into();
     call.dialog.branch = format!("{}f{}", call.dialog.branch, call.passed_over).into();
-    call.retry = Some(Retry::new(cx, u64::MAX));
+    call.retry = Some(Retransmission::new(cx, u64::MAX));
     call.due = options.failover.map(|timeout| cx.now + micros(timeout));
     send_invite(call, cx);
 }
@@ -115,15 +115,15 @@ fn pass_over(call: &mut Call, cx: &mut Context<'_>) {
 /// Handles a response with our Call-ID.
 pub(crate) fn on_response(
     call: &mut Call,
-    cx: &mut Context<'_>,
+    cx: &mut CallContext<'_>,
     code: u16,
     message: &wire::Message<'_>,
     source: SocketAddr,
 ) {
     // Another node has taken over the call being cancelled, so resend the CANCEL there.
-    if call.state == State::Cancelling && (101..200).contains(&code) && source.ip() != call.dialog.next_hop.ip() {
+    if call.state == CallState::Cancelling && (101..200).contains(&code) && source.ip() != call.dialog.next_hop.ip() {
         call.dialog.next_hop = source;
-        call.retry = Some(Retry::new(cx, T2));
+        call.retry = Some(Retransmission::new(cx, T2));
         send_cancel(call, cx);
     }
 
@@ -133,16 +133,16 @@ pub(crate) fn on_response(
             cx.tally.seen_again += 1;
             acknowledge_refusal(call, cx, message);
         }
-        "CANCEL" if call.state == State::Cancelling && code >= 200 => {
+        "CANCEL" if call.state == CallState::Cancelling && code >= 200 => {
             call.retry = None;
-            call.due = Some(cx.now + TIMEOUT);
+            call.due = Some(cx.now + RING_TIMEOUT_US);
         }
         _ => {}
     }
 }
 
-fn on_invite_response(call: &mut Call, cx: &mut Context<'_>, code: u16, message: &wire::Message<'_>) {
-    let open = matches!(call.state, State::Calling | State::Proceeding | State::Cancelling);
+fn on_invite_response(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::Message<'_>) {
+    let open = matches!(call.state, CallState::Calling | CallState::Proceeding | CallState::Cancelling);
     match code {
         100..=199 if open => on_provisional(call, cx, code, base_of(message)),
         100..=199 => {}
@@ -188,37 +188,37 @@ fn base_of<'a>(message: &wire::Message<'a>) -> &'a str {
     message.branch().rsplit_once('.').map_or("", |(base, _)| base)
 }
 
-fn on_provisional(call: &mut Call, cx: &mut Context<'_>, code: u16, placing: &str) {
-    if call.state == State::Calling {
-        call.state = State::Proceeding;
+fn on_provisional(call: &mut Call, cx: &mut CallContext<'_>, code: u16, placing: &str) {
+    if call.state == CallState::Calling {
+        call.state = CallState::Proceeding;
         call.retry = None;
-        call.due = Some(cx.now + micros(cx.options.ring) + TIMEOUT);
+        call.due = Some(cx.now + micros(cx.options.ring) + RING_TIMEOUT_US);
     }
     if code > 100 && !call.rang {
         call.rang = true;
         call.rang_at = Some(placing.into());
         cx.tally.ringing.record(cx.now - call.started);
-        if call.scenario == Scenario::Cancelled && call.state == State::Proceeding {
+        if call.scenario == Scenario::Cancelled && call.state == CallState::Proceeding {
             call.due = Some(cx.now + micros(cx.options.ring) / 2);
         }
     }
 }
 
-fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
+fn on_answer(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::Message<'_>) {
     call.answered = true;
     let placed = call.dialog.next_hop.ip();
-    let crossed = call.state == State::Cancelling;
+    let crossed = call.state == CallState::Cancelling;
     call.dialog.remote = message.to.into();
     call.dialog.establish(message, true);
     // A late answer from a node that the call has failed over from is no takeover.
     let is_latest = *base_of(message) == *call.dialog.branch;
     cx.tally.rescued += u64::from(is_latest && call.dialog.next_hop.ip() != placed);
-    call.state = State::Established;
+    call.state = CallState::Established;
     call.retry = None;
     call.due = match cx.options.hangup {
-        Hangup::Caller => Some(cx.now + micros(cx.options.hold)),
+        HangupSide::Caller => Some(cx.now + micros(cx.options.hold)),
         // End the call eventually even if the callee never hangs up.
-        Hangup::Callee => Some(cx.now + micros(cx.options.hold) + TIMEOUT),
+        HangupSide::Callee => Some(cx.now + micros(cx.options.hold) + RING_TIMEOUT_US),
     };
     cx.tally.answered += 1;
     cx.tally.log(cx.options, message.call_id, |log| log.answers += 1);
@@ -234,7 +234,7 @@ fn on_answer(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>)
 }
 
 /// Handles an additional answer from a skipped ingress node or another fork: sends ACK, then BYE (RFC 3261 §13.2.2.4).
-fn dismiss(call: &Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
+fn dismiss(call: &Call, cx: &mut CallContext<'_>, message: &wire::Message<'_>) {
     let of = &call.dialog;
     let mut fork = Dialog {
         call_id: of.call_id.clone(),
@@ -249,19 +249,19 @@ fn dismiss(call: &Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
     fork.establish(message, true);
     let own = cx.own;
     for (method, cseq) in [("ACK", call.invite_cseq), ("BYE", fork.cseq)] {
-        let line = Line { method, cseq, suffix: "d", extra: "", body: "" };
+        let line = RequestParts { method, cseq, suffix: "d", extra: "", body: "" };
         cx.out.push(fork.next_hop, |out| fork.write(out, own, line));
     }
 }
 
-fn acknowledge(call: &Call, cx: &mut Context<'_>) {
-    call.send(cx, Line { method: "ACK", cseq: call.invite_cseq, suffix: "a", extra: "", body: "" });
+fn acknowledge(call: &Call, cx: &mut CallContext<'_>) {
+    call.send(cx, RequestParts { method: "ACK", cseq: call.invite_cseq, suffix: "a", extra: "", body: "" });
 }
 
 /// Sends the ACK of a failure response. It belongs to the INVITE's transaction, so it has the same branch, and takes To
 /// from the response (RFC 3261 §17.1.1.3).
-fn acknowledge_refusal(call: &mut Call, cx: &mut Context<'_>, message: &wire::Message<'_>) {
-    let line = Line { method: "ACK", cseq: message.cseq, suffix: "", extra: "", body: "" };
+fn acknowledge_refusal(call: &mut Call, cx: &mut CallContext<'_>, message: &wire::Message<'_>) {
+    let line = RequestParts { method: "ACK", cseq: message.cseq, suffix: "", extra: "", body: "" };
     let remote = std::mem::replace(&mut call.dialog.remote, message.to.into());
     let own = base_of(message).into();
     let branch = std::mem::replace(&mut call.dialog.branch, own);
@@ -269,24 +269,24 @@ fn acknowledge_refusal(call: &mut Call, cx: &mut Context<'_>, message: &wire::Me
     (call.dialog.remote, call.dialog.branch) = (remote, branch);
 }
 
-fn on_refusal(call: &mut Call, cx: &mut Context<'_>, code: u16, message: &wire::Message<'_>) {
+fn on_refusal(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::Message<'_>) {
     if matches!(code, 401 | 407) && call.authorization.is_empty() && authorize(call, cx, code, message) {
         return;
     }
     if code == 503 && cx.options.retries_503 && usize::from(call.passed_over) < cx.options.more_targets.len() {
-        call.state = State::Calling;
+        call.state = CallState::Calling;
         return pass_over(call, cx);
     }
     let end = match (call.scenario, code) {
-        (Scenario::Busy, 486) => End::Busy,
-        (Scenario::Cancelled, 487) => End::Cancelled,
-        (Scenario::NoAnswer, 480 | 408 | 487) => End::NotAnswered,
-        _ => End::Failed(code.to_string()),
+        (Scenario::Busy, 486) => CallOutcome::Busy,
+        (Scenario::Cancelled, 487) => CallOutcome::Cancelled,
+        (Scenario::NoAnswer, 480 | 408 | 487) => CallOutcome::NotAnswered,
+        _ => CallOutcome::Failed(code.to_string()),
     };
     call.end(cx, end);
 }
 
-fn authorize(call: &mut Call, cx: &mut Context<'_>, code: u16, message: &wire::Message<'_>) -> bool {
+fn authorize(call: &mut Call, cx: &mut CallContext<'_>, code: u16, message: &wire::Message<'_>) -> bool {
     let Some(credentials) = &cx.options.credentials else { return false };
     let Some(value) = digest::answer(&message.challenges, credentials, "INVITE", &call.dialog.target) else {
         return false;
@@ -295,8 +295,8 @@ fn authorize(call: &mut Call, cx: &mut Context<'_>, code: u16, message: &wire::M
     call.authorization = format!("{name}: {value}");
     call.dialog.cseq += 1;
     call.invite_cseq = call.dialog.cseq;
-    call.state = State::Calling;
-    call.retry = Some(Retry::new(cx, u64::MAX));
+    call.state = CallState::Calling;
+    call.retry = Some(Retransmission::new(cx, u64::MAX));
     call.due = None;
     send_invite(call, cx);
     true

@@ -39,13 +39,13 @@ impl Request<'_> {
 }
 
 /// The headers that a response copies from its request. Kept while the response may have to be retransmitted.
-pub(crate) struct Echo {
+pub(crate) struct EchoedHeaders {
     lines: Box<str>,
     pub(crate) branch: Box<str>,
     pub(crate) reply_to: SocketAddr,
 }
 
-impl Echo {
+impl EchoedHeaders {
     /// Copies the headers that a response needs from `request`. `tag` is added to To if the request has none (RFC 3261
     /// §8.2.6.2).
     pub(crate) fn of(request: &Message<'_>, tag: &str, reply_to: SocketAddr) -> Self {

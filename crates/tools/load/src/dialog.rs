@@ -46,7 +46,7 @@ impl Dialog {
     }
 
     /// Writes the request `method` with sequence number `cseq`. `suffix` distinguishes the branch of an ACK to a 2xx.
-    pub(crate) fn write(&self, out: &mut Vec<u8>, own: SocketAddr, line: Line<'_>) {
+    pub(crate) fn write(&self, out: &mut Vec<u8>, own: SocketAddr, line: RequestParts<'_>) {
         let branch = format!("{}.{}{}", self.branch, line.cseq, line.suffix);
         Request {
             method: line.method,
@@ -66,7 +66,7 @@ impl Dialog {
 }
 
 /// The parts that differ between requests of a dialog.
-pub(crate) struct Line<'a> {
+pub(crate) struct RequestParts<'a> {
     pub(crate) method: &'a str,
     pub(crate) cseq: u32,
     pub(crate) suffix: &'a str,

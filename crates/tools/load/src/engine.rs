@@ -6,28 +6,28 @@ use std::hash::{Hash, Hasher};
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant, SystemTime};
 
-use crate::audio::Audio;
-use crate::call::{Call, Context, State};
+use crate::audio::AudioLegs;
+use crate::call::{Call, CallContext, CallState};
 use crate::caller::micros;
+use crate::counters::RunCounters;
 use crate::net::{Inbox, Outbox, Poller, bind};
 use crate::options::{Options, Scenario};
 use crate::progress::{Progress, Snapshot};
-use crate::tally::Tally;
-use crate::wheel::Wheel;
-use crate::wire::{self, Start};
+use crate::wheel::TimerWheel;
+use crate::wire::{self, StartLine};
 use crate::{Error, Report, callee, caller, in_dialog};
 
 /// The most calls started before the sockets are polled again, when catching up after a stall.
-const BURST: u64 = 64;
+const MAX_BURST_CALLS: u64 = 64;
 /// The extra time allowed after the last call's planned end: the 32 s of timers B and F plus a margin.
-const DRAIN: u64 = 36_000_000;
+const DRAIN_TIMEOUT_US: u64 = 36_000_000;
 /// How often the progress is published, in microseconds.
-const PUBLISH: u64 = 50_000;
-/// After an iteration with this many messages, the loop sleeps for [`NAP`] to batch the next ones.
-const BUSY: usize = 8;
-const NAP: Duration = Duration::from_micros(200);
+const PUBLISH_INTERVAL_US: u64 = 50_000;
+/// After an iteration with this many messages, the loop sleeps for [`BATCHING_SLEEP`] to batch the next ones.
+const BUSY_MESSAGE_COUNT: usize = 8;
+const BATCHING_SLEEP: Duration = Duration::from_micros(200);
 /// The sleep per iteration with audio. It is short so that packets are sent in small groups.
-const AUDIO_NAP: Duration = Duration::from_micros(100);
+const AUDIO_SLEEP: Duration = Duration::from_micros(100);
 
 /// The calling or the answering side of the load generator: one SIP socket and its calls.
 struct Side {
@@ -35,7 +35,7 @@ struct Side {
     own: SocketAddr,
     out: Outbox,
     calls: FxHashMap<u64, Call>,
-    wheel: Wheel<u64>,
+    wheel: TimerWheel<u64>,
 }
 
 /// The state of one run of the load generator.
@@ -43,8 +43,8 @@ pub(crate) struct Engine<'a> {
     options: &'a Options,
     caller: Option<Side>,
     callee: Option<Side>,
-    tally: Tally,
-    audio: Option<Audio>,
+    tally: RunCounters,
+    audio: Option<AudioLegs>,
     poller: Poller,
     inbox: Inbox,
     /// Distinguishes this run's identifiers from those of other runs.
@@ -61,7 +61,7 @@ impl<'a> Engine<'a> {
         let side = |address| -> Result<Side, Error> {
             let socket = bind(address)?;
             let own = socket.local_addr()?;
-            Ok(Side { socket, own, out: Outbox::default(), calls: FxHashMap::default(), wheel: Wheel::new() })
+            Ok(Side { socket, own, out: Outbox::default(), calls: FxHashMap::default(), wheel: TimerWheel::new() })
         };
         let caller = calls.then(|| side(options.caller_bind)).transpose()?;
         let callee = options.callee_bind.map(side).transpose()?;
@@ -74,8 +74,8 @@ impl<'a> Engine<'a> {
             options,
             caller,
             callee,
-            tally: Tally::default(),
-            audio: options.audio.then(Audio::new).transpose()?,
+            tally: RunCounters::default(),
+            audio: options.audio.then(AudioLegs::new).transpose()?,
             poller,
             inbox: Inbox::new(),
             run: micros(since_epoch),
@@ -96,7 +96,7 @@ impl<'a> Engine<'a> {
             }
             self.offer(progress.poll_pause(|| self.all_have_rung()));
             let handled = self.turn();
-            if self.now >= published + PUBLISH {
+            if self.now >= published + PUBLISH_INTERVAL_US {
                 published = self.now;
                 progress.publish(&self.snapshot());
             }
@@ -104,9 +104,9 @@ impl<'a> Engine<'a> {
                 break;
             }
             tokens.clear();
-            match (handled >= BUSY, &self.audio) {
-                (_, Some(_)) => std::thread::sleep(AUDIO_NAP),
-                (true, None) => std::thread::sleep(NAP),
+            match (handled >= BUSY_MESSAGE_COUNT, &self.audio) {
+                (_, Some(_)) => std::thread::sleep(AUDIO_SLEEP),
+                (true, None) => std::thread::sleep(BATCHING_SLEEP),
                 (false, None) => {
                     self.poller.wait(Duration::from_millis(1), &mut tokens);
                 }
@@ -123,7 +123,7 @@ impl<'a> Engine<'a> {
 
     fn all_have_rung(&self) -> bool {
         let mut calls = self.caller.iter().flat_map(|side| side.calls.values());
-        calls.all(|call| call.rang || !matches!(call.state, State::Calling | State::Proceeding))
+        calls.all(|call| call.rang || !matches!(call.state, CallState::Calling | CallState::Proceeding))
     }
 
     /// Starts the calls that are due by the schedule.
@@ -135,7 +135,7 @@ impl<'a> Engine<'a> {
         let elapsed = self.now.min(micros(self.options.duration));
         let scheduled = (elapsed as f64 * self.options.rate / 1e6) as u64 + 1;
         let wanted = scheduled.min(self.options.calls.unwrap_or(u64::MAX));
-        for _ in 0..BURST {
+        for _ in 0..MAX_BURST_CALLS {
             if self.next_serial >= wanted {
                 break;
             }
@@ -183,7 +183,7 @@ impl<'a> Engine<'a> {
     fn receive(&mut self, caller_side: bool) -> usize {
         let side = if caller_side { &mut self.caller } else { &mut self.callee };
         let Some(side) = side else { return 0 };
-        let handling = Handling { now: self.now, run: self.run, options: self.options };
+        let handling = IterationContext { now: self.now, run: self.run, options: self.options };
         let mut handled = 0;
         for _ in 0..16 {
             let count = self.inbox.receive(&side.socket);
@@ -207,8 +207,8 @@ impl<'a> Engine<'a> {
         // If we run both sides, only the callers hang up and the callees follow.
         for side in [&mut self.caller, &mut self.callee].into_iter().flatten().take(1) {
             for (&key, call) in &mut side.calls {
-                if matches!(call.state, State::Established | State::Proceeding) {
-                    if call.state == State::Proceeding {
+                if matches!(call.state, CallState::Established | CallState::Proceeding) {
+                    if call.state == CallState::Proceeding {
                         call.scenario = Scenario::Cancelled;
                     }
                     call.due = Some(self.now);
@@ -227,12 +227,12 @@ impl<'a> Engine<'a> {
         let Some(last) = self.offered_until else { return false };
         // After a stop, a callee whose BYE was lost must not be awaited for the whole hold time.
         let hold = if self.tally.stopping && self.tally.open_callers == 0 { 0 } else { micros(self.options.hold) };
-        open == 0 || self.now > last + hold + micros(self.options.ring) + DRAIN
+        open == 0 || self.now > last + hold + micros(self.options.ring) + DRAIN_TIMEOUT_US
     }
 
     fn snapshot(&self) -> Snapshot {
         let tally = &self.tally;
-        let audio = self.audio.as_ref().map(Audio::report).unwrap_or_default();
+        let audio = self.audio.as_ref().map(AudioLegs::report).unwrap_or_default();
         Snapshot {
             offered: if self.caller.is_some() { tally.offered } else { tally.callee.offered },
             answered: if self.caller.is_some() { tally.answered } else { tally.callee.answered },
@@ -254,7 +254,7 @@ impl<'a> Engine<'a> {
 }
 
 /// The values common to all messages of one iteration.
-struct Handling<'a> {
+struct IterationContext<'a> {
     now: u64,
     run: u64,
     options: &'a Options,
@@ -265,10 +265,10 @@ impl Side {
         &'a mut self,
         now: u64,
         options: &'a Options,
-        tally: &'a mut Tally,
-        audio: &'a mut Option<Audio>,
-    ) -> Context<'a> {
-        Context { now, own: self.own, options, out: &mut self.out, tally, audio }
+        tally: &'a mut RunCounters,
+        audio: &'a mut Option<AudioLegs>,
+    ) -> CallContext<'a> {
+        CallContext { now, own: self.own, options, out: &mut self.out, tally, audio }
     }
 
     /// Stores a call and sets its timer.
@@ -280,7 +280,7 @@ impl Side {
         self.calls.insert(key, call);
     }
 
-    fn fire(&mut self, now: u64, options: &Options, tally: &mut Tally, audio: &mut Option<Audio>) {
+    fn fire(&mut self, now: u64, options: &Options, tally: &mut RunCounters, audio: &mut Option<AudioLegs>) {
         let mut due = Vec::new();
         self.wheel.take_due(now, &mut due);
         for key in due {
@@ -294,9 +294,9 @@ impl Side {
 
     fn take(
         &mut self,
-        handling: &Handling<'_>,
-        tally: &mut Tally,
-        audio: &mut Option<Audio>,
+        handling: &IterationContext<'_>,
+        tally: &mut RunCounters,
+        audio: &mut Option<AudioLegs>,
         bytes: &[u8],
         source: SocketAddr,
         answers: bool,
@@ -316,7 +316,7 @@ impl Side {
         let found = self.calls.remove(&key);
         let mut cx = self.context(handling.now, handling.options, tally, audio);
         let kept = match (found, &message.start) {
-            (Some(mut call), &Start::Response { code }) => {
+            (Some(mut call), &StartLine::Response { code }) => {
                 if message.cseq_method == "BYE" {
                     call.on_bye_response(&mut cx, code);
                 } else {
@@ -324,19 +324,19 @@ impl Side {
                 }
                 Some(call)
             }
-            (Some(mut call), &Start::Request { method, .. }) => {
+            (Some(mut call), &StartLine::Request { method, .. }) => {
                 in_dialog::on_request(&mut call, &mut cx, method, &message, source);
                 Some(call)
             }
-            (None, Start::Request { method: "INVITE", .. }) if answers && message.to_tag().is_none() => {
+            (None, StartLine::Request { method: "INVITE", .. }) if answers && message.to_tag().is_none() => {
                 let serial = cx.tally.callee.offered;
                 Some(callee::start(serial, handling.run, &mut cx, &message, source))
             }
-            (None, &Start::Request { method, .. }) => {
+            (None, &StartLine::Request { method, .. }) => {
                 out_of_call(&mut cx, method, &message, source);
                 None
             }
-            (None, Start::Response { .. }) => {
+            (None, StartLine::Response { .. }) => {
                 cx.tally.stray += 1;
                 None
             }
@@ -348,7 +348,7 @@ impl Side {
 }
 
 /// Handles requests that belong to no call. OPTIONS pings are answered and the rest are rejected.
-fn out_of_call(cx: &mut Context<'_>, method: &str, message: &wire::Message<'_>, source: SocketAddr) {
+fn out_of_call(cx: &mut CallContext<'_>, method: &str, message: &wire::Message<'_>, source: SocketAddr) {
     match method {
         "OPTIONS" => {
             let code = if message.to_tag().is_some() { 481 } else { 200 };

@@ -2,21 +2,21 @@
 
 use std::net::SocketAddr;
 
-use crate::call::{Call, Context, Retry, Role, State, T2};
+use crate::call::{Call, CallContext, CallState, Retransmission, Role, T2};
 use crate::callee;
 use crate::caller::micros;
-use crate::compose::Echo;
-use crate::options::Hangup;
-use crate::tally::End;
+use crate::compose::EchoedHeaders;
+use crate::counters::CallOutcome;
+use crate::options::HangupSide;
 use crate::wire::{Message, parameter};
 
 /// How early a BYE may arrive before the planned end of the call, in microseconds. Allows for clocks and queues.
-const EARLY: u64 = 100_000;
+const EARLY_BYE_TOLERANCE_US: u64 = 100_000;
 
 /// Handles a request that belongs to `call`.
 pub(crate) fn on_request(
     call: &mut Call,
-    cx: &mut Context<'_>,
+    cx: &mut CallContext<'_>,
     method: &str,
     message: &Message<'_>,
     source: SocketAddr,
@@ -55,42 +55,50 @@ pub(crate) fn on_request(
         "INVITE" => on_reinvite(call, cx, message, source),
         "UPDATE" => on_update(call, cx, message, source),
         // RFC 3261 §12.2.2: an ended dialog is unknown.
-        "OPTIONS" if call.state == State::Ended => respond(cx, message, source, 481),
+        "OPTIONS" if call.state == CallState::Ended => respond(cx, message, source, 481),
         "INFO" | "MESSAGE" | "OPTIONS" | "NOTIFY" | "PRACK" => respond(cx, message, source, 200),
         _ => respond(cx, message, source, 405),
     }
 }
 
 /// Responds statelessly, with a fixed tag.
-pub(crate) fn respond(cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr, code: u16) {
-    let echo = Echo::of(message, "load", source);
+pub(crate) fn respond(cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr, code: u16) {
+    let echo = EchoedHeaders::of(message, "load", source);
     cx.out.push(source, |out| echo.write(out, code, None, ""));
 }
 
-fn on_bye(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_bye(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
     respond(cx, message, source, 200);
     match call.state {
-        State::Ended => cx.tally.seen_again += 1,
+        CallState::Ended => cx.tally.seen_again += 1,
         // Both sides sent BYE, and each still gets its response.
-        State::Leaving => {}
-        State::Established | State::Accepting => {
+        CallState::Leaving => {}
+        CallState::Established | CallState::Accepting => {
             let ours = match call.role {
-                Role::Caller => cx.options.hangup == Hangup::Caller,
-                Role::Callee => cx.options.hangup == Hangup::Callee,
+                Role::Caller => cx.options.hangup == HangupSide::Caller,
+                Role::Callee => cx.options.hangup == HangupSide::Callee,
             };
-            let early = !cx.tally.stopping && cx.now + EARLY < call.started + micros(cx.options.hold);
-            let end = if ours || early { End::Failed("ended too early by BYE".into()) } else { End::Completed };
+            let early = !cx.tally.stopping && cx.now + EARLY_BYE_TOLERANCE_US < call.started + micros(cx.options.hold);
+            let end = if ours || early {
+                CallOutcome::Failed("ended too early by BYE".into())
+            } else {
+                CallOutcome::Completed
+            };
             call.end(cx, end);
         }
-        State::Calling | State::Proceeding | State::Cancelling | State::Ringing | State::Refusing(_) => {
-            call.end(cx, End::Failed("BYE before the answer".into()));
+        CallState::Calling
+        | CallState::Proceeding
+        | CallState::Cancelling
+        | CallState::Ringing
+        | CallState::Refusing(_) => {
+            call.end(cx, CallOutcome::Failed("BYE before the answer".into()));
         }
     }
 }
 
-fn on_cancel(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_cancel(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
     respond(cx, message, source, 200);
-    if call.state == State::Ringing {
+    if call.state == CallState::Ringing {
         callee::refuse(call, cx, 487);
     }
 }
@@ -100,7 +108,7 @@ fn is_repeated(call: &Call, message: &Message<'_>) -> bool {
     call.echo.as_ref().is_some_and(|echo| *echo.branch == *message.branch())
 }
 
-fn on_reinvite(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_reinvite(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
     let repeated = is_repeated(call, message);
     if repeated && call.reinvite.is_some() {
         cx.tally.seen_again += 1;
@@ -109,27 +117,27 @@ fn on_reinvite(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, sou
     if repeated {
         return callee::on_repeated_invite(call, cx);
     }
-    if call.state == State::Leaving {
+    if call.state == CallState::Leaving {
         // After sending BYE the call is over for us, even if the BYE was lost (RFC 3261 §15.1.1).
         respond(cx, message, source, 481);
-        return call.end(cx, End::Completed);
+        return call.end(cx, CallOutcome::Completed);
     }
-    if call.state != State::Established {
-        return respond(cx, message, source, if call.state == State::Ended { 481 } else { 491 });
+    if call.state != CallState::Established {
+        return respond(cx, message, source, if call.state == CallState::Ended { 481 } else { 491 });
     }
     if source.ip() != call.dialog.next_hop.ip() {
         call.follow(cx, source);
     }
     call.dialog.refresh(message);
-    call.echo = Some(Echo::of(message, "load", source));
+    call.echo = Some(EchoedHeaders::of(message, "load", source));
     call.hear(cx, message.body);
-    call.reinvite = Some(Retry::new(cx, T2));
+    call.reinvite = Some(Retransmission::new(cx, T2));
     call.answer_reinvite(cx);
 }
 
-fn on_update(call: &mut Call, cx: &mut Context<'_>, message: &Message<'_>, source: SocketAddr) {
+fn on_update(call: &mut Call, cx: &mut CallContext<'_>, message: &Message<'_>, source: SocketAddr) {
     call.dialog.refresh(message);
-    let echo = Echo::of(message, "load", source);
+    let echo = EchoedHeaders::of(message, "load", source);
     let mut body = String::new();
     if !message.body.is_empty() {
         call.hear(cx, message.body);

@@ -11,6 +11,7 @@ mod call;
 mod callee;
 mod caller;
 mod compose;
+mod counters;
 mod dialog;
 mod digest;
 mod engine;
@@ -21,13 +22,12 @@ mod options;
 mod progress;
 mod report;
 mod sdp;
-mod tally;
 mod wheel;
 mod wire;
 
 pub use histogram::{Histogram, Quantiles};
 pub use net::pin_to_core;
-pub use options::{Codec, Credentials, Hangup, Mix, NumberRange, Options, Scenario};
+pub use options::{Codec, Credentials, HangupSide, NumberRange, Options, Scenario, ScenarioMix};
 pub use progress::{Progress, Snapshot};
 pub use report::{AudioReport, CallLog, CalleeReport, Report, TargetReport};
 
@@ -73,7 +73,7 @@ pub fn serve(options: &Options, progress: &Progress) -> Result<Report, Error> {
         return Err(Error::Options("a listen address for the callees (`callee_bind`) is needed to answer calls"));
     }
     let mut options = options.clone();
-    if options.hangup == Hangup::Caller {
+    if options.hangup == HangupSide::Caller {
         // External callers may hold their calls for any time.
         options.hold = std::time::Duration::ZERO;
     }

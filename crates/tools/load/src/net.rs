@@ -10,18 +10,18 @@ use std::time::Duration;
 use crate::Error;
 
 /// Datagrams in one system call.
-const BATCH: usize = 64;
+const MAX_BATCH_DATAGRAMS: usize = 64;
 /// The longest SIP datagram read. A longer one is truncated and then rejected as malformed.
-const LONGEST: usize = 8192;
+const MAX_DATAGRAM_BYTES: usize = 8192;
 /// The socket buffer size, large enough that a stall of the generator loses nothing.
-const SOCKET_BUFFER: usize = 4 << 20;
+const SOCKET_BUFFER_BYTES: usize = 4 << 20;
 
 /// A non-blocking UDP socket with large buffers.
 pub(crate) fn bind(address: SocketAddr) -> Result<UdpSocket, Error> {
     let open = || -> io::Result<UdpSocket> {
         let socket = socket2::Socket::new(socket2::Domain::for_address(address), socket2::Type::DGRAM, None)?;
-        socket.set_recv_buffer_size(SOCKET_BUFFER)?;
-        socket.set_send_buffer_size(SOCKET_BUFFER)?;
+        socket.set_recv_buffer_size(SOCKET_BUFFER_BYTES)?;
+        socket.set_send_buffer_size(SOCKET_BUFFER_BYTES)?;
         socket.set_nonblocking(true)?;
         socket.bind(&address.into())?;
         Ok(socket.into())
@@ -65,7 +65,7 @@ impl Outbox {
     /// Sends all queued datagrams. Those that the kernel rejects are lost, as on a network.
     pub(crate) fn flush(&mut self, socket: &UdpSocket) {
         let items = mem::take(&mut self.items);
-        for batch in items.chunks(BATCH) {
+        for batch in items.chunks(MAX_BATCH_DATAGRAMS) {
             self.send_batch(socket, batch);
         }
         self.items = items;
@@ -103,7 +103,7 @@ impl Outbox {
     }
 }
 
-/// A batch of at most [`BATCH`] received datagrams.
+/// A batch of at most [`MAX_BATCH_DATAGRAMS`] received datagrams.
 pub(crate) struct Inbox {
     buffers: Vec<u8>,
     names: Vec<libc::sockaddr_storage>,
@@ -114,17 +114,21 @@ impl Inbox {
     pub(crate) fn new() -> Self {
         // SAFETY: `sockaddr_storage` is plain data, for which all zeroes is the unspecified address.
         let empty: libc::sockaddr_storage = unsafe { mem::zeroed() };
-        Self { buffers: vec![0; BATCH * LONGEST], names: vec![empty; BATCH], lengths: Vec::new() }
+        Self {
+            buffers: vec![0; MAX_BATCH_DATAGRAMS * MAX_DATAGRAM_BYTES],
+            names: vec![empty; MAX_BATCH_DATAGRAMS],
+            lengths: Vec::new(),
+        }
     }
 
     /// Reads the datagrams queued at the socket and returns their number.
     pub(crate) fn receive(&mut self, socket: &UdpSocket) -> usize {
         let mut vectors: Vec<libc::iovec> = self
             .buffers
-            .chunks_exact_mut(LONGEST)
-            .map(|buffer| libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: LONGEST })
+            .chunks_exact_mut(MAX_DATAGRAM_BYTES)
+            .map(|buffer| libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: MAX_DATAGRAM_BYTES })
             .collect();
-        let mut headers: Vec<libc::mmsghdr> = Vec::with_capacity(BATCH);
+        let mut headers: Vec<libc::mmsghdr> = Vec::with_capacity(MAX_BATCH_DATAGRAMS);
         for (name, vector) in self.names.iter_mut().zip(&mut vectors) {
             let mut header = empty_header();
             header.msg_hdr.msg_name = (&raw mut *name).cast();
@@ -138,7 +142,7 @@ impl Inbox {
             libc::recvmmsg(
                 socket.as_raw_fd(),
                 headers.as_mut_ptr(),
-                BATCH as u32,
+                MAX_BATCH_DATAGRAMS as u32,
                 libc::MSG_DONTWAIT as _,
                 std::ptr::null_mut(),
             )
@@ -151,8 +155,8 @@ impl Inbox {
 
     /// The datagram at `index` of the last batch, and where it came from.
     pub(crate) fn datagram(&self, index: usize) -> (&[u8], SocketAddr) {
-        let start = index * LONGEST;
-        let bytes = &self.buffers[start..start + self.lengths[index].min(LONGEST)];
+        let start = index * MAX_DATAGRAM_BYTES;
+        let bytes = &self.buffers[start..start + self.lengths[index].min(MAX_DATAGRAM_BYTES)];
         (bytes, address_of(&self.names[index]))
     }
 }

@@ -45,9 +45,9 @@ pub struct Options {
     /// Credentials for 401 and 407. Without them a challenge is a failure.
     pub credentials: Option<Credentials>,
     /// The shares of the scenarios.
-    pub mix: Mix,
+    pub mix: ScenarioMix,
     /// Which side ends answered calls.
-    pub hangup: Hangup,
+    pub hangup: HangupSide,
     /// The time without any response after which a call fails over to the next ingress node (RFC 3263 §4.3); `None`
     /// disables failover.
     #[serde(default)]
@@ -86,8 +86,8 @@ impl Options {
             caller_numbers: NumberRange { first: "+442071000000".into(), count: 100_000 },
             called_numbers: NumberRange { first: "+447700000000".into(), count: 1_000_000 },
             credentials: None,
-            mix: Mix::default(),
-            hangup: Hangup::Caller,
+            mix: ScenarioMix::default(),
+            hangup: HangupSide::Caller,
             failover: None,
             retries_503: false,
             logs_calls: false,
@@ -155,7 +155,7 @@ pub struct Credentials {
 
 /// The side that sends the BYE of an answered call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Hangup {
+pub enum HangupSide {
     /// The side that called.
     Caller,
     /// The side that was called.
@@ -177,7 +177,7 @@ pub enum Scenario {
 
 /// The shares of the call outcomes (answered, busy, cancelled, unanswered); only their proportion counts.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub struct Mix {
+pub struct ScenarioMix {
     /// Share of [`Scenario::Answered`].
     pub answered: u32,
     /// Share of [`Scenario::Busy`].
@@ -188,13 +188,13 @@ pub struct Mix {
     pub no_answer: u32,
 }
 
-impl Default for Mix {
+impl Default for ScenarioMix {
     fn default() -> Self {
         Self { answered: 1, busy: 0, cancelled: 0, no_answer: 0 }
     }
 }
 
-impl Mix {
+impl ScenarioMix {
     fn total(self) -> u64 {
         [self.answered, self.busy, self.cancelled, self.no_answer].into_iter().map(u64::from).sum()
     }
@@ -270,7 +270,7 @@ mod tests {
 
     #[test]
     fn the_mix_gives_each_scenario_its_share() {
-        let mix = Mix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
+        let mix = ScenarioMix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
         let count = |wanted| (0..100).filter(|&i| mix.scenario(i) == wanted).count();
         assert_eq!(count(Scenario::Answered), 70);
         assert_eq!(count(Scenario::Busy), 10);

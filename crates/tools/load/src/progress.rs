@@ -4,9 +4,9 @@ use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering::Relaxed};
 
 /// The values of `Progress::phase`.
-const RUNNING: u8 = 0;
-const PAUSING: u8 = 1;
-const PAUSED: u8 = 2;
+const PHASE_RUNNING: u8 = 0;
+const PHASE_PAUSING: u8 = 1;
+const PHASE_PAUSED: u8 = 2;
 
 /// Live counters of a running generator. Share it in an `Arc`; the generator writes and any thread may read.
 #[derive(Debug, Default)]
@@ -80,27 +80,27 @@ impl Progress {
 
     /// Asks the run to skip the calls that are scheduled until [`Progress::resume`].
     pub fn pause(&self) {
-        self.phase.store(PAUSING, Relaxed);
+        self.phase.store(PHASE_PAUSING, Relaxed);
     }
 
     /// Ends a pause.
     pub fn resume(&self) {
-        self.phase.store(RUNNING, Relaxed);
+        self.phase.store(PHASE_RUNNING, Relaxed);
     }
 
     /// Whether the run has paused, and every call that it has started is ringing, answered or over.
     #[must_use]
     pub fn is_paused(&self) -> bool {
-        self.phase.load(Relaxed) == PAUSED
+        self.phase.load(Relaxed) == PHASE_PAUSED
     }
 
     /// Returns whether new calls must be skipped, and completes a requested pause once `all_have_rung`.
     pub(crate) fn poll_pause(&self, all_have_rung: impl FnOnce() -> bool) -> bool {
         let phase = self.phase.load(Relaxed);
-        if phase == PAUSING && all_have_rung() {
-            let _ = self.phase.compare_exchange(PAUSING, PAUSED, Relaxed, Relaxed);
+        if phase == PHASE_PAUSING && all_have_rung() {
+            let _ = self.phase.compare_exchange(PHASE_PAUSING, PHASE_PAUSED, Relaxed, Relaxed);
         }
-        phase != RUNNING
+        phase != PHASE_RUNNING
     }
 
     /// The current counters. They are updated one by one, so a sum of two may be off by a call in flight.

@@ -71,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_is_described_is_read_back() {
+    fn sdp_survives_a_round_trip() {
         let rtp = "127.0.9.1:16384".parse().expect("an address");
         let keys = Keys::from_bytes(srtp::Suite::AesCm128HmacSha1_80, &[7; 30]).expect("30 bytes");
         for keys in [None, Some(keys)] {

@@ -1,23 +1,23 @@
 //! A timing wheel with one-millisecond slots. Timers cannot be cancelled; their owner checks on firing whether they are
 //! still needed.
 
-const SLOTS: u64 = 4096;
+const WHEEL_SLOTS: u64 = 4096;
 
 /// Timers by key, in microseconds on the run's clock.
-pub(crate) struct Wheel<K> {
+pub(crate) struct TimerWheel<K> {
     slots: Vec<Vec<(u64, K)>>,
     /// The next millisecond to look at.
     cursor: u64,
     len: usize,
 }
 
-impl<K: Copy> Wheel<K> {
+impl<K: Copy> TimerWheel<K> {
     pub(crate) fn new() -> Self {
-        Self { slots: (0..SLOTS).map(|_| Vec::new()).collect(), cursor: 0, len: 0 }
+        Self { slots: (0..WHEEL_SLOTS).map(|_| Vec::new()).collect(), cursor: 0, len: 0 }
     }
 
     /// Sets a timer for `key` that fires at `at_us` or up to a millisecond later, but not before the next call of
-    /// [`Wheel::take_due`].
+    /// [`TimerWheel::take_due`].
     pub(crate) fn set(&mut self, at_us: u64, key: K) {
         let tick = at_us.div_ceil(1000).max(self.cursor);
         self.slots[slot(tick)].push((tick, key));
@@ -47,7 +47,7 @@ impl<K: Copy> Wheel<K> {
 }
 
 fn slot(tick: u64) -> usize {
-    usize::try_from(tick % SLOTS).unwrap_or(0)
+    usize::try_from(tick % WHEEL_SLOTS).unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn a_timer_fires_once_and_not_early() {
-        let mut wheel = Wheel::new();
+        let mut wheel = TimerWheel::new();
         wheel.set(1_500, 'a');
         wheel.set(9_000_000, 'b');
         let mut due = Vec::new();
@@ -72,7 +72,7 @@ mod tests {
 
     #[test]
     fn a_timer_in_the_past_fires_at_the_next_poll() {
-        let mut wheel = Wheel::new();
+        let mut wheel = TimerWheel::new();
         let mut due = Vec::new();
         wheel.take_due(5_000_000, &mut due);
         wheel.set(1_000, 'a');

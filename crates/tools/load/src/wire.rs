@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 /// The first line.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Start<'a> {
+pub(crate) enum StartLine<'a> {
     /// A request and its method.
     Request { method: &'a str, uri: &'a str },
     /// A response and its status code.
@@ -15,7 +15,7 @@ pub(crate) enum Start<'a> {
 /// A message, borrowed from its datagram.
 #[derive(Debug)]
 pub(crate) struct Message<'a> {
-    pub(crate) start: Start<'a>,
+    pub(crate) start: StartLine<'a>,
     pub(crate) vias: Vec<&'a str>,
     pub(crate) record_routes: Vec<&'a str>,
     pub(crate) from: &'a str,
@@ -58,14 +58,14 @@ pub(crate) fn read(datagram: &[u8]) -> Option<Message<'_>> {
     complete.then_some(message)
 }
 
-fn start_line(line: &str) -> Option<Start<'_>> {
+fn start_line(line: &str) -> Option<StartLine<'_>> {
     if let Some(rest) = line.strip_prefix("SIP/2.0 ") {
         let code: u16 = rest.get(..3)?.parse().ok()?;
-        return (100..700).contains(&code).then_some(Start::Response { code });
+        return (100..700).contains(&code).then_some(StartLine::Response { code });
     }
     let (method, rest) = line.split_once(' ')?;
     let uri = rest.strip_suffix(" SIP/2.0")?;
-    Some(Start::Request { method, uri })
+    Some(StartLine::Request { method, uri })
 }
 
 fn header<'a>(message: &mut Message<'a>, name: &str, value: &'a str, length: &mut usize) -> Option<()> {
@@ -167,7 +167,7 @@ mod tests {
             t: \"x;tag=9\" <sip:c@d>;tag=2\r\ni: 7-abc\r\nCSeq: 12 INVITE\r\nm: <sip:t@127.0.0.1:5090;ob>\r\n\
             l: 3\r\n\r\nv=0ignored";
         let message = read(text.as_bytes()).expect("a valid response");
-        assert_eq!(message.start, Start::Response { code: 200 });
+        assert_eq!(message.start, StartLine::Response { code: 200 });
         assert_eq!((message.branch(), message.to_tag()), ("z9hG4bKx", Some("2")));
         assert_eq!((message.cseq, message.cseq_method, message.body), (12, "INVITE", "v=0"));
         assert_eq!(entries(&message.record_routes), ["<sip:10.0.0.1;lr>", "<sip:10.0.0.2:5070;lr;ftag=a,b>"]);
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_shorter_than_promised_is_no_message() {
+    fn body_shorter_than_content_length_is_rejected() {
         let text = "BYE sip:a SIP/2.0\r\nv: x;branch=1\r\nf: a\r\nt: b\r\ni: c\r\nCSeq: 1 BYE\r\nl: 9\r\n\r\nv=0";
         assert!(read(text.as_bytes()).is_none());
     }

@@ -1,6 +1,6 @@
 //! The generator against itself: callers and callees talk straight to each other.
 
-use load::{Codec, Credentials, Hangup, Mix, Options, Progress, Report};
+use load::{Codec, Credentials, HangupSide, Options, Progress, Report, ScenarioMix};
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
@@ -30,8 +30,8 @@ fn every_call_is_answered_and_ended() {
 #[test]
 fn each_scenario_ends_as_planned() {
     let mut options = options(2);
-    options.mix = Mix { answered: 1, busy: 1, cancelled: 1, no_answer: 1 };
-    options.hangup = Hangup::Callee;
+    options.mix = ScenarioMix { answered: 1, busy: 1, cancelled: 1, no_answer: 1 };
+    options.hangup = HangupSide::Callee;
     let report = run(&options);
     assert!(report.is_clean(), "{report}");
     assert_eq!((report.completed, report.busy, report.cancelled, report.not_answered), (25, 25, 25, 25));
@@ -127,7 +127,7 @@ fn a_run_can_be_stopped() {
 }
 
 #[test]
-fn callees_alone_answer_callers_that_hang_up_when_they_like() {
+fn callee_only_run_accepts_a_bye_at_any_time() {
     let mut caller = options(9);
     caller.callee_bind = None;
     caller.calls = Some(20);

@@ -5,22 +5,23 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 /// Timeout for one request. A paused node accepts the connection but never responds.
-const TIMEOUT: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The body of a successful GET; `None` on any failure, or after five seconds.
 ///
 /// Connections are not reused, because nodes in different network namespaces can have the same address.
 #[must_use]
 pub fn http_get(url: &str) -> Option<String> {
-    let agent: ureq::Agent = ureq::Agent::config_builder().timeout_global(Some(TIMEOUT)).proxy(None).build().into();
+    let agent: ureq::Agent =
+        ureq::Agent::config_builder().timeout_global(Some(REQUEST_TIMEOUT)).proxy(None).build().into();
     agent.get(url).call().ok()?.body_mut().read_to_string().ok()
 }
 
 /// The HTTP API at an address, in the network namespace of the calling thread.
 #[derive(Clone, Copy, Debug)]
-pub struct Api(pub SocketAddr);
+pub struct ApiClient(pub SocketAddr);
 
-impl Api {
+impl ApiClient {
     /// The base URL.
     #[must_use]
     pub fn url(self) -> String {

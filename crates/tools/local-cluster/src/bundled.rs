@@ -1,6 +1,6 @@
 //! The files of `cluster/`, embedded at build time so that the demo needs only the binary.
 
-use crate::{Error, Plan, Topology};
+use crate::{Error, FaultPlan, Topology};
 
 /// Path and text of the files of `cluster/three-sites`.
 pub const THREE_SITES: [(&str, &str); 4] = [
@@ -11,7 +11,7 @@ pub const THREE_SITES: [(&str, &str); 4] = [
 ];
 
 /// Name and text of the plans of `cluster/faults`.
-pub const FAULTS: [(&str, &str); 9] = [
+pub const FAULT_PLANS: [(&str, &str); 9] = [
     ("cut-one-link", include_str!("../../../../cluster/faults/cut-one-link.toml")),
     ("isolate-one-site", include_str!("../../../../cluster/faults/isolate-one-site.toml")),
     ("kill-leader", include_str!("../../../../cluster/faults/kill-leader.toml")),
@@ -35,7 +35,7 @@ pub fn three_sites() -> Result<Topology, Error> {
 ///
 /// # Errors
 /// As [`three_sites`].
-pub fn fault(name: &str) -> Result<Option<Plan>, Error> {
-    let found = FAULTS.iter().find(|(known, _)| *known == name);
-    found.map(|(name, text)| Plan::parse(name, text)).transpose()
+pub fn fault(name: &str) -> Result<Option<FaultPlan>, Error> {
+    let found = FAULT_PLANS.iter().find(|(known, _)| *known == name);
+    found.map(|(name, text)| FaultPlan::parse(name, text)).transpose()
 }

@@ -9,7 +9,7 @@ use std::fmt;
 
 /// A fault plan: timed failures and recoveries, in order.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Plan {
+pub struct FaultPlan {
     /// The name of the plan's file.
     pub name: String,
     /// A one-sentence description.
@@ -26,20 +26,20 @@ pub struct FaultStep {
     /// Milliseconds from the start of the run.
     pub at_ms: u64,
     /// The step's action.
-    pub action: Action,
+    pub action: PlannedFault,
 }
 
 /// A fault or recovery, with its target.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Action {
+pub enum PlannedFault {
     /// The process is killed, as in a machine failure.
-    Kill(Target),
+    Kill(FaultTarget),
     /// The process is paused (SIGSTOP).
-    Stop(Target),
+    Stop(FaultTarget),
     /// The process resumes (SIGCONT).
-    Continue(Target),
+    Continue(FaultTarget),
     /// The node restarts with its existing data.
-    Restart(Target),
+    Restart(FaultTarget),
     /// The link drops all traffic in both directions.
     Cut(Link),
     /// The link is restored; `None` restores all links.
@@ -48,7 +48,7 @@ pub enum Action {
 
 /// The nodes that a step applies to.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Target {
+pub enum FaultTarget {
     /// `node:NAME`
     Node(String),
     /// `site:NAME`
@@ -65,12 +65,12 @@ pub enum Target {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Link {
     /// One end.
-    pub one: Target,
+    pub one: FaultTarget,
     /// The other end.
-    pub other: Target,
+    pub other: FaultTarget,
 }
 
-impl Plan {
+impl FaultPlan {
     /// Parses a plan; `name` is used in error messages.
     ///
     /// # Errors
@@ -87,9 +87,9 @@ impl Plan {
         let named = self.steps.iter().flat_map(|step| step.action.targets());
         for target in named {
             let known = match target {
-                Target::Node(name) => topology.node(name).is_some(),
-                Target::Site(name) => topology.site(name).next().is_some(),
-                Target::Leader | Target::All | Target::Affected => true,
+                FaultTarget::Node(name) => topology.node(name).is_some(),
+                FaultTarget::Site(name) => topology.site(name).next().is_some(),
+                FaultTarget::Leader | FaultTarget::All | FaultTarget::Affected => true,
             };
             if !known {
                 let what = format!("`{target}` is not in the topology {}", topology.name);
@@ -100,10 +100,10 @@ impl Plan {
     }
 }
 
-impl Action {
+impl PlannedFault {
     /// The step's targets.
     #[must_use]
-    pub fn targets(&self) -> Vec<&Target> {
+    pub fn targets(&self) -> Vec<&FaultTarget> {
         match self {
             Self::Kill(target) | Self::Stop(target) | Self::Continue(target) | Self::Restart(target) => vec![target],
             Self::Cut(link) | Self::Heal(Some(link)) => vec![&link.one, &link.other],
@@ -112,7 +112,7 @@ impl Action {
     }
 }
 
-impl Target {
+impl FaultTarget {
     /// Resolves the target to nodes, given the current `leader` and the nodes `affected` by this plan. `Leader` matches
     /// none if there is no leader.
     #[must_use]
@@ -138,7 +138,7 @@ impl Link {
     }
 }
 
-impl fmt::Display for Target {
+impl fmt::Display for FaultTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Node(name) => write!(f, "node:{name}"),
@@ -150,7 +150,7 @@ impl fmt::Display for Target {
     }
 }
 
-impl fmt::Display for Action {
+impl fmt::Display for PlannedFault {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Kill(target) => write!(f, "kill {target}"),

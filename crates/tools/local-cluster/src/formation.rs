@@ -4,20 +4,20 @@ use crate::HANG_TIMEOUT;
 use serde_json::Value;
 use std::time::{Duration, Instant};
 
-const SHARDS: u64 = placement::SHARDS as u64;
+const SHARD_COUNT: u64 = placement::SHARD_COUNT as u64;
 /// The polling interval. Each status request makes a node query all others, and shards move only every 200 ms.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A node that the cluster should have.
 #[derive(Clone, Copy, Debug)]
-pub struct Expected<'a> {
+pub struct ExpectedNode<'a> {
     /// The node name.
     pub name: &'a str,
     /// Whether the node only votes, and so owns no shards.
     pub is_witness: bool,
 }
 
-impl<'a> From<&'a crate::Node> for Expected<'a> {
+impl<'a> From<&'a crate::Node> for ExpectedNode<'a> {
     fn from(node: &'a crate::Node) -> Self {
         Self { name: &node.name, is_witness: node.witness }
     }
@@ -26,12 +26,12 @@ impl<'a> From<&'a crate::Node> for Expected<'a> {
 /// The first unmet condition of a formed cluster, if any: every node sees exactly these nodes, all up and with even
 /// shares of the shards (±10 %), a quorum, and the same cluster ID.
 ///
-/// `status` returns [`Api::cluster`](crate::Api::cluster) of the node at an index.
-pub fn missing(expected: &[Expected<'_>], status: impl Fn(usize) -> Option<Value>) -> Option<String> {
+/// `status` returns [`Api::cluster`](crate::ApiClient::cluster) of the node at an index.
+pub fn missing(expected: &[ExpectedNode<'_>], status: impl Fn(usize) -> Option<Value>) -> Option<String> {
     let owners = || expected.iter().filter(|node| !node.is_witness);
     let shares = owners().count() as u64;
     let mut id = None;
-    for (index, Expected { name, .. }) in expected.iter().enumerate() {
+    for (index, ExpectedNode { name, .. }) in expected.iter().enumerate() {
         let Some(cluster) = status(index) else { return Some(format!("{name} does not respond")) };
         let nodes = cluster["nodes"].as_array().map_or(&[][..], Vec::as_slice);
         let up = nodes.iter().filter(|node| node["state"] == "up").count();
@@ -47,8 +47,12 @@ pub fn missing(expected: &[Expected<'_>], status: impl Fn(usize) -> Option<Value
         for owner in owners() {
             let row = nodes.iter().find(|node| node["name"] == owner.name);
             let owned = row.and_then(|node| node["shards_owned"].as_u64()).unwrap_or(0);
-            if (owned * shares).abs_diff(SHARDS) * 10 > SHARDS {
-                return Some(format!("{name} sees {} with {owned} shards instead of {}", owner.name, SHARDS / shares));
+            if (owned * shares).abs_diff(SHARD_COUNT) * 10 > SHARD_COUNT {
+                return Some(format!(
+                    "{name} sees {} with {owned} shards instead of {}",
+                    owner.name,
+                    SHARD_COUNT / shares
+                ));
             }
         }
     }
@@ -65,7 +69,7 @@ pub fn wait(mut missing: impl FnMut() -> Option<String>) -> Result<(), String> {
         if began.elapsed() > HANG_TIMEOUT {
             return Err(condition);
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }
@@ -77,7 +81,7 @@ mod tests {
 
     #[test]
     fn a_cluster_is_formed_when_every_node_reports_it() {
-        let expected = ["fra", "lon", "ams"].map(|name| Expected { name, is_witness: name == "ams" });
+        let expected = ["fra", "lon", "ams"].map(|name| ExpectedNode { name, is_witness: name == "ams" });
         let row = |name: &str, shards: u16| json!({ "name": name, "state": "up", "shards_owned": shards });
         let formed = json!({ "id": "one", "quorum": true, "nodes": [row("fra", 512), row("lon", 512), row("ams", 0)] });
         assert_eq!(missing(&expected, |_| Some(formed.clone())), None);

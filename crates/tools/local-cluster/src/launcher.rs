@@ -1,7 +1,7 @@
 //! Configures, starts and stops the process of one node.
 
-use crate::process::LOG_TAIL;
-use crate::{Api, Error, Process, tail};
+use crate::process::LOG_TAIL_BYTES;
+use crate::{ApiClient, Error, Process, tail};
 use std::ffi::OsStr;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -25,7 +25,7 @@ pub struct Launcher {
     /// Variables that are added to the inherited environment.
     pub environment: Vec<(String, String)>,
     /// The API at the configuration's `[http] listen`.
-    pub api: Api,
+    pub api: ApiClient,
     name: String,
     dir: PathBuf,
     process: Option<Process>,
@@ -42,7 +42,7 @@ impl Launcher {
             wrapper: Vec::new(),
             arguments: Vec::new(),
             environment: Vec::new(),
-            api: Api(http),
+            api: ApiClient(http),
             name: name.to_owned(),
             dir: absolute(dir),
             process: None,
@@ -70,7 +70,7 @@ impl Launcher {
     /// The end of the log.
     #[must_use]
     pub fn log(&self) -> String {
-        tail(&self.log_file(), LOG_TAIL)
+        tail(&self.log_file(), LOG_TAIL_BYTES)
     }
 
     /// Replaces the node.toml.

@@ -2,7 +2,7 @@
 //!
 //! A [`Launcher`] controls the process of one node, and [`formation`] detects when the nodes are one cluster.
 //!
-//! [`Topology`] and [`Plan`] parse the nodes and fault plans in `cluster/`, also for the simulator. They interpret only
+//! [`Topology`] and [`FaultPlan`] parse the nodes and fault plans in `cluster/`, also for the simulator. They interpret only
 //! the names and addresses in a node.toml, and pass the rest through unchanged.
 
 mod api;
@@ -16,10 +16,10 @@ mod process;
 mod rewrite;
 mod topology;
 
-pub use api::{Api, http_get};
+pub use api::{ApiClient, http_get};
 pub use error::Error;
-pub use fault::{Action, FaultStep, Link, Plan, Target};
+pub use fault::{FaultPlan, FaultStep, FaultTarget, Link, PlannedFault};
 pub use launcher::{HANG_TIMEOUT, Launcher};
 pub use node::Node;
 pub use process::{Process, holds_within, tail};
-pub use topology::{Tables, Topology};
+pub use topology::{TablesFile, Topology};

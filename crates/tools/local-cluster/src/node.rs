@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use toml::{Table, Value};
 
 /// The default API address.
-const HTTP: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8060);
+const DEFAULT_API_ADDRESS: SocketAddr = SocketAddr::new(IpAddr::V4(std::net::Ipv4Addr::LOCALHOST), 8060);
 
 /// A node. Changes are made in its document, so that fields and document always agree.
 #[derive(Clone, PartialEq, Debug)]
@@ -43,7 +43,7 @@ impl Node {
     }
 
     fn read(file: &str, document: Table) -> Result<Self, Error> {
-        let page = Page { file, document: &document };
+        let page = NamedDocument { file, document: &document };
         Ok(Self {
             name: page.words("node", "name")?,
             site: page.words("node", "site")?,
@@ -52,7 +52,7 @@ impl Node {
             tcp: page.addresses("sip", "tcp")?,
             mesh: page.address("cluster", "listen", None)?,
             join: page.addresses("cluster", "join")?,
-            http: page.address("http", "listen", Some(HTTP))?,
+            http: page.address("http", "listen", Some(DEFAULT_API_ADDRESS))?,
             data_dir: page.words("node", "data_dir")?,
             file: file.to_owned(),
             document,
@@ -128,12 +128,12 @@ impl Node {
 }
 
 /// A document, and its name for messages.
-struct Page<'a> {
+struct NamedDocument<'a> {
     file: &'a str,
     document: &'a Table,
 }
 
-impl Page<'_> {
+impl NamedDocument<'_> {
     fn get(&self, section: &str, key: &str) -> Option<&Value> {
         self.document.get(section)?.get(key)
     }

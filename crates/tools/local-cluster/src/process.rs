@@ -10,9 +10,9 @@ use std::time::{Duration, Instant};
 
 /// Bounds of the polling interval, which is a tenth of the time waited so far. Most conditions query a node, and
 /// frequent queries would take the CPU from the work that is awaited.
-const POLL: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
+const POLL_INTERVAL_BOUNDS: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(100)];
 /// How much of a log is shown, in bytes.
-pub(crate) const LOG_TAIL: usize = 6_000;
+pub(crate) const LOG_TAIL_BYTES: usize = 6_000;
 
 /// Polls `condition` until it holds. Returns `false` if it still fails in a poll that began after `timeout`.
 pub fn holds_within(timeout: Duration, mut condition: impl FnMut() -> bool) -> bool {
@@ -25,7 +25,7 @@ pub fn holds_within(timeout: Duration, mut condition: impl FnMut() -> bool) -> b
         if waited >= timeout {
             return false;
         }
-        std::thread::sleep((waited / 10).clamp(POLL[0], POLL[1]).min(timeout - waited));
+        std::thread::sleep((waited / 10).clamp(POLL_INTERVAL_BOUNDS[0], POLL_INTERVAL_BOUNDS[1]).min(timeout - waited));
     }
 }
 
@@ -165,7 +165,7 @@ impl Process {
     /// The end of the log.
     #[must_use]
     pub fn log(&self) -> String {
-        tail(&self.log, LOG_TAIL)
+        tail(&self.log, LOG_TAIL_BYTES)
     }
 
     fn timed_out(&self, action: &'static str, timeout: Duration) -> Error {

@@ -34,7 +34,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_is_an_address_moves() {
+    fn only_ip_addresses_are_rewritten() {
         let text = "a = [\"127.0.9.1/32\", \"127.0.9.1:5060\"]\nb = \"alpha.example:5060\"\nc = \"+44207\"\nd = 5060\n\
                     [[e]]\nf = { g = \"127.0.9.1\", h = \"trunk:alpha\", i = \"127.0.9.1/x\" }\n";
         let mut value = Value::Table(toml::from_str(text).expect("TOML"));

@@ -6,9 +6,9 @@ use std::net::{IpAddr, SocketAddr};
 use toml::Value;
 
 /// The subdirectory of a topology that holds the node files.
-const NODES: &str = "nodes/";
+const NODES_DIR: &str = "nodes/";
 /// The file of the tables.
-const TABLES: &str = "tables.toml";
+const TABLES_FILE: &str = "tables.toml";
 
 /// Nodes that make one cluster, in the order of their files.
 #[derive(Clone, PartialEq, Debug)]
@@ -18,12 +18,12 @@ pub struct Topology {
     /// The nodes.
     pub nodes: Vec<Node>,
     /// The tables to apply, if any.
-    pub tables: Option<Tables>,
+    pub tables: Option<TablesFile>,
 }
 
 /// A tables file. Its rows are not interpreted here.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Tables {
+pub struct TablesFile {
     /// The file name, for error messages.
     pub file: String,
     /// The file's TOML text.
@@ -41,13 +41,13 @@ impl Topology {
         for (path, text) in files {
             let (path, text) = (path.as_ref(), text.as_ref());
             let file = format!("{name}/{path}");
-            if path == TABLES {
+            if path == TABLES_FILE {
                 let _: toml::Table = toml::from_str(text).map_err(|error| Error::toml(&file, text, &error))?;
-                topology.tables = Some(Tables { file, text: text.to_owned() });
-            } else if path.starts_with(NODES) && path.ends_with(".toml") {
+                topology.tables = Some(TablesFile { file, text: text.to_owned() });
+            } else if path.starts_with(NODES_DIR) && path.ends_with(".toml") {
                 topology.nodes.push(Node::parse(&file, text)?);
             } else {
-                let hint = format!("a topology has {NODES}*.toml and {TABLES}; move it elsewhere");
+                let hint = format!("a topology has {NODES_DIR}*.toml and {TABLES_FILE}; move it elsewhere");
                 return Err(Error::clash(&file, "does not belong here", hint));
             }
         }

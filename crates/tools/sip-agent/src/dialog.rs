@@ -9,8 +9,8 @@ use crate::transport::Flow;
 
 /// A number that is unique in the process, so that an agent never repeats the identifiers of an earlier one.
 pub(crate) fn serial() -> u64 {
-    static NEXT: AtomicU64 = AtomicU64::new(1);
-    NEXT.fetch_add(1, Ordering::Relaxed)
+    static NEXT_ID: AtomicU64 = AtomicU64::new(1);
+    NEXT_ID.fetch_add(1, Ordering::Relaxed)
 }
 
 /// Identifies a dialog by its local tag. Later dialogs have greater identifiers.
@@ -30,7 +30,7 @@ impl DialogId {
 
 /// The progress of a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum State {
+pub enum DialogState {
     /// Its INVITE has no final response, or it is not a call.
     Early,
     /// It is established.
@@ -47,7 +47,7 @@ pub struct Dialog {
     /// The Call-ID.
     pub call_id: String,
     /// The progress of the call. A script may end it early; further requests in it then get 481.
-    pub state: State,
+    pub state: DialogState,
     /// The Request-URI of requests.
     pub target: String,
     /// The flow on which the dialog was established, or on which the other party last refreshed the target.
@@ -75,7 +75,7 @@ impl Dialog {
     pub(crate) fn new(id: DialogId, call_id: String, local: &str, remote: &str, flow: Flow) -> Self {
         Self {
             call_id,
-            state: State::Early,
+            state: DialogState::Early,
             target: String::new(),
             flow,
             remote_tag: None,
@@ -105,7 +105,7 @@ impl Dialog {
     /// Establishes the dialog from a 2xx to its INVITE (RFC 3261 §12.1.2).
     pub(crate) fn confirm(&mut self, answer: &Message, flow: Flow) {
         answer.header("To").clone_into(&mut self.remote);
-        (self.state, self.flow, self.remote_tag) = (State::Confirmed, flow, answer.to_tag.clone());
+        (self.state, self.flow, self.remote_tag) = (DialogState::Confirmed, flow, answer.to_tag.clone());
         self.refresh_target(answer);
     }
 
@@ -117,13 +117,13 @@ impl Dialog {
     pub(crate) fn admit(&mut self, request: &Message) -> u16 {
         match self.state {
             // Two BYEs may cross, and the subscription of a REFER outlives the call (RFC 5057).
-            State::Ended if matches!(&*request.method, "BYE" | "NOTIFY") => 200,
-            State::Ended | State::Failed(_) => 481,
-            State::Early | State::Confirmed if request.cseq < self.remote_cseq => 500,
-            State::Early | State::Confirmed => {
+            DialogState::Ended if matches!(&*request.method, "BYE" | "NOTIFY") => 200,
+            DialogState::Ended | DialogState::Failed(_) => 481,
+            DialogState::Early | DialogState::Confirmed if request.cseq < self.remote_cseq => 500,
+            DialogState::Early | DialogState::Confirmed => {
                 self.remote_cseq = request.cseq;
                 if request.method == "BYE" {
-                    self.state = State::Ended;
+                    self.state = DialogState::Ended;
                 }
                 200
             }

@@ -8,14 +8,14 @@ use std::time::{Duration, Instant};
 
 use rsip::StatusCode;
 
-use crate::dialog::{Dialog, DialogId, State, serial};
+use crate::dialog::{Dialog, DialogId, DialogState, serial};
 use crate::digest;
-use crate::message::{Malformed, Message, finish};
-use crate::transaction::{Awaited, Content, Pending, Transactions};
+use crate::message::{MalformedMessageError, Message, finish};
+use crate::transaction::{AwaitedMessage, PendingMessage, RequestContent, Transactions};
 use crate::transport::{Flow, Sockets, Transport};
 
 /// The challenges that are answered per request: the first one, and one for a stale nonce.
-const CHALLENGES: u8 = 2;
+const MAX_CHALLENGES: u8 = 2;
 
 /// The behaviour of a party. The endpoint itself responds to all requests except INVITE and UPDATE.
 pub trait Script {
@@ -120,7 +120,7 @@ impl Endpoint {
             flow,
             id,
             method,
-            Content { headers: headers.to_owned(), body: body.to_owned(), ..Content::default() },
+            RequestContent { headers: headers.to_owned(), body: body.to_owned(), ..RequestContent::default() },
         );
     }
 
@@ -138,13 +138,13 @@ impl Endpoint {
             dialog.flow = flow;
             dialog.refresh_target(&request);
         }
-        if request.to_tag.is_none() && dialog.state == State::Early {
-            dialog.state = if code < 300 { State::Confirmed } else { State::Failed(code) };
+        if request.to_tag.is_none() && dialog.state == DialogState::Early {
+            dialog.state = if code < 300 { DialogState::Confirmed } else { DialogState::Failed(code) };
         }
         if request.method == "INVITE" {
             // A 2xx is retransmitted over every transport (RFC 3261 §13.3.1.4).
-            let pending = Pending::new(text, flow, flow.is_udp() || code < 300, Content::default());
-            self.transactions.pending.insert((id, Awaited::Ack(request.cseq)), pending);
+            let pending = PendingMessage::new(text, flow, flow.is_udp() || code < 300, RequestContent::default());
+            self.transactions.pending.insert((id, AwaitedMessage::Ack(request.cseq)), pending);
         }
     }
 
@@ -163,7 +163,7 @@ impl Endpoint {
     ///
     /// # Errors
     /// Fails at the first malformed message.
-    pub fn poll(&mut self, script: &mut impl Script) -> Result<(), Malformed> {
+    pub fn poll(&mut self, script: &mut impl Script) -> Result<(), MalformedMessageError> {
         // Taken first, so that a stall of this thread cannot time out a request whose response is waiting.
         let now = Instant::now();
         for (flow, bytes) in self.sockets.receive() {
@@ -173,9 +173,9 @@ impl Endpoint {
             let mut id = id.filter(|id| self.dialogs.get(id).is_some_and(|dialog| dialog.call_id == message.call_id()));
             let is_new = match message.code {
                 Some(code) => id.is_some_and(|id| self.on_response(id, code, &message, flow)),
-                None if message.method == "ACK" => {
-                    id.is_some_and(|id| self.transactions.pending.remove(&(id, Awaited::Ack(message.cseq))).is_some())
-                }
+                None if message.method == "ACK" => id.is_some_and(|id| {
+                    self.transactions.pending.remove(&(id, AwaitedMessage::Ack(message.cseq))).is_some()
+                }),
                 None if self.transactions.accept(&mut self.sockets, &message, flow) => {
                     id = self.on_request(script, id, &message, flow);
                     true
@@ -249,7 +249,7 @@ impl Endpoint {
 
     /// Returns whether the script should see the response.
     fn on_response(&mut self, id: DialogId, code: u16, response: &Message, flow: Flow) -> bool {
-        let (key, is_invite) = ((id, Awaited::Response(response.cseq)), response.method == "INVITE");
+        let (key, is_invite) = ((id, AwaitedMessage::Response(response.cseq)), response.method == "INVITE");
         let (is_latest, before) = (response.cseq == self[id].local_cseq, self[id].state);
         match code {
             200..300 if is_invite => self.acknowledge_answer(id, response, flow),
@@ -271,14 +271,14 @@ impl Endpoint {
                 self.transactions.pending.insert(key, pending);
             }
             200..300 if is_invite => self[id].refresh_target(response),
-            200..300 if response.method == "BYE" => self[id].state = State::Ended,
+            200..300 if response.method == "BYE" => self[id].state = DialogState::Ended,
             200..300 => {}
             300.. => {
                 if is_latest && self.authenticate(id, response, pending) {
                     return false;
                 }
-                if is_invite && before == State::Early {
-                    self[id].state = State::Failed(code);
+                if is_invite && before == DialogState::Early {
+                    self[id].state = DialogState::Failed(code);
                 }
             }
         }
@@ -289,7 +289,7 @@ impl Endpoint {
     /// Every 2xx to an INVITE gets an ACK, including a retransmitted one (RFC 3261 §13.2.2.4).
     fn acknowledge_answer(&mut self, id: DialogId, answer: &Message, flow: Flow) {
         let (state, is_fork) = (self[id].state, self[id].remote_tag != answer.to_tag);
-        if state == State::Early || state == State::Confirmed && is_fork && self.keeps_last_fork {
+        if state == DialogState::Early || state == DialogState::Confirmed && is_fork && self.keeps_last_fork {
             self[id].confirm(answer, flow);
         }
         let (mut dialog, mut requests) = (self[id].clone(), vec![("ACK", answer.cseq)]);
@@ -305,18 +305,18 @@ impl Endpoint {
     }
 
     /// Sends a challenged request again with credentials (RFC 3261 §22.2), and returns whether it did.
-    fn authenticate(&mut self, id: DialogId, response: &Message, sent: Pending) -> bool {
-        let challenge = response.challenge().filter(|_| sent.content.challenges < CHALLENGES);
+    fn authenticate(&mut self, id: DialogId, response: &Message, sent: PendingMessage) -> bool {
+        let challenge = response.challenge().filter(|_| sent.content.challenges < MAX_CHALLENGES);
         let (Some((challenge, name)), Some((user, password))) = (challenge, &self[id].credentials) else {
             return false;
         };
         let answer = digest::answer(challenge, user, password, &response.method, &self[id].target);
         let (authorization, challenges) = (format!("{name}: {answer}\r\n"), sent.content.challenges + 1);
-        self.send(sent.flow, id, &response.method, Content { authorization, challenges, ..sent.content });
+        self.send(sent.flow, id, &response.method, RequestContent { authorization, challenges, ..sent.content });
         true
     }
 
-    fn send(&mut self, flow: Flow, id: DialogId, method: &str, content: Content) {
+    fn send(&mut self, flow: Flow, id: DialogId, method: &str, content: RequestContent) {
         let dialog = &mut self[id];
         let cseq = dialog.local_cseq + 1;
         (dialog.local_cseq, dialog.sent, dialog.responses) = (cseq, Instant::now(), Vec::new());
@@ -325,7 +325,7 @@ impl Endpoint {
         self.sockets.send(flow, &text);
         self.transactions
             .pending
-            .insert((id, Awaited::Response(cseq)), Pending::new(text, flow, flow.is_udp(), content));
+            .insert((id, AwaitedMessage::Response(cseq)), PendingMessage::new(text, flow, flow.is_udp(), content));
     }
 
     /// The request line and the headers that every request has.

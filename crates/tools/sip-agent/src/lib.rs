@@ -17,8 +17,8 @@ mod transaction;
 pub mod transport;
 mod user_agent;
 
-pub use dialog::{Dialog, DialogId, State};
+pub use dialog::{Dialog, DialogId, DialogState};
 pub use endpoint::{Endpoint, Script};
-pub use message::{Malformed, Message};
+pub use message::{MalformedMessageError, Message};
 pub use transport::{Connection, Flow, Transport};
 pub use user_agent::UserAgent;

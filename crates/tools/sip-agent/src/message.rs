@@ -1,6 +1,6 @@
 //! A received SIP message, parsed by `rsip`.
 
-mod gaps;
+mod rsip_workarounds;
 #[cfg(test)]
 mod tests;
 
@@ -10,13 +10,13 @@ use rsip::headers::{self, ToTypedHeader as _, UntypedHeader as _};
 use rsip::{Error, SipMessage};
 
 /// The compact forms of the headers that the agent reads (RFC 3261 §7.3.3), which `rsip` does not recognise.
-const COMPACT: [(&str, &str); 6] =
+const COMPACT_HEADERS: [(&str, &str); 6] =
     [("Via", "v"), ("From", "f"), ("To", "t"), ("Call-ID", "i"), ("Contact", "m"), ("Content-Length", "l")];
 
 /// A message that was rejected, with the reason.
 #[derive(Debug, thiserror::Error)]
 #[error("received a malformed SIP message ({reason}); if it is valid, extend sip-agent/src/message/gaps.rs:\n{text}")]
-pub struct Malformed {
+pub struct MalformedMessageError {
     reason: String,
     text: String,
 }
@@ -47,14 +47,16 @@ impl Message {
     ///
     /// # Errors
     /// Fails if `rsip` rejects any of these, a mandatory header is missing, or Content-Length is wrong.
-    pub fn parse(bytes: &[u8]) -> Result<Self, Malformed> {
-        Self::read(bytes)
-            .map_err(|error| Malformed { reason: error.to_string(), text: String::from_utf8_lossy(bytes).into_owned() })
+    pub fn parse(bytes: &[u8]) -> Result<Self, MalformedMessageError> {
+        Self::read(bytes).map_err(|error| MalformedMessageError {
+            reason: error.to_string(),
+            text: String::from_utf8_lossy(bytes).into_owned(),
+        })
     }
 
     fn read(bytes: &[u8]) -> Result<Self, Error> {
         let (arrived, text) = (Instant::now(), String::from_utf8_lossy(bytes).into_owned());
-        let code = match SipMessage::try_from(gaps::message(&text))? {
+        let code = match SipMessage::try_from(rsip_workarounds::message(&text))? {
             SipMessage::Request(_) => None,
             SipMessage::Response(response) => Some(response.status_code.code()),
         };
@@ -64,21 +66,23 @@ impl Message {
         let required = |name| values(&text, name).next().ok_or_else(|| Error::missing_header(name));
         required("Call-ID")?;
         let (number, method) = required("CSeq")?.split_once(' ').unwrap_or_default();
-        let cseq = headers::CSeq::new(format!("{number} {}", gaps::method(method))).into_typed()?.seq;
+        let cseq = headers::CSeq::new(format!("{number} {}", rsip_workarounds::method(method))).into_typed()?.seq;
         if code.is_none() && text.split(' ').next() != Some(method) {
             return Err(Error::ParseError("CSeq names another method".into()));
         }
-        let from = headers::From::new(gaps::address(required("From")?)).into_typed()?;
-        let to = headers::To::new(gaps::address(required("To")?)).into_typed()?;
-        let vias = values(&text, "Via").flat_map(gaps::list).map(|via| headers::Via::new(gaps::via(&via)).into_typed());
+        let from = headers::From::new(rsip_workarounds::address(required("From")?)).into_typed()?;
+        let to = headers::To::new(rsip_workarounds::address(required("To")?)).into_typed()?;
+        let vias = values(&text, "Via")
+            .flat_map(rsip_workarounds::list)
+            .map(|via| headers::Via::new(rsip_workarounds::via(&via)).into_typed());
         let vias = vias.collect::<Result<Vec<_>, _>>()?;
         let branch =
             vias.first().and_then(|via| via.branch()).ok_or_else(|| Error::missing_header("Via with branch"))?;
-        for contact in values(&text, "Contact").flat_map(gaps::list) {
-            headers::Contact::new(gaps::address(&contact)).into_typed()?;
+        for contact in values(&text, "Contact").flat_map(rsip_workarounds::list) {
+            headers::Contact::new(rsip_workarounds::address(&contact)).into_typed()?;
         }
         for challenge in values(&text, "WWW-Authenticate").chain(values(&text, "Proxy-Authenticate")) {
-            headers::WwwAuthenticate::new(gaps::challenge(challenge)).into_typed()?;
+            headers::WwwAuthenticate::new(rsip_workarounds::challenge(challenge)).into_typed()?;
         }
         let [from_tag, to_tag] = [from.tag(), to.tag()].map(|tag| tag.map(ToString::to_string));
         Ok(Self { arrived, code, method: method.to_owned(), cseq, branch: branch.to_string(), from_tag, to_tag, text })
@@ -148,7 +152,7 @@ fn values<'t>(text: &'t str, name: &str) -> impl Iterator<Item = &'t str> {
     let lines = text.lines().skip(1).take_while(|line| !line.is_empty()).filter_map(|line| line.split_once(':'));
     lines
         .filter(move |(found, _)| {
-            found.eq_ignore_ascii_case(name) || found.len() == 1 && COMPACT.contains(&(name, found))
+            found.eq_ignore_ascii_case(name) || found.len() == 1 && COMPACT_HEADERS.contains(&(name, found))
         })
         .map(|(_, value)| value.trim())
 }

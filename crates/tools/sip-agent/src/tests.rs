@@ -4,9 +4,9 @@ use std::net::UdpSocket;
 use std::time::Duration;
 
 use crate::transport::frame_length;
-use crate::{Connection, DialogId, Endpoint, Flow, Message, Script, State, UserAgent};
+use crate::{Connection, DialogId, DialogState, Endpoint, Flow, Message, Script, UserAgent};
 
-const WAIT: Duration = Duration::from_secs(20);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Responds to every call with one status, and counts the calls.
 struct Callee(u16, usize);
@@ -26,7 +26,7 @@ fn endpoint() -> Endpoint {
 fn pair(status: u16) -> (UserAgent<Callee>, UdpSocket, Flow) {
     let (endpoint, socket) = (endpoint(), UdpSocket::bind("127.0.0.1:0").unwrap());
     socket.connect(endpoint.sockets.address()).unwrap();
-    socket.set_read_timeout(Some(WAIT)).unwrap();
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).unwrap();
     let flow = Flow::udp(socket.local_addr().unwrap());
     (UserAgent::start(endpoint, Callee(status, 0)), socket, flow)
 }
@@ -48,10 +48,10 @@ fn call_over_tcp_is_answered_and_ended() {
     let flow = calling.sockets.add(Connection::tcp(address.ip(), address).unwrap());
     let id = calling.call("1", "2", flow, "v=0\r\n");
     let (caller, _callee) = (UserAgent::start(calling, ()), UserAgent::start(listening, Callee(200, 0)));
-    assert!(caller.wait(WAIT, |endpoint, ()| endpoint[id].state == State::Confirmed));
+    assert!(caller.wait(WAIT_TIMEOUT, |endpoint, ()| endpoint[id].state == DialogState::Confirmed));
     for (method, code) in [("INVITE", 488), ("INFO", 200), ("BYE", 200), ("INFO", 481)] {
         caller.with(|endpoint, ()| endpoint.request(id, method, "", ""));
-        assert_eq!(caller.final_response(id, WAIT).unwrap().code, Some(code), "{method}");
+        assert_eq!(caller.final_response(id, WAIT_TIMEOUT).unwrap().code, Some(code), "{method}");
     }
 }
 
@@ -90,7 +90,7 @@ fn two_challenges_are_answered_and_the_third_is_final() {
         let head = format!("401 Unauthorized\r\nWWW-Authenticate: Digest realm=\"r\", nonce=\"{nonce}\"");
         socket.send(receive(&socket, expected).response(&head, "t", "").as_bytes()).unwrap();
     }
-    assert_eq!(agent.final_response(id, WAIT).unwrap().cseq, 3);
+    assert_eq!(agent.final_response(id, WAIT_TIMEOUT).unwrap().cseq, 3);
 }
 
 #[test]
@@ -98,7 +98,7 @@ fn two_challenges_are_answered_and_the_third_is_final() {
 fn malformed_message_fails_the_test() {
     let (agent, socket, _) = pair(200);
     socket.send(b"SIP/2.0 OK\r\n\r\n").unwrap();
-    agent.wait(WAIT, |_, _| false);
+    agent.wait(WAIT_TIMEOUT, |_, _| false);
 }
 
 #[test]

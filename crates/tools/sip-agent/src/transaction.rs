@@ -10,20 +10,20 @@ use crate::transport::{Flow, Sockets};
 const T1: Duration = Duration::from_millis(500);
 const T2: Duration = Duration::from_secs(4);
 /// Timers B, F and H.
-const TIMEOUT: Duration = Duration::from_secs(32);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(32);
 /// How long a retransmitted request is recognised. It is longer than timer J because tests pause nodes.
-const LINGER: Duration = Duration::from_secs(120);
+const RETRANSMISSION_WINDOW: Duration = Duration::from_secs(120);
 
 /// What a sent message waits for, with its CSeq number.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Awaited {
+pub(crate) enum AwaitedMessage {
     Response(u32),
     Ack(u32),
 }
 
 /// What is needed to send a request again with credentials.
 #[derive(Default)]
-pub(crate) struct Content {
+pub(crate) struct RequestContent {
     pub(crate) headers: String,
     pub(crate) body: String,
     pub(crate) authorization: String,
@@ -32,19 +32,25 @@ pub(crate) struct Content {
 }
 
 /// A request that waits for its final response, or a final response that waits for its ACK.
-pub(crate) struct Pending {
+pub(crate) struct PendingMessage {
     text: String,
     pub(crate) flow: Flow,
-    pub(crate) content: Content,
+    pub(crate) content: RequestContent,
     /// When to retransmit, and the interval before that.
     retransmit: Option<(Instant, Duration)>,
     deadline: Option<Instant>,
 }
 
-impl Pending {
-    pub(crate) fn new(text: String, flow: Flow, retransmits: bool, content: Content) -> Self {
+impl PendingMessage {
+    pub(crate) fn new(text: String, flow: Flow, retransmits: bool, content: RequestContent) -> Self {
         let now = Instant::now();
-        Self { text, flow, content, retransmit: retransmits.then_some((now + T1, T1)), deadline: Some(now + TIMEOUT) }
+        Self {
+            text,
+            flow,
+            content,
+            retransmit: retransmits.then_some((now + T1, T1)),
+            deadline: Some(now + TRANSACTION_TIMEOUT),
+        }
     }
 
     /// After a provisional response, an INVITE waits without limit (RFC 3261 §17.1.1.2).
@@ -55,7 +61,7 @@ impl Pending {
 
 #[derive(Default)]
 pub(crate) struct Transactions {
-    pub(crate) pending: BTreeMap<(DialogId, Awaited), Pending>,
+    pub(crate) pending: BTreeMap<(DialogId, AwaitedMessage), PendingMessage>,
     /// The last response of each server transaction, if it has one.
     served: BTreeMap<String, Option<String>>,
     /// The keys of `served`, by the arrival of their requests.
@@ -81,14 +87,16 @@ impl Transactions {
     }
 
     pub(crate) fn stop_retransmitting(&mut self, id: DialogId) {
-        for (_, pending) in self.pending.range_mut((id, Awaited::Response(0))..=(id, Awaited::Ack(u32::MAX))) {
+        for (_, pending) in
+            self.pending.range_mut((id, AwaitedMessage::Response(0))..=(id, AwaitedMessage::Ack(u32::MAX)))
+        {
             pending.retransmit = None;
         }
     }
 
     /// Sends the retransmissions that are due, and returns the dialogs in which a transaction has timed out.
     pub(crate) fn run_timers(&mut self, sockets: &mut Sockets, now: Instant) -> Vec<DialogId> {
-        while let Some((_, key)) = self.arrivals.pop_front_if(|(arrived, _)| *arrived + LINGER <= now) {
+        while let Some((_, key)) = self.arrivals.pop_front_if(|(arrived, _)| *arrived + RETRANSMISSION_WINDOW <= now) {
             self.served.remove(&key);
         }
         for pending in self.pending.values_mut() {

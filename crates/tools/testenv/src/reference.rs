@@ -3,7 +3,7 @@
 use std::path::Path;
 
 /// Ends the generated part of a section. The text after it is kept.
-const WRITTEN: &str = "\n<!-- written -->\n";
+const HANDWRITTEN_MARKER: &str = "\n<!-- written -->\n";
 
 /// Checks that `page` has the `sections`, each a second-level heading and its text. With `TANDEM_UPDATE_DOCS` set, it
 /// writes them instead, and puts a new section after the preceding one.
@@ -22,7 +22,7 @@ pub fn generate(page: &str, sections: &[(String, String)]) {
         if found.is_none() {
             parts.insert(at, String::new());
         }
-        let written = parts[at].find(WRITTEN).map_or("", |start| &parts[at][start..]);
+        let written = parts[at].find(HANDWRITTEN_MARKER).map_or("", |start| &parts[at][start..]);
         parts[at] = format!("{heading}\n\n{}\n{written}", text.trim_end());
     }
     let new = parts.join("\n## ");

@@ -2,7 +2,7 @@
 //! but none of its call logic.
 
 mod client;
-mod dialogue;
+mod dispatch;
 mod isup;
 mod negotiation;
 mod script;
@@ -23,7 +23,7 @@ use std::net::SocketAddr;
 
 /// What an agent has seen.
 #[derive(Clone, Debug, Default)]
-pub struct Seen {
+pub struct Observations {
     /// Provisional responses to its INVITE, retransmissions included.
     pub provisionals: Vec<u16>,
     /// Final responses to its INVITE, each once.
@@ -66,7 +66,7 @@ pub struct Seen {
     pub timeouts: u32,
 }
 
-enum Client {
+enum ClientMachine {
     Invite(ClientInvite),
     Other(ClientNonInvite),
 }
@@ -74,14 +74,14 @@ enum Client {
 struct ClientEntry {
     branch: String,
     method: Method,
-    machine: Client,
+    machine: ClientMachine,
     request: Message,
     ack: Option<Bytes>,
     /// The To tag of the accepted 2xx.
     tag: Option<String>,
 }
 
-enum Server {
+enum ServerMachine {
     Invite(ServerInvite),
     Other(ServerNonInvite),
 }
@@ -91,13 +91,13 @@ struct ServerEntry {
     from: SocketAddr,
     branch: String,
     method: Method,
-    machine: Server,
+    machine: ServerMachine,
     request: Message,
 }
 
 /// A scheduled action.
 #[derive(Clone, Debug)]
-pub(crate) enum Plan {
+pub(crate) enum ScheduledAction {
     Ring(Ring),
     Answer(Answer),
     Hangup,
@@ -114,7 +114,7 @@ pub struct Agent {
     /// The agent's scripted behaviour.
     pub script: Script,
     /// The agent's observations.
-    pub seen: Seen,
+    pub seen: Observations,
     /// The last SDP that it wrote.
     pub sent_sdp: Option<Bytes>,
     /// The direction of its last offer.
@@ -127,7 +127,7 @@ pub struct Agent {
     servers: Vec<ServerEntry>,
     answers: Vec<AnswerRetransmit>,
     reliable: Vec<ReliableProvisional>,
-    plans: Vec<(Instant, Plan)>,
+    plans: Vec<(Instant, ScheduledAction)>,
     out: Vec<Bytes>,
     counter: u32,
     version: u32,
@@ -146,7 +146,7 @@ impl Agent {
             address,
             name: address.ip().to_string(),
             script,
-            seen: Seen::default(),
+            seen: Observations::default(),
             sent_sdp: None,
             direction: Direction::of(true, true),
             peer,
@@ -233,7 +233,7 @@ impl Agent {
         self.dialogs.truncate(1);
     }
 
-    fn later(&mut self, now: Now, plan: Plan, after: std::time::Duration) {
+    fn later(&mut self, now: Now, plan: ScheduledAction, after: std::time::Duration) {
         self.plans.push((now.mono + after, plan));
     }
 

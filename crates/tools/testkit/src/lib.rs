@@ -2,18 +2,18 @@
 //! delays, duplicates and reorders. It is deterministic for a seed, and never sleeps, opens a socket or reads a clock.
 
 pub mod agent;
-pub mod linear;
+pub mod linearisability;
 pub mod net;
 pub mod node;
-pub mod play;
+pub mod random_call;
 mod seeds;
 pub mod tables;
-pub mod wire;
+pub mod wire_checker;
 pub mod world;
 
 pub use agent::{Agent, Script};
 pub use net::{Faults, Net};
 pub use node::Node;
-pub use play::{Play, play, play_with};
+pub use random_call::{RandomCall, play, play_with};
 pub use seeds::seeds;
 pub use world::World;

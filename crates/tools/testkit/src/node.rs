@@ -3,19 +3,19 @@
 
 mod failover;
 mod policy;
+mod queues_and_rooms;
 mod resources;
 mod siprec;
-mod visits;
 
 pub use policy::Policy;
 
 use crate::net::Net;
-use crate::wire::Wire;
+use crate::wire_checker::WireChecker;
 use bytes::Bytes;
-use call::effect::{Event, MediaUpdate, Moved, Outcome, Point, Stage};
-use call::input::Refused;
-use call::record::{Record, Row};
-use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, Locals, Settings};
+use call::effect::{CheckpointKind, GatewayOutcome, MediaUpdate, MetricEvent, NegotiationStage, TakeoverResponse};
+use call::input::ChannelRefusal;
+use call::record::{CdrOperation, CdrRow};
+use call::{Call, CallId, Checkpoint, Context, Effect, Input, KeySecret, LocalListeners, Settings};
 use ledger::credit::Money;
 use primitives::clock::{Instant, Now, Wall};
 use routing::{Target, View};
@@ -29,7 +29,7 @@ use std::time::Duration;
 
 /// Resources acquired and not yet released.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Books {
+pub struct HeldResources {
     /// Channels of the ingress trunk in use.
     pub admitted: i64,
     /// Channels at targets in use.
@@ -38,7 +38,7 @@ pub struct Books {
     pub anchored: i64,
 }
 
-impl Books {
+impl HeldResources {
     /// Whether all resources are released. A takeover does not distinguish ingress from egress channels.
     #[must_use]
     pub const fn is_balanced(&self) -> bool {
@@ -64,7 +64,7 @@ pub struct Node {
     /// Its settings.
     pub settings: Settings,
     /// Its listeners.
-    pub locals: Locals,
+    pub locals: LocalListeners,
     /// Its address.
     pub address: SocketAddr,
     /// Names proven by the sender's certificate; `None` as over UDP.
@@ -76,23 +76,23 @@ pub struct Node {
     /// Initial INVITEs that created a call, keyed by Call-ID, From tag and CSeq number.
     known: Vec<(String, CallId)>,
     /// Resources in use.
-    pub books: Books,
+    pub books: HeldResources,
     /// Distinct final responses to each call's initial INVITE: Call-ID with CSeq number, status code and To tag.
     pub finals: BTreeSet<(String, u16, String)>,
     /// Opened CDR rows, in order.
-    pub opened: Vec<Row>,
+    pub opened: Vec<CdrRow>,
     /// The replacements of open CDR rows, in order.
-    pub revised: Vec<Row>,
+    pub revised: Vec<CdrRow>,
     /// Checkpoints that were asked for.
-    pub points: Vec<Point>,
+    pub points: Vec<CheckpointKind>,
     /// The last checkpoint of each call.
-    kept: HashMap<CallId, Kept>,
+    kept: HashMap<CallId, StoredCheckpoint>,
     /// All outputs in order, for tests of ordering.
     pub done: Vec<String>,
     /// BYEs as they came, retransmissions included.
     pub byes: Vec<Bye>,
     /// Closed rows.
-    pub rows: Vec<Row>,
+    pub rows: Vec<CdrRow>,
     /// The total reserved after each credit reservation for an answered call.
     pub reserved: Vec<Money>,
     /// Agreed media updates, in order.
@@ -104,27 +104,27 @@ pub struct Node {
     /// The accounts of each recording that was started.
     pub recordings: Vec<Vec<String>>,
     /// Requests of recording sessions, in order.
-    pub siprec: Vec<call::effect::siprec::Request>,
+    pub siprec: Vec<call::effect::siprec::SiprecRequest>,
     /// Requests about the call's stream, in order.
     pub streams: Vec<call::effect::StreamRequest>,
     /// The requests to mailboxes, which a test answers.
-    pub voicemail: Vec<call::effect::voicemail::Request>,
+    pub voicemail: Vec<call::effect::voicemail::VoicemailRequest>,
     /// The coordinator of queues and rooms, which fails with the node.
     pub coordinator: coordinator::Coordinator,
     /// Gateway outcomes.
-    pub outcomes: Vec<(String, Outcome)>,
+    pub outcomes: Vec<(String, GatewayOutcome)>,
     /// Metric events.
-    pub events: Vec<Event>,
+    pub events: Vec<MetricEvent>,
     /// Number of calls created.
     pub made: u64,
     /// Calls that reported their end.
     pub ended: u64,
     /// The parties' responses to takeovers.
-    pub moved: Vec<(SocketAddr, Moved)>,
+    pub moved: Vec<(SocketAddr, TakeoverResponse)>,
     /// Calls that could not be taken over because they had no checkpoint.
     pub lost: u64,
     /// Checks invariants on all sent messages.
-    pub wire: Wire,
+    pub wire: WireChecker,
     /// Messages sent through another node.
     pub through: u64,
     /// Messages addressed to [`Flow::ANY_CONNECTION`], including lost ones.
@@ -150,7 +150,7 @@ pub struct Node {
 
 /// The last checkpoint of a call, and when it was written.
 #[derive(Debug)]
-struct Kept {
+struct StoredCheckpoint {
     /// The local copy.
     own: (Now, Vec<u8>),
     /// The standby's copy.
@@ -160,23 +160,24 @@ struct Kept {
 }
 
 /// Checkpoint bytes before the caller's leg: version, ID, RNG state and counters.
-const HEAD: usize = 20;
+const CHECKPOINT_HEADER_BYTES: usize = 20;
 
 impl Node {
     /// A node with these tables at this address.
     #[must_use]
     pub fn new(view: View, address: SocketAddr, seed: u64) -> Self {
-        let local = call::Local { transport: Transport::Udp, bound: address, advertised: address.to_string().into() };
+        let local =
+            call::LocalListener { transport: Transport::Udp, bound: address, advertised: address.to_string().into() };
         Self {
             view,
             settings: Settings { key_secret: Some(KeySecret::new([7; 32])), ..Settings::default() },
-            locals: Locals { sip: vec![local], ..Locals::default() },
+            locals: LocalListeners { sip: vec![local], ..LocalListeners::default() },
             address,
             proven: None,
             policy: Policy::default(),
             calls: Vec::new(),
             known: Vec::new(),
-            books: Books::default(),
+            books: HeldResources::default(),
             finals: BTreeSet::new(),
             opened: Vec::new(),
             revised: Vec::new(),
@@ -185,7 +186,7 @@ impl Node {
             done: Vec::new(),
             moved: Vec::new(),
             lost: 0,
-            wire: Wire::default(),
+            wire: WireChecker::default(),
             through: 0,
             to_any_connection: 0,
             unprotected: false,
@@ -356,17 +357,17 @@ impl Node {
     }
 
     /// Stores a checkpoint locally and on the simulated standby, which gets only a delta if just an ACK was added.
-    fn keep(&mut self, now: Now, at: usize, point: Point) {
+    fn keep(&mut self, now: Now, at: usize, point: CheckpointKind) {
         let id = self.calls[at].id();
         if self.unprotected {
             self.kept.entry(id).and_modify(|kept| kept.is_newest = false);
             return;
         }
         let own = (now, self.calls[at].checkpoint(now));
-        let before = self.kept.remove(&id).filter(|kept| kept.is_newest && point == Point::C3);
+        let before = self.kept.remove(&id).filter(|kept| kept.is_newest && point == CheckpointKind::Acknowledged);
         let replicated = before.map_or_else(
             || own.clone(),
-            |Kept { replicated: (written, before), .. }| {
+            |StoredCheckpoint { replicated: (written, before), .. }| {
                 let replicated = (written, Checkpoint::acknowledged(&before).expect("a checkpoint of our own"));
                 let again = |(written, bytes): &(Now, Vec<u8>)| {
                     let cx = Context { view: &self.view, settings: &self.settings, locals: &self.locals };
@@ -374,10 +375,10 @@ impl Node {
                     let mut bytes = call.expect("a checkpoint of our own").checkpoint(now);
                     // Ignore the counters, which have advanced. A takeover allows for that.
                     bytes.reverse();
-                    bytes.truncate(bytes.len() - HEAD);
+                    bytes.truncate(bytes.len() - CHECKPOINT_HEADER_BYTES);
                     bytes
                 };
-                let since = self.done.iter().rev().skip(1).take_while(|what| *what != "C2");
+                let since = self.done.iter().rev().skip(1).take_while(|what| *what != "Answered");
                 // Other traffic advances sequence numbers, which are not checkpointed each time.
                 if since.into_iter().all(|what| matches!(what.as_str(), "200 INVITE" | "ACK again")) {
                     assert_eq!(again(&replicated), again(&own), "an ACK adds nothing else");
@@ -385,7 +386,7 @@ impl Node {
                 replicated
             },
         );
-        self.kept.insert(id, Kept { own, replicated, is_newest: true });
+        self.kept.insert(id, StoredCheckpoint { own, replicated, is_newest: true });
     }
 
     /// Simulates a crash: restores every call from its last requested checkpoint.
@@ -422,7 +423,7 @@ impl Node {
             Effect::AcquireEgress { attempt, target, flags, payers, wants, .. } => {
                 let legs = 1 + self.calls.iter().flat_map(Call::chargeable_abandoned).map(|_| 1).sum::<i64>();
                 let is_paid = wants.iter().all(|wants| self.can_pay(wants, legs));
-                let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(Refused::Credit) };
+                let result = if is_paid { self.acquire_egress(&target, flags) } else { Err(ChannelRefusal::Credit) };
                 let result = self.acquire_accounts(&payers, flags).and(result);
                 self.books.acquired += i64::from(result.is_ok() && is_counted(&target));
                 return Some(Input::EgressAcquired { attempt, result });
@@ -452,7 +453,9 @@ impl Node {
                 return Some(Input::MediaFreed(Box::new(self.policy.media_stats)));
             }
             Effect::Record(record) => self.record(record),
-            Effect::Event(Event::Transferring) => return Some(Input::MediaMeasured(self.policy.media_stats.into())),
+            Effect::Event(MetricEvent::Transferring) => {
+                return Some(Input::MediaMeasured(self.policy.media_stats.into()));
+            }
             Effect::Event(event) => self.count(event),
             Effect::Delivered(delivery) => self.policy.deliveries.push(delivery),
             Effect::CheckDelivery(claim) => {
@@ -524,19 +527,20 @@ impl Node {
     }
 
     fn update_media(&mut self, update: MediaUpdate) {
-        let replicated = if update.stage == Stage::Agreed { &mut self.media_updates } else { &mut self.offers };
+        let replicated =
+            if update.stage == NegotiationStage::Agreed { &mut self.media_updates } else { &mut self.offers };
         replicated.push(update);
     }
 
-    fn record(&mut self, record: Record) {
+    fn record(&mut self, record: CdrOperation) {
         let what = match record {
-            Record::Open(row) => {
+            CdrOperation::Open(row) => {
                 self.opened.push(*row);
                 "open"
             }
-            Record::End(_) => "end",
-            Record::Revise(row) => return self.revised.push(*row),
-            Record::Close(row) => {
+            CdrOperation::End(_) => "end",
+            CdrOperation::Revise(row) => return self.revised.push(*row),
+            CdrOperation::Close(row) => {
                 let what = if row.is_final { "final" } else { "close" };
                 self.rows.push(*row);
                 what
@@ -545,8 +549,8 @@ impl Node {
         self.done.push(what.to_owned());
     }
 
-    fn count(&mut self, event: Event) {
-        if let Event::Moved { remote, outcome } = event {
+    fn count(&mut self, event: MetricEvent) {
+        if let MetricEvent::Moved { remote, outcome } = event {
             self.moved.push((remote, outcome));
         }
         self.events.push(event);

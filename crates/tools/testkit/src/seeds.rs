@@ -23,7 +23,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_count_begins_where_the_usual_ones_do() {
+    fn seed_count_starts_at_the_default_first_seed() {
         assert_eq!(read("20", 1), Some(1..21));
         assert_eq!(read("100..200", 1), Some(100..200));
         assert_eq!(read("all", 1), None);

@@ -1,12 +1,12 @@
 //! Tables for a call between two partners.
 
 use routing::View;
-use schema::{Document, Scope, Tables};
+use schema::{ApplyScope, Document, Tables};
 use std::path::PathBuf;
 
 /// Test tables with trunks and a routing plan. `ingress` comes from 192.0.2.1; `egress` and `second` go to 192.0.2.2
 /// and 192.0.2.3.
-pub const PARTNERS: &str = r#"
+pub const PARTNER_TABLES: &str = r#"
 [[account]]
 name = "acme"
 currency = "EUR"
@@ -84,7 +84,7 @@ pub fn transfers_toml(more: &str) -> String {
 pub fn view(toml: &str) -> View {
     let document = Document::parse(&[(PathBuf::from("test.toml"), toml.to_owned())]).expect("a valid document");
     let mut tables = Tables::default();
-    let change = tables.plan_change(&document, Scope::Declare).expect("valid tables");
+    let change = tables.plan_change(&document, ApplyScope::Declare).expect("valid tables");
     tables.apply(&change).expect("valid tables");
     View::build(&tables, 1)
 }

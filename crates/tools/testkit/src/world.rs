@@ -3,7 +3,7 @@
 use crate::agent::{Agent, Script};
 use crate::net::{Faults, Net};
 use crate::node::Node;
-use crate::tables::{PARTNERS, view};
+use crate::tables::{PARTNER_TABLES, view};
 use primitives::clock::{Instant, Now, Wall};
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
@@ -29,11 +29,11 @@ fn at(last: u8) -> SocketAddr {
 }
 
 impl World {
-    /// A caller at 192.0.2.1 and callees from 192.0.2.2 on, over the tables of [`PARTNERS`].
+    /// A caller at 192.0.2.1 and callees from 192.0.2.2 on, over the tables of [`PARTNER_TABLES`].
     #[must_use]
     pub fn new(seed: u64, faults: Faults, caller: Script, callees: Vec<Script>) -> Self {
         // Parsing the tables takes longer than most calls.
-        static TABLES: LazyLock<routing::View> = LazyLock::new(|| view(PARTNERS));
+        static TABLES: LazyLock<routing::View> = LazyLock::new(|| view(PARTNER_TABLES));
         let switch = at(100);
         let scripts = std::iter::once(caller).chain(callees);
         let agents = (1..).zip(scripts).map(|(last, script)| Agent::new(at(last), switch, script)).collect();

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 use sip_agent::sdp;
 
 /// The packet interval: five times the usual one, to spare the CPU that the nodes need.
-pub(super) const INTERVAL: Duration = Duration::from_millis(100);
+pub(super) const PACKET_INTERVAL: Duration = Duration::from_millis(100);
 /// Bytes of G.711 in one interval.
-const PAYLOAD: usize = 800;
-const HEADER: usize = 12;
+const PAYLOAD_BYTES: usize = 800;
+const RTP_HEADER_BYTES: usize = 12;
 
 pub(super) struct Media {
     socket: UdpSocket,
@@ -41,19 +41,19 @@ impl Media {
     /// Sends a packet if one is due; returns whether one has arrived from the other party.
     pub(super) fn poll(&mut self, now: Instant) -> bool {
         if let Some(remote) = self.remote.filter(|_| now >= self.next_packet) {
-            self.next_packet = (self.next_packet + INTERVAL).max(now);
+            self.next_packet = (self.next_packet + PACKET_INTERVAL).max(now);
             self.sequence = self.sequence.wrapping_add(1);
             let mut packet = vec![0x80, 8];
             packet.extend(self.sequence.to_be_bytes());
-            packet.extend((u32::from(self.sequence) * PAYLOAD as u32).to_be_bytes());
+            packet.extend((u32::from(self.sequence) * PAYLOAD_BYTES as u32).to_be_bytes());
             packet.extend(u32::from(self.local().port()).to_be_bytes());
             packet.extend(self.marks[0].bytes());
-            packet.resize(HEADER + PAYLOAD, 0xd5);
+            packet.resize(RTP_HEADER_BYTES + PAYLOAD_BYTES, 0xd5);
             let _ = self.socket.send_to(&packet, remote);
         }
-        let (mut packet, mut has_arrived) = ([0; HEADER + PAYLOAD], false);
+        let (mut packet, mut has_arrived) = ([0; RTP_HEADER_BYTES + PAYLOAD_BYTES], false);
         while let Ok(length) = self.socket.recv(&mut packet) {
-            has_arrived |= length == packet.len() && packet[HEADER..].starts_with(self.marks[1].as_bytes());
+            has_arrived |= length == packet.len() && packet[RTP_HEADER_BYTES..].starts_with(self.marks[1].as_bytes());
         }
         has_arrived
     }

@@ -12,11 +12,11 @@ use super::{DOMAIN, Profile, Recovery, Transport};
 use crate::tables::PORT;
 
 /// How long a keep-alive or a REGISTER may stay unanswered.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause between keep-alives.
-const KEEP_ALIVE: Duration = Duration::from_secs(2);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(2);
 /// The pause before the next server is tried after a failed attempt.
-const NEXT_SERVER: Duration = Duration::from_millis(200);
+const FAILOVER_DELAY: Duration = Duration::from_millis(200);
 
 enum Phase {
     Idle,
@@ -61,7 +61,8 @@ impl Registration {
 
     pub(super) fn poll(&mut self, endpoint: &mut Endpoint) {
         let (now, was_registered, dialog) = (Instant::now(), self.is_registered(), &endpoint[self.dialog]);
-        let status = dialog.final_response().map_or((now >= dialog.sent + TIMEOUT).then_some(408), |it| it.code);
+        let status =
+            dialog.final_response().map_or((now >= dialog.sent + RESPONSE_TIMEOUT).then_some(408), |it| it.code);
         let is_closed = endpoint.outbound.is_some_and(|flow| !endpoint.sockets.is_open(flow));
         self.phase = match (std::mem::replace(&mut self.phase, Phase::Idle), status) {
             (Phase::Waiting(due), _) if due <= now => self.connect(endpoint),
@@ -75,7 +76,7 @@ impl Registration {
             (Phase::Registering | Phase::Registered(_) | Phase::Probing, _) if is_closed => {
                 self.fail(endpoint, was_registered)
             }
-            (Phase::Registering | Phase::Probing, Some(200)) => Phase::Registered(now + KEEP_ALIVE),
+            (Phase::Registering | Phase::Probing, Some(200)) => Phase::Registered(now + KEEP_ALIVE_INTERVAL),
             (Phase::Registering | Phase::Probing, Some(_)) => self.fail(endpoint, was_registered),
             (Phase::Registered(due), _) if due <= now && self.recovery == Recovery::NextServer => {
                 endpoint.request(self.dialog, "OPTIONS", "", "");
@@ -111,10 +112,10 @@ impl Registration {
         endpoint.stop_retransmitting(self.dialog);
         let pause = match self.recovery {
             Recovery::Never if was_registered => return Phase::Idle,
-            Recovery::Never => NEXT_SERVER,
+            Recovery::Never => FAILOVER_DELAY,
             Recovery::NextServer => {
                 self.current = (self.current + 1) % self.servers.len();
-                NEXT_SERVER
+                FAILOVER_DELAY
             }
             Recovery::Retry(pause) => pause,
         };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::Ipv4Addr;
 use std::time::{Duration, Instant};
 
-use sip_agent::{DialogId, Endpoint, Flow, Message, Script, State};
+use sip_agent::{DialogId, DialogState, Endpoint, Flow, Message, Script};
 
 use super::media::Media;
 use super::registration::Registration;
@@ -18,13 +18,13 @@ struct Leg {
     answer_at: Option<Instant>,
 }
 
-pub(super) struct Calls {
+pub(super) struct PeerScript {
     pub(super) registration: Option<Registration>,
     name: String,
     legs: BTreeMap<DialogId, Leg>,
 }
 
-impl Calls {
+impl PeerScript {
     pub(super) fn new(name: &str, registration: Option<Registration>) -> Self {
         Self { registration, name: name.to_owned(), legs: BTreeMap::new() }
     }
@@ -66,14 +66,14 @@ impl Calls {
 
 impl Leg {
     fn hang_up(&mut self, endpoint: &mut Endpoint, id: DialogId) {
-        if endpoint[id].state == State::Confirmed {
-            (endpoint[id].state, self.call.state) = (State::Ended, CallState::HungUp);
+        if endpoint[id].state == DialogState::Confirmed {
+            (endpoint[id].state, self.call.state) = (DialogState::Ended, CallState::HungUp);
             endpoint.request(id, "BYE", "", "");
         }
     }
 }
 
-impl Script for Calls {
+impl Script for PeerScript {
     const TICK: Duration = Duration::from_millis(20);
 
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
@@ -100,7 +100,7 @@ impl Script for Calls {
 
     fn on_timeout(&mut self, endpoint: &mut Endpoint, id: DialogId) {
         match self.legs.get_mut(&id) {
-            Some(_) if endpoint[id].state == State::Early => endpoint[id].state = State::Failed(408),
+            Some(_) if endpoint[id].state == DialogState::Early => endpoint[id].state = DialogState::Failed(408),
             // A 200 that is never acknowledged ends the call (RFC 3261 §13.3.1.4).
             Some(leg) => leg.hang_up(endpoint, id),
             None => {}
@@ -110,16 +110,16 @@ impl Script for Calls {
     fn on_tick(&mut self, endpoint: &mut Endpoint) {
         let now = Instant::now();
         for (&id, Leg { call, media, answer_at }) in &mut self.legs {
-            if endpoint[id].state == State::Early && answer_at.is_some_and(|due| due <= now) {
+            if endpoint[id].state == DialogState::Early && answer_at.is_some_and(|due| due <= now) {
                 endpoint.respond(id, 200, &media.sdp());
                 call.answered = Some(now);
             }
             call.state = match endpoint[id].state {
-                State::Early => CallState::Ringing,
-                State::Confirmed => CallState::Up,
-                State::Failed(code) => CallState::Failed(code),
-                State::Ended if call.state == CallState::HungUp => CallState::HungUp,
-                State::Ended => CallState::ByeReceived,
+                DialogState::Early => CallState::Ringing,
+                DialogState::Confirmed => CallState::Up,
+                DialogState::Failed(code) => CallState::Failed(code),
+                DialogState::Ended if call.state == CallState::HungUp => CallState::HungUp,
+                DialogState::Ended => CallState::ByeReceived,
             };
             call.audio.extend((call.state == CallState::Up && media.poll(now)).then_some(now));
         }

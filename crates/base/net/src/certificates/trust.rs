@@ -7,13 +7,13 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 
 /// The CAs that this process trusts in addition to the system's.
-static PRIVATE: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
+static PRIVATE_CAS: OnceLock<Vec<CertificateDer<'static>>> = OnceLock::new();
 
 /// CA certificates read from a file. The default trusts no CA.
 #[derive(Clone, Debug, Default)]
-pub struct Authorities(Arc<Vec<CertificateDer<'static>>>);
+pub struct CaCertificates(Arc<Vec<CertificateDer<'static>>>);
 
-impl Authorities {
+impl CaCertificates {
     /// Parses the certificates of a PEM file.
     ///
     /// # Errors
@@ -30,7 +30,7 @@ impl Authorities {
 
 /// Makes all later clients that have no CAs of their own trust these as well. Only the first call has an effect.
 pub fn add_private(certificates: Vec<CertificateDer<'static>>) {
-    PRIVATE.get_or_init(|| certificates);
+    PRIVATE_CAS.get_or_init(|| certificates);
 }
 
 /// Reads the system's CAs: the file `SSL_CERT_FILE` or else the distribution's bundle, and the directories in
@@ -47,8 +47,8 @@ pub fn system() -> Vec<CertificateDer<'static>> {
     };
     let entries = directories.iter().flat_map(std::fs::read_dir).flatten().flatten();
     let files = bundle.iter().cloned().chain(entries.map(|entry| entry.path()));
-    let found = files.filter_map(|path| Authorities::from_pem(&std::fs::read(path).ok()?).ok());
-    let certificates: Vec<_> = found.flat_map(|Authorities(known)| Arc::unwrap_or_clone(known)).collect();
+    let found = files.filter_map(|path| CaCertificates::from_pem(&std::fs::read(path).ok()?).ok());
+    let certificates: Vec<_> = found.flat_map(|CaCertificates(known)| Arc::unwrap_or_clone(known)).collect();
     if certificates.is_empty() {
         tracing::warn!(
             ?bundle,
@@ -61,16 +61,16 @@ pub fn system() -> Vec<CertificateDer<'static>> {
 
 /// A TLS configuration with these CAs, or else the system's and the private ones.
 #[must_use]
-pub fn rustls_config(authorities: Option<&Authorities>) -> rustls::ClientConfig {
+pub fn rustls_config(authorities: Option<&CaCertificates>) -> rustls::ClientConfig {
     config_with(match authorities {
-        Some(Authorities(own)) => ServerVerifier::new(own.to_vec(), Vec::new()),
-        None => ServerVerifier::new(PRIVATE.get().cloned().unwrap_or_default(), system()),
+        Some(CaCertificates(own)) => ServerVerifier::new(own.to_vec(), Vec::new()),
+        None => ServerVerifier::new(PRIVATE_CAS.get().cloned().unwrap_or_default(), system()),
     })
 }
 
 /// A TLS configuration that accepts any server with a certificate from these CAs, as libpq's `verify-ca` does.
 #[must_use]
-pub fn rustls_config_for_any_name(authorities: &Authorities) -> rustls::ClientConfig {
+pub fn rustls_config_for_any_name(authorities: &CaCertificates) -> rustls::ClientConfig {
     let mut verifier = ServerVerifier::new(authorities.0.to_vec(), Vec::new());
     verifier.checks_name = false;
     config_with(verifier)
@@ -94,8 +94,8 @@ mod tests {
         let make = || rcgen::generate_simple_self_signed(["a".to_owned()]).expect("made");
         let [one, other] = [make(), make()];
         let key = other.signing_key.serialize_pem();
-        assert!(Authorities::from_pem(key.as_bytes()).expect_err("a key").contains("no certificate"));
+        assert!(CaCertificates::from_pem(key.as_bytes()).expect_err("a key").contains("no certificate"));
         let bundle = one.cert.pem() + &key + &other.cert.pem();
-        assert_eq!(Authorities::from_pem(bundle.as_bytes()).expect("read").0.len(), 2);
+        assert_eq!(CaCertificates::from_pem(bundle.as_bytes()).expect("read").0.len(), 2);
     }
 }

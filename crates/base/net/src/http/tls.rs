@@ -1,6 +1,6 @@
 //! TLS for the HTTP client, whose own connector takes no certificate verifier.
 
-use crate::certificates::trust::{Authorities, rustls_config};
+use crate::certificates::trust::{CaCertificates, rustls_config};
 use rustls::pki_types::ServerName;
 use rustls::{ClientConfig, ClientConnection, StreamOwned};
 use std::io::{Read as _, Write as _};
@@ -12,7 +12,7 @@ use ureq::unversioned::transport::{
 
 #[derive(Debug)]
 pub(super) struct TlsConnector {
-    pub(super) ca: Option<Authorities>,
+    pub(super) ca: Option<CaCertificates>,
     /// Built for the first HTTPS URL, because reading the system's CAs takes milliseconds.
     pub(super) config: OnceLock<Arc<ClientConfig>>,
 }

@@ -1,10 +1,10 @@
 //! The objects of a PDF file (ISO 32000-1): its pages and embedded fonts.
 
-use super::PAGE;
+use super::PAGE_SIZE;
 use super::font::{Font, bad_font};
 use super::text::resource_name;
 use crate::Error;
-use crate::content::Content;
+use crate::content::InvoiceContent;
 use flate2::Compression;
 use flate2::write::ZlibEncoder;
 use pdf_writer::types::{CidFontType, FontFlags, SystemInfo, UnicodeCmap};
@@ -12,9 +12,14 @@ use pdf_writer::{Filter, Finish as _, Name, Pdf, Rect, Ref, Str, TextStr};
 use read_fonts::TableProvider as _;
 use std::io::Write as _;
 
-const IDENTITY: SystemInfo<'_> = SystemInfo { registry: Str(b"Adobe"), ordering: Str(b"Identity"), supplement: 0 };
+const CID_SYSTEM_INFO: SystemInfo<'_> =
+    SystemInfo { registry: Str(b"Adobe"), ordering: Str(b"Identity"), supplement: 0 };
 
-pub(super) fn write(content: &Content, pages: Vec<pdf_writer::Content>, fonts: &[Font]) -> Result<Vec<u8>, Error> {
+pub(super) fn write(
+    content: &InvoiceContent,
+    pages: Vec<pdf_writer::Content>,
+    fonts: &[Font],
+) -> Result<Vec<u8>, Error> {
     let (mut pdf, mut ids) = (Pdf::new(), Ref::new(1));
     let tree = ids.bump();
     pdf.catalog(ids.bump()).pages(tree).lang(TextStr("en"));
@@ -26,7 +31,7 @@ pub(super) fn write(content: &Content, pages: Vec<pdf_writer::Content>, fonts: &
         let (id, stream) = (ids.bump(), ids.bump());
         pdf.stream(stream, &deflate(&operations.finish())).filter(Filter::FlateDecode);
         let mut page = pdf.page(id);
-        page.parent(tree).media_box(Rect::new(0.0, 0.0, PAGE.0, PAGE.1)).contents(stream);
+        page.parent(tree).media_box(Rect::new(0.0, 0.0, PAGE_SIZE.0, PAGE_SIZE.1)).contents(stream);
         page.resources().fonts().pairs(names.iter().map(|name| Name(name.as_bytes())).zip(fonts.iter().copied()));
         kids.push(id);
     }
@@ -48,7 +53,7 @@ fn embed(pdf: &mut Pdf, ids: &mut Ref, font: &Font) -> Result<Ref, Error> {
         .to_unicode(to_unicode);
 
     let mut cid = pdf.cid_font(descendant);
-    cid.base_font(name).system_info(IDENTITY).font_descriptor(descriptor);
+    cid.base_font(name).system_info(CID_SYSTEM_INFO).font_descriptor(descriptor);
     match is_truetype {
         true => cid.subtype(CidFontType::Type2).cid_to_gid_map_predefined(Name(b"Identity")),
         false => cid.subtype(CidFontType::Type0),
@@ -78,7 +83,7 @@ fn embed(pdf: &mut Pdf, ids: &mut Ref, font: &Font) -> Result<Ref, Error> {
     };
     stream.finish();
 
-    let mut meanings = UnicodeCmap::new(Name(b"Custom"), IDENTITY);
+    let mut meanings = UnicodeCmap::new(Name(b"Custom"), CID_SYSTEM_INFO);
     for (code, (_, text)) in font.used.iter().filter(|(_, (_, text))| !text.is_empty()) {
         meanings.pair_with_multiple(*code, text.chars());
     }

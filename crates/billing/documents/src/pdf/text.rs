@@ -12,12 +12,12 @@ use unicode_segmentation::UnicodeSegmentation as _;
 
 /// A line of text, from left to right.
 pub(super) struct Line {
-    runs: Vec<Run>,
+    runs: Vec<GlyphRun>,
     pub(super) width: f32,
 }
 
 /// Glyphs of one font, script and direction.
-struct Run {
+struct GlyphRun {
     font: usize,
     glyphs: Vec<Glyph>,
     /// The text for searching and copying, where shaping has merged or reordered characters (ISO 32000-1 §14.9.4).
@@ -91,7 +91,7 @@ impl Typesetter {
             for (font, text) in pieces {
                 let glyphs = self.fonts[font].shape(&text, is_rtl)?;
                 let has_clusters = !text.is_ascii() && text.graphemes(true).count() < text.chars().count();
-                runs.push(Run { font, glyphs, actual_text: (has_clusters && !is_rtl).then_some(text) });
+                runs.push(GlyphRun { font, glyphs, actual_text: (has_clusters && !is_rtl).then_some(text) });
             }
         }
         let width = runs.iter().flat_map(|run| &run.glyphs).map(|glyph| glyph.advance).sum();

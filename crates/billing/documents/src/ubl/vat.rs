@@ -13,12 +13,12 @@ const VAT_PREFIXES: &str =
 
 /// A VAT category of UNTDID 5305 with its rate.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Category {
+pub(super) struct VatCategory {
     pub(super) code: &'static str,
     pub(super) percent: Option<Decimal>,
 }
 
-pub(super) const OUTSIDE_SCOPE: Category = Category { code: "O", percent: None };
+pub(super) const OUTSIDE_SCOPE: VatCategory = VatCategory { code: "O", percent: None };
 
 /// The VAT breakdown of one category (BG-23).
 #[derive(Default)]
@@ -30,8 +30,8 @@ pub(super) struct Subtotal {
 
 pub(super) struct Vat<'i> {
     /// The category of each line.
-    pub(super) lines: Vec<Category>,
-    pub(super) subtotals: BTreeMap<Category, Subtotal>,
+    pub(super) lines: Vec<VatCategory>,
+    pub(super) subtotals: BTreeMap<VatCategory, Subtotal>,
     /// The taxes that are not VAT, which the standard treats as charges on the document (BG-21).
     pub(super) levies: &'i [InvoiceTax],
 }
@@ -46,7 +46,7 @@ impl<'i> Vat<'i> {
             return Ok(Self { lines, subtotals: [(OUTSIDE_SCOPE, subtotal)].into(), levies: &invoice.taxes });
         }
         let is_all_outside = invoice.taxes.iter().all(|tax| tax.category == TaxCategory::OutsideScope);
-        let (mut categories, mut subtotals) = (Vec::new(), BTreeMap::<Category, Subtotal>::new());
+        let (mut categories, mut subtotals) = (Vec::new(), BTreeMap::<VatCategory, Subtotal>::new());
         for tax in &invoice.taxes {
             let category = if is_all_outside { OUTSIDE_SCOPE } else { category(tax)? };
             let subtotal = subtotals.entry(category).or_default();
@@ -69,7 +69,7 @@ impl<'i> Vat<'i> {
     }
 }
 
-fn category(tax: &InvoiceTax) -> Result<Category, Error> {
+fn category(tax: &InvoiceTax) -> Result<VatCategory, Error> {
     let percent = decimal(&tax.percent)?;
     let code = match tax.category {
         TaxCategory::Standard if !percent.is_zero() => "S",
@@ -78,7 +78,7 @@ fn category(tax: &InvoiceTax) -> Result<Category, Error> {
         TaxCategory::Exempt | TaxCategory::OutsideScope => "E",
         TaxCategory::ReverseCharge => "AE",
     };
-    Ok(Category { code, percent: Some(percent) })
+    Ok(VatCategory { code, percent: Some(percent) })
 }
 
 /// The party's tax ID without spaces, if it has the country prefix of a VAT ID (BR-CO-09).

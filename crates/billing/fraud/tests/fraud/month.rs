@@ -2,10 +2,10 @@
 
 use crate::world::{DAY, HOUR, World};
 
-const BLOCK: &str = "actions = ['block', 'hangup']";
+const BLOCK_ACTIONS: &str = "actions = ['block', 'hangup']";
 /// Christmas Eve to Boxing Day, and New Year's Eve and Day, in days since 30 November.
 const HOLIDAYS: [u64; 5] = [24, 25, 26, 31, 32];
-const DAYS: u64 = 33;
+const SIMULATED_DAYS: u64 = 33;
 
 /// A kind of customer.
 struct Customer {
@@ -130,10 +130,11 @@ impl Customer {
 
 /// Runs the month for new accounts, and returns the numbers of all calls and of high-risk calls.
 fn month(seed: u64) -> (u64, u64) {
-    let settings = CUSTOMERS.map(|customer| (customer.name, format!("{BLOCK}\ntolerance = {}", customer.tolerance)));
+    let settings =
+        CUSTOMERS.map(|customer| (customer.name, format!("{BLOCK_ACTIONS}\ntolerance = {}", customer.tolerance)));
     let mut world = World::new(&settings.each_ref().map(|(name, fraud)| (*name, fraud.as_str())));
     let mut random = Random(seed);
-    while world.time < DAYS * DAY + 3 * HOUR {
+    while world.time < SIMULATED_DAYS * DAY + 3 * HOUR {
         CUSTOMERS.iter().for_each(|customer| customer.place_calls(&mut world, &mut random));
         world.step(60);
         assert!(world.store.incidents.is_empty(), "seed {seed}, day {}: {:?}", world.time / DAY, world.store.incidents);

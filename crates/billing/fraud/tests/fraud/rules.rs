@@ -1,18 +1,18 @@
 //! Each limit, detector and action, at both sides of its threshold.
 
 use crate::world::{DAY, HOUR, World};
-use fraud::{Change, Observation, Outcome, Stamp, Store};
+use fraud::{ActionStamp, Change, ChangeOutcome, Observation, Store};
 use schema::FraudAction;
 use std::time::Duration;
 
-const BLOCK: &str = "actions = ['block']";
+const BLOCK_ACTIONS: &str = "actions = ['block']";
 const NONE: [&str; 0] = [];
 const CUBA: &str = "5352000000";
 const SATELLITE: &str = "8821300000";
 const INDIA: &str = "919800000000";
 
 fn limited(limit: &str) -> World {
-    World::new(&[("a", &format!("{BLOCK}\nlimits = [{{ {limit} }}]"))])
+    World::new(&[("a", &format!("{BLOCK_ACTIONS}\nlimits = [{{ {limit} }}]"))])
 }
 
 fn place(world: &mut World, calls: u64, number: &str, seconds: u64) {
@@ -20,13 +20,13 @@ fn place(world: &mut World, calls: u64, number: &str, seconds: u64) {
 }
 
 fn undo(world: &mut World, action: FraudAction) {
-    let stamp = Stamp { at: world.now().wall, by: Some("noc".into()) };
-    assert_eq!(world.store.apply(&Change::Undo { id: 1, action, stamp }).0, Outcome::Done);
+    let stamp = ActionStamp { at: world.now().wall, by: Some("noc".into()) };
+    assert_eq!(world.store.apply(&Change::Undo { id: 1, action, stamp }).0, ChangeOutcome::Done);
 }
 
 /// An account that has had three parallel calls to Cuba from 10:00 to 11:00 every day for three weeks.
 fn established() -> World {
-    let mut world = World::new(&[("a", &format!("{BLOCK}\nignore = ['new_account']"))]);
+    let mut world = World::new(&[("a", &format!("{BLOCK_ACTIONS}\nignore = ['new_account']"))]);
     for _ in 0..21 {
         world.step(10 * HOUR);
         place(&mut world, 3, CUBA, HOUR);
@@ -109,7 +109,7 @@ fn charge_that_continues_after_a_transfer_counts_until_its_leg_ends() {
 #[test]
 fn new_account_has_absolute_thresholds() {
     for (calls, seconds, open) in [(1, 4 * HOUR, 0), (2, HOUR, 1), (8, 120, 0), (9, 120, 1), (150, 0, 0), (151, 0, 1)] {
-        let mut world = World::new(&[("a", BLOCK)]);
+        let mut world = World::new(&[("a", BLOCK_ACTIONS)]);
         place(&mut world, calls, CUBA, seconds);
         world.run(4 * HOUR);
         assert_eq!(world.open(), vec!["new_account"; open], "{calls} calls of {seconds} s");
@@ -124,7 +124,7 @@ fn new_account_has_absolute_thresholds() {
 fn costly_calls_count_in_full_with_room_for_one_long_call() {
     // At 4.00 per minute, and whatever other destinations the account has in its history.
     for (calls, seconds) in [(1, 2250), (2, 1125), (3, 150)] {
-        for mut world in [World::new(&[("a", BLOCK)]), established()] {
+        for mut world in [World::new(&[("a", BLOCK_ACTIONS)]), established()] {
             world.step(10 * HOUR);
             place(&mut world, calls, SATELLITE, HOUR);
             world.step(seconds - 1);
@@ -179,7 +179,7 @@ fn sequential_dialling_is_detected_in_any_order_and_only_at_high_risk_destinatio
         (5_352_000_000, 10, 60, 0),
         (442_071_230_000, 1, 99, 0),
     ] {
-        let mut world = World::new(&[("a", BLOCK)]);
+        let mut world = World::new(&[("a", BLOCK_ACTIONS)]);
         (0..calls).for_each(|call| world.call("a", &(first + call * 13 % calls * stride).to_string(), 0));
         world.step(1);
         assert_eq!(world.open(), vec!["sequential"; open], "{calls} numbers from {first}, {stride} apart");
@@ -191,7 +191,7 @@ fn short_calls_are_detected_only_to_premium_numbers() {
     for (number, calls, seconds, open) in
         [(SATELLITE, 31, 5, 1), (SATELLITE, 30, 5, 0), (SATELLITE, 31, 20, 0), (CUBA, 60, 5, 0)]
     {
-        let mut world = World::new(&[("a", BLOCK)]);
+        let mut world = World::new(&[("a", BLOCK_ACTIONS)]);
         for _ in 0..calls {
             world.call("a", number, seconds);
             world.step(30);
@@ -202,7 +202,7 @@ fn short_calls_are_detected_only_to_premium_numbers() {
 
 #[test]
 fn an_incident_covers_the_accounts_other_high_risk_destinations() {
-    let mut world = World::new(&[("a", BLOCK), ("b", BLOCK)]);
+    let mut world = World::new(&[("a", BLOCK_ACTIONS), ("b", BLOCK_ACTIONS)]);
     place(&mut world, 9, SATELLITE, HOUR);
     world.step(1);
     assert!(world.is_blocked("a", SATELLITE) && world.is_blocked("a", CUBA) && !world.is_blocked("b", SATELLITE));
@@ -242,7 +242,7 @@ fn closing_an_incident_excuses_only_the_threshold_that_opened_it() {
     world.run(60);
     assert_eq!(world.store.incidents[&2].finding.reason, "india: 7 calls in the last day, limit 6");
 
-    let stamp = Stamp { at: world.now().wall, by: Some("noc".into()) };
+    let stamp = ActionStamp { at: world.now().wall, by: Some("noc".into()) };
     world.store.apply(&Change::Undo { id: 2, action: FraudAction::Alert, stamp });
     place(&mut world, 1, INDIA, 10);
     world.run(60);
@@ -251,7 +251,7 @@ fn closing_an_incident_excuses_only_the_threshold_that_opened_it() {
 
 #[test]
 fn an_alert_expires_after_a_day_and_a_block_never_does() {
-    for (actions, open) in [("", 0), (BLOCK, 1)] {
+    for (actions, open) in [("", 0), (BLOCK_ACTIONS, 1)] {
         let mut world = World::new(&[("a", actions)]);
         place(&mut world, 9, SATELLITE, 120);
         world.run(HOUR);

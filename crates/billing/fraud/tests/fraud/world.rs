@@ -2,7 +2,7 @@
 
 use fraud::{Change, Incident, Leg, Meter, Monitor, Observation, Store};
 use primitives::clock::{Instant, Now, Wall};
-use rating::{Deal, Tariff};
+use rating::{LegRating, Tariff};
 use rust_decimal::Decimal;
 use schema::{Breakout, Document, Prefix, Tables};
 use std::collections::BTreeMap;
@@ -11,7 +11,7 @@ use std::time::Duration;
 pub(crate) const HOUR: u64 = 3600;
 pub(crate) const DAY: u64 = 24 * HOUR;
 /// Monday 2026-11-30 00:00 UTC.
-const MONDAY: u64 = 1_795_996_800_000;
+const MONDAY_MS: u64 = 1_795_996_800_000;
 /// The sell deck, in cents per minute. The first match applies.
 const RATES: [(&str, i64); 12] = [
     ("449", 150),
@@ -33,7 +33,7 @@ pub(crate) struct World {
     pub(crate) store: Store,
     meters: [Meter<u64>; 3],
     monitor: Monitor,
-    /// Seconds since [`MONDAY`].
+    /// Seconds since [`MONDAY_MS`].
     pub(crate) time: u64,
     /// The talk time of each live call, by its end and its ID.
     live: BTreeMap<(u64, u64), u64>,
@@ -58,7 +58,7 @@ impl World {
     }
 
     pub(crate) const fn now(&self) -> Now {
-        Now { mono: Instant::from_micros(self.time * 1_000_000), wall: Wall(MONDAY + self.time * 1000) }
+        Now { mono: Instant::from_micros(self.time * 1_000_000), wall: Wall(MONDAY_MS + self.time * 1000) }
     }
 
     pub(crate) fn is_blocked(&self, account: &str, number: &str) -> bool {
@@ -85,7 +85,7 @@ impl World {
             short_calls: schema::ShortCalls::NONE,
             basis: None,
         };
-        let deal = Deal { sold: Some(tariff), ..Deal::default() };
+        let deal = LegRating { sold: Some(tariff), ..LegRating::default() };
         Leg::classify(&self.tables, account, Prefix::leading(number), Some(&deal), self.now().wall).map(Box::new)
     }
 

@@ -1,14 +1,14 @@
 //! Re-rates the charges of releases before data format 10, whose terms have to be inferred from the CDR and the tables.
 
-use super::Rerated;
-use crate::snapshot::Billing;
+use super::ReratedCharge;
+use crate::snapshot::AccountSnapshot;
 use cdr::{Cdr, Charge, Column};
-use ledger::Item;
+use ledger::EntryKind;
 use ledger::credit::{Day, Money};
 use primitives::clock::Wall;
-use rating::{Quote, Role, Tariff};
+use rating::{ChargeRole, Quote, Tariff};
 use schema::qualifier::Label;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{CallClass, E164, Jurisdiction, Name, Prefix};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,7 +17,7 @@ const MIN_E164_DIGITS: usize = 7;
 
 /// The part of a charge that transferred legs have billed before a later leg of the same call.
 #[derive(Clone)]
-pub(super) struct Earlier {
+pub(super) struct EarlierCharge {
     /// The ingress trunk of the first leg, which determines the deck.
     trunk: Name,
     /// Whether the last leg went to a menu or stream.
@@ -31,33 +31,33 @@ pub(super) struct Earlier {
 
 /// What earlier CDRs of a call have left for later ones.
 #[derive(Default)]
-pub(super) struct Continuing {
+pub(super) struct ContinuedCharges {
     /// The charges that continue, by call, role and number.
-    charges: BTreeMap<[String; 3], Earlier>,
+    charges: BTreeMap<[String; 3], EarlierCharge>,
     /// The transferred calls that have an erased number.
     erased: BTreeSet<String>,
 }
 
-impl Continuing {
+impl ContinuedCharges {
     /// Whether a number of the row's call is erased. It may have selected the rate, or linked the legs of a charge.
     pub(super) fn is_erased(&self, row: &Cdr) -> bool {
         row.has_erased_party() || self.erased.contains(row.get(Column::CallId))
     }
 
     /// Returns what precedes a charge, and notes the charge if it continues. Rows must come oldest first.
-    pub(super) fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<Earlier> {
+    pub(super) fn follow(&mut self, row: &Cdr, charge: &Charge) -> Option<EarlierCharge> {
         let is_local = ["menu:", "stream:"].iter().any(|kind| row.get(Column::EgressTrunk).starts_with(kind));
         let continues = row.get(Column::Reason) == "transferred";
         if !continues && self.charges.is_empty() {
             return None;
         }
         // The sell columns have the caller's number as it was dialled, and `other_charges` has it normalised.
-        let number = if charge.role == Role::Caller { "" } else { charge.number.as_str() };
+        let number = if charge.role == ChargeRole::Caller { "" } else { charge.number.as_str() };
         let key = [row.get(Column::CallId), charge.role.name(), number].map(str::to_owned);
         let attempt = row.integer(Column::Attempt)?;
         // After a REFER, a caller in the sell columns is the transferor, whose charge is new.
-        let may_be_new = charge.is_main && charge.role == Role::Caller;
-        let precedes = |earlier: &&Earlier| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
+        let may_be_new = charge.is_main && charge.role == ChargeRole::Caller;
+        let precedes = |earlier: &&EarlierCharge| earlier.attempt < attempt && (earlier.is_local || !may_be_new);
         let earlier = self.charges.get(&key).filter(precedes).cloned();
         if continues {
             self.erased.extend(row.has_erased_party().then(|| row.get(Column::CallId).to_owned()));
@@ -65,7 +65,7 @@ impl Continuing {
             let trunk = earlier.map_or_else(|| row.get(Column::IngressTrunk).into(), |earlier| earlier.trunk.clone());
             let started = earlier.map(|earlier| earlier.started).or_else(|| row.time(Column::Started))?;
             let duration_ms = earlier.map_or(0, |earlier| earlier.duration_ms) + row.integer(Column::DurationMs)?;
-            self.charges.insert(key, Earlier { trunk, is_local, started, duration_ms, attempt });
+            self.charges.insert(key, EarlierCharge { trunk, is_local, started, duration_ms, attempt });
         } else if earlier.is_some() {
             self.charges.remove(&key);
         }
@@ -73,10 +73,10 @@ impl Continuing {
     }
 }
 
-impl Billing<'_> {
+impl AccountSnapshot<'_> {
     /// The days with a credit from a bundle that has since been cancelled. Which calls it covered is unknown.
     pub(super) fn days_of_cancelled_bundles(&self) -> BTreeSet<Day> {
-        let is_cancelled = |item: &Item| matches!(item, Item::Bundle { name, .. } if self.account.bundles.iter().all(|it| it.name != *name));
+        let is_cancelled = |item: &EntryKind| matches!(item, EntryKind::Bundle { name, .. } if self.account.bundles.iter().all(|it| it.name != *name));
         self.entries.iter().filter(|entry| is_cancelled(&entry.item)).map(|entry| entry.day).collect()
     }
 
@@ -85,9 +85,9 @@ impl Billing<'_> {
         (row, charge): (&Cdr, &Charge),
         old: Money,
         deck: Option<&str>,
-        earlier: Option<&Earlier>,
-    ) -> Rerated {
-        let Some(number) = rated_number(row, charge) else { return Rerated::default() };
+        earlier: Option<&EarlierCharge>,
+    ) -> ReratedCharge {
+        let Some(number) = rated_number(row, charge) else { return ReratedCharge::default() };
         let decks = deck.map_or_else(|| self.likely_decks(row, charge, earlier), |deck| [deck].into());
         let amounts: BTreeSet<Money> =
             decks.into_iter().filter_map(|deck| self.price(row, charge, number, old, deck, earlier)).collect();
@@ -95,21 +95,21 @@ impl Billing<'_> {
         let amount = amounts.get(&old).or(amounts.first().filter(|_| amounts.len() == 1)).copied();
         let bundle =
             rating::covering_bundle(&self.account.bundles, charge.role, number, Prefix::leading(&charge.prefix));
-        Rerated { amount, bundle: bundle.map(|bundle| bundle.name.clone()) }
+        ReratedCharge { amount, bundle: bundle.map(|bundle| bundle.name.clone()) }
     }
 
     /// The decks that may have priced a charge. A forwarded call may have had that of any of the account's trunks.
-    fn likely_decks<'d>(&'d self, row: &Cdr, charge: &'d Charge, earlier: Option<&Earlier>) -> BTreeSet<&'d str> {
+    fn likely_decks<'d>(&'d self, row: &Cdr, charge: &'d Charge, earlier: Option<&EarlierCharge>) -> BTreeSet<&'d str> {
         let own = self.account.sell_deck.as_ref();
         let decks: Vec<&Name> = if !charge.deck.is_empty() {
             return [charge.deck.as_str()].into();
-        } else if charge.role == Role::Called {
+        } else if charge.role == ChargeRole::Called {
             self.account.inbound_deck.iter().collect()
-        } else if charge.role == Role::Caller {
+        } else if charge.role == ChargeRole::Caller {
             let trunk = earlier.map_or(row.get(Column::IngressTrunk), |earlier| &earlier.trunk);
             self.view.trunk(trunk).and_then(|trunk| trunk.sell_deck()).or(own).into_iter().collect()
         } else {
-            let trunks = self.view.tables().trunks().find(Term::Account(&self.account.name));
+            let trunks = self.view.tables().trunks().find(IndexTerm::Account(&self.account.name));
             trunks.filter_map(|trunk| trunk.sell_deck()).chain(own).collect()
         };
         decks.into_iter().map(|name| &**name).collect()
@@ -123,7 +123,7 @@ impl Billing<'_> {
         number: Prefix,
         old: Money,
         deck: &str,
-        earlier: Option<&Earlier>,
+        earlier: Option<&EarlierCharge>,
     ) -> Option<Money> {
         let (chain, at) = (self.view.tables().deck_chain(deck)?, row.time(Column::Started)?);
         let (at, earlier_ms) = earlier.map_or((at, 0), |earlier| (earlier.started, earlier.duration_ms));
@@ -147,8 +147,8 @@ impl Billing<'_> {
         }
         // Where the CDR allows two readings, the one that explains the old amount is right: the recorded class may be
         // the carrier's, and older releases began a new increment for a charge that continued after a transfer.
-        let is_to_did = charge.role == Role::Caller && row.get(Column::Direction) != "outbound";
-        let may_continue = (charge.role == Role::Called || is_to_did)
+        let is_to_did = charge.role == ChargeRole::Caller && row.get(Column::Direction) != "outbound";
+        let may_continue = (charge.role == ChargeRole::Called || is_to_did)
             && row.integer(Column::Attempt).is_some_and(|attempt| attempt > 1);
         let likely = tariff(&recorded)?;
         let others = [tariff(&by_number).filter(|_| !caller.is_empty()), may_continue.then(|| likely.continued())];

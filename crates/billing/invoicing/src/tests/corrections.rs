@@ -17,7 +17,7 @@ impl World {
     pub(super) fn amend(&mut self, amendment: &Amendment) -> Result<Vec<String>, Error> {
         let amended = self.with(|billing| billing.amend("INV-000001", amendment, "Mistake", ""))?;
         let issue = |change| {
-            assert_eq!(self.apply(change), Outcome::Done);
+            assert_eq!(self.apply(change), ChangeOutcome::Done);
             self.last().total
         };
         Ok(amended.changes.iter().map(issue).collect())

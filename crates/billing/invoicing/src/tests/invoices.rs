@@ -55,16 +55,16 @@ fn a_call_across_midnight_belongs_to_the_day_of_its_end_in_the_time_zone_of_the_
 #[test]
 fn a_period_closes_once_and_only_when_it_is_over_and_stored() {
     let mut world = World::new("EUR", "");
-    assert!(matches!(world.draft("2027-01"), Ok(Closing::Empty)));
+    assert!(matches!(world.draft("2027-01"), Ok(CloseOutcome::Empty)));
     world.call("01-10T10:00", "1", &[]);
     assert!(matches!(world.draft("2027-02"), Err(Error::NotOver(_))));
     world.store.1 = at("01-31T22:59");
     assert!(matches!(world.draft("2027-01"), Err(Error::Incomplete)));
     world.store.1 = at("01-31T23:00");
-    let Ok(Closing::Draft(_, concurrent)) = world.draft("2027-01") else { panic!("no draft") };
+    let Ok(CloseOutcome::Draft(_, concurrent)) = world.draft("2027-01") else { panic!("no draft") };
     let invoice = world.close("2027-01");
-    assert_eq!(world.apply(&concurrent), Outcome::Elsewhere(Some(1)));
-    assert!(matches!(world.draft("2027-01"), Ok(Closing::Closed(again)) if *again == invoice));
+    assert_eq!(world.apply(&concurrent), ChangeOutcome::Elsewhere(Some(1)));
+    assert!(matches!(world.draft("2027-01"), Ok(CloseOutcome::Closed(again)) if *again == invoice));
     assert_eq!(world.balance(), money("-1.19"));
     world.call("02-01T10:00", "1", &[]);
     world.store.1 = world.now;

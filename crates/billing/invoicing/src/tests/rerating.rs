@@ -16,8 +16,8 @@ impl World {
     fn rerate(&mut self, period: &str) -> String {
         let (result, change) = self.preview(period);
         if let Some(change) = change {
-            assert_eq!(self.apply(&change), Outcome::Done);
-            assert_ne!(self.apply(&change), Outcome::Done, "a retry posts nothing");
+            assert_eq!(self.apply(&change), ChangeOutcome::Done);
+            assert_ne!(self.apply(&change), ChangeOutcome::Done, "a retry posts nothing");
         }
         format!("{} {}", result.difference, result.posts.as_deref().unwrap_or("nothing"))
     }

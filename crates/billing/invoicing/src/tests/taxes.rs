@@ -2,7 +2,7 @@
 
 use super::*;
 
-const GERMAN: &str = "address = ['1 Quay'], country = 'DE', tax_id = 'DE123456789'";
+const GERMAN_DETAILS: &str = "address = ['1 Quay'], country = 'DE', tax_id = 'DE123456789'";
 
 fn taxes(invoice: &Invoice) -> Vec<String> {
     let mut all: Vec<_> =
@@ -36,7 +36,7 @@ fn each_rate_has_a_line_whose_unit_price_explains_its_amount() {
 fn tax_changes_at_the_customers_midnight_and_a_late_call_gets_that_of_its_day() {
     let mut world = World::new("EUR", "");
     world.set_details(
-        GERMAN,
+        GERMAN_DETAILS,
         "tax = [{ percent = '16' }, { percent = '19', from = '2027-01-15' }, { percent = '25', from = '2027-02-01' }]",
     );
     world.call("01-14T22:59", "100", &[]);
@@ -69,7 +69,7 @@ fn us_taxes_apply_by_jurisdiction() {
 
 #[test]
 fn reverse_charge_states_its_reason_and_needs_the_customers_tax_id() {
-    let (mut world, seller) = (World::new("EUR", ""), format!("{GERMAN}, require_details = true"));
+    let (mut world, seller) = (World::new("EUR", ""), format!("{GERMAN_DETAILS}, require_details = true"));
     let customer = "address = ['2 Rue'], country = 'FR', tax = [{ category = 'reverse_charge' }]";
     world.set_details(&seller, customer);
     world.call("01-10T10:00", "10", &[]);
@@ -84,7 +84,7 @@ fn reverse_charge_states_its_reason_and_needs_the_customers_tax_id() {
 fn tax_is_shown_in_the_sellers_currency_at_the_rate_of_the_last_day() {
     let mut world = World::new("USD", "");
     world.call("01-10T10:00", "100", &[]);
-    let Ok(Closing::Draft(draft, _)) = world.draft("2027-01") else { panic!("no draft") };
+    let Ok(CloseOutcome::Draft(draft, _)) = world.draft("2027-01") else { panic!("no draft") };
     assert!(world.with(|billing| billing.missing_details(&draft)).concat().contains("from USD to EUR on 2027-01-31"));
     for (rate, since) in [("0.9", "01-31"), ("0.5", "02-01")] {
         world.configure(&format!("[[exchange]]\nfrom = 'USD'\nto = 'EUR'\nrate = '{rate}'\nsince = '2027-{since}'"));

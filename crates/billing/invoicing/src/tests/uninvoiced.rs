@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 fn uninvoiced(world: &World, period: &str) -> Vec<String> {
     let closing = match world.draft(period) {
-        Err(Error::NoSeller) => Closing::Empty,
+        Err(Error::NoSeller) => CloseOutcome::Empty,
         closing => closing.unwrap(),
     };
     let period = period.parse().unwrap();
@@ -69,8 +69,8 @@ fn one_pass_for_all_accounts_gives_the_same_invoice() {
     world.now = at("04-02T09:00");
     let (period, shared) = ("2027-03".parse().unwrap(), SharedTotals::new(Arc::new(world.store.0.clone())).unwrap());
     let closing = world.with(|it| {
-        let billing = Billing {
-            side: crate::Side::Customer,
+        let billing = AccountSnapshot {
+            side: crate::BalanceSide::Customer,
             store: &shared,
             book: it.book.clone(),
             entries: it.entries.clone(),
@@ -81,7 +81,7 @@ fn one_pass_for_all_accounts_gives_the_same_invoice() {
         survey(&shared, &world.tables, period, &mut sums)?;
         billing.close_with(period, &billing.read_calls(period, sums.remove("acme"))?, "")
     });
-    let Ok(Closing::Draft(surveyed, _)) = closing else { panic!("{closing:?}") };
+    let Ok(CloseOutcome::Draft(surveyed, _)) = closing else { panic!("{closing:?}") };
     assert_eq!(lines(&surveyed), ["calls 3.00", "late_calls 1.00"]);
     assert_eq!(*surveyed, Invoice { number: String::new(), ..world.close("2027-03") });
 }

@@ -5,8 +5,8 @@
 
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, Funds, Run, Standing};
-use crate::credit::terms::Terms;
+use crate::credit::request::{CreditRequest, CreditStanding, Funds, NodeRun};
+use crate::credit::terms::CreditTerms;
 use schema::Account;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
@@ -15,9 +15,9 @@ use std::ops::Range;
 /// Records, for each node, which of its processes (runs) have all their CDRs posted to the ledger. It stores the number
 /// of the first run that does not.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Settled(BTreeMap<u64, u64>);
+pub struct SettledRuns(BTreeMap<u64, u64>);
 
-impl Settled {
+impl SettledRuns {
     pub(crate) fn note(&mut self, node: u64, before: u64) -> bool {
         let known = self.0.entry(node).or_default();
         let is_news = *known < before;
@@ -29,7 +29,7 @@ impl Settled {
         self.0.get(&node).copied().unwrap_or(0)
     }
 
-    fn has(&self, run: Run) -> bool {
+    fn has(&self, run: NodeRun) -> bool {
         run.number < self.of(run.node)
     }
 }
@@ -57,7 +57,7 @@ fn add_on(days: &mut RecentDays, day: Day, amount: Money) {
 /// One account's balance and credit allocations.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
-pub struct Book {
+pub struct AccountBook {
     /// The opening balance; `None` until the account's configuration has specified one.
     opening: Option<Money>,
     /// The sum of payments, corrections, fees and bundle credits. One sum keeps the balance right for older releases.
@@ -83,7 +83,7 @@ pub struct Book {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Allocation {
-    run: Run,
+    run: NodeRun,
     sequence: u64,
     /// The total that this node process's calls may cost, since it started.
     allowance: Money,
@@ -109,7 +109,7 @@ impl Allocation {
     }
 }
 
-impl Book {
+impl AccountBook {
     /// The account's opening balance: the first `balance` that its configuration specified.
     #[must_use]
     pub fn opening(&self) -> Money {
@@ -185,7 +185,7 @@ impl Book {
 
     /// The credit allocated to nodes: reserved by calls, spent but not yet posted, or kept for future calls.
     #[must_use]
-    pub fn lent(&self, settled: &Settled) -> Money {
+    pub fn lent(&self, settled: &SettledRuns) -> Money {
         self.allocations.iter().filter(|allocation| !settled.has(allocation.run)).map(Allocation::rest).sum()
     }
 
@@ -223,7 +223,7 @@ impl Book {
     }
 
     /// Posts the total charge of some CDRs. `run` is the node process that carried the calls, if that is certain.
-    pub(crate) fn charge(&mut self, run: Option<Run>, day: Day, amount: Money, settled: &Settled) {
+    pub(crate) fn charge(&mut self, run: Option<NodeRun>, day: Day, amount: Money, settled: &SettledRuns) {
         self.charged += amount;
         if self.days[0].0 < day {
             self.days = [(day, Money::ZERO), self.days[0]];
@@ -245,7 +245,7 @@ impl Book {
     }
 
     /// Marks a part of a run's allowance as posted, without changing the balance.
-    pub(crate) fn consume(&mut self, run: Option<Run>, amount: Money) {
+    pub(crate) fn consume(&mut self, run: Option<NodeRun>, amount: Money) {
         if let Some(allocation) = self.allocations.iter_mut().find(|allocation| Some(allocation.run) == run) {
             allocation.charged += amount.min(allocation.rest());
         }
@@ -253,7 +253,7 @@ impl Book {
 
     /// Takes what the requester's adopted calls had spent out of the allocations of their failed nodes, because the
     /// request counts it again. A node that is not fenced reports its own usage, and may already have left it out.
-    pub(crate) fn inherit(&mut self, request: &CreditRequest, is_fenced: impl Fn(u64) -> bool, settled: &Settled) {
+    pub(crate) fn inherit(&mut self, request: &CreditRequest, is_fenced: impl Fn(u64) -> bool, settled: &SettledRuns) {
         let known = self.allocations.iter().position(|allocation| allocation.run == request.run);
         if settled.has(request.run) || known.is_some_and(|at| self.allocations[at].sequence >= request.sequence) {
             return;
@@ -270,7 +270,7 @@ impl Book {
             let of_node = |all: &[(u64, Money)]| {
                 all.iter().find(|(from, _)| *from == node).map_or(Money::ZERO, |(_, total)| *total)
             };
-            let run = Run { node, number: self.last_run(node) };
+            let run = NodeRun { node, number: self.last_run(node) };
             if let Some(failed) = self.allocations.iter_mut().find(|it| it.run == run && !settled.has(run)) {
                 let moved = (total - of_node(&before)).clamp(Money::ZERO, failed.rest());
                 failed.allowance -= moved;
@@ -282,7 +282,7 @@ impl Book {
 
     /// Frees the unspent credit of node processes whose CDRs are all posted. Their spending today still counts against
     /// the daily limit, capped at the day's posted charges.
-    fn forget_settled(&mut self, settled: &Settled) {
+    fn forget_settled(&mut self, settled: &SettledRuns) {
         let day = self.day;
         let mut charged = self.charged_on(day);
         for allocation in
@@ -297,7 +297,7 @@ impl Book {
     }
 
     /// The credit available for allocation, under the balance and the daily limit; `None` where there is no limit.
-    fn free(&self, terms: &Terms, settled: &Settled) -> [Option<Money>; 2] {
+    fn free(&self, terms: &CreditTerms, settled: &SettledRuns) -> [Option<Money>; 2] {
         let spent = || self.allocated_on(self.day) + sum_on(&self.texts, self.day);
         let balance = terms.credit.map(|credit| self.balance() + credit - self.lent(settled));
         [balance, terms.daily.map(|daily| daily - spent())]
@@ -306,7 +306,13 @@ impl Book {
     /// Applies a node's credit request: takes back what it returns, and grants what it lacks as far as available. If it
     /// wants spare credit, grants a fair share of the rest, leaving some for the other `nodes`. Returns whether the
     /// request was new.
-    pub(crate) fn lend(&mut self, request: &CreditRequest, terms: &Terms, nodes: u32, settled: &Settled) -> bool {
+    pub(crate) fn lend(
+        &mut self,
+        request: &CreditRequest,
+        terms: &CreditTerms,
+        nodes: u32,
+        settled: &SettledRuns,
+    ) -> bool {
         let known = self.allocations.iter().position(|allocation| allocation.run == request.run);
         if settled.has(request.run) || known.is_some_and(|at| self.allocations[at].sequence >= request.sequence) {
             return false;
@@ -347,7 +353,7 @@ impl Book {
     }
 
     /// The account's ledger state as seen by one node process.
-    pub(crate) fn standing(&self, run: Run, terms: &Terms, settled: &Settled) -> Standing {
+    pub(crate) fn standing(&self, run: NodeRun, terms: &CreditTerms, settled: &SettledRuns) -> CreditStanding {
         let own = self.allocations.iter().find(|allocation| allocation.run == run);
         let may_give = |allocation: &&Allocation| {
             let has_daily = terms.daily.is_some() && allocation.day == self.day && allocation.today > Money::ZERO;
@@ -358,7 +364,7 @@ impl Book {
         let is_day_spent = terms.daily.is_some_and(|daily| self.spent_on(self.day) >= daily);
         let is_over = |free: Option<Money>| free.is_some_and(|free| free < Money::ZERO);
         let free = |free: Option<Money>| free.map_or(Money(i64::MAX), |free| free.max(Money::ZERO));
-        Standing {
+        CreditStanding {
             sequence: own.map_or(0, |allocation| allocation.sequence),
             day: self.day,
             allowance: own.map_or_else(Funds::default, |allocation| Funds {

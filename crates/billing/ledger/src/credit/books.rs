@@ -1,20 +1,20 @@
 //! The balances of all accounts, identical on every node after the same entry.
 //!
-//! The storage layer persists what [`Books::apply`] reports as changed, one value per [`Book`], and restores it with
+//! The storage layer persists what [`Books::apply`] reports as changed, one value per [`AccountBook`], and restores it with
 //! [`Books::insert`].
 
-use crate::credit::book::{Book, Settled};
+use crate::credit::book::{AccountBook, SettledRuns};
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, Run, Standing};
-use crate::credit::terms::Terms;
+use crate::credit::request::{CreditRequest, CreditStanding, NodeRun};
+use crate::credit::terms::CreditTerms;
 use primitives::clock::Wall;
 use schema::{Account, Name, Tables};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// How many recent changes are kept by account name. A reader that falls further behind must scan all accounts.
-const REMEMBERED: usize = 4096;
+const MAX_RECENT_CHANGES: usize = 4096;
 
 /// Begins the name of a book that allocates the seconds of a bundle, and is no balance.
 pub(crate) const BUNDLE_PREFIX: &str = "bundle:";
@@ -23,7 +23,7 @@ pub(crate) const VENDOR_PREFIX: &str = "vendor:";
 
 /// An operation on the balances.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Entry {
+pub enum BalanceOperation {
     /// A new account: takes the opening balance from its row, unless one was taken before.
     Open {
         /// The account.
@@ -42,7 +42,7 @@ pub enum Entry {
         account: Name,
         /// The node process that carried the calls, if it is still active. `None` if that is uncertain; the cost then
         /// counts twice until that process's allocation is freed.
-        run: Option<Run>,
+        run: Option<NodeRun>,
         /// The day in the account's time zone.
         day: Day,
         /// The total of the charges.
@@ -68,7 +68,7 @@ pub enum Entry {
 
 /// The parts of the balances that applying an operation has changed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Changed {
+pub struct BalanceChanges {
     /// The account whose balance or allocations changed.
     pub account: Option<Name>,
     /// Whether [`Books::settled`] changed.
@@ -78,8 +78,8 @@ pub struct Changed {
 /// The replicated balances and credit allocations of all accounts.
 #[derive(Clone, Debug, Default)]
 pub struct Books {
-    books: BTreeMap<Name, Book>,
-    settled: Settled,
+    books: BTreeMap<Name, AccountBook>,
+    settled: SettledRuns,
     /// The number of changes applied so far.
     version: u64,
     /// The accounts of the most recent changes.
@@ -88,31 +88,31 @@ pub struct Books {
 
 impl Books {
     /// Restores an account's stored balance and allocations.
-    pub fn insert(&mut self, account: Name, book: Book) {
+    pub fn insert(&mut self, account: Name, book: AccountBook) {
         self.books.insert(account, book);
         self.forget_last();
     }
 
     /// The node processes whose CDRs are all posted. Stored as one value.
     #[must_use]
-    pub const fn settled(&self) -> &Settled {
+    pub const fn settled(&self) -> &SettledRuns {
         &self.settled
     }
 
     /// Restores the stored value of [`Books::settled`].
-    pub fn set_settled(&mut self, settled: Settled) {
+    pub fn set_settled(&mut self, settled: SettledRuns) {
         self.settled = settled;
         self.forget_last();
     }
 
     /// An account's balance and allocations, if it has any.
     #[must_use]
-    pub fn book(&self, account: &str) -> Option<&Book> {
+    pub fn book(&self, account: &str) -> Option<&AccountBook> {
         self.books.get(account)
     }
 
     /// The balances and allocations of all accounts.
-    pub fn all(&self) -> impl Iterator<Item = (&Name, &Book)> {
+    pub fn all(&self) -> impl Iterator<Item = (&Name, &AccountBook)> {
         self.books.iter().filter(|(name, _)| !name.starts_with(BUNDLE_PREFIX))
     }
 
@@ -131,13 +131,16 @@ impl Books {
 
     /// An account's credit limits.
     #[must_use]
-    pub fn terms(&self, account: &Account) -> Terms {
-        Terms::of(account, account.balance.is_some() || self.book(&account.name).is_some_and(Book::is_open))
+    pub fn terms(&self, account: &Account) -> CreditTerms {
+        CreditTerms::of(
+            account,
+            account.balance.is_some() || self.book(&account.name).is_some_and(AccountBook::is_open),
+        )
     }
 
     /// An account's ledger state as seen by one node process.
     #[must_use]
-    pub fn standing(&self, account: &Account, run: Run) -> Standing {
+    pub fn standing(&self, account: &Account, run: NodeRun) -> CreditStanding {
         let terms = self.terms(account);
         match self.book(&account.name) {
             Some(book) => book.standing(run, &terms, &self.settled),
@@ -148,9 +151,9 @@ impl Books {
     /// Creates the identity (run) of a node's new process. Its number exceeds all known for that node. It is also at
     /// least the current time, in case the ledger was restored from an older disk.
     #[must_use]
-    pub fn next_run(&self, node: u64, at: Wall) -> Run {
+    pub fn next_run(&self, node: u64, at: Wall) -> NodeRun {
         let known = self.books.values().map(|book| book.last_run(node)).max().unwrap_or(0).max(self.settled.of(node));
-        Run { node, number: at.0.max(known.saturating_add(1)) }
+        NodeRun { node, number: at.0.max(known.saturating_add(1)) }
     }
 
     /// How many changes there have been.
@@ -169,11 +172,11 @@ impl Books {
 
     /// Applies an entry against the tables at that point in the log. `nodes` is the number of nodes that carry calls.
     /// Every node applies it, so the result must depend on nothing else.
-    pub fn apply(&mut self, entry: &Entry, tables: &Tables, nodes: u32) -> Changed {
+    pub fn apply(&mut self, entry: &BalanceOperation, tables: &Tables, nodes: u32) -> BalanceChanges {
         let account = match entry {
-            Entry::Settle { node, before } => return self.settle(*node, *before),
-            Entry::Open { account } | Entry::Pay { account, .. } => account,
-            Entry::Charge { account, .. } | Entry::Lend { account, .. } => account,
+            BalanceOperation::Settle { node, before } => return self.settle(*node, *before),
+            BalanceOperation::Open { account } | BalanceOperation::Pay { account, .. } => account,
+            BalanceOperation::Charge { account, .. } | BalanceOperation::Lend { account, .. } => account,
         };
         let row = tables.accounts().get(account);
         let terms = row.map(|row| self.terms(row)).unwrap_or_default();
@@ -182,24 +185,24 @@ impl Books {
         let as_vendor = || tables.accounts().get(account.strip_prefix(VENDOR_PREFIX)?)?.vendor_balance;
         let is_opened = book.open_with(row.map_or_else(as_vendor, |row| row.balance));
         let is_changed = match entry {
-            Entry::Open { .. } | Entry::Settle { .. } => false,
-            Entry::Pay { amount, .. } => {
+            BalanceOperation::Open { .. } | BalanceOperation::Settle { .. } => false,
+            BalanceOperation::Pay { amount, .. } => {
                 book.pay(*amount);
                 true
             }
-            Entry::Charge { run, day, amount, .. } => {
+            BalanceOperation::Charge { run, day, amount, .. } => {
                 // Nodes do not track usage for an account without limits.
-                let run = run.filter(|_| row.is_some_and(|row| Terms::may_hold(row)));
+                let run = run.filter(|_| row.is_some_and(|row| CreditTerms::may_hold(row)));
                 book.charge(run, *day, *amount, &self.settled);
                 true
             }
-            Entry::Lend { request, .. } => book.lend(request, &terms, nodes, &self.settled),
+            BalanceOperation::Lend { request, .. } => book.lend(request, &terms, nodes, &self.settled),
         };
         if !is_new && !is_opened && !is_changed {
-            return Changed::default();
+            return BalanceChanges::default();
         }
         self.note_change(account);
-        Changed { account: Some(account.clone()), settled: false }
+        BalanceChanges { account: Some(account.clone()), settled: false }
     }
 
     /// Adds a fee (negative) or a bundle credit to an account's balance.
@@ -213,7 +216,7 @@ impl Books {
     }
 
     /// Changes a book, which is created if it does not exist.
-    pub(crate) fn change<R>(&mut self, name: &Name, change: impl FnOnce(&mut Book, &Settled) -> R) -> R {
+    pub(crate) fn change<R>(&mut self, name: &Name, change: impl FnOnce(&mut AccountBook, &SettledRuns) -> R) -> R {
         self.note_change(name);
         change(self.books.entry(name.clone()).or_default(), &self.settled)
     }
@@ -230,17 +233,17 @@ impl Books {
     pub(crate) fn note_change(&mut self, account: &Name) {
         self.version += 1;
         self.last.push_back(account.clone());
-        if self.last.len() > REMEMBERED {
+        if self.last.len() > MAX_RECENT_CHANGES {
             self.last.pop_front();
         }
     }
 
-    fn settle(&mut self, node: u64, before: u64) -> Changed {
+    fn settle(&mut self, node: u64, before: u64) -> BalanceChanges {
         let settled = self.settled.note(node, before);
         if settled {
             self.forget_last();
         }
-        Changed { account: None, settled }
+        BalanceChanges { account: None, settled }
     }
 
     /// Clears the change history, because any book may have changed.
@@ -251,8 +254,8 @@ impl Books {
 }
 
 /// The initial balance of an account.
-fn opened(account: &Account) -> Book {
-    let mut book = Book::default();
+fn opened(account: &Account) -> AccountBook {
+    let mut book = AccountBook::default();
     book.open(account);
     book
 }

@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn days_are_counted_as_by_dividing_where_there_is_no_time_zone() {
+    fn days_without_a_time_zone_are_utc_days() {
         let mut calendar = Calendar::of(None);
         for at in (0..200_000_u64).map(|step| Wall(step * 25_000_000)) {
             let expected = i32::try_from(at.0 / 86_400_000).expect("it fits");

@@ -8,30 +8,30 @@ mod requests;
 
 use crate::credit::calendar::Day;
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, Funds, Run};
-use crate::credit::terms::{Limits, Terms};
-use crate::credit::{EMPTY, MAX_WAIT, MAX_WAITING, RECALL};
+use crate::credit::request::{CreditRequest, Funds, NodeRun};
+use crate::credit::terms::{CreditTerms, LimitScope};
+use crate::credit::{EXHAUSTED_BACKOFF, MAX_CREDIT_WAIT, MAX_WAITING_CALLS, RECALL_TIMEOUT};
 use demand::Demand;
 use primitives::clock::Instant;
-use requests::Open;
+use requests::PendingRequest;
 use std::collections::{BTreeMap, VecDeque};
 
 /// A call may reserve at most this fraction (1/n) of the node's spare credit, unless its minimum is higher.
-const PARTS: i64 = 8;
+const RESERVATION_DIVISOR: i64 = 8;
 
 /// Identifies a call that waits for credit, uniquely among the account's waiting calls on this node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub struct Ticket(u64);
+pub struct WaitTicket(u64);
 
 /// The amount that a call wants to reserve.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Want {
+pub struct ReservationRequest {
     /// The least credit that the call needs to continue.
     pub least: Money,
     /// The amount to reserve if it is available.
     pub most: Money,
     /// What it counts against.
-    pub limits: Limits,
+    pub limits: LimitScope,
 }
 
 /// A call's reservation, and the part of it that counts against a day's limit.
@@ -68,51 +68,51 @@ impl Reservation {
 
 /// Why no credit was reserved for a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Refusal {
+pub enum CreditRefusal {
     /// The account has too little credit left.
     Empty,
     /// This node has too little credit, and the ledger is unreachable.
     Unreachable,
-    /// [`MAX_WAITING`] calls are already waiting.
+    /// [`MAX_WAITING_CALLS`] calls are already waiting.
     Crowded,
 }
 
-/// The result of [`Member::reserve`].
+/// The result of [`NodeCredit::reserve`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
-pub enum Reserve {
+pub enum ReservationResult {
     /// The credit is reserved.
     Taken(Reservation),
     /// The reservation was refused.
-    Refused(Refusal),
+    Refused(CreditRefusal),
     /// The call waits until [`Effect::Granted`] or [`Effect::Denied`].
-    Ask(Ticket),
+    Ask(WaitTicket),
 }
 
-/// An action that the code hosting a `Member` must perform.
+/// An action that the code hosting a `NodeCredit` must perform.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Effect {
-    /// Propose this credit request to the ledger. Report the resulting state with [`Member::read`], or a possible
-    /// failure with [`Member::failed`].
+    /// Propose this credit request to the ledger. Report the resulting state with [`NodeCredit::read`], or a possible
+    /// failure with [`NodeCredit::failed`].
     Enter(CreditRequest),
     /// A waiting call got this reservation. If the call has ended meanwhile, release it.
-    Granted(Ticket, Reservation),
+    Granted(WaitTicket, Reservation),
     /// A waiting call is refused.
-    Denied(Ticket, Refusal),
+    Denied(WaitTicket, CreditRefusal),
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Waiter {
-    ticket: Ticket,
-    want: Want,
+    ticket: WaitTicket,
+    want: ReservationRequest,
     until: Instant,
 }
 
 /// One node's allocation of one account's credit.
 #[derive(Clone, Debug)]
-pub struct Member {
-    run: Run,
-    terms: Terms,
+pub struct NodeCredit {
+    run: NodeRun,
+    terms: CreditTerms,
     /// Calls may proceed without credit while the ledger is unreachable.
     trusts: bool,
     /// The cost of all calls since this process started, plus current reservations.
@@ -123,7 +123,7 @@ pub struct Member {
     waiting: VecDeque<Waiter>,
     tickets: u64,
     sequence: u64,
-    open: Option<Open>,
+    open: Option<PendingRequest>,
     /// Whether the account is over its balance, so that this node's spare credit is no longer covered. The next field
     /// says the same of the daily limit.
     is_over_balance: bool,
@@ -136,7 +136,7 @@ pub struct Member {
     recall: [u64; 2],
     /// Since when calls have been waiting although the ledger has responded to their credit request.
     short: Option<Instant>,
-    /// Until when the account is treated as exhausted, by [`Limits`].
+    /// Until when the account is treated as exhausted, by [`LimitScope`].
     empty_until: [Instant; 3],
     /// More credit may be available than at the last request.
     may_get_more: bool,
@@ -155,10 +155,10 @@ pub struct Member {
     effects: VecDeque<Effect>,
 }
 
-impl Member {
+impl NodeCredit {
     /// Creates the state for a newly started process, with no credit.
     #[must_use]
-    pub fn new(run: Run, terms: Terms, trusts: bool) -> Self {
+    pub fn new(run: NodeRun, terms: CreditTerms, trusts: bool) -> Self {
         Self {
             run,
             terms,
@@ -190,37 +190,37 @@ impl Member {
     }
 
     /// Reserves credit for a call. `day` is in the account's time zone.
-    pub fn reserve(&mut self, now: Instant, day: Day, want: Want) -> Reserve {
+    pub fn reserve(&mut self, now: Instant, day: Day, want: ReservationRequest) -> ReservationResult {
         self.begin_day(day);
         self.demand.note_wanted(want.most);
         if self.waiting.is_empty()
             && let Some(reservation) = self.take(want)
         {
             self.settle(now);
-            return Reserve::Taken(reservation);
+            return ReservationResult::Taken(reservation);
         }
         if self.is_lost {
             return match self.trusts {
-                true => Reserve::Taken(self.adopt(now, day, want.limits.funds(want.most))),
-                false => Reserve::Refused(Refusal::Unreachable),
+                true => ReservationResult::Taken(self.adopt(now, day, want.limits.funds(want.most))),
+                false => ReservationResult::Refused(CreditRefusal::Unreachable),
             };
         }
         if now < self.empty_until[want.limits as usize] && !self.may_get_more {
-            return Reserve::Refused(Refusal::Empty);
+            return ReservationResult::Refused(CreditRefusal::Empty);
         }
-        if self.waiting.len() >= MAX_WAITING {
-            return Reserve::Refused(Refusal::Crowded);
+        if self.waiting.len() >= MAX_WAITING_CALLS {
+            return ReservationResult::Refused(CreditRefusal::Crowded);
         }
         self.tickets += 1;
-        let ticket = Ticket(self.tickets);
-        self.waiting.push_back(Waiter { ticket, want, until: now + MAX_WAIT });
+        let ticket = WaitTicket(self.tickets);
+        self.waiting.push_back(Waiter { ticket, want, until: now + MAX_CREDIT_WAIT });
         self.may_get_more |= self.short.is_none();
         self.settle(now);
-        Reserve::Ask(ticket)
+        ReservationResult::Ask(ticket)
     }
 
     /// Cancels a waiting call's request. Returns `false` if it was already granted or denied.
-    pub fn cancel(&mut self, ticket: Ticket) -> bool {
+    pub fn cancel(&mut self, ticket: WaitTicket) -> bool {
         let before = self.waiting.len();
         self.waiting.retain(|waiter| waiter.ticket != ticket);
         before != self.waiting.len()
@@ -267,7 +267,7 @@ impl Member {
     }
 
     /// Updates the limits after the account's row changed or the account was first funded.
-    pub fn hold_to(&mut self, now: Instant, terms: Terms, trusts: bool) {
+    pub fn hold_to(&mut self, now: Instant, terms: CreditTerms, trusts: bool) {
         self.trusts = trusts;
         if std::mem::replace(&mut self.terms, terms) != terms {
             self.may_get_more = true;
@@ -280,12 +280,12 @@ impl Member {
         self.settle(now);
     }
 
-    /// When [`Member::handle_timeout`] is due.
+    /// When [`NodeCredit::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(Open::lost_at);
+        let lost = self.open.as_ref().filter(|_| !self.is_lost).map(PendingRequest::lost_at);
         let overdue = self.waiting.front().map(|waiter| waiter.until);
-        let given_up = self.short.map(|since| since + RECALL).filter(|_| !self.waiting.is_empty());
+        let given_up = self.short.map(|since| since + RECALL_TIMEOUT).filter(|_| !self.waiting.is_empty());
         let retry = (self.open.is_none() && self.wants()).then_some(self.retry_at);
         lost.into_iter().chain(overdue).chain(given_up).chain(retry).min()
     }
@@ -304,10 +304,10 @@ impl Member {
     /// The spare credit that calls can reserve locally; `None` if there is no limit.
     #[must_use]
     pub fn keeps(&self) -> Option<Money> {
-        self.spare(Limits::Both)
+        self.spare(LimitScope::Both)
     }
 
-    fn spare(&self, limits: Limits) -> Option<Money> {
+    fn spare(&self, limits: LimitScope) -> Option<Money> {
         let kept = |is_limited: bool, allowance: Money, uses: Money| is_limited.then(|| allowance - uses);
         let balance = kept(self.terms.credit.is_some(), self.allowance.balance, self.uses.balance);
         let today = kept(self.terms.daily.is_some(), self.allowance.today, self.uses.today);
@@ -351,16 +351,16 @@ impl Member {
 
     /// Whether the account is over its balance or daily limit. The node then returns its spare credit instead of
     /// spending it. Once every node has done so, the remaining credit is allocated again.
-    fn is_over(&self, limits: Limits) -> bool {
+    fn is_over(&self, limits: LimitScope) -> bool {
         limits.select(self.is_over_balance, self.is_over_daily).any(|is_over| is_over)
     }
 
     /// Reserves the wanted amount, or a share of the spare credit if that meets the minimum. When credit is low, one
     /// call must not take all of it.
-    fn take(&mut self, Want { least, most, limits }: Want) -> Option<Reservation> {
+    fn take(&mut self, ReservationRequest { least, most, limits }: ReservationRequest) -> Option<Reservation> {
         let Some(spare) = self.spare(limits) else { return Some(self.add(limits.funds(most))) };
         let spare = if self.is_over(limits) { Money::ZERO } else { spare.max(Money::ZERO) };
-        let part = Money(spare.0 / PARTS);
+        let part = Money(spare.0 / RESERVATION_DIVISOR);
         (spare >= least).then(|| self.add(limits.funds(most.min(part).max(least))))
     }
 
@@ -394,7 +394,7 @@ impl Member {
     /// Resolves the waiting calls that can no longer get credit in time.
     fn give_up(&mut self, now: Instant) {
         self.is_lost |= self.open.as_ref().is_some_and(|open| open.lost_at() <= now);
-        if self.short.is_some_and(|since| since + RECALL <= now) {
+        if self.short.is_some_and(|since| since + RECALL_TIMEOUT <= now) {
             self.find_empty(now);
         }
         while let Some(Waiter { ticket, want, until }) = self.waiting.front().copied()
@@ -403,7 +403,7 @@ impl Member {
             self.waiting.pop_front();
             let effect = match self.trusts {
                 true => Effect::Granted(ticket, self.add(want.limits.funds(want.most))),
-                false => Effect::Denied(ticket, Refusal::Unreachable),
+                false => Effect::Denied(ticket, CreditRefusal::Unreachable),
             };
             self.effects.push_back(effect);
             // The next call may need less.
@@ -414,17 +414,17 @@ impl Member {
     /// Marks the limits of the first waiting call as exhausted, which briefly suppresses requests. Calls that wait for
     /// other limits get another request, because an empty balance must not stop a call within a bundle.
     fn find_empty(&mut self, now: Instant) {
-        let limits = self.waiting.front().map_or(Limits::Both, |first| first.want.limits);
+        let limits = self.waiting.front().map_or(LimitScope::Both, |first| first.want.limits);
         for waiter in std::mem::take(&mut self.waiting) {
             match self.take(waiter.want) {
                 Some(reservation) => self.effects.push_back(Effect::Granted(waiter.ticket, reservation)),
                 None if waiter.want.limits == limits => {
-                    self.effects.push_back(Effect::Denied(waiter.ticket, Refusal::Empty))
+                    self.effects.push_back(Effect::Denied(waiter.ticket, CreditRefusal::Empty))
                 }
                 None => self.waiting.push_back(waiter),
             }
         }
         (self.short, self.may_get_more) = (None, !self.waiting.is_empty());
-        self.empty_until[limits as usize] = now + EMPTY;
+        self.empty_until[limits as usize] = now + EXHAUSTED_BACKOFF;
     }
 }

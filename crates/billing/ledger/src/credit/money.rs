@@ -1,6 +1,6 @@
 //! Amounts in the ledger: integer millionths of a currency unit, the precision of call charges.
 
-use rating::PLACES;
+use rating::AMOUNT_DECIMALS;
 use rust_decimal::{Decimal, RoundingStrategy};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -19,18 +19,18 @@ impl Money {
     #[must_use]
     pub fn from_decimal(amount: Decimal) -> Option<Self> {
         let mut amount = amount.normalize();
-        if amount.scale() > PLACES {
+        if amount.scale() > AMOUNT_DECIMALS {
             return None;
         }
-        amount.rescale(PLACES);
-        let is_whole = amount.scale() == PLACES;
+        amount.rescale(AMOUNT_DECIMALS);
+        let is_whole = amount.scale() == AMOUNT_DECIMALS;
         i64::try_from(amount.mantissa()).ok().filter(|_| is_whole).map(Self)
     }
 
     /// Converts a call charge, which has no finer precision. Saturates if it is out of range.
     #[must_use]
     pub fn of_charge(amount: Decimal) -> Self {
-        let rounded = amount.round_dp_with_strategy(PLACES, RoundingStrategy::AwayFromZero);
+        let rounded = amount.round_dp_with_strategy(AMOUNT_DECIMALS, RoundingStrategy::AwayFromZero);
         let greatest = if amount.is_sign_negative() { i64::MIN } else { i64::MAX };
         Self::from_decimal(rounded).unwrap_or(Self(greatest))
     }
@@ -55,7 +55,7 @@ impl Money {
     /// The amount in currency units, with all decimal places.
     #[must_use]
     pub fn to_decimal(self) -> Decimal {
-        Decimal::new(self.0, PLACES)
+        Decimal::new(self.0, AMOUNT_DECIMALS)
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn an_amount_is_taken_exactly_or_not_at_all() {
+    fn amount_converts_exactly_or_is_rejected() {
         assert_eq!(Money::from_decimal(decimal("250.00")), Some(Money(250_000_000)));
         assert_eq!(Money::from_decimal(decimal("-0.000001")), Some(Money(-1)));
         assert_eq!(Money::from_decimal(decimal("0.0000010")), Some(Money(1)), "zeros are no places");

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 /// One process of a node. Its credit is tracked separately until all its calls' charges are posted.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Hash, Serialize, Deserialize)]
-pub struct Run {
+pub struct NodeRun {
     /// The node.
     pub node: u64,
     /// The process's number, which increases with each start of the node.
@@ -40,7 +40,7 @@ impl Funds {
 #[serde(default)]
 pub struct CreditRequest {
     /// The requesting node process.
-    pub run: Run,
+    pub run: NodeRun,
     /// Increases with each request of this process for this account.
     pub sequence: u64,
     /// The day that the daily amounts refer to.
@@ -69,7 +69,7 @@ pub struct CreditRequest {
 
 /// An account's ledger state as seen by one node process (run).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Standing {
+pub struct CreditStanding {
     /// The sequence number of this node process's last applied credit request; 0 if there is none.
     pub sequence: u64,
     /// The day that the daily amounts refer to.

@@ -7,7 +7,7 @@ use schema::{Account, Billing, Name};
 /// Begins the name under which a call reserves from a daily limit alone. No account can have such a name.
 const DAILY_PREFIX: &str = "daily:";
 
-/// The name of a call's reservation from the daily limit of `account`; see [`Limits::Daily`].
+/// The name of a call's reservation from the daily limit of `account`; see [`LimitScope::Daily`].
 #[must_use]
 pub fn daily_name(account: &str) -> Name {
     format!("{DAILY_PREFIX}{account}").into()
@@ -21,7 +21,7 @@ pub fn book_of(name: &str) -> &str {
 
 /// The limits of an account against which a reservation counts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Limits {
+pub enum LimitScope {
     /// The balance and the daily limit.
     #[default]
     Both,
@@ -31,7 +31,7 @@ pub enum Limits {
     Daily,
 }
 
-impl Limits {
+impl LimitScope {
     /// The limits of the reservation `name`, given the names of `all` reservations of its leg.
     pub fn of<'a>(name: &str, mut all: impl Iterator<Item = &'a str>) -> Self {
         if name.starts_with(DAILY_PREFIX) {
@@ -58,14 +58,14 @@ impl Limits {
 
 /// An account's credit limit and daily limit. `None` means unlimited.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Terms {
+pub struct CreditTerms {
     /// How far the balance may go below zero.
     pub credit: Option<Money>,
     /// The limit on call charges per day.
     pub daily: Option<Money>,
 }
 
-impl Terms {
+impl CreditTerms {
     /// The limits of an account. A prepaid account that was never funded, not even by an opening balance of zero, has
     /// no balance limit.
     #[must_use]

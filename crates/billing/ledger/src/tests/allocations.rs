@@ -1,15 +1,15 @@
 //! Allocations of bundle seconds, and of the credit of calls that were taken over.
 
 use super::*;
-use crate::credit::{CreditRequest, Funds, Limits, member};
+use crate::credit::{CreditRequest, Funds, LimitScope, member};
 
 const ACME: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'prepaid'\nbalance = '0'\n\
                     bundle = [{ name = 'uk', minutes = 10, prefixes = ['44'] }]";
 /// The month of day 20,000.
-const OCTOBER: &str = "bundle:acme:uk:19997";
+const OCTOBER_BUNDLE_BOOK: &str = "bundle:acme:uk:19997";
 
 fn request(node: u64, sequence: u64, uses: i64, lacks: i64) -> CreditRequest {
-    let (run, uses, lacks) = (Run { node, number: 1 }, Funds::both(Money(uses)), Funds::both(Money(lacks)));
+    let (run, uses, lacks) = (NodeRun { node, number: 1 }, Funds::both(Money(uses)), Funds::both(Money(lacks)));
     CreditRequest { run, sequence, uses, lacks, ..CreditRequest::default() }
 }
 
@@ -17,7 +17,7 @@ impl World {
     /// Returns the requester's allowance.
     fn lend(&mut self, book: &str, request: CreditRequest) -> i64 {
         let run = request.run;
-        self.make(&Change::Enter(vec![Entry::Lend { account: book.into(), request }]));
+        self.make(&Change::Enter(vec![BalanceOperation::Lend { account: book.into(), request }]));
         self.ledger.standing(self.tables.accounts().get("acme").unwrap(), book, run).allowance.balance.0
     }
 }
@@ -25,17 +25,17 @@ impl World {
 #[test]
 fn nodes_share_the_seconds_of_a_bundle_and_each_month_starts_anew() {
     let mut world = World::new(ACME);
-    assert_eq!(world.lend(OCTOBER, request(1, 1, 0, 400)), 400);
-    assert_eq!(world.lend(OCTOBER, request(2, 1, 0, 400)), 200);
+    assert_eq!(world.lend(OCTOBER_BUNDLE_BOOK, request(1, 1, 0, 400)), 400);
+    assert_eq!(world.lend(OCTOBER_BUNDLE_BOOK, request(2, 1, 0, 400)), 200);
     let Change::Book(charged) = booking(0, (None, 1), &[("acme", 5)]) else { panic!("a booking") };
     let (account, bundle) = ("acme".into(), "uk".into());
-    let usage = vec![Usage { account, bundle, minutes: 10, day: Day(20_000), seconds: 300, amount: Money(5) }];
-    world.make(&Change::Book(Booking { usage, ..charged }));
-    assert_eq!(world.lend(OCTOBER, request(2, 2, 200, 400)), 200, "posting frees nothing");
-    world.lend(OCTOBER, request(1, 2, 300, 0));
-    assert_eq!(world.lend(OCTOBER, request(2, 3, 200, 400)), 300);
+    let usage = vec![BundleUsage { account, bundle, minutes: 10, day: Day(20_000), seconds: 300, amount: Money(5) }];
+    world.make(&Change::Book(CdrPosting { usage, ..charged }));
+    assert_eq!(world.lend(OCTOBER_BUNDLE_BOOK, request(2, 2, 200, 400)), 200, "posting frees nothing");
+    world.lend(OCTOBER_BUNDLE_BOOK, request(1, 2, 300, 0));
+    assert_eq!(world.lend(OCTOBER_BUNDLE_BOOK, request(2, 3, 200, 400)), 300);
     assert_eq!(world.lend("bundle:acme:uk:20058", request(1, 1, 0, 900)), 600);
-    assert!(world.ledger.books().book(OCTOBER).is_none());
+    assert!(world.ledger.books().book(OCTOBER_BUNDLE_BOOK).is_none());
     assert_eq!((world.ledger.books().all().count(), world.balance("acme").as_str()), (1, "0.000000"));
 }
 
@@ -68,7 +68,7 @@ fn spent_credit_of_an_adopted_call_leaves_only_a_fenced_node_and_only_once() {
 
 #[test]
 fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
-    let parts = [Limits::Balance.funds(Money(10)), Limits::Daily.funds(Money(60))];
+    let parts = [LimitScope::Balance.funds(Money(10)), LimitScope::Daily.funds(Money(60))];
     for parts in [parts, [parts[1], parts[0]]] {
         let mut world = World::new(&format!("{ACME}\ndaily_spend_limit = '0.0001'"));
         world.make(&Change::Pay(payment("acme", "r", 50)));
@@ -79,9 +79,11 @@ fn adopted_call_within_a_bundle_counts_once_against_the_daily_limit() {
         );
         let incarnation = world.cluster.member(2).unwrap().incarnation;
         world.cluster.apply(&ClusterChange::Fence { node: 2, incarnation, ends_drain: false });
-        let (account, run) = (world.tables.accounts()["acme"].clone(), Run { node: 1, number: 1 });
-        let (mut heir, now) =
-            (member::Member::new(run, world.ledger.terms(&account, "acme"), false), primitives::clock::Instant::ORIGIN);
+        let (account, run) = (world.tables.accounts()["acme"].clone(), NodeRun { node: 1, number: 1 });
+        let (mut heir, now) = (
+            member::NodeCredit::new(run, world.ledger.terms(&account, "acme"), false),
+            primitives::clock::Instant::ORIGIN,
+        );
         for spent in parts {
             heir.inherit(2, spent);
             heir.adopt(now, Day(0), spent);

@@ -34,7 +34,7 @@ fn did(number: &str, account: &str) -> String {
 struct Office {
     world: World,
     revision: u64,
-    entries: BTreeMap<(Name, Position), LedgerEntry>,
+    entries: BTreeMap<(Name, EntryPosition), LedgerEntry>,
 }
 
 impl Office {
@@ -77,10 +77,10 @@ impl Office {
 
     fn calls(&mut self, date: &str, seconds: u64, cents: i64) {
         let (account, bundle, amount) = ("acme".into(), "uk".into(), Money(cents * 10_000));
-        let usage = vec![Usage { account, bundle, minutes: 10, day: day(date), seconds, amount }];
+        let usage = vec![BundleUsage { account, bundle, minutes: 10, day: day(date), seconds, amount }];
         let after = self.world.ledger.place(OUTBOXES[0]);
         let Change::Book(booking) = booking(0, (after, after.unwrap_or(0) + 1), &[]) else { unreachable!() };
-        let change = Change::Book(Booking { usage, ..booking });
+        let change = Change::Book(CdrPosting { usage, ..booking });
         self.make(&change);
         self.make(&change);
     }

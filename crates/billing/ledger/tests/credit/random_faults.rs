@@ -1,6 +1,6 @@
 //! Random faults. At every step no more is spent than there is; once the faults stop, the books add up and all that is left can be spent.
 
-use crate::world::{MILLI, SECOND, STEP, SeededRng, World};
+use crate::world::{CALL_RESERVATION, MILLI, SECOND, SeededRng, World};
 use ledger::credit::{Day, Money};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
@@ -92,7 +92,7 @@ fn rush(world: &mut World) {
 }
 
 #[test]
-fn no_more_is_spent_than_there_is_and_afterwards_the_books_add_up() {
+fn credit_is_never_overspent_and_balances_add_up() {
     seeds(|seed| {
         let mut world = world(seed);
         bad_day(&mut world, 8 * SECOND);
@@ -105,7 +105,7 @@ fn no_more_is_spent_than_there_is_and_afterwards_the_books_add_up() {
         assert_eq!(books.lent("a"), kept, "nothing is lent to those who are gone");
         rush(&mut world);
         let left = world.funds - world.spent();
-        assert!(left < STEP.least, "{left} is left and nobody gets it");
+        assert!(left < CALL_RESERVATION.least, "{left} is left and nobody gets it");
     });
 }
 
@@ -120,7 +120,7 @@ fn credit_of_a_dead_node_reallocated_before_its_successors_report_is_spent_twice
 }
 
 #[test]
-fn a_day_has_its_own_limit_whatever_the_balance() {
+fn daily_limit_applies_regardless_of_the_balance() {
     seeds(|seed| {
         let mut rng = SeededRng(seed ^ 0xda7);
         let nodes = rng.within(1..5);
@@ -138,13 +138,13 @@ fn a_day_has_its_own_limit_whatever_the_balance() {
             world.after(10 * SECOND);
             rush(&mut world);
             let left = Money(400_000) - (world.spent() - before);
-            assert!(left < STEP.least, "{left} of the day is left and nobody gets it");
+            assert!(left < CALL_RESERVATION.least, "{left} of the day is left and nobody gets it");
         }
     });
 }
 
 #[test]
-fn an_account_with_money_asks_for_hardly_a_call() {
+fn calls_of_a_funded_account_rarely_wait_for_credit() {
     let mut world = World::new(7, 3, "billing = \"prepaid\"\nbalance = \"1000\"", Money(1_000_000_000));
     for call in 0..6_000 {
         world.offer(call % 3);

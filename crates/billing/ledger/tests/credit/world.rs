@@ -3,7 +3,8 @@
 
 use ledger::credit::member::Effect;
 use ledger::credit::{
-    Books, CreditRequest, Day, Entry, Member, Money, Refusal, Reservation, Reserve, Run, Ticket, Want,
+    BalanceOperation, Books, CreditRefusal, CreditRequest, Day, Money, NodeCredit, NodeRun, Reservation,
+    ReservationRequest, ReservationResult, WaitTicket,
 };
 use primitives::clock::Instant;
 use schema::{Account, Change, Document, Tables};
@@ -13,7 +14,8 @@ use std::sync::Arc;
 pub(crate) const MILLI: u64 = 1000;
 pub(crate) const SECOND: u64 = 1000 * MILLI;
 /// The minimum and maximum that a call reserves.
-pub(crate) const STEP: Want = Want { least: Money(10_000), most: Money(50_000), limits: ledger::credit::Limits::Both };
+pub(crate) const CALL_RESERVATION: ReservationRequest =
+    ReservationRequest { least: Money(10_000), most: Money(50_000), limits: ledger::credit::LimitScope::Both };
 
 /// Chance from a seed (splitmix64).
 pub(crate) struct SeededRng(pub(crate) u64);
@@ -43,39 +45,39 @@ pub(crate) fn tables(columns: &str) -> Tables {
 
 enum Event {
     /// An entry has a quorum.
-    Commit(Entry),
+    Commit(BalanceOperation),
     /// A node in one of its runs learns the log up to there.
-    Apply(Run, usize),
+    Apply(NodeRun, usize),
     /// A node's credit request times out.
-    Fail(Run, u64),
+    Fail(NodeRun, u64),
     /// A call wants more, or ends.
-    Turn(Run, u64),
+    Turn(NodeRun, u64),
     /// Another node takes a call of a dead one over.
-    Take(Run, u64),
+    Take(NodeRun, u64),
     /// A node books its records.
     Book(u64),
     /// It asks whether the books know of all calls that were taken over, and has asked so many times already.
-    Ask(Run, usize),
+    Ask(NodeRun, usize),
 }
 
 /// A record that is not booked.
 struct Row {
-    run: Run,
+    run: NodeRun,
     cost: Money,
 }
 
 pub(crate) struct Node {
-    pub(crate) run: Run,
+    pub(crate) run: NodeRun,
     pub(crate) up: bool,
-    pub(crate) member: Member,
+    pub(crate) member: NodeCredit,
     books: Books,
     applied: usize,
     pub(crate) calls: BTreeMap<u64, Reservation>,
-    waiting: BTreeMap<Ticket, Option<u64>>,
+    waiting: BTreeMap<WaitTicket, Option<u64>>,
     /// On the disk.
     rows: Vec<Row>,
     /// Calls of an ended process that no node has taken over yet.
-    orphans: BTreeMap<u64, (Run, Reservation)>,
+    orphans: BTreeMap<u64, (NodeRun, Reservation)>,
 }
 
 pub(crate) struct World {
@@ -83,7 +85,7 @@ pub(crate) struct World {
     pub(crate) rng: SeededRng,
     tables: Tables,
     pub(crate) nodes: Vec<Node>,
-    log: Vec<Entry>,
+    log: Vec<BalanceOperation>,
     events: BTreeMap<(u64, u64), Event>,
     count: u64,
     /// The percentages of entries that are lost, and that are applied long after the requester timed out.
@@ -106,7 +108,7 @@ pub(crate) struct World {
     pub(crate) at_once: u64,
     /// Calls neither end nor go on.
     pub(crate) is_still: bool,
-    pub(crate) refused: Vec<Refusal>,
+    pub(crate) refused: Vec<CreditRefusal>,
     trace: bool,
 }
 
@@ -138,7 +140,7 @@ impl World {
             trace: std::env::var_os("CREDIT_TRACE").is_some(),
         };
         for node in 0..nodes {
-            let run = Run { node, number: 1 };
+            let run = NodeRun { node, number: 1 };
             let node = world.fresh(run, Vec::new(), BTreeMap::new());
             world.nodes.push(node);
         }
@@ -149,11 +151,11 @@ impl World {
         Arc::clone(&self.tables.accounts()["a"])
     }
 
-    fn fresh(&self, run: Run, rows: Vec<Row>, orphans: BTreeMap<u64, (Run, Reservation)>) -> Node {
+    fn fresh(&self, run: NodeRun, rows: Vec<Row>, orphans: BTreeMap<u64, (NodeRun, Reservation)>) -> Node {
         let mut books = Books::default();
         let nodes = u32::try_from(self.nodes.len().max(1)).unwrap();
         self.log.iter().for_each(|entry| drop(books.apply(entry, &self.tables, nodes)));
-        let member = Member::new(run, books.terms(&self.account()), false);
+        let member = NodeCredit::new(run, books.terms(&self.account()), false);
         let (calls, waiting) = (BTreeMap::new(), BTreeMap::new());
         Node { run, up: true, member, books, applied: self.log.len(), calls, waiting, rows, orphans }
     }
@@ -166,7 +168,7 @@ impl World {
         Instant::from_micros(self.now)
     }
 
-    fn is_running(&self, run: Run) -> bool {
+    fn is_running(&self, run: NodeRun) -> bool {
         let node = &self.nodes[usize::try_from(run.node).unwrap()];
         node.up && node.run == run
     }
@@ -242,7 +244,7 @@ impl World {
         }
     }
 
-    fn learn(&mut self, run: Run, upto: usize) {
+    fn learn(&mut self, run: NodeRun, upto: usize) {
         if !self.is_running(run) || self.cut.contains(&run.node) {
             return;
         }
@@ -282,7 +284,7 @@ impl World {
         let (run, sequence) = (self.node(id).run, request.sequence);
         let is_lost = self.cut.contains(&id) || self.rng.percent(self.lost);
         let is_late = self.rng.percent(self.late);
-        let entry = Entry::Lend { account: "a".into(), request };
+        let entry = BalanceOperation::Lend { account: "a".into(), request };
         let soon = self.now + self.rng.within(MILLI..30 * MILLI);
         if is_lost || is_late {
             let given_up = self.now + self.rng.within(50 * MILLI..5 * SECOND);
@@ -303,13 +305,13 @@ impl World {
         if !node.up {
             return;
         }
-        match node.member.reserve(now, day, STEP) {
-            Reserve::Taken(reservation) => {
+        match node.member.reserve(now, day, CALL_RESERVATION) {
+            ReservationResult::Taken(reservation) => {
                 self.at_once += 1;
                 self.granted(id, None, reservation);
             }
-            Reserve::Refused(refusal) => self.refused.push(refusal),
-            Reserve::Ask(ticket) => drop(node.waiting.insert(ticket, None)),
+            ReservationResult::Refused(refusal) => self.refused.push(refusal),
+            ReservationResult::Ask(ticket) => drop(node.waiting.insert(ticket, None)),
         }
         self.perform(id);
         self.check();
@@ -330,7 +332,7 @@ impl World {
         }
     }
 
-    fn turn(&mut self, run: Run, call: u64) {
+    fn turn(&mut self, run: NodeRun, call: u64) {
         if !self.node(run.node).calls.contains_key(&call) {
             return;
         }
@@ -339,13 +341,13 @@ impl World {
         }
         let (now, day) = (self.clock(), self.day);
         let node = self.node(run.node);
-        match node.member.reserve(now, day, STEP) {
-            Reserve::Taken(reservation) => self.granted(run.node, Some(call), reservation),
-            Reserve::Refused(refusal) => {
+        match node.member.reserve(now, day, CALL_RESERVATION) {
+            ReservationResult::Taken(reservation) => self.granted(run.node, Some(call), reservation),
+            ReservationResult::Refused(refusal) => {
                 self.refused.push(refusal);
                 self.end(run.node, call);
             }
-            Reserve::Ask(ticket) => drop(node.waiting.insert(ticket, Some(call))),
+            ReservationResult::Ask(ticket) => drop(node.waiting.insert(ticket, Some(call))),
         }
         self.perform(run.node);
     }
@@ -356,8 +358,8 @@ impl World {
         let mut cost =
             Money(i64::try_from(self.rng.within(0..u64::try_from(reservation.amount.0).unwrap() + 1)).unwrap());
         if self.rng.percent(self.late_ends) {
-            cost = reservation.amount + STEP.least;
-            self.overrun += STEP.least;
+            cost = reservation.amount + CALL_RESERVATION.least;
+            self.overrun += CALL_RESERVATION.least;
         }
         self.cost += cost;
         let run = self.node(id).run;
@@ -389,9 +391,9 @@ impl World {
         }
     }
 
-    fn take_over(&mut self, from: Run, call: u64) {
+    fn take_over(&mut self, from: NodeRun, call: u64) {
         let successors = self.nodes.iter().filter(|node| node.up && !self.cut.contains(&node.run.node));
-        let successors: Vec<Run> = successors.map(|node| node.run).collect();
+        let successors: Vec<NodeRun> = successors.map(|node| node.run).collect();
         if successors.is_empty() || self.is_running(from) {
             return;
         }
@@ -409,7 +411,7 @@ impl World {
         if self.node(id).up {
             return;
         }
-        let Run { node, number } = self.node(id).run;
+        let NodeRun { node, number } = self.node(id).run;
         let (mut rows, orphans) = (std::mem::take(&mut self.node(id).rows), std::mem::take(&mut self.node(id).orphans));
         for (run, reservation) in orphans.into_values() {
             let cost =
@@ -417,7 +419,7 @@ impl World {
             self.cost += cost;
             rows.push(Row { run, cost });
         }
-        let fresh = self.fresh(Run { node, number: number + 1 }, rows, BTreeMap::new());
+        let fresh = self.fresh(NodeRun { node, number: number + 1 }, rows, BTreeMap::new());
         *self.node(id) = fresh;
         self.schedule(self.now + 100 * MILLI, Event::Book(id));
     }
@@ -436,19 +438,24 @@ impl World {
         let (account, day) = (Arc::<str>::from("a"), self.day);
         for row in std::mem::take(&mut self.node(id).rows) {
             let run = Some(row.run).filter(|of| *of == run);
-            self.happen(Event::Commit(Entry::Charge { account: account.clone(), run, day, amount: row.cost }));
+            self.happen(Event::Commit(BalanceOperation::Charge {
+                account: account.clone(),
+                run,
+                day,
+                amount: row.cost,
+            }));
         }
         self.ask(run, 0);
     }
 
     /// Releases the credit of a node's earlier processes once no node has calls that the ledger does not know. Nodes
     /// are queried in turn, twice, because a call may move from an unqueried node to a queried one.
-    fn ask(&mut self, asker: Run, asked: usize) {
+    fn ask(&mut self, asker: NodeRun, asked: usize) {
         if !self.is_running(asker) || self.cut.contains(&asker.node) {
             return;
         }
         if self.skips_peer_query || asked == 2 * self.nodes.len() {
-            return self.happen(Event::Commit(Entry::Settle { node: asker.node, before: asker.number }));
+            return self.happen(Event::Commit(BalanceOperation::Settle { node: asker.node, before: asker.number }));
         }
         let node = &self.nodes[asked % self.nodes.len()];
         let has_booked = node.rows.iter().all(|row| row.run == node.run);
@@ -461,7 +468,7 @@ impl World {
     /// Money comes in.
     pub(crate) fn pay(&mut self, amount: Money) {
         self.funds += amount;
-        self.happen(Event::Commit(Entry::Pay { account: "a".into(), amount }));
+        self.happen(Event::Commit(BalanceOperation::Pay { account: "a".into(), amount }));
     }
 
     /// The cost of calls so far, plus what they may still spend without a request.
@@ -478,6 +485,6 @@ impl World {
 
     /// The books as they are after all that was entered.
     pub(crate) fn books(&self) -> Books {
-        self.fresh(Run::default(), Vec::new(), BTreeMap::new()).books
+        self.fresh(NodeRun::default(), Vec::new(), BTreeMap::new()).books
     }
 }

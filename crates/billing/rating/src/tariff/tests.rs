@@ -23,7 +23,7 @@ fn tariff(rate: &str, connect_fee: &str, initial: u32, next: u32) -> Tariff {
 
 /// Seconds and amount.
 fn charged(tariff: &Tariff, seconds: u64) -> (u64, String) {
-    let Billed { seconds, amount } = tariff.charge(seconds * 1000);
+    let BilledAmount { seconds, amount } = tariff.charge(seconds * 1000);
     (seconds, amount.to_string())
 }
 
@@ -42,7 +42,7 @@ fn by_hand(rate: u128, fee: u128, initial: u128, next: u128, duration_ms: u128) 
 
 proptest! {
     #[test]
-    fn every_amount_is_that_of_integer_arithmetic(
+    fn amounts_match_integer_arithmetic(
         rate in 0..1_000_000_000u64,
         // Prices with more places than an amount are computed in another way than those with fewer.
         places in 0..=8u32,
@@ -58,12 +58,12 @@ proptest! {
         let (seconds, millionths) = by_hand(rate.into(), fee.into(), steps.0.into(), steps.1.into(), duration_ms.into());
         prop_assert_eq!(u128::from(charge.seconds), seconds);
         prop_assert_eq!(charge.amount.mantissa(), millionths as i128);
-        prop_assert_eq!(charge.amount.scale(), PLACES);
+        prop_assert_eq!(charge.amount.scale(), AMOUNT_DECIMALS);
     }
 }
 
 #[test]
-fn a_begun_step_counts_whole() {
+fn partial_increment_is_billed_in_full() {
     let minutes = tariff("0.06", "0", 60, 60);
     assert_eq!(charged(&minutes, 1), (60, "0.060000".into()));
     assert_eq!(charged(&minutes, 60), (60, "0.060000".into()));
@@ -76,7 +76,7 @@ fn a_begun_step_counts_whole() {
 }
 
 #[test]
-fn the_fee_is_due_once_and_not_for_a_call_without_length() {
+fn connect_fee_is_charged_once_and_not_for_zero_duration() {
     let tariff = tariff("0.01", "0.05", 60, 60);
     assert_eq!(charged(&tariff, 125), (180, "0.080000".into()));
     assert_eq!(charged(&tariff, 0), (0, "0.000000".into()));
@@ -84,7 +84,7 @@ fn the_fee_is_due_once_and_not_for_a_call_without_length() {
 }
 
 #[test]
-fn a_half_of_the_last_place_is_rounded_away_from_zero() {
+fn amounts_round_half_away_from_zero() {
     // 0.00003 per minute is 0.0000005 per second.
     assert_eq!(charged(&tariff("0.00003", "0", 1, 1), 1), (1, "0.000001".into()));
     assert_eq!(charged(&tariff("0.0000299", "0", 1, 1), 1), (1, "0.000000".into()));
@@ -92,13 +92,13 @@ fn a_half_of_the_last_place_is_rounded_away_from_zero() {
 }
 
 #[test]
-fn an_amount_beyond_every_currency_ends_no_call() {
+fn overflowing_amount_saturates() {
     let absurd = Tariff { rate: Decimal::MAX, ..tariff("0", "0", 60, 60) };
     assert_eq!(absurd.charge(120_000).amount, Decimal::MAX);
 }
 
 #[test]
-fn a_tariff_travels_as_it_is() {
+fn tariff_survives_serialisation() {
     let tariff = tariff("0.0100", "0.05", 60, 6);
     let bytes = postcard::to_allocvec(&tariff).expect("it is written");
     let back: Tariff = postcard::from_bytes(&bytes).expect("it is read");
@@ -159,7 +159,7 @@ proptest! {
         };
         let expected = Decimal::new((sixtieths / step + u64::from(is_raised)) as i64, decimals.into());
         let found = tariff.charge(seconds * 1000).amount;
-        prop_assert_eq!((found, found.scale()), (expected, PLACES));
+        prop_assert_eq!((found, found.scale()), (expected, AMOUNT_DECIMALS));
     }
 }
 

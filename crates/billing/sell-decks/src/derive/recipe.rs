@@ -1,7 +1,7 @@
 //! The settings of a derivation, their validation, and the markup.
 
 use crate::Error;
-use crate::terms::Terms;
+use crate::terms::PriceTerms;
 use primitives::clock::{DAY_MS, Wall};
 use rust_decimal::{Decimal, RoundingStrategy};
 use schema::tables::DeckChain;
@@ -48,7 +48,7 @@ impl Recipe {
     }
 
     /// The sell price for a vendor's price.
-    pub(super) fn sell(&self, cost: &Terms, exchange: Decimal) -> Terms {
+    pub(super) fn sell(&self, cost: &PriceTerms, exchange: Decimal) -> PriceTerms {
         let factor = exchange.saturating_mul(Decimal::ONE + self.markup / Decimal::ONE_HUNDRED);
         // Divides last, so that rounding up sees an exact amount.
         let sell = |cost: Decimal, divisor: u32, add: Decimal| {
@@ -73,7 +73,14 @@ impl Recipe {
             None => None,
         };
         let short_calls = ShortCalls { fee: sell(cost.short_calls.fee, 1, Decimal::ZERO), ..cost.short_calls };
-        Terms { rate, first_rate: first_rate.filter(|first| *first != rate), connect_fee, initial, next, short_calls }
+        PriceTerms {
+            rate,
+            first_rate: first_rate.filter(|first| *first != rate),
+            connect_fee,
+            initial,
+            next,
+            short_calls,
+        }
     }
 
     pub(super) fn check(

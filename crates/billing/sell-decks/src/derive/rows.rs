@@ -1,15 +1,15 @@
 //! Turns derived prices into the rates of a deck.
 
-use super::{Naming, Node};
-use crate::class::Class;
-use crate::terms::Terms;
+use super::{NameSource, PrefixNode};
+use crate::class::RatingClass;
+use crate::terms::PriceTerms;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::tables::DeckRows;
 use schema::{Prefix, Price, Qualifier, ShortCalls};
 
 /// The terms of a blocked prefix.
-const CLOSED: Terms = Terms {
+const BLOCKED_TERMS: PriceTerms = PriceTerms {
     rate: Decimal::ZERO,
     first_rate: None,
     connect_fee: Decimal::ZERO,
@@ -19,20 +19,27 @@ const CLOSED: Terms = Terms {
 };
 
 /// Appends the rates of a prefix, for the periods in which its prices or its name differ from its parent's.
-pub(super) fn write(rates: &mut Vec<Price>, prefix: Prefix, node: &Node, parent: &Node, classes: &[Class]) {
+pub(super) fn write(
+    rates: &mut Vec<Price>,
+    prefix: Prefix,
+    node: &PrefixNode,
+    parent: &PrefixNode,
+    classes: &[RatingClass],
+) {
     let first = rates.len();
     let occurring = || classes.iter().enumerate().filter(|(_, class)| class.occurs(prefix));
     // The parent's times are among these, because each deck's schedule extends its parent's.
     for (period, &at) in node.derived.times.iter().enumerate() {
         let shows_name =
-            node.naming == Naming::Own && occurring().any(|(index, _)| node.derived.get(at, index).is_some());
+            node.naming == NameSource::Own && occurring().any(|(index, _)| node.derived.get(at, index).is_some());
         if !shows_name && occurring().all(|(index, _)| node.derived.get(at, index) == parent.derived.get(at, index)) {
             continue;
         }
         let wanted: Vec<_> = occurring().map(|(index, class)| (class, node.derived.get(at, index).copied())).collect();
         let (from, to) = (Some(at), node.derived.times.get(period + 1).copied());
         for (qualifier, terms) in qualified(&wanted) {
-            let Terms { rate, first_rate, connect_fee, initial, next, short_calls } = terms.unwrap_or(CLOSED);
+            let PriceTerms { rate, first_rate, connect_fee, initial, next, short_calls } =
+                terms.unwrap_or(BLOCKED_TERMS);
             let (closed, destination) = (terms.is_none(), node.name);
             let new = Price {
                 prefix,
@@ -62,8 +69,8 @@ fn is_same(one: &Price, other: &Price) -> bool {
 }
 
 /// A few qualified rates that give each class its price: a general rate, and exceptions to it.
-fn qualified(wanted: &[(&Class, Option<Terms>)]) -> Vec<(Qualifier, Option<Terms>)> {
-    let mut rates: Vec<(Qualifier, Option<Terms>)> = Vec::new();
+fn qualified(wanted: &[(&RatingClass, Option<PriceTerms>)]) -> Vec<(Qualifier, Option<PriceTerms>)> {
+    let mut rates: Vec<(Qualifier, Option<PriceTerms>)> = Vec::new();
     // An exception can capture calls of an earlier class, so repeat until none is added. This ends, because each class
     // can always fall back on its closest qualifier.
     loop {

@@ -2,8 +2,8 @@
 //! base, whereas in a single deck only the qualifiers decide.
 
 use crate::Error;
-use crate::class::Class;
-use crate::terms::Terms;
+use crate::class::RatingClass;
+use crate::terms::PriceTerms;
 use crate::walk::{check_cases, with_dates};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -13,12 +13,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The rates that give each class its price from `start` on. `rivals` are either the rates or the surcharges of one
 /// prefix, each with its level in the chain, and are not empty.
-pub(super) fn flatten(rivals: &[(usize, Price)], classes: &[Class], start: Wall) -> Result<Vec<Price>, Error> {
+pub(super) fn flatten(rivals: &[(usize, Price)], classes: &[RatingClass], start: Wall) -> Result<Vec<Price>, Error> {
     let (prefix, times) = (rivals[0].1.prefix, with_dates(&[start], rivals.iter().map(|(_, rate)| rate)));
     check_cases(prefix, times.len(), classes.len())?;
     let mut rates: Vec<Price> = Vec::new();
     for (period, &at) in times.iter().enumerate() {
-        let winner = |class: &Class| {
+        let winner = |class: &RatingClass| {
             let (call, current) = (class.call(), rivals.iter().filter(|(_, rate)| rate.is_in_effect(at)));
             let ranked = current
                 .filter_map(|(level, rate)| Some(((Reverse(*level), call.fit(rate.qualifier)?, rate.from), *rate)));
@@ -40,7 +40,7 @@ pub(super) fn flatten(rivals: &[(usize, Price)], classes: &[Class], start: Wall)
 }
 
 /// The winning rates by qualifier, and copies with a closer qualifier where another one would capture their calls.
-fn qualified(winners: &[(&Class, Price)]) -> Result<BTreeMap<Qualifier, Price>, Error> {
+fn qualified(winners: &[(&RatingClass, Price)]) -> Result<BTreeMap<Qualifier, Price>, Error> {
     let mut rates: BTreeMap<Qualifier, Price> = winners.iter().map(|(_, rate)| (rate.qualifier, *rate)).collect();
     let mut settled = BTreeSet::new();
     loop {
@@ -53,7 +53,8 @@ fn qualified(winners: &[(&Class, Price)]) -> Result<BTreeMap<Qualifier, Price>, 
             }
             // Zones or bands that overlap in part leave classes that no qualifier tells apart.
             let alike = winners.iter().filter(|(other, _)| other.closest() == class.closest()).map(|(_, rate)| *rate);
-            let highest = alike.max_by_key(|rate| (!rate.closed, Terms::of(rate).rank(Decimal::ONE))).unwrap_or(wanted);
+            let highest =
+                alike.max_by_key(|rate| (!rate.closed, PriceTerms::of(rate).rank(Decimal::ONE))).unwrap_or(wanted);
             let conditions = Conditions { surcharge: wanted.qualifier.is_surcharge(), ..class.closest().conditions() };
             rates.insert(Qualifier::new(conditions).map_err(|_| Error::TooComplex(wanted.prefix))?, highest);
         }

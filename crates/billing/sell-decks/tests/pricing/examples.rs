@@ -3,7 +3,7 @@
 use crate::world::{Call, DAY, day, derive, rate, recipe, replace, tables};
 use primitives::clock::Wall;
 use schema::{Breakout, Jurisdiction, Prefix, Price, Tables};
-use sell_decks::{Comparison, Recipe};
+use sell_decks::{ComparisonRequest, Recipe};
 
 fn qualified(prefix: &str, qualifier: &str, amount: &str) -> Price {
     Price { qualifier: qualifier.parse().unwrap(), ..rate(prefix, amount) }
@@ -86,7 +86,7 @@ fn a_comparison_converts_currencies_and_uses_each_decks_longest_match() {
         &[mobile("4915", "0.01"), mobile("4916", "0.05"), mobile("4917", "0.04"), rate("33", "1")],
     );
     replace(&mut tables, "b", &[rate("49", "0.02"), rate("4917", "blocked")]);
-    let comparison = Comparison {
+    let comparison = ComparisonRequest {
         decks: vec!["b".into(), "a".into()],
         prefix: Prefix::leading("491"),
         by_prefix: false,
@@ -120,7 +120,7 @@ fn a_comparison_converts_currencies_and_uses_each_decks_longest_match() {
 fn an_export_at_a_date_omits_a_rate_that_a_temporary_one_overrides() {
     let (mut tables, offer) = (tables(), Price { from: Some(day(1)), to: Some(day(5)), ..rate("44", "0.01") });
     replace(&mut tables, "a", &[rate("44", "0.02"), offer]);
-    assert_eq!(sell_decks::export(&tables, &"a".into(), sell_decks::Period::At(day(2)), || {}).unwrap(), [offer]);
+    assert_eq!(sell_decks::export(&tables, &"a".into(), sell_decks::ExportPeriod::At(day(2)), || {}).unwrap(), [offer]);
 }
 
 #[test]
@@ -157,7 +157,7 @@ fn an_exception_overrides_the_qualified_rates_of_its_base() {
     replace(&mut tables, "list", &[rate("49", "0.1"), qualified("49", "origin=eea", "0.01")]);
     replace(&mut tables, "c", &[rate("49", "blocked")]);
     assert_eq!(Call::new("4930", &["eea"]).terms(&tables, "c", day(0)), None);
-    let exported = sell_decks::export(&tables, &"c".into(), sell_decks::Period::From(day(0)), || {}).unwrap();
+    let exported = sell_decks::export(&tables, &"c".into(), sell_decks::ExportPeriod::From(day(0)), || {}).unwrap();
     assert_eq!(exported, [rate("49", "blocked")]);
 }
 

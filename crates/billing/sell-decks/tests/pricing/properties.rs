@@ -4,11 +4,11 @@ use crate::world::{Call, calls, day, derive, recipe, replace, tables, vendors};
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use schema::{Prefix, ShortCalls, Tables};
-use sell_decks::{ChangeKind, Decimal, Period, Recipe, Terms};
+use sell_decks::{ChangeKind, Decimal, ExportPeriod, PriceTerms, Recipe};
 use std::collections::BTreeMap;
 
 /// All generated dates are before this day.
-const END: u64 = 16;
+const END_DAY: u64 = 16;
 
 /// An amount in hundred-millionths.
 fn units(amount: Decimal) -> i128 {
@@ -16,7 +16,7 @@ fn units(amount: Decimal) -> i128 {
 }
 
 /// Sixty times the price of a call of 1, 2, 3 and more seconds, adding one increment at a time.
-fn costs(terms: &Terms) -> impl Iterator<Item = i128> {
+fn costs(terms: &PriceTerms) -> impl Iterator<Item = i128> {
     let mut cost =
         units(terms.connect_fee) * 60 + units(terms.first_rate.unwrap_or(terms.rate)) * i128::from(terms.initial);
     let (mut paid, increment) = (terms.initial, units(terms.rate) * i128::from(terms.next));
@@ -30,12 +30,12 @@ fn costs(terms: &Terms) -> impl Iterator<Item = i128> {
     })
 }
 
-fn cost(terms: &Terms, seconds: usize) -> i128 {
+fn cost(terms: &PriceTerms, seconds: usize) -> i128 {
     costs(terms).nth(seconds - 1).unwrap()
 }
 
 /// Whether a call is no longer possible, or costs more at some duration.
-fn rises(old: Option<Terms>, new: Option<Terms>) -> bool {
+fn rises(old: Option<PriceTerms>, new: Option<PriceTerms>) -> bool {
     match (old, new) {
         _ if old == new => false,
         (Some(old), Some(new)) => {
@@ -46,14 +46,14 @@ fn rises(old: Option<Terms>, new: Option<Terms>) -> bool {
 }
 
 /// The sell price of a call without a notice period.
-fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<Terms> {
+fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<PriceTerms> {
     let tenths = |vendor: &str| match vendor {
         "b" if at < day(6) => 9,
         "b" => 11,
         _ => 10,
     };
     let offers = recipe.vendors.iter().filter_map(|vendor| Some((call.terms(tables, vendor, at)?, tenths(vendor))));
-    let mut offers: Vec<(Terms, i128)> = offers.collect();
+    let mut offers: Vec<(PriceTerms, i128)> = offers.collect();
     offers.sort_by_cached_key(|(terms, tenths)| cost(terms, 180) * tenths);
     let (chosen, tenths) = offers[recipe.nth.min(offers.len()).checked_sub(1)?];
     let sell = |amount: i128, divisor: i128, add: Decimal| {
@@ -63,12 +63,13 @@ fn expected(tables: &Tables, recipe: &Recipe, call: &Call, at: Wall) -> Option<T
     };
     let (initial, next) = recipe.increment.unwrap_or((chosen.initial, chosen.next));
     let rate = sell(units(chosen.rate), 1, recipe.add);
-    let first_cost =
-        || cost(&Terms { short_calls: ShortCalls::NONE, ..chosen }, initial as usize) - units(chosen.connect_fee) * 60;
+    let first_cost = || {
+        cost(&PriceTerms { short_calls: ShortCalls::NONE, ..chosen }, initial as usize) - units(chosen.connect_fee) * 60
+    };
     let first_rate =
         chosen.first_rate.map(|_| sell(first_cost(), initial.into(), recipe.add)).filter(|first| *first != rate);
     let short_calls = ShortCalls { fee: sell(units(chosen.short_calls.fee), 1, Decimal::ZERO), ..chosen.short_calls };
-    Some(Terms {
+    Some(PriceTerms {
         rate,
         first_rate,
         short_calls,
@@ -105,7 +106,7 @@ proptest! {
         vendors.put_into(&mut tables);
         derive(&mut tables, &recipe, day(2));
         for call in calls(true) {
-            for at in (2..END).map(day) {
+            for at in (2..END_DAY).map(day) {
                 prop_assert_eq!(call.terms(&tables, "sell", at), expected(&tables, &recipe, &call, at), "{:?} {:?}", call, at);
             }
         }
@@ -119,7 +120,7 @@ proptest! {
             let mut without = tables.clone();
             without.delete(&rate.key(&"sell".into()));
             let call = Call::new(&format!("{}9", rate.prefix), &[]);
-            for at in (2..END).map(day).filter(|at| rate.is_in_effect(*at)) {
+            for at in (2..END_DAY).map(day).filter(|at| rate.is_in_effect(*at)) {
                 prop_assert_ne!(call.terms(&tables, "sell", at), call.terms(&without, "sell", at), "{:?}", rate);
             }
         }
@@ -139,7 +140,7 @@ proptest! {
             let (promised, price) = (|at| call.terms(&before, "sell", day(at)), |at| call.terms(&tables, "sell", day(at)));
             let wanted = |at| expected(&tables, &recipe, &call, day(at));
             prop_assert!((0..3).all(|at| price(at) == promised(at)), "the past changed for {:?}", call);
-            prop_assert!((7..END).all(|at| price(at) == wanted(at)), "wrong after the notice period for {:?}", call);
+            prop_assert!((7..END_DAY).all(|at| price(at) == wanted(at)), "wrong after the notice period for {:?}", call);
             for at in 3..7 {
                 prop_assert_eq!(call.terms(&again, "sell", day(at)), price(at), "deriving again changed {:?}", call);
                 prop_assert!(!rises(promised(at), price(at)), "above the promised price on day {} for {:?}", at, call);
@@ -156,7 +157,7 @@ proptest! {
     fn an_export_prices_every_call_like_the_deck_and_its_base(vendors in vendors(true)) {
         let mut tables = tables();
         vendors.put_into(&mut tables);
-        for (deck, period, end) in [("a", Period::From(day(3)), END), ("c", Period::From(day(3)), END), ("c", Period::At(day(3)), 4)] {
+        for (deck, period, end) in [("a", ExportPeriod::From(day(3)), END_DAY), ("c", ExportPeriod::From(day(3)), END_DAY), ("c", ExportPeriod::At(day(3)), 4)] {
             let rates = sell_decks::export(&tables, &deck.into(), period, || {}).unwrap();
             replace(&mut tables, "copy", &rates);
             for call in calls(true) {
@@ -171,12 +172,12 @@ proptest! {
     fn a_customer_who_applies_the_notice_has_the_right_prices(vendors in vendors(false)) {
         let mut tables = tables();
         vendors.put_into(&mut tables);
-        let known = sell_decks::export(&tables, &"c".into(), Period::At(day(2)), || {}).unwrap();
-        let mut list: BTreeMap<Prefix, Option<Terms>> =
-            known.iter().map(|rate| (rate.prefix, (!rate.closed).then(|| Terms::of(rate)))).collect();
+        let known = sell_decks::export(&tables, &"c".into(), ExportPeriod::At(day(2)), || {}).unwrap();
+        let mut list: BTreeMap<Prefix, Option<PriceTerms>> =
+            known.iter().map(|rate| (rate.prefix, (!rate.closed).then(|| PriceTerms::of(rate)))).collect();
         let mut changes = Vec::new();
         sell_decks::changes(&tables, &"c".into(), day(3), || {}, |change| changes.push(change)).unwrap();
-        for at in (3..END).map(day) {
+        for at in (3..END_DAY).map(day) {
             for change in changes.iter().filter(|change| change.effective == at) {
                 let is_bad_news = matches!(change.kind, ChangeKind::Increase | ChangeKind::Closed);
                 prop_assert!(change.previous.is_none() || is_bad_news == rises(change.previous, change.terms), "{:?}", change);

@@ -5,7 +5,7 @@ use proptest::prelude::*;
 use proptest::sample::select;
 use schema::qualifier::Label;
 use schema::{Breakout, CallClass, Change, Document, Jurisdiction, Prefix, Price, Qualifier, ShortCalls, Tables};
-use sell_decks::{Decimal, Recipe, Terms};
+use sell_decks::{Decimal, PriceTerms, Recipe};
 
 pub(crate) const DAY: u64 = 86_400_000;
 
@@ -159,11 +159,11 @@ impl Call {
     }
 
     /// What the call is charged in a deck; `None` if it is blocked or has no rate.
-    pub(crate) fn terms(&self, tables: &Tables, deck: &str, at: Wall) -> Option<Terms> {
+    pub(crate) fn terms(&self, tables: &Tables, deck: &str, at: Wall) -> Option<PriceTerms> {
         let bands = self.bands.iter().copied().collect();
         let class = CallClass { origins: &self.origins, jurisdiction: self.jurisdiction, bands };
         let price = tables.deck_chain(deck).unwrap().price(self.number, at, &class)?;
-        (!price.closed).then(|| Terms::of(&price))
+        (!price.closed).then(|| PriceTerms::of(&price))
     }
 }
 

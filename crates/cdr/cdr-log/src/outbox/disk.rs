@@ -1,20 +1,20 @@
 //! Disk handling for the log: group syncs, space preallocation and removal of obsolete segments.
 
 use super::Outbox;
-use super::files::Pace;
+use super::files::ExportThrottle;
 use crate::error::{Error, failed};
-use crate::folder::File;
-use crate::log::{HEADER, Segment};
+use crate::folder::SegmentFile;
+use crate::log::{SEGMENT_HEADER, Segment};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// With less free space the disk counts as full, because CSV files could not be written.
-const LEAST_FREE: u64 = 8 << 20;
+const MIN_FREE_BYTES: u64 = 8 << 20;
 /// Extra preallocation per segment, enough for a few seconds on a busy node.
-const EXTRA: u64 = 4 << 20;
+const EXTRA_PREALLOC_BYTES: u64 = 4 << 20;
 /// The size of the chunks in which unsynced entries are copied into a new segment. The last chunk is written under the
 /// lock that all calls need.
-const PIECE: usize = 256 << 10;
+const COPY_CHUNK_BYTES: usize = 256 << 10;
 
 impl Outbox {
     /// Waits until an entry is unsynced, or the heartbeat is due within `lead`.
@@ -77,7 +77,7 @@ impl Outbox {
     }
 
     /// Syncs `file`, which contains the entries below `next`.
-    fn force_file(&self, file: &File, next: u64) -> Result<(), Error> {
+    fn force_file(&self, file: &SegmentFile, next: u64) -> Result<(), Error> {
         let forced = file.sync();
         let mut state = self.state();
         match forced {
@@ -101,7 +101,7 @@ impl Outbox {
         let (number, room) = {
             let mut state = self.state();
             let (number, soon) = state.log.next_segment();
-            (number, state.wanted_room() + soon + EXTRA)
+            (number, state.wanted_room() + soon + EXTRA_PREALLOC_BYTES)
         };
         let room = if keeps_room { room } else { 0 };
         let file = self.disk().create(number, room).map_err(failed)?;
@@ -116,16 +116,16 @@ impl Outbox {
     }
 
     /// Writes the unsynced entries and makes the segment active. Returns the number of the next entry.
-    fn fill(&self, number: u64, file: &File, room: u64) -> Result<u64, Error> {
-        let (mut bytes, mut next) = (HEADER.len(), self.state().log.synced());
-        file.write(HEADER).map_err(failed)?;
+    fn fill(&self, number: u64, file: &SegmentFile, room: u64) -> Result<u64, Error> {
+        let (mut bytes, mut next) = (SEGMENT_HEADER.len(), self.state().log.synced());
+        file.write(SEGMENT_HEADER).map_err(failed)?;
         loop {
-            let (piece, behind) = self.state().log.recent(next, PIECE);
+            let (piece, behind) = self.state().log.recent(next, COPY_CHUNK_BYTES);
             file.write(&piece).map_err(failed)?;
             (bytes, next) = (bytes + piece.len(), behind);
             // Write the entries added meanwhile under the lock, so that none is missed before the switch.
             let mut state = self.state();
-            let (rest, behind) = state.log.recent(next, PIECE);
+            let (rest, behind) = state.log.recent(next, COPY_CHUNK_BYTES);
             if behind == state.log.present().1 {
                 file.write(&rest).map_err(failed)?;
                 let segment = Segment::new((bytes + rest.len()) as u64, room);
@@ -151,7 +151,7 @@ impl Outbox {
 
     /// Preallocates space for mandatory writes, and checks that there is free space for CSV files.
     fn make_room(&self) -> Result<(), Error> {
-        if self.disk().free().map_err(failed)? < LEAST_FREE {
+        if self.disk().free().map_err(failed)? < MIN_FREE_BYTES {
             return Err(failed("the disk is full"));
         }
         let (file, last, wanted) = {
@@ -163,19 +163,19 @@ impl Outbox {
             return Ok(());
         }
         // Outside the lock, which every change needs. Concurrent writes use the same preallocated space.
-        file.keep_room(segment.bytes, wanted + EXTRA).map_err(failed)?;
-        self.state().log.has_room_to(number, segment.bytes + wanted + EXTRA);
+        file.keep_room(segment.bytes, wanted + EXTRA_PREALLOC_BYTES).map_err(failed)?;
+        self.state().log.has_room_to(number, segment.bytes + wanted + EXTRA_PREALLOC_BYTES);
         Ok(())
     }
 
     /// Removes obsolete segments. Failures are retried next time.
-    pub(crate) fn settle(&self, pace: &mut Pace) {
+    pub(crate) fn settle(&self, pace: &mut ExportThrottle) {
         if let Err(error) = self.shorten(pace) {
             tracing::error!(%error, "cdr: failed to delete old segments of the CDR log; retrying");
         }
     }
 
-    fn shorten(&self, pace: &mut Pace) -> Result<(), Error> {
+    fn shorten(&self, pace: &mut ExportThrottle) -> Result<(), Error> {
         let is_long = self.state().log.is_long();
         // Continue even if rotation fails on a full disk, because the segments removed below may be what fills it.
         let begun = if is_long { self.begin_next() } else { Ok(()) };
@@ -204,10 +204,10 @@ impl Outbox {
 impl Outbox {
     /// Makes all disk writes fail until the returned closure is called.
     pub(crate) fn break_disk(&self) -> impl Fn() + use<> {
-        use crate::folder::Folder;
-        let Folder::Disk(folder) = self.disk() else { panic!("it is in memory") };
+        use crate::folder::SegmentDir;
+        let SegmentDir::Disk(folder) = self.disk() else { panic!("it is in memory") };
         let full = std::fs::File::open("/dev/full").expect("there");
-        self.state().log.write_to(File::Disk(std::sync::Arc::new(full)));
+        self.state().log.write_to(SegmentFile::Disk(std::sync::Arc::new(full)));
         let (folder, away) = (folder.clone(), folder.with_extension("away"));
         std::fs::rename(&folder, &away).expect("renamed");
         move || std::fs::rename(&away, &folder).expect("renamed")

@@ -1,37 +1,37 @@
 //! Exports finished rows to CSV files. This is the log's first reader.
 
 use super::reader::Reader;
-use super::{Outbox, State};
+use super::{Outbox, OutboxState};
 use crate::csv_file;
 use crate::error::{Error, failed};
-use crate::finished::{Finished, Origin};
-use crate::log::FILES;
+use crate::finished_row::{FinishedRow, Origin};
+use crate::log::CSV_READER;
 use crate::op::{Batch, row_key};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 /// Maximum rows per file.
-pub(crate) const FILE_ROWS: usize = 50_000;
+pub(crate) const MAX_FILE_ROWS: usize = 50_000;
 const FILE_KEY: &[u8] = b"f";
-/// The number of rows exported between pauses; see [`Pace`].
-const WORK: u32 = 128;
-const REST: u32 = 9;
-const LONGEST_REST: Duration = Duration::from_millis(10);
+/// The number of rows exported between pauses; see [`ExportThrottle`].
+const ROWS_PER_PAUSE: u32 = 128;
+const PAUSE_FACTOR: u32 = 9;
+const MAX_PAUSE: Duration = Duration::from_millis(10);
 
 /// Export progress.
-pub(crate) struct Files {
+pub(crate) struct ExportProgress {
     reader: Reader,
     /// The timestamp in the newest file's name.
     newest: String,
 }
 
-impl Default for Files {
+impl Default for ExportProgress {
     fn default() -> Self {
         Self { reader: Reader::at(0), newest: String::new() }
     }
 }
 
-impl Files {
+impl ExportProgress {
     /// The timestamp for the next file name. It never goes backwards, even if the clock does, because a consumer
     /// reading files in order would miss a file with an earlier timestamp.
     fn next_stamp(&mut self) -> &str {
@@ -68,16 +68,16 @@ impl Outbox {
 
     /// Exports every finished row that is replicated or whose wait has timed out, at the given pace. Returns the row
     /// count.
-    pub(crate) fn export(&self, pace: Pace) -> Result<u64, Error> {
+    pub(crate) fn export(&self, pace: ExportThrottle) -> Result<u64, Error> {
         self.export_visible(true, pace)
     }
 
     /// Exports all finished rows, replicated or not.
-    pub(crate) fn export_all(&self, pace: Pace) -> Result<u64, Error> {
+    pub(crate) fn export_all(&self, pace: ExportThrottle) -> Result<u64, Error> {
         self.export_visible(false, pace)
     }
 
-    fn export_visible(&self, waits: bool, mut pace: Pace) -> Result<u64, Error> {
+    fn export_visible(&self, waits: bool, mut pace: ExportThrottle) -> Result<u64, Error> {
         let mut files = self.files.lock();
         if let Err(error) = self.write_undecided() {
             tracing::warn!(%error, "cdr: failed to list the undecided CDRs in their file; the log still has them");
@@ -118,7 +118,12 @@ impl Outbox {
     }
 
     /// Returns the file's name.
-    fn write_file(&self, files: &mut Files, batch: &Rows, pace: &mut Pace) -> Result<String, Error> {
+    fn write_file(
+        &self,
+        files: &mut ExportProgress,
+        batch: &FileRows,
+        pace: &mut ExportThrottle,
+    ) -> Result<String, Error> {
         let name = csv_file::name(&self.options.node, files.next_stamp(), batch.first);
         let mut intent = Batch::default();
         intent.put(FILE_KEY, postcard::to_allocvec(&(batch.first, batch.last, &name)).map_err(failed)?);
@@ -136,16 +141,16 @@ impl Outbox {
     }
 
     /// Reads the next file's rows below `bound`; `None` if there are none. Unreadable rows are quarantined.
-    fn next_file(&self, reader: &mut Reader, bound: u64, pace: &mut Pace) -> Result<Option<Rows>, Error> {
-        let (mut rows, mut strange) = (None::<Rows>, Vec::new());
+    fn next_file(&self, reader: &mut Reader, bound: u64, pace: &mut ExportThrottle) -> Result<Option<FileRows>, Error> {
+        let (mut rows, mut strange) = (None::<FileRows>, Vec::new());
         self.read(reader, bound, |number, value| {
-            let rows = rows.get_or_insert_with(|| Rows { first: number, last: number, rows: Vec::new() });
-            if rows.rows.len() == FILE_ROWS {
+            let rows = rows.get_or_insert_with(|| FileRows { first: number, last: number, rows: Vec::new() });
+            if rows.rows.len() == MAX_FILE_ROWS {
                 return false;
             }
             rows.last = number;
             pace.step();
-            match Finished::read(value) {
+            match FinishedRow::read(value) {
                 Ok(found) if found.row.extension.is_exported => {}
                 Ok(row) => rows.rows.push(row),
                 Err(error) => strange.push((number, value.to_vec(), error)),
@@ -159,7 +164,7 @@ impl Outbox {
     }
 }
 
-impl State {
+impl OutboxState {
     /// Marks rows as exported, into the named file if they needed one, and removes those that no sink needs from the replica.
     fn pass_files(&mut self, rows: Range<u64>, file: Option<&str>) -> Result<(), Error> {
         let next = rows.end;
@@ -168,31 +173,31 @@ impl State {
         }
         let mut batch = self.release(next);
         batch.delete(FILE_KEY);
-        self.pass(FILES, next, batch)
+        self.pass(CSV_READER, next, batch)
     }
 }
 
 /// The rows of one file and their range of numbers.
-struct Rows {
+struct FileRows {
     first: u64,
     last: u64,
-    rows: Vec<Finished>,
+    rows: Vec<FinishedRow>,
 }
 
 /// Limits the export's CPU use. Thousands of rows at once would delay calls long enough to cause retransmissions.
-pub(crate) struct Pace {
+pub(crate) struct ExportThrottle {
     rests: bool,
     rows: u32,
     since: Instant,
 }
 
-impl Pace {
+impl ExportThrottle {
     /// An export pace without pauses, used when the node has no calls left that the export could delay.
     pub(crate) fn unthrottled() -> Self {
         Self { rests: false, rows: 0, since: Instant::now() }
     }
 
-    /// The normal pace: the export processes [`WORK`] rows, then sleeps [`REST`] times as long. This uses a tenth of a
+    /// The normal pace: the export processes [`ROWS_PER_PAUSE`] rows, then sleeps [`PAUSE_FACTOR`] times as long. This uses a tenth of a
     /// core, which a node at 80% of peak load can spare.
     pub(crate) fn steady() -> Self {
         Self { rests: true, ..Self::unthrottled() }
@@ -200,7 +205,7 @@ impl Pace {
 
     pub(super) fn step(&mut self) {
         self.rows += 1;
-        if self.rows.is_multiple_of(WORK) {
+        if self.rows.is_multiple_of(ROWS_PER_PAUSE) {
             self.rest();
         }
     }
@@ -208,7 +213,7 @@ impl Pace {
     /// Sleeps in proportion to the work done since the last pause.
     pub(crate) fn rest(&mut self) {
         if self.rests {
-            std::thread::sleep((self.since.elapsed() * REST).min(LONGEST_REST));
+            std::thread::sleep((self.since.elapsed() * PAUSE_FACTOR).min(MAX_PAUSE));
             self.since = Instant::now();
         }
     }
@@ -218,7 +223,7 @@ impl Pace {
 impl Outbox {
     /// Simulates an export that crashes just after renaming its file.
     pub(crate) fn stop_after_naming(&self) -> Result<(), Error> {
-        let (mut pace, mut files) = (Pace::unthrottled(), self.files.lock());
+        let (mut pace, mut files) = (ExportThrottle::unthrottled(), self.files.lock());
         let mut reader = files.reader.clone();
         let Some(batch) = self.next_file(&mut reader, u64::MAX, &mut pace)? else { return Ok(()) };
         self.write_file(&mut files, &batch, &mut pace).map(drop)

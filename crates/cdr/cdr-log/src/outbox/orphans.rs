@@ -1,26 +1,26 @@
 //! Orphaned rows, of calls that this process does not carry: from before a restart, of calls that another node may have
 //! taken over, and of removed nodes. They stay open until they are [merged](crate::observations) into their calls' CDRs.
 
-use super::{Outbox, State, close_orphan};
+use super::{Outbox, OutboxState, close_orphan};
 use crate::error::{Error, failed};
-use crate::finished::{Finished, row_of, written};
+use crate::finished_row::{FinishedRow, row_of, written};
 use crate::op::Batch;
 use call::CallId;
-use call::record::Row;
+use call::record::CdrRow;
 use primitives::clock::Wall;
 use rustc_hash::FxHashMap;
 use std::time::Duration;
 
 /// How long this node remembers that it took a call over (key `t` + call), or wrote its final row (`u`). Without a
 /// history, only this prevents a second charge.
-pub(crate) const REMEMBERED: Duration = Duration::from_hours(7 * 24);
+pub(crate) const TAKEOVER_RETENTION: Duration = Duration::from_hours(7 * 24);
 
 /// After another node takes a call from this one, how long this node answers queries about the call with "undecided". A
 /// node that asks all members in turn may have asked the new owner before the call arrived there.
-const PASSED_ON: Duration = Duration::from_secs(5);
+const UNDECIDED_PERIOD: Duration = Duration::from_secs(5);
 
 /// Rows processed per batch.
-const PAGE: usize = 1_024;
+const BATCH_ROWS: usize = 1_024;
 
 /// A CDR row of a call that this process does not handle, for example one interrupted by a crash. A provisional row
 /// already stores when the call was last active on this node, because only a later process may be able to finalise it.
@@ -51,20 +51,20 @@ pub(crate) type Orphans = FxHashMap<CallId, Vec<Orphan>>;
 
 /// The calls taken over by this process, and when. Those taken over by an earlier process died with it.
 #[derive(Default)]
-pub(crate) struct Retaken(FxHashMap<CallId, Wall>);
+pub(crate) struct TakenOverCalls(FxHashMap<CallId, Wall>);
 
-impl Retaken {
+impl TakenOverCalls {
     /// The most takeovers remembered: as many calls as a node carries. When the table is full, entries older than an
     /// hour are evicted. If there are none, the new call is not recorded, which matters only if this node also carried
     /// it before it last restarted or rejoined.
-    const MOST: usize = 200_000;
+    const MAX_CALLS: usize = 200_000;
 
     pub(crate) fn note(&mut self, call: CallId, now: Wall) {
-        if self.0.len() >= Self::MOST {
+        if self.0.len() >= Self::MAX_CALLS {
             let oldest = now.0.saturating_sub(3_600_000);
             self.0.retain(|_, at| at.0 > oldest);
         }
-        if self.0.len() < Self::MOST {
+        if self.0.len() < Self::MAX_CALLS {
             self.0.insert(call, now);
         }
     }
@@ -96,12 +96,12 @@ impl Outbox {
     /// Deletes the expired records of calls that this node took over. It works in small batches, because every call
     /// needs the lock that it holds.
     pub(crate) fn forget_taken(&self, now: Wall) -> Result<(), Error> {
-        let oldest = now.0.saturating_sub(u64::try_from(REMEMBERED.as_millis()).unwrap_or(0));
+        let oldest = now.0.saturating_sub(u64::try_from(TAKEOVER_RETENTION.as_millis()).unwrap_or(0));
         let mut from = b"t".to_vec();
         loop {
             let (mut state, mut batch, mut last) = (self.state(), Batch::default(), None);
             for (key, value) in
-                state.log.from(&from).take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u'))).take(PAGE)
+                state.log.from(&from).take_while(|(key, _)| matches!(key.first(), Some(b't' | b'u'))).take(BATCH_ROWS)
             {
                 if postcard::from_bytes::<u64>(value).is_ok_and(|at| at < oldest) {
                     batch.delete(key);
@@ -116,14 +116,14 @@ impl Outbox {
     }
 }
 
-impl State {
+impl OutboxState {
     /// Finds the rows that an earlier process left open, and returns their count.
     pub(crate) fn find_orphans(&mut self) -> Result<usize, Error> {
         let ended = self.last_beat()?;
         let there = self.log.from(b"o").take_while(|(key, _)| key.starts_with(b"o"));
         let keys: Vec<[u8; 9]> = there.filter_map(|(key, _)| key.try_into().ok()).collect();
         let mut found = 0;
-        for page in keys.chunks(PAGE) {
+        for page in keys.chunks(BATCH_ROWS) {
             let mut ends = Batch::default();
             for key in page {
                 let value = self.log.get(key).unwrap_or_default().to_vec();
@@ -191,10 +191,10 @@ impl State {
     }
 
     /// A call's orphaned rows.
-    pub(crate) fn observations(&self, call: CallId) -> Vec<Finished> {
+    pub(crate) fn observations(&self, call: CallId) -> Vec<FinishedRow> {
         let orphans = self.orphans.get(&call).into_iter().flatten();
         // They were readable when they became orphans.
-        orphans.filter_map(|orphan| Finished::read(self.log.get(&orphan.key)?).ok()).collect()
+        orphans.filter_map(|orphan| FinishedRow::read(self.log.get(&orphan.key)?).ok()).collect()
     }
 
     /// Finalises the rows from this node's last ownership of a call if it `is_ours`, and deletes all other orphaned rows of
@@ -207,7 +207,7 @@ impl State {
     }
 
     /// Atomically replaces a call's orphaned rows with the finished rows that they add to its CDRs.
-    pub(crate) fn replace_orphans(&mut self, call: CallId, added: &[Finished]) -> Result<(), Error> {
+    pub(crate) fn replace_orphans(&mut self, call: CallId, added: &[FinishedRow]) -> Result<(), Error> {
         let (Some(orphans), mut batch) = (self.orphans.get(&call), Batch::default()) else { return Ok(()) };
         orphans.iter().for_each(|orphan| batch.delete(orphan.key));
         if added.iter().any(|found| found.row.is_final) {
@@ -230,7 +230,7 @@ impl State {
             return Ok(());
         }
         let now = supervise::now().wall.0;
-        let until = now + u64::try_from(PASSED_ON.as_millis()).unwrap_or(0);
+        let until = now + u64::try_from(UNDECIDED_PERIOD.as_millis()).unwrap_or(0);
         let mut batch = Batch::default();
         // `forget_taken` expires entries by the first number, and earlier releases read it as a takeover.
         batch.put(taken_key(call), postcard::to_allocvec(&(now, until)).map_err(failed)?);
@@ -260,7 +260,7 @@ fn passed_on(value: &[u8]) -> Option<Wall> {
 }
 
 /// Stores in an open row when its call was last active here.
-fn end(batch: &mut Batch, key: &[u8], mut row: Row, ended: Wall) -> Result<(), Error> {
+fn end(batch: &mut Batch, key: &[u8], mut row: CdrRow, ended: Wall) -> Result<(), Error> {
     if close_orphan(&mut row, ended) {
         batch.put(key, written(&row)?);
     }
@@ -268,7 +268,7 @@ fn end(batch: &mut Batch, key: &[u8], mut row: Row, ended: Wall) -> Result<(), E
 }
 
 /// Adds to `batch` a record that this node took the row's call over.
-pub(crate) fn note_taken(batch: &mut Batch, row: &Row, now: Wall) {
+pub(crate) fn note_taken(batch: &mut Batch, row: &CdrRow, now: Wall) {
     // Writing a number to a vector cannot fail.
     let at = postcard::to_allocvec(&now.0).expect("a number can be written");
     batch.put(taken_key(row.call), at);

@@ -2,20 +2,20 @@
 //! no other and catches up later.
 //!
 //! A reader takes the [visible](Outbox::visible) rows, [reads](Outbox::read) them in order, stores them and [commits
-//! its cursor](State::pass), from which it resumes after a crash. Delivery is therefore at least once. A row's number
+//! its cursor](OutboxState::pass), from which it resumes after a crash. Delivery is therefore at least once. A row's number
 //! and `id` never change, so either can be used to deduplicate.
 
-use super::{Outbox, State};
+use super::{Outbox, OutboxState};
 use crate::error::{Error, failed};
-use crate::log::{Entries, HEADER, cursor_key};
+use crate::log::{EntryIter, SEGMENT_HEADER, cursor_key};
 use crate::op::{Batch, OpRef};
 use std::io;
 
 /// Bytes read from a segment at a time, unless one entry is longer.
 #[cfg(not(test))]
-const CHUNK: u64 = 4 << 20;
+const READ_CHUNK_BYTES: u64 = 4 << 20;
 #[cfg(test)]
-const CHUNK: u64 = 1 << 10;
+const READ_CHUNK_BYTES: u64 = 1 << 10;
 
 /// A reader's cursor.
 #[derive(Clone, Debug)]
@@ -58,7 +58,7 @@ impl Reader {
     }
 }
 
-impl State {
+impl OutboxState {
     /// Stores that the named reader has consumed the CDR rows below `next`, together with the changes in `batch`. The
     /// reader resumes from there even after a crash.
     pub(crate) fn pass(&mut self, reader: &str, next: u64, mut batch: Batch) -> Result<(), Error> {
@@ -89,7 +89,7 @@ impl Outbox {
         bound: u64,
         mut take: impl FnMut(u64, &[u8]) -> bool,
     ) -> Result<(), Error> {
-        let mut length = CHUNK;
+        let mut length = READ_CHUNK_BYTES;
         loop {
             let (found, last, withdrawn) = {
                 let state = self.state();
@@ -97,7 +97,7 @@ impl Outbox {
             };
             let (Some((number, segment)), Some((last, _))) = (found, last) else { return Ok(()) };
             if number != reader.segment || reader.byte == 0 {
-                (reader.segment, reader.byte) = (number, HEADER.len() as u64);
+                (reader.segment, reader.byte) = (number, SEGMENT_HEADER.len() as u64);
             }
             let end = segment.bytes.min(reader.byte + length);
             let (bytes, is_there) = match self.disk().read(number, reader.byte, end) {
@@ -105,7 +105,7 @@ impl Outbox {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => (Vec::new(), false),
                 bytes => (bytes.map_err(failed)?, true),
             };
-            let (begin, mut entries) = (reader.byte, Entries::new(&bytes));
+            let (begin, mut entries) = (reader.byte, EntryIter::new(&bytes));
             while let Some(entry) = entries.decode::<OpRef<'_>>() {
                 let wants = |number, value: &[u8]| withdrawn.contains(&number) || take(number, value);
                 if !reader.take(&entry.changes, bound, wants) {
@@ -115,7 +115,7 @@ impl Outbox {
             }
             if is_there && end < segment.bytes {
                 // The next entry was truncated, and may be longer than the whole chunk.
-                length = if reader.byte > begin { CHUNK } else { length * 2 };
+                length = if reader.byte > begin { READ_CHUNK_BYTES } else { length * 2 };
                 continue;
             }
             if is_there && reader.byte < end {

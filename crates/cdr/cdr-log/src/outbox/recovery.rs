@@ -3,31 +3,31 @@
 
 use super::orphans::{Orphan, OrphanReason, note_taken};
 use super::reader::Reader;
-use super::replicas::Copy;
+use super::replicas::ReplicaInfo;
 use super::sinks::EXPORTED_KEY;
-use super::{Outbox, RowName, State, close_orphan, name_of};
+use super::{OpenRowId, Outbox, OutboxState, close_orphan, name_of};
 use crate::error::{Error, failed};
-use crate::finished::Finished;
+use crate::finished_row::FinishedRow;
 use crate::log::number_of;
 use crate::op::{Batch, OUTDATED_KEY, Op, row_number};
-use crate::wire::Page;
-use call::record::Row;
+use crate::wire::ReplicaRowPage;
+use call::record::CdrRow;
 use placement::NodeId;
 use primitives::clock::Wall;
 use rustc_hash::FxHashSet;
 
 /// Bytes of rows per response.
-const PAGE: usize = 256 << 10;
+const PAGE_BYTES: usize = 256 << 10;
 
 /// The progress of recovering the CDRs that this node wrote before it restarted.
 #[derive(Default)]
-pub(crate) struct Past {
+pub(crate) struct RecoveryProgress {
     /// The time up to which this node's disk has all of its CDRs.
     pub(crate) until: Wall,
     pub(crate) asked: FxHashSet<NodeId>,
 }
 
-impl Past {
+impl RecoveryProgress {
     pub(crate) fn new(last_beat: Wall) -> Self {
         Self { until: last_beat, asked: FxHashSet::default() }
     }
@@ -54,17 +54,17 @@ impl Outbox {
     }
 
     /// The local finished rows, including exported ones that are still in the log.
-    fn finished_names(&self) -> Result<FxHashSet<RowName>, Error> {
+    fn finished_names(&self) -> Result<FxHashSet<OpenRowId>, Error> {
         let mut names = FxHashSet::default();
         self.read(&mut Reader::at(0), u64::MAX, |_, value| {
-            names.extend(postcard::from_bytes::<Row>(value).ok().map(|row| name_of(&row)));
+            names.extend(postcard::from_bytes::<CdrRow>(value).ok().map(|row| name_of(&row)));
             true
         })?;
         Ok(names)
     }
 }
 
-impl State {
+impl OutboxState {
     /// Records that this disk is outdated. The replicas of nodes that are removed by now may have been taken over in the
     /// time that it lacks; no other can have been.
     pub(crate) fn note_outdated(&mut self, was_removed: impl Fn(NodeId) -> bool) -> Result<(), Error> {
@@ -82,26 +82,26 @@ impl State {
 
     /// A page of `node`'s replica starting at `from`, if the replica is complete, is from that node's incarnation
     /// (membership period) `incarnation` or later, and has a heartbeat after `after`.
-    pub(crate) fn kept_of(&self, node: NodeId, incarnation: u64, after: u64, from: &[u8]) -> Option<Page> {
-        let is_later = |copy: &&Copy| copy.mark.incarnation >= incarnation && copy.alive > after;
+    pub(crate) fn kept_of(&self, node: NodeId, incarnation: u64, after: u64, from: &[u8]) -> Option<ReplicaRowPage> {
+        let is_later = |copy: &&ReplicaInfo| copy.mark.incarnation >= incarnation && copy.alive > after;
         let copy = self.kept.copy(node).filter(|copy| copy.mark.is_whole && !copy.is_taken).filter(is_later)?;
         let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
         for (there, value) in self.rows_of(node, from) {
-            if bytes >= PAGE {
+            if bytes >= PAGE_BYTES {
                 next = Some(there.to_vec());
                 break;
             }
             bytes += there.len() + value.len();
             rows.push(Op::Put(there.to_vec(), value.to_vec()));
         }
-        Some(Page { alive: copy.alive, rows, next })
+        Some(ReplicaRowPage { alive: copy.alive, rows, next })
     }
 
     fn recall(
         &mut self,
         alive: Wall,
         rows: Vec<Op>,
-        (here, booked): (&FxHashSet<RowName>, u64),
+        (here, booked): (&FxHashSet<OpenRowId>, u64),
     ) -> Result<(usize, usize), Error> {
         // Number the restored rows after the posted ones.
         self.note_booked(booked)?;
@@ -114,13 +114,13 @@ impl State {
                 exported = number_of(&value);
                 continue;
             }
-            match Finished::read(&value) {
+            match FinishedRow::read(&value) {
                 Ok(found) if here.contains(&name_of(&found.row)) => {}
                 Ok(found) if key.starts_with(b"o") => open.push(found),
                 Ok(mut found) => {
                     found.row.extension.is_exported |= row_number(&key).is_some_and(|number| number < exported);
                     let is_booked = found.is_booked || row_number(&key).is_some_and(|number| number < booked);
-                    finished.push(Finished { is_booked, ..found });
+                    finished.push(FinishedRow { is_booked, ..found });
                 }
                 Err(error) => self.set_aside(&key, &value, &error)?,
             }
@@ -131,12 +131,12 @@ impl State {
         let left = self.orphans.values().flatten().filter(|orphan| orphan.why == OrphanReason::Left);
         left.for_each(|orphan| batch.delete(orphan.key));
         let (calls, now) = (open.iter().map(|found| found.row.call).collect::<Vec<_>>(), supervise::now().wall);
-        for (key, Finished { mut row, origin, .. }) in keys.iter().zip(open) {
+        for (key, FinishedRow { mut row, origin, .. }) in keys.iter().zip(open) {
             close_orphan(&mut row, alive);
             if row.takeovers > 0 {
                 note_taken(&mut batch, &row, now);
             }
-            batch.put(key, Finished::bytes(&row, origin.as_ref())?);
+            batch.put(key, FinishedRow::bytes(&row, origin.as_ref())?);
         }
         self.append(batch, &finished)?;
         self.orphans.retain(|_, rows| {

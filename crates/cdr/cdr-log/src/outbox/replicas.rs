@@ -4,13 +4,13 @@
 //! key in that node's outbox. Batches are applied strictly in order, so a replica always matches that outbox at some
 //! moment. This module decides neither whether a node is gone nor what then happens to its rows.
 
-use super::home::is_former;
-use super::{Outbox, State};
+use super::owner::is_former;
+use super::{Outbox, OutboxState};
 use crate::error::{Error, failed};
-use crate::finished::Origin;
+use crate::finished_row::Origin;
 use crate::log::Log;
-use crate::op::{Batch, Op, ROWS, ROWS_END, copied_key, copy_key};
-use crate::wire::{Mark, Part};
+use crate::op::{Batch, Op, ROWS_END, ROWS_START, copied_key, copy_key};
+use crate::wire::{ReplicaVersion, ReplicationBatch};
 use call::CallId;
 use placement::{Cluster as Replicated, NodeId};
 use primitives::clock::Wall;
@@ -20,17 +20,17 @@ use std::collections::BTreeMap;
 
 /// Maximum replicated rows for all nodes together; each takes about 400 bytes of memory. Beyond it, no replica is kept
 /// for nodes with more than an equal share of the rows, which are the nodes that fail to export.
-pub(crate) const ROWS_KEPT: u64 = 1_000_000;
+pub(crate) const MAX_REPLICA_ROWS: u64 = 1_000_000;
 /// Rows deleted per batch.
 #[cfg(not(test))]
-const PAGE: usize = 2_048;
+const DELETE_BATCH_ROWS: usize = 2_048;
 #[cfg(test)]
-const PAGE: usize = 64;
+const DELETE_BATCH_ROWS: usize = 64;
 
 /// The index of the replicas held by this node.
 #[derive(Default)]
-pub(crate) struct Kept {
-    copies: BTreeMap<NodeId, Copy>,
+pub(crate) struct ReplicaIndex {
+    copies: BTreeMap<NodeId, ReplicaInfo>,
     /// For each removed node, the calls in its replica that it had taken over from other nodes. Filled when the replica
     /// is scanned.
     undecided: BTreeMap<NodeId, FxHashSet<CallId>>,
@@ -38,8 +38,8 @@ pub(crate) struct Kept {
 
 /// The metadata of one replica.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) struct Copy {
-    pub(crate) mark: Mark,
+pub(crate) struct ReplicaInfo {
+    pub(crate) mark: ReplicaVersion,
     /// The source node's last heartbeat, in milliseconds.
     pub(crate) alive: u64,
     /// The number of CDR rows that the source node had at its last heartbeat.
@@ -50,14 +50,14 @@ pub(crate) struct Copy {
     pub(crate) is_taken: bool,
 }
 
-impl Copy {
+impl ReplicaInfo {
     /// When the source node's process was last known to be alive.
     pub(crate) const fn last_alive(&self) -> Wall {
         Wall(self.alive)
     }
 }
 
-impl Kept {
+impl ReplicaIndex {
     /// Loads the replicas stored by earlier processes.
     pub(crate) fn read(log: &Log) -> Result<Self, Error> {
         let (mut copies, mut next) = (BTreeMap::new(), 0);
@@ -75,7 +75,7 @@ impl Kept {
     }
 
     /// The metadata of the replica that this node holds of `node`'s CDRs.
-    pub(crate) fn copy(&self, node: NodeId) -> Option<&Copy> {
+    pub(crate) fn copy(&self, node: NodeId) -> Option<&ReplicaInfo> {
         self.copies.get(&node)
     }
 
@@ -97,11 +97,11 @@ impl Kept {
     }
 
     /// Replicas of nodes that were removed or lost with their cluster, and whose rows are not yet taken over.
-    pub(crate) fn left(&self, replicated: &Replicated) -> Vec<(NodeId, Copy)> {
+    pub(crate) fn left(&self, replicated: &Replicated) -> Vec<(NodeId, ReplicaInfo)> {
         self.gone(replicated).map(|(node, copy)| (*node, copy.clone())).collect()
     }
 
-    fn gone(&self, replicated: &Replicated) -> impl Iterator<Item = (&NodeId, &Copy)> {
+    fn gone(&self, replicated: &Replicated) -> impl Iterator<Item = (&NodeId, &ReplicaInfo)> {
         let is_gone = |node: NodeId| is_former(node) || replicated.was_removed(node);
         self.copies.iter().filter(move |(node, copy)| !copy.is_taken && is_gone(**node))
     }
@@ -129,7 +129,7 @@ impl Kept {
 
     /// Whether a replication batch can be accepted: it changes only CDR rows, and there is room for all of its node's
     /// rows.
-    fn takes(&self, node: NodeId, part: &Part) -> bool {
+    fn takes(&self, node: NodeId, part: &ReplicationBatch) -> bool {
         let is_of_rows = part.changes.iter().all(Op::is_of_rows);
         let has_room = self.has_room_for(node, part.rows);
         if !is_of_rows {
@@ -144,7 +144,7 @@ impl Kept {
     fn has_room_for(&self, node: NodeId, rows: u64) -> bool {
         let others = self.copies.iter().filter(|(other, copy)| **other != node && !copy.is_taken);
         let (nodes, all) = others.fold((1, rows), |(nodes, all), (_, copy)| (nodes + 1, all.saturating_add(copy.rows)));
-        all <= ROWS_KEPT || rows <= ROWS_KEPT / nodes
+        all <= MAX_REPLICA_ROWS || rows <= MAX_REPLICA_ROWS / nodes
     }
 }
 
@@ -152,7 +152,12 @@ impl Outbox {
     /// Applies a batch of `node`'s CDR changes to the replica held here, and syncs it. The batch must be the next in
     /// sequence or start a newer replica. Returns the replica's current position, which also acknowledges a batch that
     /// was received before.
-    pub(crate) fn keep(&self, node: NodeId, origin: Origin, part: Part) -> Result<Option<Mark>, Error> {
+    pub(crate) fn keep(
+        &self,
+        node: NodeId,
+        origin: Origin,
+        part: ReplicationBatch,
+    ) -> Result<Option<ReplicaVersion>, Error> {
         let is_alive_alone = part.changes.is_empty() && part.mark.number != 1;
         let known = self.state().kept.copy(node).map(|copy| copy.mark);
         if part.mark.follows(known) {
@@ -176,14 +181,17 @@ impl Outbox {
     /// Deletes most rows of `node`'s replica between the keys `from` and `to` in small steps, before the caller deletes
     /// the whole range. One large deletion would hold the log's lock long enough to block all calls. Stops if the
     /// replica's position is no longer `known`.
-    fn thin(&self, node: NodeId, known: Mark, from: &[u8], to: &[u8]) -> Result<(), Error> {
+    fn thin(&self, node: NodeId, known: ReplicaVersion, from: &[u8], to: &[u8]) -> Result<(), Error> {
         loop {
             let mut state = self.state();
             if state.kept.copy(node).is_none_or(|copy| copy.mark != known) {
                 return Ok(());
             }
-            let behind =
-                state.rows_of(node, from).take_while(|(key, _)| *key < to).nth(PAGE).map(|(key, _)| key.to_vec());
+            let behind = state
+                .rows_of(node, from)
+                .take_while(|(key, _)| *key < to)
+                .nth(DELETE_BATCH_ROWS)
+                .map(|(key, _)| key.to_vec());
             let Some(behind) = behind else { return Ok(()) };
             let mut batch = Batch::default();
             batch.delete_range(copied_key(node, from), copied_key(node, &behind));
@@ -193,11 +201,11 @@ impl Outbox {
 
     /// Drops a replica no newer than `mark`, because its node now replicates elsewhere. Returns the position of any
     /// replica that remains.
-    pub(crate) fn let_go(&self, node: NodeId, mark: Mark) -> Result<Option<Mark>, Error> {
-        let is_old = |copy: &&Copy| !copy.is_taken && copy.mark.age() <= mark.age();
+    pub(crate) fn let_go(&self, node: NodeId, mark: ReplicaVersion) -> Result<Option<ReplicaVersion>, Error> {
+        let is_old = |copy: &&ReplicaInfo| !copy.is_taken && copy.mark.age() <= mark.age();
         let old = self.state().kept.copy(node).filter(is_old).map(|copy| copy.mark);
         if let Some(old) = old {
-            self.thin(node, old, ROWS, ROWS_END)?;
+            self.thin(node, old, ROWS_START, ROWS_END)?;
         }
         let mut state = self.state();
         state.let_go(node, mark)?;
@@ -205,20 +213,25 @@ impl Outbox {
     }
 
     /// Records that a removed node's rows were adopted. Only the replica's position is kept.
-    pub(crate) fn note_taken_over(&self, node: NodeId, copy: Copy) -> Result<(), Error> {
+    pub(crate) fn note_taken_over(&self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
         self.state().note_taken_over(node, copy)?;
         self.force()
     }
 }
 
-impl State {
+impl OutboxState {
     /// Applies a replication batch from `node`. Returns the replica's current position and whether the batch was new.
-    fn keep(&mut self, node: NodeId, origin: Origin, part: Part) -> Result<(Option<Mark>, bool), Error> {
+    fn keep(
+        &mut self,
+        node: NodeId,
+        origin: Origin,
+        part: ReplicationBatch,
+    ) -> Result<(Option<ReplicaVersion>, bool), Error> {
         let known = self.kept.copy(node).map(|copy| copy.mark);
         if !part.mark.follows(known) {
             return Ok((known, false));
         }
-        let copy = Copy { mark: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
+        let copy = ReplicaInfo { mark: part.mark, alive: part.alive, rows: part.rows, origin, is_taken: false };
         let mut batch = Batch::default();
         batch.0.extend(part.changes.into_iter().map(|op| op.under(&copy_key(node))));
         batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
@@ -227,7 +240,7 @@ impl State {
         Ok((Some(part.mark), true))
     }
 
-    fn let_go(&mut self, node: NodeId, mark: Mark) -> Result<(), Error> {
+    fn let_go(&mut self, node: NodeId, mark: ReplicaVersion) -> Result<(), Error> {
         if self.kept.copy(node).is_some_and(|copy| !copy.is_taken && copy.mark.age() <= mark.age()) {
             let mut batch = Batch::default();
             batch.delete_range(copy_key(node), copy_key(node + 1));
@@ -238,10 +251,10 @@ impl State {
         Ok(())
     }
 
-    fn note_taken_over(&mut self, node: NodeId, copy: Copy) -> Result<(), Error> {
-        let copy = Copy { is_taken: true, rows: 0, ..copy };
+    fn note_taken_over(&mut self, node: NodeId, copy: ReplicaInfo) -> Result<(), Error> {
+        let copy = ReplicaInfo { is_taken: true, rows: 0, ..copy };
         let mut batch = Batch::default();
-        batch.delete_range(copied_key(node, ROWS), copy_key(node + 1));
+        batch.delete_range(copied_key(node, ROWS_START), copy_key(node + 1));
         batch.put(copy_key(node), postcard::to_allocvec(&copy).map_err(failed)?);
         self.write(batch)?;
         self.kept.copies.insert(node, copy);

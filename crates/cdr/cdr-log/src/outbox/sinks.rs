@@ -4,7 +4,7 @@
 //! While the replica holds rows that are already exported, it also holds the export's cursor, so that a node that
 //! inherits them does not export them again.
 
-use super::State;
+use super::OutboxState;
 use crate::error::Error;
 use crate::log::{cursor_key, number_of};
 use crate::op::{Batch, Op, row_key};
@@ -12,21 +12,21 @@ use crate::op::{Batch, Op, row_key};
 /// The name under which the embedded CDR store is fed. No configured sink may have it.
 pub const STORE_SINK: &str = "store";
 /// The prefix of the sinks' reader names.
-const SINK: &str = "sink:";
+const SINK_READER_PREFIX: &str = "sink:";
 /// The reader name of the event log.
-const EVENTS: &str = "events";
+const EVENTS_READER: &str = "events";
 /// The key of the CSV export's cursor in a replica. It sorts between the open and the finished rows.
 pub(crate) const EXPORTED_KEY: &[u8] = b"r";
 
 /// The name under which a sink stores its cursor in the log.
 pub(crate) fn reader_name(sink: &str) -> String {
-    format!("{SINK}{sink}")
+    format!("{SINK_READER_PREFIX}{sink}")
 }
 
-impl State {
+impl OutboxState {
     /// The name and cursor of each sink.
     fn sinks(&self) -> impl Iterator<Item = (&str, u64)> {
-        let prefix = cursor_key(SINK);
+        let prefix = cursor_key(SINK_READER_PREFIX);
         self.log.from(&prefix).map_while(move |(key, value)| {
             Some((std::str::from_utf8(key.strip_prefix(&prefix[..])?).ok()?, number_of(value)))
         })
@@ -66,16 +66,16 @@ impl State {
 
     /// The first row whose events are not replicated yet; `None` while no events are recorded.
     pub(crate) fn event_cursor(&self) -> Option<u64> {
-        self.log.get(&cursor_key(EVENTS)).map(number_of)
+        self.log.get(&cursor_key(EVENTS_READER)).map(number_of)
     }
 
-    /// Stores or deletes the [`State::event_cursor`].
+    /// Stores or deletes the [`OutboxState::event_cursor`].
     pub(crate) fn set_event_cursor(&mut self, cursor: Option<u64>) -> Result<(), Error> {
         let (before, mut batch) = (self.first_replicated(self.passed_by_files()), Batch::default());
         if let Some(next) = cursor {
-            self.pass(EVENTS, next, batch)?;
+            self.pass(EVENTS_READER, next, batch)?;
         } else {
-            batch.delete(cursor_key(EVENTS));
+            batch.delete(cursor_key(EVENTS_READER));
             self.write(batch)?;
         }
         self.release_since(before)

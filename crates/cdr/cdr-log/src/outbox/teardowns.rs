@@ -1,14 +1,14 @@
 //! What a node needs to end its calls after a crash. The values are opaque here, and are not replicated.
 
 use super::orphans::call_key;
-use super::{FINAL, Outbox, State};
+use super::{FINAL_ROW, Outbox, OutboxState};
 use crate::Handle;
 use crate::error::Error;
 use crate::op::Batch;
 use call::CallId;
-use call::record::Row;
+use call::record::CdrRow;
 
-const KIND: u8 = b'd';
+const KEY_PREFIX: u8 = b'd';
 
 impl Handle {
     /// Stores a call's [teardown](call::Call::teardown) until its final row is closed. The same write opens `row`, unless
@@ -16,8 +16,8 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn put_teardown(&self, call: CallId, teardown: Vec<u8>, row: Option<&Row>) -> Result<(), Error> {
-        let (key, mut batch, mut state) = (call_key(KIND, call), Batch::default(), self.outbox.state());
+    pub fn put_teardown(&self, call: CallId, teardown: Vec<u8>, row: Option<&CdrRow>) -> Result<(), Error> {
+        let (key, mut batch, mut state) = (call_key(KEY_PREFIX, call), Batch::default(), self.outbox.state());
         if state.log.get(&key) != Some(&teardown[..]) {
             batch.put(key, teardown);
         }
@@ -26,7 +26,7 @@ impl Handle {
                 || state
                     .open
                     .rows
-                    .get(&(call, FINAL))
+                    .get(&(call, FINAL_ROW))
                     .is_none_or(|open| !open.is_answered && open.attempt <= row.attempt)
         });
         let Some(row) = row else { return state.write(batch) };
@@ -57,15 +57,15 @@ impl Outbox {
     /// Lists the teardowns of earlier processes, before this one adds any.
     pub(super) fn find_teardowns(&self) {
         let mut state = self.state();
-        let stored = state.log.from(&[KIND]).take_while(|(key, _)| key.starts_with(&[KIND]));
+        let stored = state.log.from(&[KEY_PREFIX]).take_while(|(key, _)| key.starts_with(&[KEY_PREFIX]));
         state.left_teardowns = stored.map(|(_, teardown)| teardown.to_vec()).collect();
     }
 }
 
-impl State {
+impl OutboxState {
     /// Adds the deletion of a call's teardown to `batch`, if it has one.
     pub(super) fn delete_teardown(&self, batch: &mut Batch, call: CallId) {
-        let key = call_key(KIND, call);
+        let key = call_key(KEY_PREFIX, call);
         if self.log.get(&key).is_some() {
             batch.delete(key);
         }

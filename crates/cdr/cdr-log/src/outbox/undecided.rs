@@ -3,7 +3,7 @@
 
 use super::Outbox;
 use crate::csv_file;
-use crate::finished::{Finished, Origin};
+use crate::finished_row::{FinishedRow, Origin};
 use std::io::{self, ErrorKind};
 use std::sync::atomic::Ordering;
 
@@ -19,7 +19,7 @@ impl Outbox {
             );
         }
         let ended =
-            Vec::from_iter(open.iter().flat_map(|row| Finished::read(row)).filter(|it| !it.row.reason.is_empty()));
+            Vec::from_iter(open.iter().flat_map(|row| FinishedRow::read(row)).filter(|it| !it.row.reason.is_empty()));
         if ended.is_empty() {
             return std::fs::remove_file(path)
                 .or_else(|error| if error.kind() == ErrorKind::NotFound { Ok(()) } else { Err(error) });

@@ -3,12 +3,12 @@
 //! Meanwhile the replica keeps the file's rows and its description. The node that inherits the replica writes the same
 //! file again for the mirror, so the CDR feed has every row once, and its cursors stay valid.
 
-use super::replicas::Copy;
+use super::replicas::ReplicaInfo;
 use super::sinks::EXPORTED_KEY;
-use super::{Outbox, State};
+use super::{Outbox, OutboxState};
 use crate::csv_file;
 use crate::error::{Error, failed};
-use crate::finished::Finished;
+use crate::finished_row::FinishedRow;
 use crate::mirror::Mirrors;
 use crate::op::{Batch, copied_key, file_key, file_number, row_key, row_number};
 use placement::NodeId;
@@ -16,28 +16,28 @@ use serde::{Deserialize, Serialize};
 use std::ops::Range;
 
 /// The rows that are read under the log's lock at a time.
-const PAGE: usize = 512;
+const PAGE_ROWS: usize = 512;
 
 /// The value of a [`file_key`].
 #[derive(Serialize, Deserialize)]
-struct Description {
+struct FileDescription {
     series: String,
     id: String,
     /// The number after the file's last row.
     end: u64,
 }
 
-fn description((key, value): (&[u8], &[u8])) -> Option<(u64, Description)> {
+fn description((key, value): (&[u8], &[u8])) -> Option<(u64, FileDescription)> {
     Some((file_number(key)?, postcard::from_bytes(value).ok()?))
 }
 
-impl State {
+impl OutboxState {
     /// Keeps the rows of a new file in the replica, unless it needs no mirror or has one already.
     pub(super) fn await_mirror(&mut self, name: &str, rows: Range<u64>) -> Result<(), Error> {
         let mut batch = Batch::default();
         match self.mirrored.as_ref().filter(|_| self.lag.has_others()).zip(csv_file::id(name)) {
             Some(((series, newest), id)) if id > *newest => {
-                let file = Description { series: series.clone(), id, end: rows.end };
+                let file = FileDescription { series: series.clone(), id, end: rows.end };
                 batch.put(file_key(rows.start), postcard::to_allocvec(&file).map_err(failed)?);
                 // Together, or else the heir could both rebuild and export the rows.
                 batch.put(EXPORTED_KEY, rows.end.to_be_bytes());
@@ -68,7 +68,7 @@ impl State {
 impl Outbox {
     /// Writes the unmirrored files of a removed node from its replica, into [`Mirrors::rebuilt`]. It must precede
     /// the takeover of the rows.
-    pub(crate) fn rebuild_files(&self, node: NodeId, copy: &Copy) -> Result<(), Error> {
+    pub(crate) fn rebuild_files(&self, node: NodeId, copy: &ReplicaInfo) -> Result<(), Error> {
         let files = Vec::from_iter(self.state().rows_of(node, &file_key(0)).map_while(description));
         let mirrors = Mirrors::new(&self.options.data_dir);
         for (first, file) in files {
@@ -86,16 +86,17 @@ impl Outbox {
     }
 
     /// The rows of a replica that its node has put into the file with this range.
-    fn file_rows(&self, node: NodeId, mut range: Range<u64>) -> Vec<Finished> {
+    fn file_rows(&self, node: NodeId, mut range: Range<u64>) -> Vec<FinishedRow> {
         let mut rows = Vec::new();
         loop {
             let within = |(key, value): (&[u8], &[u8])| {
                 row_number(key).filter(|number| *number < range.end).map(|number| (number, value.to_vec()))
             };
-            let page = Vec::from_iter(self.state().rows_of(node, &row_key(range.start)).map_while(within).take(PAGE));
+            let page =
+                Vec::from_iter(self.state().rows_of(node, &row_key(range.start)).map_while(within).take(PAGE_ROWS));
             let Some((last, _)) = page.last() else { return rows };
             range.start = last + 1;
-            let found = page.iter().filter_map(|(_, value)| Finished::read(value).ok());
+            let found = page.iter().filter_map(|(_, value)| FinishedRow::read(value).ok());
             rows.extend(found.filter(|found| !found.row.extension.is_exported));
         }
     }

@@ -54,7 +54,7 @@ enum Stage {
     Ended,
 }
 
-const OTHER: &str = "other";
+const OTHER_READER: &str = "other";
 
 /// A node alone, and what must come of its calls.
 struct World {
@@ -77,7 +77,7 @@ impl World {
     fn new() -> Self {
         let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
         let outbox = Self::open(dir.path(), &memory);
-        outbox.state().pass(OTHER, 0, Batch::default()).expect("kept");
+        outbox.state().pass(OTHER_READER, 0, Batch::default()).expect("kept");
         outbox.force().expect("synced");
         let (next, reader) = (0, Reader::at(0));
         let (up, now, stored, due, read) = Default::default();
@@ -106,13 +106,13 @@ impl World {
             TestAction::End(which) => {
                 let Some(call) = self.up.keys().nth(which % self.up.len().max(1)).copied() else { return };
                 let attempt = self.up.remove(&call).expect("it is up");
-                self.outbox.put_closed(&Row { reason: "bye".into(), ..row(call, attempt) }).expect("kept");
+                self.outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(call, attempt) }).expect("kept");
                 self.now.insert(call, Stage::Ended);
             }
             TestAction::Sync => self.sync(),
             // The disk may refuse it.
-            TestAction::Export => drop(self.outbox.export(Pace::unthrottled())),
-            TestAction::Settle => self.outbox.settle(&mut Pace::unthrottled()),
+            TestAction::Export => drop(self.outbox.export(ExportThrottle::unthrottled())),
+            TestAction::Settle => self.outbox.settle(&mut ExportThrottle::unthrottled()),
             TestAction::Read(rows) => self.read(rows),
             TestAction::Room(room) => self.memory.set_room(room),
             TestAction::Refuse(refuses) => self.memory.refuse_syncs(refuses),
@@ -144,7 +144,7 @@ impl World {
         let Ok(bound) = self.outbox.visible(true) else { return };
         let (mut count, read) = (0, &mut self.read);
         let done = self.outbox.read(&mut self.reader, bound, |_, value| {
-            let row = Finished::read(value).expect("a row").row;
+            let row = FinishedRow::read(value).expect("a row").row;
             if count < rows {
                 read.insert(format!("{}-{} {}", row.call, row.attempt, row.reason), row.duration_ms);
             }
@@ -152,7 +152,7 @@ impl World {
             count <= rows
         });
         done.expect("reads");
-        self.outbox.state().pass(OTHER, self.reader.next(), Batch::default()).expect("kept");
+        self.outbox.state().pass(OTHER_READER, self.reader.next(), Batch::default()).expect("kept");
     }
 
     /// Another process opens what is left, on a disk that takes everything again.
@@ -163,7 +163,7 @@ impl World {
         self.due.extend(kept.iter().map(|(call, stage)| (*call, *stage)));
         (self.up, self.now, self.stored) = Default::default();
         self.outbox = Self::open(self.dir.path(), &self.memory);
-        self.reader = Reader::at(self.outbox.state().log.cursor(OTHER));
+        self.reader = Reader::at(self.outbox.state().log.cursor(OTHER_READER));
     }
 
     fn finish(mut self) -> Result<(), TestCaseError> {
@@ -171,7 +171,7 @@ impl World {
         self.memory.refuse_syncs(false);
         self.sync();
         self.restart(true);
-        self.outbox.export(Pace::unthrottled()).expect("exports");
+        self.outbox.export(ExportThrottle::unthrottled()).expect("exports");
         self.read(usize::MAX - 1);
         let (rows, mut finals) = (all(self.dir.path()), BTreeMap::new());
         let ids: std::collections::BTreeSet<_> = rows.iter().map(|row| &row["id"]).collect();

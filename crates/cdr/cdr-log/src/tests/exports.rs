@@ -3,17 +3,18 @@
 use super::prices::priced;
 use super::*;
 use crate::export;
-use crate::finished::Finished;
-use rating::{Charge, Deal, Role, Tariff};
+use crate::finished_row::FinishedRow;
+use rating::{Charge, ChargeRole, LegRating, Tariff};
 use std::sync::Arc;
 
 /// A call between two trunks that are named like their accounts. It sells for 0.06, and costs 0.002 if a carrier takes it.
-fn leg(call: u64, from: &str, to: &str, payer: &str) -> Row {
+fn leg(call: u64, from: &str, to: &str, payer: &str) -> CdrRow {
     let row = priced(call);
     let deal = row.deal.as_deref().expect("prices");
-    let deal = Deal { payer: payer.into(), bought: deal.bought.filter(|_| to.starts_with("carrier")), ..deal.clone() };
+    let deal =
+        LegRating { payer: payer.into(), bought: deal.bought.filter(|_| to.starts_with("carrier")), ..deal.clone() };
     let [from, to] = [from, to].map(Arc::<str>::from);
-    Row {
+    CdrRow {
         ingress_trunk: from.clone(),
         ingress_account: from,
         egress_trunk: to.clone(),
@@ -25,8 +26,8 @@ fn leg(call: u64, from: &str, to: &str, payer: &str) -> Row {
 }
 
 /// A call from hotel that shop and then `payer` forward. hotel pays 0.50 for it, and shop 0.20.
-fn forwarded_twice(call: u64, payer: &str) -> Row {
-    let mut row = Row { called_out: "+447700900123".into(), ..leg(call, "hotel", "carrier-a", payer) };
+fn forwarded_twice(call: u64, payer: &str) -> CdrRow {
+    let mut row = CdrRow { called_out: "+447700900123".into(), ..leg(call, "hotel", "carrier-a", payer) };
     let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));
     let sold = deal.sold.expect("a price");
     let charge = |role, account: &str, number: &str, rate: &str| Charge {
@@ -37,8 +38,8 @@ fn forwarded_twice(call: u64, payer: &str) -> Row {
         tariff: Tariff { rate: rate.parse().expect("a decimal"), ..sold },
     };
     deal.other_charges = [
-        charge(Role::Caller, "hotel", "+441632960001", "0.5"),
-        charge(Role::Forwarder, "shop", "+441632960002", "0.2"),
+        charge(ChargeRole::Caller, "hotel", "+441632960001", "0.5"),
+        charge(ChargeRole::Forwarder, "shop", "+441632960002", "0.2"),
     ]
     .into();
     row
@@ -51,13 +52,13 @@ fn exported(filter: &read::Filter) -> Vec<read::Columns> {
     export_of(&[dialled, forwarded, received], filter)
 }
 
-fn export_of(rows: &[Row], filter: &read::Filter) -> Vec<read::Columns> {
+fn export_of(rows: &[CdrRow], filter: &read::Filter) -> Vec<read::Columns> {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for row in rows {
         outbox.put_closed(row).expect("kept");
     }
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let rows = read::rows(&dir.path().join("cdr"), &read::Filter { limit: 10, ..filter.clone() }).expect("readable");
     rows.into_iter().filter_map(|row| export::row(filter, row)).collect()
 }
@@ -146,9 +147,9 @@ fn other_charges_are_stored_behind_all_that_an_older_release_reads() {
     let row = forwarded_twice(1, "garage");
     let mut older = row.clone();
     Arc::make_mut(older.deal.as_mut().expect("prices")).other_charges = Box::default();
-    let [bytes, known] = [&row, &older].map(|row| Finished::bytes(row, None).expect("encodes"));
+    let [bytes, known] = [&row, &older].map(|row| FinishedRow::bytes(row, None).expect("encodes"));
     assert!(bytes.starts_with(&known));
-    assert_eq!(Finished::read(&bytes).expect("decodes").row, row);
+    assert_eq!(FinishedRow::read(&bytes).expect("decodes").row, row);
 }
 
 #[test]

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::feed::Feeder;
-use cdr::{Cdr, Column, Rejected, Sink};
+use cdr::{Cdr, Column, RejectedRow, Sink};
 use parking_lot::Mutex;
 
 /// A sink that collects row IDs, and rejects rows without an ingress trunk.
@@ -19,14 +19,14 @@ impl Collector {
 }
 
 impl Sink for Collector {
-    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<Rejected>, cdr::Error> {
+    fn write(&mut self, rows: &[Cdr]) -> Result<Vec<RejectedRow>, cdr::Error> {
         if self.is_down.load(Ordering::Relaxed) {
             return Err(cdr::Error::Unavailable("down".to_owned()));
         }
         let (bad, good): (Vec<_>, Vec<_>) =
             rows.iter().enumerate().partition(|(_, row)| row.get(Column::IngressTrunk).is_empty());
         self.ids.lock().extend(good.into_iter().map(|(_, row)| row.id().to_owned()));
-        Ok(bad.into_iter().map(|(index, _)| Rejected { index, reason: "no trunk".to_owned() }).collect())
+        Ok(bad.into_iter().map(|(index, _)| RejectedRow { index, reason: "no trunk".to_owned() }).collect())
     }
 }
 
@@ -43,12 +43,12 @@ fn a_sink_resumes_after_an_outage_and_a_restart_and_rejected_rows_are_set_aside(
     };
     let (mut feeder, outbox) = open();
     (0..24).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-    outbox.put_closed(&Row { ingress_trunk: "".into(), ..row(24, 1) }).expect("kept");
+    outbox.put_closed(&CdrRow { ingress_trunk: "".into(), ..row(24, 1) }).expect("kept");
     assert_eq!(feeder.deliver(), Ok(true));
     sink.is_down.store(true, Ordering::Relaxed);
     assert_eq!(feeder.deliver(), Err("down".to_owned()));
-    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 25);
-    outbox.settle(&mut Pace::unthrottled());
+    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 25);
+    outbox.settle(&mut ExportThrottle::unthrottled());
     drop((feeder, outbox));
 
     sink.is_down.store(false, Ordering::Relaxed);
@@ -67,7 +67,7 @@ async fn a_stopping_feed_delivers_its_last_rows() {
     let records = Handle::open(super::options(dir.path())).expect("opens");
     let (feed, _) = records.feed(options(), Box::new(sink.clone())).expect("opens");
     let feed = supervise::Tree::default().start(vec![feed]).await;
-    records.put(&Record::Close(Box::new(row(1, 1)))).expect("kept");
+    records.put(&CdrOperation::Close(Box::new(row(1, 1)))).expect("kept");
     feed.stop().await;
     assert_eq!(sink.ids().len(), 1);
 }

@@ -1,7 +1,7 @@
 //! The log itself: what its changes come to, whatever happens to its files.
 
-use super::super::folder::Folder;
-use super::super::log::{Entries, FILES, HEADER, Log};
+use super::super::folder::SegmentDir;
+use super::super::log::{CSV_READER, EntryIter, Log, SEGMENT_HEADER};
 use super::super::op::{Batch, Op, row_key};
 use super::super::outbox::reader::Reader;
 use super::*;
@@ -31,10 +31,10 @@ fn key_of(kind: u8, number: u8) -> Vec<u8> {
 }
 
 /// Keys that mean nothing to an outbox that is opened, few enough to meet again.
-const KINDS: &[u8] = b"aouxz";
+const KEY_PREFIXES: &[u8] = b"aouxz";
 
 fn key() -> impl Strategy<Value = Vec<u8>> {
-    (prop::sample::select(KINDS), 0..12_u8).prop_map(|(kind, number)| key_of(kind, number))
+    (prop::sample::select(KEY_PREFIXES), 0..12_u8).prop_map(|(kind, number)| key_of(kind, number))
 }
 
 fn op() -> impl Strategy<Value = Op> {
@@ -64,7 +64,7 @@ fn change(model: &mut Model, op: &Op) {
 
 /// The entries from a key on, except the outbox's internal ones.
 fn from(log: &Log, key: &[u8]) -> Model {
-    let there = log.from(key).filter(|(key, _)| KINDS.contains(&key[0]));
+    let there = log.from(key).filter(|(key, _)| KEY_PREFIXES.contains(&key[0]));
     there.map(|(key, value)| (key.to_vec(), value.to_vec())).collect()
 }
 
@@ -75,7 +75,7 @@ fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
     #[test]
-    fn the_log_is_one_map_at_any_moment_and_after_any_death(steps in prop::collection::vec(step(), 1..40)) {
+    fn log_behaves_like_a_map_across_crashes(steps in prop::collection::vec(step(), 1..40)) {
         let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
         let (mut outbox, mut model) = (in_memory(dir.path(), &memory), Model::new());
         for step in steps {
@@ -85,7 +85,7 @@ proptest! {
                     outbox.state().write(Batch(ops)).expect("kept");
                 }
                 TestAction::Settle => {
-                    outbox.settle(&mut Pace::unthrottled());
+                    outbox.settle(&mut ExportThrottle::unthrottled());
                     memory.lose_unsynced();
                 }
                 TestAction::Fail => {
@@ -102,7 +102,7 @@ proptest! {
                 }
             }
             let state = outbox.state();
-            for kind in KINDS {
+            for kind in KEY_PREFIXES {
                 let there = from(&state.log, &[*kind]);
                 let expected: Model = model.range(vec![*kind]..).map(|(key, value)| (key.clone(), value.clone())).collect();
                 prop_assert_eq!(there, expected);
@@ -129,10 +129,10 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
         outbox.state().write(batch).expect("kept");
         expected.push(from(&outbox.state().log, b"a"));
     }
-    let bytes = Folder::Memory(memory).read(1, 0, u64::MAX).expect("there");
-    let (mut entries, mut ends) = (Entries::new(&bytes[HEADER.len()..]), vec![HEADER.len()]);
+    let bytes = SegmentDir::Memory(memory).read(1, 0, u64::MAX).expect("there");
+    let (mut entries, mut ends) = (EntryIter::new(&bytes[SEGMENT_HEADER.len()..]), vec![SEGMENT_HEADER.len()]);
     while entries.next().is_some() {
-        ends.push(HEADER.len() + entries.at());
+        ends.push(SEGMENT_HEADER.len() + entries.at());
     }
     assert_eq!(ends.last(), Some(&bytes.len()));
     let whole = |at: usize| ends.iter().filter(|end| **end <= at).count().saturating_sub(1);
@@ -141,10 +141,10 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
         zeroed[cut..].fill(0);
         flipped[cut] ^= 0x10;
         for damaged in [&bytes[..cut], &zeroed, &flipped] {
-            let folder = Folder::Memory(MemoryFolder::default());
+            let folder = SegmentDir::Memory(MemoryFolder::default());
             folder.create(1, 0).expect("memory").write(damaged).expect("memory");
             let Ok(log) = Log::open(&folder, Arc::default()) else {
-                assert_eq!(cut, HEADER.len() - 1, "a later version of the format");
+                assert_eq!(cut, SEGMENT_HEADER.len() - 1, "a later version of the format");
                 continue;
             };
             // One whose last bytes are zeros anyway is whole without them.
@@ -157,7 +157,7 @@ fn a_segment_is_read_up_to_the_first_entry_that_is_not_whole() {
 
 /// Changes that came while one was refused are not written before it.
 #[test]
-fn nothing_is_written_behind_what_was_refused() {
+fn nothing_is_appended_after_a_failed_write() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let put = |key: &str, value: &str| {
@@ -176,7 +176,7 @@ fn nothing_is_written_behind_what_was_refused() {
     assert!(!outbox.stores() && outbox.force().is_err());
     heal();
     // As another process finds it now.
-    let folder = Folder::open(dir.path().join("outbox/log")).expect("there");
+    let folder = SegmentDir::open(dir.path().join("outbox/log")).expect("there");
     let found = from(&Log::open(&folder, Arc::default()).expect("reads"), b"a");
     assert_eq!(found, Model::from([(b"o1".to_vec(), b"open".to_vec())]));
     outbox.force().expect("synced");
@@ -196,7 +196,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
     for call in 0..ROWS {
         outbox.put_closed(&row(call, 1)).expect("kept");
         if call % 100 == 99 {
-            outbox.settle(&mut Pace::unthrottled());
+            outbox.settle(&mut ExportThrottle::unthrottled());
         }
     }
     let segments = || std::fs::read_dir(dir.path().join("outbox/log")).expect("there").count();
@@ -216,8 +216,8 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
             }
         });
         for passed in (100..ROWS).step_by(100) {
-            outbox.state().pass(FILES, passed, Batch::default()).expect("kept");
-            outbox.settle(&mut Pace::unthrottled());
+            outbox.state().pass(CSV_READER, passed, Batch::default()).expect("kept");
+            outbox.settle(&mut ExportThrottle::unthrottled());
         }
         reader.join().expect("it misses nothing");
     });
@@ -225,7 +225,7 @@ fn a_reader_misses_nothing_while_segments_come_and_go() {
 }
 
 #[test]
-fn a_sync_is_asked_of_the_disk_only_if_there_is_something_to_force() {
+fn disk_is_synced_only_if_there_are_unsynced_writes() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &memory);
     outbox.put_closed(&row(1, 1)).expect("kept");
@@ -263,7 +263,7 @@ fn a_segment_has_room_for_the_ends_of_calls() {
 }
 
 #[test]
-fn a_disk_that_is_almost_full_lets_the_node_begin_and_it_takes_no_calls() {
+fn node_with_an_almost_full_disk_starts_but_rejects_calls() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     memory.set_room(Some(1 << 20));
     let outbox = in_memory(dir.path(), &memory);
@@ -288,13 +288,13 @@ fn a_full_disk_reclaims_unneeded_data() {
     for call in 0..400 {
         outbox.put_closed(&row(call, 1)).expect("kept");
         if [99, 199, 299].contains(&call) {
-            outbox.settle(&mut Pace::unthrottled());
+            outbox.settle(&mut ExportThrottle::unthrottled());
         }
     }
     assert_eq!(memory.lengths().len(), 4, "their rows are in no file");
     memory.set_room(Some(2_048));
-    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 400);
-    outbox.settle(&mut Pace::unthrottled());
+    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 400);
+    outbox.settle(&mut ExportThrottle::unthrottled());
     assert_eq!(memory.lengths().len(), 1, "though there is no room for another one");
 }
 
@@ -327,7 +327,7 @@ fn a_retracted_row_is_never_read() {
     assert_eq!(outbox.pending(), 2);
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    assert_eq!((outbox.pending(), outbox.export(Pace::unthrottled()).expect("exports")), (2, 2));
+    assert_eq!((outbox.pending(), outbox.export(ExportThrottle::unthrottled()).expect("exports")), (2, 2));
     let calls: Vec<String> = all(dir.path()).iter().map(|row| row["call_id"].clone()).collect();
     assert_eq!((calls, outbox.pending()), (vec!["7.1.0".to_owned(), "7.1.2".to_owned()], 0));
 }

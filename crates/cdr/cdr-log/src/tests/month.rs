@@ -6,22 +6,22 @@
 
 mod books;
 mod business;
-mod changing;
+mod changing_provider;
 mod reference;
 
-use super::booked::Node;
+use super::posting::Node;
 use super::*;
-use crate::booking::Progress;
-use business::{Business, Call, EVENTS, Random};
+use crate::posting::PostingProgress;
+use business::{Business, Call, EVENTS, SeededRng};
 use ledger::credit::Money;
-use ledger::{Change, Item, Payment, Subscriptions};
-use reference::{Books, DAY, MARCH, Priced};
+use ledger::{Change, EntryKind, Payment, Subscriptions};
+use reference::{DAY, ExpectedCharge, ExpectedLedger, MARCH};
 use routing::View;
 use std::collections::{BTreeMap, BTreeSet};
 use testkit::{Faults, Script, World};
 
 /// The calls begin two days before March and end two days after it.
-const FIRST: u64 = (MARCH - 2) * DAY;
+const START_MS: u64 = (MARCH - 2) * DAY;
 const DAYS: u64 = 35;
 /// The cluster is down while April begins in every account's time zone.
 const OUTAGE: std::ops::Range<u64> = (MARCH + 30) * DAY + DAY / 2..(MARCH + 31) * DAY + DAY / 2;
@@ -31,14 +31,14 @@ struct Site {
     dir: tempfile::TempDir,
     outbox: Arc<Outbox>,
     node: Node,
-    progress: Progress,
+    progress: PostingProgress,
 }
 
 impl Site {
     async fn start(node: Node) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         let outbox = Arc::new(Outbox::open(options(dir.path())).expect("opens"));
-        let mut site = Self { dir, outbox, node, progress: Progress::default() };
+        let mut site = Self { dir, outbox, node, progress: PostingProgress::default() };
         site.post().await;
         site
     }
@@ -84,13 +84,13 @@ impl Switch {
         let (who, token, correction) = Default::default();
         let (node, reference, amount) = (&self.sites[0].node, at.to_string(), Money(amount));
         // Like the API, which opens a vendor's balance before its first payment.
-        node.apply(&Change::Enter(vec![ledger::credit::Entry::Open { account: account.into() }]));
+        node.apply(&Change::Enter(vec![ledger::credit::BalanceOperation::Open { account: account.into() }]));
         let payment = Payment { account: account.into(), reference, amount, at, who, token, correction, request: 0 };
-        assert_eq!(node.apply(&Change::Pay(payment)), ledger::Outcome::Done);
+        assert_eq!(node.apply(&Change::Pay(payment)), ledger::ChangeOutcome::Done);
     }
 
     /// Makes a call between simulated user agents, and returns its CDR.
-    fn place(&mut self, id: u64, call: &Call) -> Row {
+    fn place(&mut self, id: u64, call: &Call) -> CdrRow {
         let mut world = World::new(id, Faults::default(), Script::default(), vec![Script::default(); 5]);
         std::mem::swap(&mut world.node.view, &mut self.view);
         // Such a call continues from its checkpoint after every message, as it would on another node.
@@ -107,7 +107,7 @@ impl Switch {
         world.run_for(Duration::from_secs(5));
         std::mem::swap(&mut world.node.view, &mut self.view);
         assert_eq!(world.node.rows.len(), 1, "{call:?}\n{}", world.trace());
-        Row { call: CallId { shard: 7, epoch: 1, call: id }, ..world.node.rows.remove(0) }
+        CdrRow { call: CallId { shard: 7, epoch: 1, call: id }, ..world.node.rows.remove(0) }
     }
 
     /// The sums of the ledger entries by account, day and name.
@@ -116,7 +116,9 @@ impl Switch {
         let latest: BTreeMap<_, _> = written.iter().map(|entry| ((&entry.account, entry.position()), entry)).collect();
         let mut sums = BTreeMap::new();
         for entry in latest.into_values() {
-            let (Item::Fee { name, .. } | Item::Bundle { name, .. }) = &entry.item else { panic!("{entry:?}") };
+            let (EntryKind::Fee { name, .. } | EntryKind::Bundle { name, .. }) = &entry.item else {
+                panic!("{entry:?}")
+            };
             let key = (entry.account.to_string(), u64::try_from(entry.day.0).expect("after 1970"), name.to_string());
             *sums.entry(key).or_default() += i128::from(entry.amount.0);
         }
@@ -131,8 +133,8 @@ impl Switch {
 }
 
 /// The charges in an exported CDR.
-fn charges(cdr: &read::Columns) -> BTreeSet<Priced> {
-    let priced = |role: &str, account: &str, seconds: &str, amount: &str| Priced {
+fn charges(cdr: &read::Columns) -> BTreeSet<ExpectedCharge> {
+    let priced = |role: &str, account: &str, seconds: &str, amount: &str| ExpectedCharge {
         role: role.to_owned(),
         account: account.to_owned(),
         seconds: seconds.parse().expect("seconds"),
@@ -158,12 +160,12 @@ fn setting(name: &str, default: u64) -> u64 {
 
 #[tokio::test]
 async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
-    let (calls, mut random) = (setting("MONTH_CALLS", 1_000), Random(setting("MONTH_SEED", 1)));
+    let (calls, mut random) = (setting("MONTH_CALLS", 1_000), SeededRng(setting("MONTH_SEED", 1)));
     let mut business = Business::generate(&mut random, calls);
-    let (mut switch, mut books) = (Switch::start(&business.toml()).await, Books::default());
+    let (mut switch, mut books) = (Switch::start(&business.toml()).await, ExpectedLedger::default());
     let (mut expected, mut events) = (BTreeMap::new(), EVENTS.iter().peekable());
     for id in 0..calls {
-        let now = FIRST + id * DAYS * DAY / calls + random.below(DAYS * DAY / calls);
+        let now = START_MS + id * DAYS * DAY / calls + random.below(DAYS * DAY / calls);
         if OUTAGE.contains(&now) {
             continue;
         }
@@ -195,7 +197,7 @@ async fn month_with_every_rating_feature_agrees_with_the_reference_model() {
     }
     for site in &mut switch.sites {
         site.post().await;
-        site.outbox.export_all(Pace::unthrottled()).expect("exported");
+        site.outbox.export_all(ExportThrottle::unthrottled()).expect("exported");
         for cdr in all(site.dir.path()) {
             let (wanted, call) = expected.remove(&*cdr["ingress_call_id"]).expect("each call has one CDR");
             assert_eq!(charges(&cdr), wanted, "{call:?}\n{cdr:?}");

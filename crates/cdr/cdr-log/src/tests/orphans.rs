@@ -9,7 +9,7 @@ fn a_final_row_closes_the_open_one() {
     outbox.put_open(&row(1, 1)).expect("kept");
     outbox.put_closed(&row(1, 1)).expect("kept");
     assert_eq!((outbox.pending(), outbox.state().size()), (1, 1));
-    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (1, 0));
+    assert_eq!((outbox.export(ExportThrottle::unthrottled()).expect("exports"), outbox.pending()), (1, 0));
     assert_eq!(all(dir.path()).len(), 1);
     assert_eq!(
         (close_orphans(&outbox), outbox.state().log.from(b"o").count()),
@@ -26,9 +26,9 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
     let id = |call| row(call, 1).call;
     for call in 1..=4 {
         outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.defer(Box::new(Row { reason: "bye".into(), ..row(call, 1) })).expect("kept");
+        outbox.defer(Box::new(CdrRow { reason: "bye".into(), ..row(call, 1) })).expect("kept");
     }
-    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (0, 4));
+    assert_eq!((outbox.export(ExportThrottle::unthrottled()).expect("exports"), outbox.pending()), (0, 4));
     outbox.finalise(id(1)).expect("kept");
     for (call, is_ours) in [(2, false), (3, true)] {
         outbox.abandon(id(call));
@@ -36,12 +36,12 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
         outbox.finalise(id(call)).expect("nothing");
         assert_eq!(outbox.state().resolve(id(call), is_ours).expect("resolved"), 1);
     }
-    assert_eq!((outbox.export(Pace::unthrottled()).expect("exports"), outbox.pending()), (2, 1));
+    assert_eq!((outbox.export(ExportThrottle::unthrottled()).expect("exports"), outbox.pending()), (2, 1));
     outbox.sync().expect("synced");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1, "the fourth survives a crash");
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
     rows.sort();
     assert_eq!(rows, ["7.1.1-1 bye", "7.1.3-1 bye", "7.1.4-1 bye"]);
@@ -49,11 +49,11 @@ fn a_deferred_row_is_exported_once_and_only_if_no_other_node_has_the_call() {
 
 /// A call rings on a node that is cut off and fails there, while another node places it again.
 #[test]
-fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
+fn rows_of_an_unanswered_call_wait_until_their_writer_is_known() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let failed =
-        |call, attempt, is_final| Row { is_final, answered: None, reason: "no answer".into(), ..row(call, attempt) };
+        |call, attempt, is_final| CdrRow { is_final, answered: None, reason: "no answer".into(), ..row(call, attempt) };
     for call in 1..=3 {
         outbox.put_held(&failed(call, 1, false)).expect("kept");
         outbox.put_held(&failed(call, 2, true)).expect("kept");
@@ -61,7 +61,7 @@ fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
     // Closed just before the node noticed the cut.
     outbox.defer(Box::new(failed(4, 1, true))).expect("kept");
     outbox.abandon(row(4, 1).call);
-    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 0);
+    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 0);
     // The first call resumes here, the second and fourth were taken over, and the third is still held when the process dies.
     outbox.put_closed(&failed(1, 1, false)).expect("kept");
     outbox.put_closed(&failed(1, 2, true)).expect("kept");
@@ -74,7 +74,7 @@ fn rows_of_an_unanswered_call_wait_until_it_is_known_who_writes_them() {
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 2);
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| format!("{} {}", row["id"], row["reason"])).collect();
     rows.sort();
     assert_eq!(rows, ["7.1.1-1 no answer", "7.1.1-2 no answer", "7.1.3-1 no answer", "7.1.3-2 no answer"]);
@@ -86,7 +86,7 @@ fn a_node_that_takes_its_own_call_back_and_dies_again_writes_one_row() {
     for takeovers in 0..2 {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         outbox.state().find_orphans().expect("reads");
-        outbox.put_open(&Row { takeovers, ..row(1, 1) }).expect("kept");
+        outbox.put_open(&CdrRow { takeovers, ..row(1, 1) }).expect("kept");
         outbox.sync().expect("synced");
     }
     let outbox = Outbox::open(options(dir.path())).expect("opens");
@@ -98,7 +98,7 @@ fn a_node_that_takes_its_own_call_back_and_dies_again_writes_one_row() {
 fn a_deferred_row_of_a_taken_over_call_is_abandoned_like_any_other() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    let taken = Row { takeovers: 1, ..row(1, 1) };
+    let taken = CdrRow { takeovers: 1, ..row(1, 1) };
     // The call's rows from an earlier incarnation wait as well.
     outbox.put_open(&row(1, 1)).expect("kept");
     outbox.abandon(taken.call);
@@ -108,7 +108,7 @@ fn a_deferred_row_of_a_taken_over_call_is_abandoned_like_any_other() {
     outbox.abandon(taken.call);
     assert!(!has_retaken(&outbox, taken.call) && has_taken(&outbox, taken.call));
     assert_eq!(outbox.state().resolve(taken.call, true).expect("resolved"), 1);
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     assert_eq!((rows.len(), &*rows[0]["takeovers"]), (1, "1"));
 }
@@ -117,7 +117,7 @@ fn a_deferred_row_of_a_taken_over_call_is_abandoned_like_any_other() {
 fn a_node_claims_a_call_until_another_node_takes_it_over() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    let taken = Row { takeovers: 1, ..row(1, 1) };
+    let taken = CdrRow { takeovers: 1, ..row(1, 1) };
     outbox.put_open(&taken).expect("kept");
     outbox.abandon(taken.call);
     assert!(has_taken(&outbox, taken.call), "who has it now is not known");
@@ -139,7 +139,7 @@ fn a_node_claims_a_call_until_another_node_takes_it_over() {
 
 /// A call ends whenever a file appears: an export that took it along would meet the next one behind its next file.
 #[test]
-fn an_export_ends_whatever_comes_meanwhile() {
+fn export_terminates_while_new_rows_arrive() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     outbox.put_closed(&row(1, 1)).expect("kept");
@@ -154,11 +154,11 @@ fn an_export_ends_whatever_comes_meanwhile() {
                 outbox.put_closed(&row(call, 1)).expect("kept");
             }
         });
-        assert_eq!(outbox.export(Pace::steady()).expect("exports"), 1);
+        assert_eq!(outbox.export(ExportThrottle::steady()).expect("exports"), 1);
         assert_eq!(files(dir.path()).len(), 1);
         done.store(true, Ordering::Relaxed);
     });
-    assert_eq!((outbox.pending(), outbox.export(Pace::unthrottled()).expect("exports")), (18, 18));
+    assert_eq!((outbox.pending(), outbox.export(ExportThrottle::unthrottled()).expect("exports")), (18, 18));
 }
 
 #[test]
@@ -176,12 +176,12 @@ fn a_crash_at_any_moment_leaves_no_open_row_of_a_call_that_is_finished() {
         match moment {
             "before the export" => {}
             "after naming the file" => outbox.stop_after_naming().expect("stops"),
-            _ => assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 4),
+            _ => assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 4),
         }
         drop(outbox);
         let outbox = Outbox::open(options(dir.path())).expect("opens again");
         assert_eq!(close_orphans(&outbox), 2, "{moment}");
-        outbox.export(Pace::unthrottled()).expect("exports");
+        outbox.export(ExportThrottle::unthrottled()).expect("exports");
         let mut ids: Vec<String> = all(dir.path()).iter().map(|row| row["id"].clone()).collect();
         ids.sort_unstable();
         assert_eq!(ids, (0..6).map(|call| format!("7.1.{call}-1")).collect::<Vec<_>>(), "{moment}");
@@ -200,11 +200,11 @@ fn a_call_with_a_failed_attempt_has_one_final_row_whatever_happens() {
     outbox.put_open(&row(2, 3)).expect("kept");
     // A forked attempt that ends after the answer does not make the answered call an unanswered one.
     outbox.put_closed(&failed_attempt(2, 4)).expect("kept");
-    outbox.put_closed(&Row { is_final: true, ..failed_attempt(3, 3) }).expect("kept");
+    outbox.put_closed(&CdrRow { is_final: true, ..failed_attempt(3, 3) }).expect("kept");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 2);
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let mut ids: Vec<&String> = rows.iter().map(|row| &row["id"]).collect();
     ids.sort_unstable();
@@ -231,19 +231,19 @@ fn process_downtime_is_not_charged() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let answered = supervise::now().wall;
-    let open = |call| Row { answered: Some(answered), ended: answered, duration_ms: 0, ..row(call, 1) };
+    let open = |call| CdrRow { answered: Some(answered), ended: answered, duration_ms: 0, ..row(call, 1) };
     outbox.put_open(&open(1)).expect("kept");
-    outbox.put_open(&Row { answered: Some(Wall(answered.0 + 60_000)), ..open(2) }).expect("kept");
+    outbox.put_open(&CdrRow { answered: Some(Wall(answered.0 + 60_000)), ..open(2) }).expect("kept");
     drop(outbox);
     // No heartbeat was ever written: both ended when they began.
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     close_orphans(&outbox);
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     assert!(all(dir.path()).iter().all(|row| row["billed_seconds"] == "0" && row["answered"] == row["ended"]));
 }
 
 /// The final row for an open row whose process was last alive this many milliseconds after it was written.
-fn orphaned(row: Row, alive: u64) -> (u64, u64, Box<str>) {
+fn orphaned(row: CdrRow, alive: u64) -> (u64, u64, Box<str>) {
     let mut row = row;
     outbox::close_orphan(&mut row, Wall(T0 + alive));
     (row.ended.0 - T0, row.duration_ms, (&*row.reason).into())
@@ -251,7 +251,7 @@ fn orphaned(row: Row, alive: u64) -> (u64, u64, Box<str>) {
 
 #[test]
 fn a_call_with_an_unobserved_end_is_charged_by_one_clock_alone() {
-    let open = |answered, ended, duration_ms| Row {
+    let open = |answered, ended, duration_ms| CdrRow {
         answered: Some(Wall(T0 + answered)),
         ended: Wall(T0 + ended),
         duration_ms,
@@ -266,7 +266,7 @@ fn a_call_with_an_unobserved_end_is_charged_by_one_clock_alone() {
         "written after the last sign of life"
     );
     // The call had ended; only the node that writes its CDR was undecided.
-    let ended = Row { reason: "bye".into(), ..open(0, 6_000, 6_000) };
+    let ended = CdrRow { reason: "bye".into(), ..open(0, 6_000, 6_000) };
     assert_eq!(orphaned(ended, 600_000), (6_000, 6_000, "bye".into()));
 }
 
@@ -276,16 +276,16 @@ fn a_call_whose_end_was_not_reported_is_charged_to_its_end_after_a_restart() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     for call in 1..=2 {
         outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.put_ended(&Row { reason: "bye".into(), ..row(call, 1) }).expect("kept");
+        outbox.put_ended(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
     }
-    outbox.put_ended(&Row { reason: "bye".into(), ..row(3, 1) }).expect("it was never open here");
+    outbox.put_ended(&CdrRow { reason: "bye".into(), ..row(3, 1) }).expect("it was never open here");
     // Of one it becomes known in time.
-    outbox.put_closed(&Row { reason: "bye".into(), ..row(1, 1) }).expect("kept");
+    outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept");
     outbox.sync().expect("synced");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let rows: Vec<_> =
         all(dir.path()).iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| row[c].clone())).collect();
     assert_eq!(rows, [["7.1.1-1", "bye", "4"], ["7.1.2-1", "bye", "4"]]);
@@ -298,13 +298,13 @@ fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
         let dir = tempfile::tempdir().expect("a folder");
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         let now = supervise::now().wall;
-        let open = |call| Row { answered: Some(now), ended: now, duration_ms: 0, ..row(call, 1) };
+        let open = |call| CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(call, 1) };
         outbox.put_open(&open(1)).expect("kept");
         outbox.sync().expect("synced");
         assert!(outbox.stores());
         let heal = outbox.break_disk();
-        outbox.put_closed(&Row { reason: "bye".into(), ..row(1, 1) }).expect("kept in memory");
-        outbox.put_closed(&Row { reason: "bye".into(), ..row(2, 1) }).expect("kept in memory");
+        outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(1, 1) }).expect("kept in memory");
+        outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(2, 1) }).expect("kept in memory");
         assert!(!outbox.stores(), "no new call is taken");
         outbox.sync().expect_err("it is refused");
         if !dies {
@@ -318,7 +318,7 @@ fn a_refused_write_is_retried_and_a_crash_before_that_overcharges_nothing() {
         }
         let outbox = Outbox::open(options(dir.path())).expect("opens again");
         close_orphans(&outbox);
-        outbox.export(Pace::unthrottled()).expect("exports");
+        outbox.export(ExportThrottle::unthrottled()).expect("exports");
         let rows: Vec<_> =
             all(dir.path()).iter().map(|row| ["id", "reason", "billed_seconds"].map(|c| row[c].clone())).collect();
         if dies {
@@ -338,14 +338,14 @@ fn a_call_is_charged_until_its_own_process_died_however_often_the_node_restarts(
     let open =
         || Outbox::open(Options { alone: false, memory: Some(memory.clone()), ..options(dir.path()) }).expect("opens");
     let (outbox, now) = (open(), supervise::now().wall);
-    outbox.put_open(&Row { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
+    outbox.put_open(&CdrRow { answered: Some(now), ended: now, duration_ms: 0, ..row(1, 1) }).expect("kept");
     for lived_for in [8_000, 600_000, 1_200_000] {
         open().state().beat(Wall(now.0 + lived_for)).expect("memory");
         assert_eq!(open().state().find_orphans().expect("reads"), 1);
     }
     let outbox = open();
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.export_all(Pace::unthrottled()).expect("exports");
+    outbox.export_all(ExportThrottle::unthrottled()).expect("exports");
     assert_eq!(all(dir.path())[0]["duration_ms"], "8000");
 }
 
@@ -360,7 +360,7 @@ fn an_outbox_of_the_first_release_is_read_whole() {
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     assert_eq!((outbox.pending(), close_orphans(&outbox)), (3, 3));
     assert!(has_taken(&outbox, CallId { shard: 7, epoch: 1, call: 2 }));
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let columns = ["id", "final", "node", "duration_ms", "reason", "sip_code", "egress_trunk"];
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| columns.map(|column| row[column].clone())).collect();
     rows.sort_unstable();
@@ -380,7 +380,7 @@ fn an_outbox_of_the_first_release_is_read_whole() {
 #[test]
 fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
     let dir = tempfile::tempdir().expect("a folder");
-    let taken = Row { takeovers: 1, ..row(1, 1) };
+    let taken = CdrRow { takeovers: 1, ..row(1, 1) };
     {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
         outbox.put_open(&taken).expect("kept");
@@ -399,7 +399,7 @@ fn a_node_that_took_a_call_over_and_died_closes_its_row_itself() {
 fn calls_that_were_taken_over_are_remembered_for_days_and_not_for_ever() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = Outbox::open(Options { memory: Some(memory), ..options(dir.path()) }).expect("opens");
-    let taken = |call| Row { takeovers: 1, ..row(call, 1) };
+    let taken = |call| CdrRow { takeovers: 1, ..row(call, 1) };
     (0..1_100).for_each(|call| outbox.put_open(&taken(call)).expect("kept"));
     let (now, day) = (supervise::now().wall.0, 86_400_000);
     for (days, remembered) in [(6, 1_100), (8, 0)] {
@@ -415,18 +415,18 @@ fn both_legs_of_a_transferred_call_have_a_row_when_the_process_dies() {
     // 1 dies while both of its legs are counted; of 2 one has ended, of 3 both have.
     for call in 1..=3 {
         outbox.put_open(&row(call, 1)).expect("kept");
-        outbox.put_open(&Row { is_final: false, ..row(call, 1) }).expect("kept");
+        outbox.put_open(&CdrRow { is_final: false, ..row(call, 1) }).expect("kept");
         outbox.put_open(&row(call, 2)).expect("kept");
     }
     for call in 2..=3 {
-        outbox.put_closed(&Row { is_final: false, ..row(call, 1) }).expect("kept");
+        outbox.put_closed(&CdrRow { is_final: false, ..row(call, 1) }).expect("kept");
     }
     outbox.put_closed(&row(3, 2)).expect("kept");
     drop(outbox);
     let outbox = Outbox::open(options(dir.path())).expect("opens again");
     assert_eq!(close_orphans(&outbox), 3);
     assert_eq!(close_orphans(&outbox), 0, "nothing is left");
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let mut rows: Vec<_> = all(dir.path()).iter().map(|row| (row["id"].clone(), row["final"].clone())).collect();
     rows.sort();
     let ids: Vec<_> = rows.iter().map(|(id, is_final)| (&id[id.len() - 3..], is_final == "true")).collect();
@@ -438,10 +438,10 @@ fn small_step_of_the_wall_clock_is_not_billed_after_a_crash() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let now = outbox.steady();
-    outbox.put_open(&Row { ended: Wall(now.0 - 700), ..row(1, 1) }).expect("kept");
+    outbox.put_open(&CdrRow { ended: Wall(now.0 - 700), ..row(1, 1) }).expect("kept");
     outbox.state().beat(now).expect("kept");
     assert_eq!(close_orphans(&outbox), 1);
-    outbox.export_all(Pace::unthrottled()).expect("exports");
+    outbox.export_all(ExportThrottle::unthrottled()).expect("exports");
     assert_eq!(all(dir.path())[0]["duration_ms"], "3001");
 }
 
@@ -450,11 +450,11 @@ fn a_node_that_is_cut_off_lists_its_ended_calls_outside_the_cdr_files() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     let path = dir.path().join(format!("{}.undecided", outbox.options.node));
-    (1..=2).for_each(|call| outbox.put_open(&Row { reason: "".into(), ..row(call, 1) }).expect("kept"));
-    outbox.defer(Box::new(Row { reason: "bye".into(), ..row(1, 1) })).expect("kept");
+    (1..=2).for_each(|call| outbox.put_open(&CdrRow { reason: "".into(), ..row(call, 1) }).expect("kept"));
+    outbox.defer(Box::new(CdrRow { reason: "bye".into(), ..row(1, 1) })).expect("kept");
     for (is_cut_off, lines) in [(true, Some(2)), (false, None)] {
         outbox.is_cut_off.store(is_cut_off, std::sync::atomic::Ordering::Relaxed);
-        assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 0);
+        assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 0);
         assert_eq!(std::fs::read_to_string(&path).ok().map(|text| text.lines().count()), lines);
     }
 }

@@ -1,18 +1,18 @@
 //! Log readers other than the CSV export.
 
-use super::super::log::{FILES, Log};
+use super::super::log::{CSV_READER, Log};
 use super::super::op::Batch;
 use super::super::outbox::reader::Reader;
 use super::*;
 
-const OTHER: &str = "other";
+const OTHER_READER: &str = "other";
 
 /// The calls of the rows that this reader gets now, as it would store them elsewhere.
 fn read(outbox: &Outbox, reader: &mut Reader, limit: usize) -> Vec<u64> {
     let (bound, mut calls) = (outbox.visible(true).expect("there"), Vec::new());
     let read = outbox.read(reader, bound, |_, value| {
         let fits = calls.len() < limit;
-        calls.extend(fits.then(|| Finished::read(value).expect("a row").row.call.call));
+        calls.extend(fits.then(|| FinishedRow::read(value).expect("a row").row.call.call));
         fits
     });
     read.expect("reads");
@@ -20,7 +20,7 @@ fn read(outbox: &Outbox, reader: &mut Reader, limit: usize) -> Vec<u64> {
 }
 
 fn pass(outbox: &Outbox, next: u64) {
-    outbox.state().pass(OTHER, next, Batch::default()).expect("kept");
+    outbox.state().pass(OTHER_READER, next, Batch::default()).expect("kept");
 }
 
 fn in_memory(dir: &Path, memory: &MemoryFolder) -> Outbox {
@@ -32,12 +32,12 @@ fn round(outbox: &Outbox, round: u64) {
     for call in round * 100..(round + 1) * 100 {
         outbox.put_closed(&row(call, 1)).expect("kept");
     }
-    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 100);
-    outbox.settle(&mut Pace::unthrottled());
+    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 100);
+    outbox.settle(&mut ExportThrottle::unthrottled());
 }
 
 #[test]
-fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
+fn stopped_reader_catches_up_and_blocks_no_other() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &memory);
     pass(&outbox, 0);
@@ -46,14 +46,14 @@ fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
     assert!(memory.lengths().len() > 3, "its rows are kept");
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    let mut reader = Reader::at(outbox.state().log.cursor(OTHER));
+    let mut reader = Reader::at(outbox.state().log.cursor(OTHER_READER));
     let mut calls = read(&outbox, &mut reader, 250);
     pass(&outbox, reader.next());
     // It dies, and had read more than it had stored.
     read(&outbox, &mut reader, 70);
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
-    let mut reader = Reader::at(outbox.state().log.cursor(OTHER));
+    let mut reader = Reader::at(outbox.state().log.cursor(OTHER_READER));
     loop {
         let more = read(&outbox, &mut reader, 99);
         if more.is_empty() {
@@ -63,12 +63,12 @@ fn a_reader_that_is_down_finds_all_that_came_meanwhile_and_holds_up_no_other() {
         pass(&outbox, reader.next());
     }
     assert_eq!(calls, (0..600).collect::<Vec<_>>());
-    outbox.settle(&mut Pace::unthrottled());
+    outbox.settle(&mut ExportThrottle::unthrottled());
     assert_eq!(memory.lengths().len(), 1, "nobody needs the others any more");
 }
 
 #[test]
-fn a_reader_that_stays_away_costs_a_limited_room() {
+fn disk_space_held_for_an_absent_reader_is_bounded() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &memory);
     pass(&outbox, 0);
@@ -82,7 +82,7 @@ fn a_reader_that_stays_away_costs_a_limited_room() {
 
 /// Open rows live on in each new segment, and what is gone does not come back out of an old one.
 #[test]
-fn segments_go_while_calls_stay_up() {
+fn segments_are_deleted_while_calls_stay_up() {
     let (dir, memory) = (tempfile::tempdir().expect("a folder"), MemoryFolder::default());
     let outbox = in_memory(dir.path(), &memory);
     for call in 10_000..10_050 {
@@ -90,21 +90,21 @@ fn segments_go_while_calls_stay_up() {
     }
     (0..10).for_each(|number| round(&outbox, number));
     for call in 10_000..10_025 {
-        outbox.put_closed(&Row { reason: "bye".into(), ..row(call, 1) }).expect("kept");
+        outbox.put_closed(&CdrRow { reason: "bye".into(), ..row(call, 1) }).expect("kept");
     }
     (10..20).for_each(|number| {
         for call in number * 100..(number + 1) * 100 {
             outbox.put_closed(&row(call, 1)).expect("kept");
         }
-        outbox.export(Pace::unthrottled()).expect("exports");
-        outbox.settle(&mut Pace::unthrottled());
+        outbox.export(ExportThrottle::unthrottled()).expect("exports");
+        outbox.settle(&mut ExportThrottle::unthrottled());
     });
     assert!(memory.lengths().len() <= 2, "{:?}", memory.lengths());
     memory.lose_unsynced();
     drop(outbox);
     let outbox = in_memory(dir.path(), &memory);
     assert_eq!(close_orphans(&outbox), 25);
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path());
     let died = rows.iter().filter(|row| row["reason"] == "process_died").count();
     assert_eq!((rows.len(), died), (2_050, 25));
@@ -126,7 +126,7 @@ fn a_log_of_a_later_release_is_refused_and_left_as_it_is() {
 
 /// The disk lost synced data. The readable part is used, and the rest is kept for inspection.
 #[test]
-fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
+fn damage_in_the_middle_of_the_log_is_skipped() {
     let dir = tempfile::tempdir().expect("a folder");
     for calls in [0..10, 10..20_u64] {
         let outbox = Outbox::open(options(dir.path())).expect("opens");
@@ -141,7 +141,7 @@ fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
     bytes[middle] ^= 0x10;
     std::fs::write(&path, &bytes).expect("written");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
-    outbox.export(Pace::unthrottled()).expect("exports");
+    outbox.export(ExportThrottle::unthrottled()).expect("exports");
     let rows = all(dir.path()).len();
     assert!((13..18).contains(&rows), "{rows}");
     assert_eq!(std::fs::read(path.with_extension("damaged")).expect("kept"), bytes);
@@ -150,15 +150,15 @@ fn a_log_that_is_damaged_in_its_middle_is_read_around_that() {
 
 /// The lost entries had recorded the end of calls.
 #[test]
-fn no_call_comes_back_out_of_a_log_that_is_damaged() {
+fn damaged_log_revives_no_call() {
     let dir = tempfile::tempdir().expect("a folder");
     let outbox = Outbox::open(options(dir.path())).expect("opens");
     pass(&outbox, 0);
     (0..10).for_each(|call| outbox.put_open(&row(call, 1)).expect("kept"));
     (0..10).for_each(|call| outbox.put_closed(&row(call, 1)).expect("kept"));
-    assert_eq!(outbox.export(Pace::unthrottled()).expect("exports"), 10);
+    assert_eq!(outbox.export(ExportThrottle::unthrottled()).expect("exports"), 10);
     drop(outbox);
-    Outbox::open(options(dir.path())).expect("opens").settle(&mut Pace::unthrottled());
+    Outbox::open(options(dir.path())).expect("opens").settle(&mut ExportThrottle::unthrottled());
     let path = dir.path().join("outbox/log/000000000001.log");
     let mut bytes = std::fs::read(&path).expect("the other reader needs it");
     let place = bytes.len() * 6 / 10;
@@ -170,7 +170,7 @@ fn no_call_comes_back_out_of_a_log_that_is_damaged() {
 
 /// A node alone has no reader but its files.
 #[test]
-fn an_empty_log_has_passed_nothing() {
+fn empty_log_has_zero_cursors_and_no_pending_rows() {
     let log = Log::default();
-    assert_eq!((log.cursor(FILES), log.next_row(), log.pending()), (0, 0, 0));
+    assert_eq!((log.cursor(CSV_READER), log.next_row(), log.pending()), (0, 0, 0));
 }

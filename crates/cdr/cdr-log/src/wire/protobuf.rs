@@ -1,15 +1,15 @@
 //! The messages about CDRs as those of `cdrs.proto`.
 
-use super::{Mark, Message, Page, Part, Wire};
+use super::{Message, ReplicaRowPage, ReplicaVersion, ReplicationBatch, WireFormat};
 use crate::cluster::TakeoverClaims;
 use crate::op::Op;
 use bytes::Bytes;
 use proto::cdr_log_message::Content;
 use proto::{Body as _, CallIds, CdrLogChange, CdrLogMessage, Convert, RecallRows, RecalledRows, ReplicaPosition};
 
-proto::convert!(Mark, ReplicaMark);
-proto::convert!(Page, ReplicaPage);
-proto::convert!(Part, CdrLogBatch);
+proto::convert!(ReplicaVersion, ReplicaMark);
+proto::convert!(ReplicaRowPage, ReplicaPage);
+proto::convert!(ReplicationBatch, CdrLogBatch);
 
 impl Convert<CdrLogChange> for Op {
     fn into_wire(self) -> CdrLogChange {
@@ -30,7 +30,7 @@ impl Convert<CdrLogChange> for Op {
     }
 }
 
-impl Wire for Message {
+impl WireFormat for Message {
     fn into_protobuf(self) -> Bytes {
         let content = match self {
             Self::Part(part) => Content::Batch(part.into_wire()),
@@ -59,7 +59,7 @@ impl Wire for Message {
     }
 }
 
-impl Wire for Option<Mark> {
+impl WireFormat for Option<ReplicaVersion> {
     fn into_protobuf(self) -> Bytes {
         ReplicaPosition { mark: self.into_wire() }.to_body()
     }
@@ -69,7 +69,7 @@ impl Wire for Option<Mark> {
     }
 }
 
-impl Wire for Option<Page> {
+impl WireFormat for Option<ReplicaRowPage> {
     fn into_protobuf(self) -> Bytes {
         RecalledRows { page: self.into_wire() }.to_body()
     }
@@ -79,7 +79,7 @@ impl Wire for Option<Page> {
     }
 }
 
-impl Wire for TakeoverClaims {
+impl WireFormat for TakeoverClaims {
     fn into_protobuf(self) -> Bytes {
         proto::TakeoverClaims {
             taken: self.taken.into_wire(),
@@ -105,7 +105,7 @@ mod tests {
     use super::*;
     use proto::Encoding;
 
-    fn check<T: Wire>(released: &[u8]) {
+    fn check<T: WireFormat>(released: &[u8]) {
         let protobuf = encode(decode::<T>(released).unwrap(), Encoding::Protobuf);
         assert_eq!(encode(decode::<T>(&protobuf).unwrap(), Encoding::Legacy), released);
     }
@@ -118,10 +118,10 @@ mod tests {
         check::<Message>(&[1, 3, 1, 1, 2, 3]);
         check::<Message>(&[1, 4, 1, 2, 1, b'o']);
         check::<Message>(&[1, 5, 7]);
-        check::<Option<Mark>>(&[1, 0]);
-        check::<Option<Mark>>(&[1, 1, 0, 0, 0, 0]);
-        check::<Option<Page>>(&[1, 0]);
-        check::<Option<Page>>(&[1, 1, 9, 1, 0, 1, 6, 1, 7, 1, 1, 8]);
+        check::<Option<ReplicaVersion>>(&[1, 0]);
+        check::<Option<ReplicaVersion>>(&[1, 1, 0, 0, 0, 0]);
+        check::<Option<ReplicaRowPage>>(&[1, 0]);
+        check::<Option<ReplicaRowPage>>(&[1, 1, 9, 1, 0, 1, 6, 1, 7, 1, 1, 8]);
         check::<TakeoverClaims>(&[1, 1, 1, 2, 3, 1, 4, 5, 6]);
     }
 

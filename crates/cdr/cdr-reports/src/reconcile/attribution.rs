@@ -54,12 +54,12 @@ pub struct CallGroup {
 }
 
 /// A party and a prefix.
-type Combination = [Arc<str>; 2];
+type PartyPrefix = [Arc<str>; 2];
 
 /// Collects differing calls.
 #[derive(Debug, Default)]
 pub struct Attribution {
-    symptoms: BTreeMap<Symptom, BTreeMap<Combination, Tally>>,
+    symptoms: BTreeMap<Symptom, BTreeMap<PartyPrefix, Tally>>,
     combinations: usize,
 }
 
@@ -100,12 +100,12 @@ impl Tally {
 
 impl Attribution {
     /// Adds a call of a party and a prefix.
-    pub fn add(&mut self, symptom: Symptom, combination: Combination, call: Tally) {
+    pub fn add(&mut self, symptom: Symptom, combination: PartyPrefix, call: Tally) {
         let known = self.symptoms.entry(symptom).or_default();
         let is_new = !known.contains_key(&combination);
         self.combinations += usize::from(is_new);
         let is_full = is_new && self.combinations > MAX_COMBINATIONS;
-        known.entry(if is_full { Combination::default() } else { combination }).or_default().add(call);
+        known.entry(if is_full { PartyPrefix::default() } else { combination }).or_default().add(call);
     }
 
     /// The groups, those with the most calls first.
@@ -126,7 +126,7 @@ impl Attribution {
 }
 
 /// The party (0) or prefix (1) that the most combinations have.
-fn most_frequent(combinations: &BTreeMap<Combination, Tally>) -> Option<(usize, Arc<str>)> {
+fn most_frequent(combinations: &BTreeMap<PartyPrefix, Tally>) -> Option<(usize, Arc<str>)> {
     let mut counts = BTreeMap::<(usize, &Arc<str>), usize>::new();
     for key in combinations.keys().flat_map(|combination| combination.iter().enumerate()) {
         *counts.entry(key).or_default() += usize::from(!key.1.is_empty());
@@ -135,7 +135,7 @@ fn most_frequent(combinations: &BTreeMap<Combination, Tally>) -> Option<(usize, 
 }
 
 impl CallGroup {
-    fn of(symptom: Symptom, combinations: BTreeMap<Combination, Tally>) -> Self {
+    fn of(symptom: Symptom, combinations: BTreeMap<PartyPrefix, Tally>) -> Self {
         let [parties, prefixes] =
             [0, 1].map(|side| combinations.keys().map(|it| it[side].clone()).filter(|it| !it.is_empty()).collect());
         let mut group = Self { symptom, parties, prefixes, tally: Tally::default() };

@@ -1,12 +1,12 @@
 //! Decides whether two CDRs of one call agree, and finds the likely cause if they do not.
 
-use crate::reconcile::ours::{OurCall, billed};
+use crate::reconcile::our_calls::{OurCall, billed};
 use cdr::Amount;
 use importer::{CallList, PartnerCall};
 use rating::Tariff;
 
 /// The billing increments in common use, as initial and next seconds.
-const INCREMENTS: [(u64, u64); 13] = [
+const COMMON_INCREMENTS: [(u64, u64); 13] = [
     (1, 1),
     (6, 6),
     (10, 10),
@@ -72,15 +72,15 @@ pub(crate) struct Precision {
     duration_ms: u64,
     /// The value of an amount's last decimal place, in millionths.
     amount: u64,
-    /// For each of [`INCREMENTS`], whether most durations in the file are rounded to it.
-    is_usual: [bool; INCREMENTS.len()],
+    /// For each of [`COMMON_INCREMENTS`], whether most durations in the file are rounded to it.
+    is_usual: [bool; COMMON_INCREMENTS.len()],
 }
 
 impl Precision {
     pub(crate) fn of(list: &CallList) -> Self {
         // Whole minutes are billed minutes, and so exact.
         let duration_ms = if list.minute_decimals == 0 { 0 } else { 30_000 / 10_u64.pow(list.minute_decimals.min(5)) };
-        let is_usual = INCREMENTS.map(|increments| {
+        let is_usual = COMMON_INCREMENTS.map(|increments| {
             let is_rounded = |ms: u64| billed(ms.saturating_sub(duration_ms), increments) * 1_000 <= ms + duration_ms;
             list.calls.iter().filter(|call| is_rounded(call.duration_ms)).count() * 10 >= list.calls.len() * 9
         });
@@ -107,7 +107,11 @@ impl Precision {
             .map(|from| our.ended.0.saturating_sub(from.0))
             .any(|ms| self.is_about(their, ms) || self.is_billed(their, billed(ms, our.increments)));
         // The ringing can end on an increment by chance, so the rest of the file decides between the two.
-        if INCREMENTS.into_iter().zip(self.is_usual).any(|(it, is_usual)| explains(it) && (is_usual || !has_ringing)) {
+        if COMMON_INCREMENTS
+            .into_iter()
+            .zip(self.is_usual)
+            .any(|(it, is_usual)| explains(it) && (is_usual || !has_ringing))
+        {
             return Some(Cause::Increments);
         }
         has_ringing.then_some(Cause::RingingBilled)
@@ -149,7 +153,7 @@ fn amount_cause(
         Some(Cause::Rounding)
     } else if is(without_fee) {
         Some(Cause::ConnectFee)
-    } else if INCREMENTS.into_iter().map(with_increments).any(is) {
+    } else if COMMON_INCREMENTS.into_iter().map(with_increments).any(is) {
         Some(Cause::Increments)
     } else {
         Some(Cause::Rate)

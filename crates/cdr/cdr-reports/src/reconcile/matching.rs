@@ -2,7 +2,7 @@
 
 use crate::reconcile::MAX_OFFSET_MS;
 use crate::reconcile::cause::Precision;
-use crate::reconcile::ours::OurCall;
+use crate::reconcile::our_calls::OurCall;
 use importer::{CallList, PartnerCall};
 use primitives::clock::Wall;
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ const MAX_SETUP_MS: u64 = 300_000;
 /// The most of our calls that are considered for one of the partner's.
 const MAX_NEARBY: usize = 1_000;
 /// The number of calls from which the clock offset is estimated.
-const SAMPLE: usize = 300;
+const OFFSET_SAMPLE_CALLS: usize = 300;
 const HOUR_MS: i64 = 3_600_000;
 
 /// What one of the partner's calls corresponds to.
@@ -31,17 +31,17 @@ pub(crate) enum Match {
 
 /// What a pair must have in common, besides the called number and the time.
 #[derive(Clone, Copy)]
-struct Rule {
+struct MatchRule {
     answered: bool,
     caller: bool,
     duration: bool,
 }
 
-const EXACT: Rule = Rule { answered: true, caller: true, duration: true };
-const SAME_DURATION: Rule = Rule { caller: false, ..EXACT };
-const SAME_CALLER: Rule = Rule { duration: false, ..EXACT };
-const ANSWERED: Rule = Rule { caller: false, ..SAME_CALLER };
-const ANY: Rule = Rule { answered: false, ..ANSWERED };
+const EXACT: MatchRule = MatchRule { answered: true, caller: true, duration: true };
+const SAME_DURATION: MatchRule = MatchRule { caller: false, ..EXACT };
+const SAME_CALLER: MatchRule = MatchRule { duration: false, ..EXACT };
+const ANSWERED: MatchRule = MatchRule { caller: false, ..SAME_CALLER };
+const ANY: MatchRule = MatchRule { answered: false, ..ANSWERED };
 
 pub(crate) struct Matcher<'c> {
     theirs: &'c CallList,
@@ -90,7 +90,7 @@ impl<'c> Matcher<'c> {
     }
 
     /// Our unpaired call that is closest in time among those that meet the rule.
-    fn closest(&self, their: &PartnerCall, offset_ms: i64, rule: Rule) -> Option<usize> {
+    fn closest(&self, their: &PartnerCall, offset_ms: i64, rule: MatchRule) -> Option<usize> {
         let time = corrected(their.time, offset_ms).0;
         let distance = |index: usize| {
             let our = &self.ours[index];
@@ -109,7 +109,7 @@ impl<'c> Matcher<'c> {
     /// if it pairs clearly more calls than no correction does.
     pub(crate) fn offset_ms(&self) -> i64 {
         let calls = &self.theirs.calls;
-        let sample = || calls.iter().step_by(calls.len().div_ceil(SAMPLE).max(1));
+        let sample = || calls.iter().step_by(calls.len().div_ceil(OFFSET_SAMPLE_CALLS).max(1));
         let score = |offset_ms: i64| -> usize {
             let rules_met =
                 |their| [EXACT, ANSWERED].into_iter().filter_map(move |it| self.closest(their, offset_ms, it));
@@ -160,7 +160,7 @@ impl<'c> Matcher<'c> {
         matches
     }
 
-    fn apply(&mut self, order: &[usize], matches: &mut [Match], offset_ms: i64, rule: Rule) {
+    fn apply(&mut self, order: &[usize], matches: &mut [Match], offset_ms: i64, rule: MatchRule) {
         for &at in order {
             if matches[at] == Match::None
                 && let Some(index) = self.closest(&self.theirs.calls[at], offset_ms, rule)

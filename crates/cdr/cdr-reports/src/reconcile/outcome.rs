@@ -1,7 +1,7 @@
 //! The result of a reconciliation. Their total minus our total always equals the dispute plus the rounding.
 
 use crate::reconcile::cause::Cause;
-use crate::reconcile::ours::OurCall;
+use crate::reconcile::our_calls::OurCall;
 use cdr::{Amount, Error};
 use importer::{CallList, PartnerCall};
 use primitives::clock::Wall;

@@ -2,7 +2,7 @@
 
 use crate::reconcile::{Party, Reconciliation, reconcile};
 use cdr::{Amount, Cdr, Column, MemoryStore, Sink as _};
-use importer::{CallList, Calls, Profile, Reading, date};
+use importer::{CallList, Calls, ImportOptions, ReadOptions, date};
 use primitives::clock::Wall;
 use std::path::Path;
 
@@ -38,9 +38,9 @@ fn store(durations: &[u64]) -> MemoryStore {
 }
 
 fn read(bytes: &[u8], options: &[(&str, &str)]) -> Result<CallList, String> {
-    let mut profile = Profile::default();
+    let mut profile = ImportOptions::default();
     options.iter().for_each(|(option, value)| profile.set(option, value).unwrap());
-    let mut reader = Calls::new(Path::new("cdrs.csv")).with(Reading { profile, ..Reading::default() });
+    let mut reader = Calls::new(Path::new("cdrs.csv")).with(ReadOptions { profile, ..ReadOptions::default() });
     reader.feed(bytes);
     reader.finish().map_err(|errors| errors[0].to_string())
 }

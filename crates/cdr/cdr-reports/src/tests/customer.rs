@@ -1,7 +1,7 @@
 //! A customer's known calls and load, and the figures that come back.
 
 use crate::incoming::Grouping;
-use crate::{Range, Times, channels, incoming};
+use crate::{Range, RangeInput, channels, incoming};
 use cdr::Column::{self, *};
 use cdr::{Cdr, MemoryStore, Period, Sink as _};
 use jiff::Timestamp;
@@ -25,7 +25,7 @@ fn store(rows: Vec<Cdr>) -> MemoryStore {
 }
 
 fn day() -> Range {
-    Times::default().resolve("UTC", Wall(0)).unwrap()
+    RangeInput::default().resolve("UTC", Wall(0)).unwrap()
 }
 
 #[test]
@@ -73,6 +73,6 @@ fn a_known_load_gives_its_peak_busy_hour_and_channels() {
 
 #[test]
 fn channels_follow_the_erlang_b_table_for_one_percent() {
-    let needed = |erlangs| channels::Row { erlangs, ..channels::Row::default() }.channels_needed();
+    let needed = |erlangs| channels::ChannelRow { erlangs, ..channels::ChannelRow::default() }.channels_needed();
     assert_eq!([0.0, 4.46, 4.47, 20.3, 20.4, 84.0, 84.1].map(needed), [0, 10, 11, 30, 31, 100, 101]);
 }

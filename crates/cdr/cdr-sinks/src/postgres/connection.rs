@@ -15,12 +15,12 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// The server cancels a statement after a minute. The client gives up a little later, if the server is unreachable.
-const SESSION: &str = "SET statement_timeout = '60s'; SET idle_in_transaction_session_timeout = '60s'";
-const TIMEOUT: Duration = Duration::from_secs(70);
+const SESSION_SETUP_SQL: &str = "SET statement_timeout = '60s'; SET idle_in_transaction_session_timeout = '60s'";
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(70);
 /// Indexing a table with existing rows takes long. TCP keepalives detect a dead server meanwhile.
 const MIGRATION_TIMEOUT: Duration = Duration::from_secs(6 * 3_600);
 /// The most connections that stay open between requests.
-const IDLE: usize = 4;
+const MAX_IDLE_CONNECTIONS: usize = 4;
 
 /// Opens connections on demand, and keeps a few for reuse.
 pub(super) struct Pool {
@@ -44,10 +44,10 @@ impl Pool {
             runtime.run(CONNECT_TIMEOUT, async { client.batch_execute("").await.map_err(failed) }).is_ok()
         };
         let (mut client, runtime) = idle.filter(is_alive).map_or_else(|| self.connect(), Ok)?;
-        let result = runtime.run(TIMEOUT, work(&mut client));
+        let result = runtime.run(REQUEST_TIMEOUT, work(&mut client));
         // After a failure, a transaction may be open or a table missing.
         let mut idle = self.idle.lock();
-        if result.is_ok() && idle.len() < IDLE {
+        if result.is_ok() && idle.len() < MAX_IDLE_CONNECTIONS {
             idle.push((client, runtime));
         }
         result
@@ -65,12 +65,12 @@ impl Pool {
             Ok(client)
         };
         // The hosts are tried in turn.
-        let per_host = self.config.get_connect_timeout().copied().unwrap_or_default().min(TIMEOUT);
+        let per_host = self.config.get_connect_timeout().copied().unwrap_or_default().min(REQUEST_TIMEOUT);
         let limit = self.config.get_hosts().iter().fold(CONNECT_TIMEOUT * 2, |limit, _| limit + per_host);
         let mut client = runtime.run(limit, connect).map_err(unavailable)?;
         let prepare = async {
             tables::migrate(&mut client, self.is_searched).await?;
-            client.batch_execute(SESSION).await.map_err(failed)
+            client.batch_execute(SESSION_SETUP_SQL).await.map_err(failed)
         };
         runtime.run(MIGRATION_TIMEOUT, prepare).map_err(unavailable)?;
         Ok((client, runtime))

@@ -1,7 +1,7 @@
 //! Translates a libpq connection URL into the settings of the client, which knows only some of libpq's options.
 
 use crate::tls::Tls;
-use crate::url::{self, Options};
+use crate::url::{self, UrlOptions};
 use std::error::Error as _;
 use std::net::IpAddr;
 use std::path::Path;
@@ -10,10 +10,11 @@ use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
-const KEEPALIVE: Duration = Duration::from_secs(30);
-const FORM: &str = "`url` must be postgres://USER:PASSWORD@HOST:PORT/DATABASE; percent-encode a password's symbols";
+const TCP_KEEPALIVE: Duration = Duration::from_secs(30);
+const URL_FORMAT_HINT: &str =
+    "`url` must be postgres://USER:PASSWORD@HOST:PORT/DATABASE; percent-encode a password's symbols";
 /// Options that the client lacks, with the values that it satisfies anyway.
-const SATISFIED: [(&str, &[&str]); 5] = [
+const SATISFIED_OPTIONS: [(&str, &[&str]); 5] = [
     ("client_encoding", &["UTF8", "UTF-8", "auto"]),
     ("gssencmode", &["disable", "prefer"]),
     ("ssl_min_protocol_version", &["TLSv1", "TLSv1.1", "TLSv1.2"]),
@@ -28,15 +29,18 @@ pub(super) fn parse(text: &str, ca: Option<&Path>) -> Result<(Config, Tls), Stri
         let tls = translate(&mut options, ca)?;
         (format!("{base}?{}", options.encode()), tls)
     } else {
-        (text.replace("sslmode=verify-full", "sslmode=require"), Tls::new(&mut Options::default(), ca, "verify-full")?)
+        (
+            text.replace("sslmode=verify-full", "sslmode=require"),
+            Tls::new(&mut UrlOptions::default(), ca, "verify-full")?,
+        )
     };
     // The cause names an option, but never a value.
     let mut config = text.parse::<Config>().map_err(|error| match error.source() {
-        Some(cause) if text.starts_with("postgres") => format!("{cause}; {FORM}"),
-        _ => FORM.to_owned(),
+        Some(cause) if text.starts_with("postgres") => format!("{cause}; {URL_FORMAT_HINT}"),
+        _ => URL_FORMAT_HINT.to_owned(),
     })?;
     if config.get_hosts().is_empty() {
-        return Err(FORM.to_owned());
+        return Err(URL_FORMAT_HINT.to_owned());
     }
     if config.get_ssl_mode() == SslMode::Prefer {
         let is_plain = !tls.is_configured && config.get_hosts().iter().all(is_local);
@@ -49,14 +53,14 @@ pub(super) fn parse(text: &str, ca: Option<&Path>) -> Result<(Config, Tls), Stri
         config.connect_timeout(CONNECT_TIMEOUT);
     }
     if config.get_keepalives_idle() == Config::new().get_keepalives_idle() {
-        config.keepalives_idle(KEEPALIVE);
+        config.keepalives_idle(TCP_KEEPALIVE);
     }
     Ok((config, tls))
 }
 
 /// Leaves the options that the client knows, under its names.
-fn translate(options: &mut Options, ca: Option<&Path>) -> Result<Tls, String> {
-    for (name, values) in SATISFIED {
+fn translate(options: &mut UrlOptions, ca: Option<&Path>) -> Result<Tls, String> {
+    for (name, values) in SATISFIED_OPTIONS {
         if options.take(name).is_some_and(|value| !values.iter().any(|known| known.eq_ignore_ascii_case(&value))) {
             return Err(format!("`{name}` can only be {}", values.join(" or ")));
         }
@@ -104,7 +108,7 @@ mod tests {
         let (config, _) = parse(url, None).unwrap();
         assert_eq!((config.get_password(), config.get_hosts().len()), (Some(&b"a?b"[..]), 2));
         assert_eq!(config.get_target_session_attrs(), TargetSessionAttrs::ReadWrite);
-        assert_eq!((config.get_keepalives_retries(), config.get_keepalives_idle()), (Some(3), KEEPALIVE));
+        assert_eq!((config.get_keepalives_retries(), config.get_keepalives_idle()), (Some(3), TCP_KEEPALIVE));
         assert_eq!((config.get_application_name(), config.get_options()), (Some("billing"), Some("-c search_path=x")));
         assert_eq!(config.get_connect_timeout(), Some(&Duration::from_secs(9)));
     }

@@ -3,30 +3,30 @@
 use super::error::failed;
 use crate::batch::unavailable;
 use crate::schema::{DIMENSIONS, MEASURES, list};
-use cdr::{Column, Error, Kind};
+use cdr::{Column, ColumnKind, Error};
 use tokio_postgres::{Client, Transaction};
 
 /// Serialises the migrations of several nodes. The key is "tandem" in ASCII.
-const LOCK: &str = "SELECT pg_advisory_xact_lock(x'74616e64656d'::bigint)";
+const MIGRATION_LOCK_SQL: &str = "SELECT pg_advisory_xact_lock(x'74616e64656d'::bigint)";
 /// The number of columns from `id` to `attempt`, by which Tandem recognises its own table.
 const FIRST_COLUMNS: usize = 3;
 
 /// The SQL type of a column. `numeric` and `json` keep the value exactly as written.
 pub(super) const fn type_of(column: Column) -> &'static str {
     match column.kind() {
-        Kind::Text => "text COLLATE \"C\"",
-        Kind::Integer => "bigint",
-        Kind::Decimal => "numeric",
-        Kind::Time => "timestamptz",
-        Kind::Boolean => "boolean",
-        Kind::Json => "json",
+        ColumnKind::Text => "text COLLATE \"C\"",
+        ColumnKind::Integer => "bigint",
+        ColumnKind::Decimal => "numeric",
+        ColumnKind::Time => "timestamptz",
+        ColumnKind::Boolean => "boolean",
+        ColumnKind::Json => "json",
     }
 }
 
 /// Creates what is missing. If nothing is, it locks no table and needs no ownership of any.
 pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<(), Error> {
     let transaction = client.transaction().await.map_err(failed)?;
-    transaction.batch_execute(LOCK).await.map_err(failed)?;
+    transaction.batch_execute(MIGRATION_LOCK_SQL).await.map_err(failed)?;
     let existing = columns(&transaction, "cdr").await?;
     if !existing.is_empty() && !cdr::COLUMNS[..FIRST_COLUMNS].iter().all(|name| existing.iter().any(|it| it == name)) {
         return Err(unavailable("the database has a table `cdr` that is not Tandem's; use another database or schema"));
@@ -34,7 +34,7 @@ pub(super) async fn migrate(client: &mut Client, is_searched: bool) -> Result<()
     // Invoices need the terms of charges, so a table that answers searches must get their columns.
     let is_usable = !is_searched && present(&existing).len() >= Column::SellDeck as usize;
     let wanted = if is_usable && !may_alter(&transaction).await? { present(&existing) } else { Column::ALL.to_vec() };
-    if wanted.len() < cdr::COUNT {
+    if wanted.len() < cdr::COLUMN_COUNT {
         let missing = list(&cdr::COLUMNS[wanted.len()..]);
         tracing::warn!(
             missing,

@@ -1,7 +1,7 @@
 //! Appends rows to their days, and seals full tails into segments.
 
 use super::Database;
-use crate::day::{BLOCK_ROWS, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment, State};
+use crate::day::{BLOCK_ROWS, DayState, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment};
 use crate::day::{bucket_key, day_of, id_key, key, posting};
 use crate::engine::{Batch, Change};
 use crate::error::{Result, damaged, failed};
@@ -105,13 +105,13 @@ impl Database {
         self.commit(number, state, batch)
     }
 
-    pub(super) fn state(&self, day: u64) -> State {
-        let new = || State { copy: rand::rngs::StdRng::from_os_rng().random(), ..State::default() };
+    pub(super) fn state(&self, day: u64) -> DayState {
+        let new = || DayState { copy: rand::rngs::StdRng::from_os_rng().random(), ..DayState::default() };
         self.days.read().get(&day).copied().unwrap_or_else(new)
     }
 
     /// Writes a batch together with the day's new state. The caller holds the write lock.
-    pub(super) fn commit(&self, day: u64, state: State, mut batch: Batch) -> Result<()> {
+    pub(super) fn commit(&self, day: u64, state: DayState, mut batch: Batch) -> Result<()> {
         batch.push(Change::Put(STATE_KEY.into(), serde_json::to_vec(&state).map_err(failed)?));
         // Another node must never copy a row whose number a crash could assign again.
         self.db.write(day, batch, true)?;
@@ -121,7 +121,7 @@ impl Database {
 }
 
 /// Counts new rows in their day's state, and stores their IDs.
-fn count(state: &mut State, batch: &mut Batch, rows: &[&Cdr]) {
+fn count(state: &mut DayState, batch: &mut Batch, rows: &[&Cdr]) {
     if state.rows == 0 || state.latest.is_some() {
         state.latest = state.latest.max(rows.iter().map(|row| row.ended()).max());
     }

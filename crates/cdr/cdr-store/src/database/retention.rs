@@ -2,7 +2,7 @@
 
 use super::Database;
 use super::append::Postings;
-use crate::day::{State, key};
+use crate::day::{DayState, key};
 use crate::engine::{Batch, Change};
 use crate::error::Result;
 use crate::privacy::{Erasure, Erasures};
@@ -12,13 +12,13 @@ use primitives::clock::{DAY_MS, Wall};
 use std::sync::Arc;
 
 /// How long an erasure keeps its own entry at least, so that other numbers stay in traces and in the sinks' backlogs.
-const ERASURE_MS: u64 = 90 * DAY_MS;
+const ERASURE_RETENTION_MS: u64 = 90 * DAY_MS;
 /// The most erased numbers with an entry of their own.
-const ERASURES: usize = 100_000;
+const MAX_ERASURES: usize = 100_000;
 
 impl Database {
     /// Deletes a day, unless it has changed from `state`.
-    pub(crate) fn delete(&self, day: u64, state: State) -> Result<()> {
+    pub(crate) fn delete(&self, day: u64, state: DayState) -> Result<()> {
         let _writing = self.writing.lock();
         if self.state(day).rows == state.rows {
             self.db.delete(day)?;
@@ -28,7 +28,7 @@ impl Database {
     }
 
     /// Seals a past day's tail, and summarises and compacts the day if it has grown by a tenth.
-    pub(crate) fn close(&self, day: u64, state: State) -> Result<()> {
+    pub(crate) fn close(&self, day: u64, state: DayState) -> Result<()> {
         if state.rows > state.sealed {
             let _writing = self.writing.lock();
             self.seal(day)?;
@@ -38,14 +38,14 @@ impl Database {
     }
 
     fn summarise(&self, number: u64) -> Result<()> {
-        let State { segments, summarised, .. } = self.state(number);
+        let DayState { segments, summarised, .. } = self.state(number);
         if segments > summarised + summarised / 10
             && let Some(day) = self.day(number)?
         {
             let mut batch = Batch::default();
             summary::write(&day, &mut batch)?;
             let _writing = self.writing.lock();
-            self.commit(number, State { summarised: day.state.segments, ..self.state(number) }, batch)?;
+            self.commit(number, DayState { summarised: day.state.segments, ..self.state(number) }, batch)?;
         }
         Ok(())
     }
@@ -55,7 +55,7 @@ impl Database {
         self.db.compact(day);
         let _writing = self.writing.lock();
         let state = self.state(day);
-        self.commit(day, State { compacted: state.rows, ..state }, Batch::default())
+        self.commit(day, DayState { compacted: state.rows, ..state }, Batch::default())
     }
 
     /// Masks the numbers in a day's rows, including the rows that arrive later.
@@ -78,11 +78,11 @@ impl Database {
     /// That fails unless their calls are older than `first_day`.
     pub(crate) fn erase(&self, erasure: Erasure, now: Wall, first_day: u64) -> Result<()> {
         let mut times = self.erasures().times_except(&erasure);
-        let Some(excess) = times.len().checked_sub(ERASURES) else { return self.merge_erasures(&[erasure]) };
+        let Some(excess) = times.len().checked_sub(MAX_ERASURES) else { return self.merge_erasures(&[erasure]) };
         let horizon = *times.select_nth_unstable(excess).1;
-        if horizon.0 + ERASURE_MS > now.0 || horizon.0 / DAY_MS + 1 >= first_day {
+        if horizon.0 + ERASURE_RETENTION_MS > now.0 || horizon.0 / DAY_MS + 1 >= first_day {
             return Err(Error::Invalid(format!(
-                "at most {ERASURES} numbers can be erased within `cdr_keep_days`, or 90 days if that is longer; \
+                "at most {MAX_ERASURES} numbers can be erased within `cdr_keep_days`, or 90 days if that is longer; \
                  shorten the period, or wait until the oldest erasure has left it"
             )));
         }

@@ -2,7 +2,7 @@
 
 use super::tallies::{Tallies, is_recent};
 use super::{History, Node};
-use crate::cluster::COPIES;
+use crate::cluster::REPLICATION_FACTOR;
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::Result;
@@ -13,13 +13,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 /// The setting with [`Census::expected`] and [`Census::incomplete_days`].
-const CENSUS: &str = "census";
+const CENSUS_KEY: &str = "census";
 /// The setting with [`Census::tallies`].
-const TALLIES: &str = "tallies";
+const TALLIES_KEY: &str = "tallies";
 /// How often a census is saved in which only the counts have grown.
-const SAVE_MS: u64 = 60_000;
+const SAVE_INTERVAL_MS: u64 = 60_000;
 
-type Saved = (BTreeMap<u64, u64>, Vec<u64>);
+type SavedCensus = (BTreeMap<u64, u64>, Vec<u64>);
 
 /// The rows that a node had at some moment.
 #[derive(Clone, Debug)]
@@ -61,7 +61,7 @@ pub(super) struct Census {
     pub(super) incomplete_days: Vec<u64>,
     pub(super) tallies: Tallies,
     /// What is on the disk, and since when; `None` until it has been read.
-    saved: Option<(Saved, Vec<Tally>, Wall)>,
+    saved: Option<(SavedCensus, Vec<Tally>, Wall)>,
 }
 
 impl Census {
@@ -108,7 +108,7 @@ impl History {
     /// The IDs of the nodes that keep the whole history. It does not block.
     #[must_use]
     pub fn holders(&self) -> Vec<u64> {
-        self.0.stores().iter().take(COPIES).map(|member| member.id).collect()
+        self.0.stores().iter().take(REPLICATION_FACTOR).map(|member| member.id).collect()
     }
 }
 
@@ -122,10 +122,10 @@ impl Node {
     pub(super) fn update_census(&self, database: &Database) -> Result<()> {
         let (now, first_day) = (self.cluster.now(), self.first_certain_day());
         if self.progress.lock().census.saved.is_none() {
-            let saved: Saved = database.setting(CENSUS)?.unwrap_or_default();
+            let saved: SavedCensus = database.setting(CENSUS_KEY)?.unwrap_or_default();
             let (expected, incomplete_days) = saved.clone();
             let (stored, mut tallies) =
-                (database.setting::<Vec<Tally>>(TALLIES)?.unwrap_or_default(), Tallies::default());
+                (database.setting::<Vec<Tally>>(TALLIES_KEY)?.unwrap_or_default(), Tallies::default());
             tallies.merge(stored.clone());
             self.progress.lock().census =
                 Census { expected, incomplete_days, tallies, saved: Some((saved, stored, now)) };
@@ -140,19 +140,19 @@ impl Node {
             .merge(recent.filter_map(|(_, it)| Some(Tally { copy: it.copy, rows: it.rows, latest: it.latest? })));
         census.tallies.retain_days(|day| day >= first_day);
         let (new, tallies) = ((census.expected.clone(), census.incomplete_days.clone()), census.tallies.list());
-        let is_due = |(old, old_tallies, at): &(Saved, Vec<Tally>, Wall)| {
+        let is_due = |(old, old_tallies, at): &(SavedCensus, Vec<Tally>, Wall)| {
             let has_grown = old.0 != new.0 || *old_tallies != tallies;
             (old.0.len(), old_tallies.len()) != (new.0.len(), tallies.len())
                 || old.1 != new.1
-                || has_grown && now.0.abs_diff(at.0) >= SAVE_MS
+                || has_grown && now.0.abs_diff(at.0) >= SAVE_INTERVAL_MS
         };
         if !census.saved.as_ref().is_some_and(is_due) {
             return Ok(());
         }
         census.saved = Some((new.clone(), tallies.clone(), now));
         drop(progress);
-        database.set(TALLIES, &tallies)?;
-        database.set(CENSUS, &new)
+        database.set(TALLIES_KEY, &tallies)?;
+        database.set(CENSUS_KEY, &new)
     }
 
     /// Compares a holder's rows with the census from before its round of copying. `fetched` has the IDs of the other

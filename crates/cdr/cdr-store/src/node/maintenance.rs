@@ -1,8 +1,8 @@
 //! A history's background work: loading CSV files, copying rows between nodes, and retention.
 
-use super::call_index::KEPT_SINCE;
-use super::{History, Node, TIMEOUT, unexpected};
-use crate::cluster::{COPIES, Member, by_priority};
+use super::call_index::KEPT_SINCE_KEY;
+use super::{History, Node, REQUEST_TIMEOUT, unexpected};
+use crate::cluster::{Member, REPLICATION_FACTOR, by_priority};
 use crate::database::Database;
 use crate::day::day_of;
 use crate::error::Result;
@@ -16,17 +16,17 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The pause between two rounds of copying, and between two checks for retention.
-const PAUSE: Duration = Duration::from_secs(1);
+const ROUND_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause after a failure.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_INTERVAL: Duration = Duration::from_secs(5);
 /// The timeout for a node's status. It is short, because a holder that has just started waits for it.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// For how long after a start queries wait for the holders' first round, instead of failing.
-const STARTING: Duration = Duration::from_secs(8);
+const STARTUP_GRACE: Duration = Duration::from_secs(8);
 /// The setting with the last saved `complete_until` of a holder that has caught up; `null` on any other node.
-const COMPLETE: &str = "complete_until";
-/// How far [`COMPLETE`] may lag, so that an idle node seldom writes.
-const SAVE_MS: u64 = 60_000;
+const COMPLETE_UNTIL_KEY: &str = "complete_until";
+/// How far [`COMPLETE_UNTIL_KEY`] may lag, so that an idle node seldom writes.
+const SAVE_INTERVAL_MS: u64 = 60_000;
 
 /// Does one round of a background job, and returns the pause until the next.
 type Job = Box<dyn FnMut() -> Duration + Send>;
@@ -41,7 +41,7 @@ impl History {
         files: CsvFiles,
         fed_until: impl Fn() -> Option<Wall> + Send + 'static,
     ) -> [(&'static str, Job); 2] {
-        self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
+        self.0.progress.lock().starting_until = Some(Instant::now() + STARTUP_GRACE);
         [
             ("history_load", self.job("load CDR files", move |history| history.load(&files))),
             ("history_copy", self.job("copy CDRs between nodes", move |history| history.synchronise(fed_until()))),
@@ -57,21 +57,21 @@ impl History {
     /// The only job of a node that has the history switched off, which still serves and sends copies of CDRs.
     #[must_use]
     pub fn erasure_job(&self) -> Job {
-        self.0.progress.lock().starting_until = Some(Instant::now() + STARTING);
+        self.0.progress.lock().starting_until = Some(Instant::now() + STARTUP_GRACE);
         let node = Arc::clone(&self.0);
         Box::new(move || {
             node.borrow_erasures();
-            RETRY
+            RETRY_INTERVAL
         })
     }
 
     fn job(&self, task: &'static str, work: impl Fn(&Self) -> Result<()> + Send + 'static) -> Job {
         let history = self.clone();
         Box::new(move || {
-            let Err(error) = work(&history) else { return PAUSE };
+            let Err(error) = work(&history) else { return ROUND_INTERVAL };
             metrics::counter!("tandem_history_failures_total").increment(1);
             tracing::warn!(%error, "history: failed to {task}; retrying");
-            RETRY
+            RETRY_INTERVAL
         })
     }
 
@@ -83,7 +83,7 @@ impl History {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
             let database = self.0.database()?;
             if !crate::files::has_loaded_files(&self.0.options.folder) {
-                database.set(KEPT_SINCE, &None::<Wall>)?;
+                database.set(KEPT_SINCE_KEY, &None::<Wall>)?;
             }
             files.load(&self.0.options.folder, |rows| {
                 begin();
@@ -129,7 +129,7 @@ impl History {
             progress.own_delivered = fed_until.filter(|_| progress.has_loaded_files).unwrap_or_default();
         }
         node.update_census(&database)?;
-        let holders: Vec<Member> = node.stores().into_iter().take(COPIES).collect();
+        let holders: Vec<Member> = node.stores().into_iter().take(REPLICATION_FACTOR).collect();
         let is_holder = holders.iter().any(|holder| holder.id == node.cluster.me());
         let result = if is_holder { node.catch_up(&database, &holders) } else { node.hand_over(&database, &holders) };
         let rows: u64 = database.days().values().map(|state| state.rows).sum();
@@ -180,7 +180,9 @@ impl Node {
         for member in by_priority(self.cluster.members()).into_iter().filter(is_asked) {
             let Ok(Reply::Status(status)) = self.ask(member.id, &Request::Status, STATUS_TIMEOUT) else { continue };
             if status.erasures != known.checksum() {
-                let Ok(Reply::Erasures(theirs)) = self.ask(member.id, &Request::Erasures, TIMEOUT) else { continue };
+                let Ok(Reply::Erasures(theirs)) = self.ask(member.id, &Request::Erasures, REQUEST_TIMEOUT) else {
+                    continue;
+                };
                 self.progress.lock().borrowed_erasures = Some(Arc::new(known.iter().chain(theirs).collect()));
             }
             self.progress.lock().has_compared_erasures = true;
@@ -193,7 +195,7 @@ impl Node {
         let reply = (!member.is_down).then(|| self.ask(member.id, &Request::Status, STATUS_TIMEOUT));
         let Some(Ok(Reply::Status(status))) = reply else { return Ok(None) };
         if status.erasures != database.erasures().checksum()
-            && let Reply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, TIMEOUT)?
+            && let Reply::Erasures(erasures) = self.ask(member.id, &Request::Erasures, REQUEST_TIMEOUT)?
         {
             database.merge_erasures(&erasures)?;
         }
@@ -237,7 +239,7 @@ impl Node {
             of_others = of_others.max(status.complete_until);
             kept_since = kept_since.max(Some(status.kept_since).filter(|since| since.0 > 0));
         }
-        let saved: Option<Wall> = database.setting(COMPLETE)?.flatten();
+        let saved: Option<Wall> = database.setting(COMPLETE_UNTIL_KEY)?.flatten();
         // A new holder cannot know what it lacks while the other holder is away.
         if saved.is_none() && !has_met_holders {
             return Ok(());
@@ -249,8 +251,8 @@ impl Node {
         }
         let known = self.progress.lock().complete_until;
         let complete_until = complete_until.max(of_others).max(known).max(saved.unwrap_or_default());
-        if saved.is_none_or(|saved| saved.0 + SAVE_MS < complete_until.0) {
-            database.set(COMPLETE, &complete_until)?;
+        if saved.is_none_or(|saved| saved.0 + SAVE_INTERVAL_MS < complete_until.0) {
+            database.set(COMPLETE_UNTIL_KEY, &complete_until)?;
         }
         let mut progress = self.progress.lock();
         (progress.is_ready, progress.complete_until) = (true, complete_until);
@@ -262,7 +264,7 @@ impl Node {
         // A node has fewer rows than were copied from it if its disk was restored from an image.
         let mut copied = Some(database.copied(theirs.day, theirs.copy)?).filter(|it| *it <= theirs.rows).unwrap_or(0);
         while copied < theirs.rows {
-            let reply = self.ask(node, &Request::Read(DayCopy { rows: copied, ..theirs }), TIMEOUT)?;
+            let reply = self.ask(node, &Request::Read(DayCopy { rows: copied, ..theirs }), REQUEST_TIMEOUT)?;
             let Reply::Rows(rows, next) = reply else { return Err(unexpected()) };
             if next <= copied {
                 return Err(unexpected());
@@ -280,9 +282,9 @@ impl Node {
             let mut progress = self.progress.lock();
             (progress.is_ready, progress.complete_until) = (false, Wall::default());
         }
-        if database.setting::<Option<Wall>>(COMPLETE)?.flatten().is_some() {
-            database.set(COMPLETE, &None::<Wall>)?;
-            database.set(KEPT_SINCE, &None::<Wall>)?;
+        if database.setting::<Option<Wall>>(COMPLETE_UNTIL_KEY)?.flatten().is_some() {
+            database.set(COMPLETE_UNTIL_KEY, &None::<Wall>)?;
+            database.set(KEPT_SINCE_KEY, &None::<Wall>)?;
         }
         // A node that was switched off may have been switched on, and so have become a holder.
         let switched_off = self.progress.lock().switched_off.clone();
@@ -298,10 +300,11 @@ impl Node {
         let days = database.days();
         let copies = days.iter().map(|(day, state)| DayCopy { day: *day, copy: state.copy, rows: state.rows });
         let request = Request::HasCopied(copies.collect());
-        let has_copied =
-            |it: &Member| !it.is_down && matches!(self.ask(it.id, &request, TIMEOUT), Ok(Reply::HasCopied(true)));
+        let has_copied = |it: &Member| {
+            !it.is_down && matches!(self.ask(it.id, &request, REQUEST_TIMEOUT), Ok(Reply::HasCopied(true)))
+        };
         if !days.is_empty()
-            && holders.len() == COPIES
+            && holders.len() == REPLICATION_FACTOR
             && holders.iter().all(has_copied)
             && let Some(_changing) = self.changing_days.try_lock()
         {

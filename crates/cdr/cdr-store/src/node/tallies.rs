@@ -12,14 +12,14 @@ use primitives::clock::{DAY_MS, Wall};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A count reads rows, so it is repeated only after this multiple of its duration.
-const REST_FACTOR: u64 = 50;
+const PAUSE_FACTOR: u64 = 50;
 
 /// The last known tally of each copy, by the copy's ID.
 #[derive(Clone, Default)]
-pub(super) struct Tallies(BTreeMap<u64, (Tally, Verdict)>);
+pub(super) struct Tallies(BTreeMap<u64, (Tally, TallyStatus)>);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Verdict {
+enum TallyStatus {
     Unchecked,
     Present,
     /// It is counted again when the day has `day_rows`, and `not_before` has passed.
@@ -42,7 +42,7 @@ impl Tallies {
     pub(super) fn merge(&mut self, tallies: impl IntoIterator<Item = Tally>) {
         for tally in tallies {
             if self.0.get(&tally.copy).is_none_or(|(known, _)| known.rows < tally.rows) {
-                self.0.insert(tally.copy, (tally, Verdict::Unchecked));
+                self.0.insert(tally.copy, (tally, TallyStatus::Unchecked));
             }
         }
     }
@@ -64,21 +64,21 @@ impl Tallies {
             let (day, began) = (day_of(tally.latest), now());
             let rows = days.get(&day).map_or(0, |state| state.rows);
             let is_due = match *verdict {
-                Verdict::Unchecked => true,
-                Verdict::Present => false,
-                Verdict::Lost { day_rows, not_before } => rows >= day_rows && began >= not_before,
+                TallyStatus::Unchecked => true,
+                TallyStatus::Present => false,
+                TallyStatus::Lost { day_rows, not_before } => rows >= day_rows && began >= not_before,
             };
             if is_due {
                 let (since, until) = (Wall(day * DAY_MS), Wall(tally.latest.0 + 1));
                 let groups = database.totals(&TotalsQuery { since, until, ..TotalsQuery::default() })?.groups;
                 let found: u64 = groups.iter().map(|group| group.measures.attempts).sum();
-                let not_before = Wall(began.0 + now().0.saturating_sub(began.0) * REST_FACTOR);
+                let not_before = Wall(began.0 + now().0.saturating_sub(began.0) * PAUSE_FACTOR);
                 *verdict = match tally.rows.saturating_sub(found) {
-                    0 => Verdict::Present,
-                    missing => Verdict::Lost { day_rows: rows + missing, not_before },
+                    0 => TallyStatus::Present,
+                    missing => TallyStatus::Lost { day_rows: rows + missing, not_before },
                 };
             }
-            lost.extend((*verdict != Verdict::Present).then_some(day));
+            lost.extend((*verdict != TallyStatus::Present).then_some(day));
         }
         Ok(lost)
     }

@@ -1,6 +1,6 @@
 //! Several nodes' histories, connected in memory.
 
-use super::{START, after_hours, everything, rows};
+use super::{START_MS, after_hours, everything, rows};
 use crate::{Cluster, CsvFiles, Expiry, History, Member, Options};
 use cdr::{Cdr, Column, Sink, Store};
 use parking_lot::Mutex;
@@ -238,7 +238,7 @@ fn csv_files_of_earlier_releases_are_loaded_once_and_old_days_expire() {
     lab.settle(1);
     let found = lab.found(1);
     assert_eq!((found.len(), found[0].id(), found[0].get(Column::CallerIn)), (1, "kept", "%3D1"));
-    assert_eq!(lab.node(1).write(&[Cdr::default(), super::row(1, START)]).unwrap().len(), 1);
+    assert_eq!(lab.node(1).write(&[Cdr::default(), super::row(1, START_MS)]).unwrap().len(), 1);
 
     lab.network.0.lock().clear();
     let mut lab = lab;

@@ -1,6 +1,6 @@
 //! One node's database, compared with the reference store.
 
-use super::{START, after_hours, all_pages, everything, row, rows, time};
+use super::{START_MS, after_hours, all_pages, everything, row, rows, time};
 use crate::block;
 use crate::database::Database;
 use crate::day::day_of;
@@ -32,7 +32,7 @@ fn number(number: &str) -> Search {
 fn any_text_survives_encoding_and_damage_is_detected() {
     let long = "é".repeat(200);
     let odd = [(Column::CallerIn, &*long), (Column::CallerOut, &format!("{}è", &long[2..])), (Column::Reason, "a\0\n")];
-    let rows = [row(1, START), Cdr::default(), Cdr::default().with(&odd)];
+    let rows = [row(1, START_MS), Cdr::default(), Cdr::default().with(&odd)];
     let packed = block::pack(&rows.iter().collect::<Vec<_>>());
     assert_eq!(block::unpack(&packed).unwrap(), rows);
     assert_eq!(block::unpack(&block::pack(&[])).unwrap(), []);
@@ -45,7 +45,7 @@ fn decoding_skips_only_rows_that_lack_a_needed_value() {
         [("acme", "acme"), ("acme", ""), ("", "acme"), ("ac", "acme"), ("acme-2", "acme"), ("b", "b"), ("b", "")];
     let row = |(caller, payer)| Cdr::default().with(&[(Column::IngressAccount, caller), (Column::Payer, payer)]);
     let encoded = block::encode(&(10..).zip(accounts.map(row)).collect::<Vec<_>>()).unwrap();
-    let needed = block::Needed { columns: &[Column::Payer], value: "acme" };
+    let needed = block::RequiredValue { columns: &[Column::Payer], value: "acme" };
     let offsets: Vec<u16> = block::decode(&encoded, &[needed]).unwrap().into_iter().map(|(offset, _)| offset).collect();
     assert_eq!(offsets, [10, 12, 13, 14]);
 }
@@ -100,13 +100,13 @@ fn totals_equal_those_of_the_reference_store_in_any_time_zone() {
     ] {
         for (period, zone, since) in [
             (None, "UTC", 0),
-            (Some(Period::Day), "Asia/Kathmandu", START + 7_777_777),
-            (Some(Period::Hour), "Asia/Kolkata", START),
-            (Some(Period::Month), "America/St_Johns", START),
+            (Some(Period::Day), "Asia/Kathmandu", START_MS + 7_777_777),
+            (Some(Period::Hour), "Asia/Kolkata", START_MS),
+            (Some(Period::Month), "America/St_Johns", START_MS),
         ] {
             let (by, only, timezone) = (by.clone(), only.clone(), Some(zone.to_owned()));
             let query =
-                TotalsQuery { since: Wall(since), until: Wall(START + 190_400_123), only, by, period, timezone };
+                TotalsQuery { since: Wall(since), until: Wall(START_MS + 190_400_123), only, by, period, timezone };
             let expected = reference.totals(&query).unwrap();
             assert!(!expected.groups.is_empty() && database.totals(&query).unwrap() == expected, "{query:?}");
         }
@@ -154,7 +154,7 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     assert_eq!(database.search(&number(caller)).unwrap().rows, [], "before the files are rewritten");
     database.apply_erasures().unwrap();
     assert_eq!(database.pending_erasures(), 0);
-    let late = row(1_000, START).with(&[(Column::CalledOut, called)]);
+    let late = row(1_000, START_MS).with(&[(Column::CalledOut, called)]);
     let later_call = row(1_001, after_hours(60).0).with(&[(Column::CallerIn, caller)]);
     let query =
         TotalsQuery { until: after_hours(99), by: vec![Dimension::Payer, Dimension::Vendor], ..Default::default() };
@@ -166,9 +166,9 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     assert_eq!((other_party[0].get(Column::CallerOut), other_party[0].get(Column::IngressCallId)), ("erased", ""));
 
     let totals = database.totals(&query);
-    database.mask(day_of(Wall(START))).unwrap();
+    database.mask(day_of(Wall(START_MS))).unwrap();
     assert_eq!(database.totals(&query), totals);
-    database.append(&[row(1_002, START)]).unwrap();
+    database.append(&[row(1_002, START_MS)]).unwrap();
     for row in database.search(&everything()).unwrap().rows {
         let is_masked = row.get(Column::CalledE164).ends_with("xxxx") || row.get(Column::CalledE164) == "erased";
         assert!(is_masked == (row.ended() < after_hours(24)) || row.id() == rows[357].id(), "{row:?}");
@@ -176,16 +176,16 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
     assert!(!format!("{:?}", database.search(&everything())).contains(rows[57].get(Column::CalledIn)));
     let shop = Search { filter: Filter { payer: Some("shop".to_owned()), ..Filter::default() }, ..everything() };
     assert_eq!(database.search(&shop).unwrap().rows.len(), 8, "the rebuilt index is complete");
-    assert!(Erasure::new("112", Wall(START)).is_err());
+    assert!(Erasure::new("112", Wall(START_MS)).is_err());
 }
 
 #[test]
 fn full_list_of_erasures_refuses_or_widens_but_never_forgets() {
     let folder = tempfile::tempdir().unwrap();
-    let database = Database::in_memory(&crate::engine::Memory::default(), folder.path()).unwrap();
+    let database = Database::in_memory(&crate::engine::MemoryStorage::default(), folder.path()).unwrap();
     let number = |index: u64| (440_000_000_000 + index).to_string();
     let erasure = |index, at| Erasure::new(&number(index), at).unwrap();
-    database.merge_erasures(&Vec::from_iter((0..100_000).map(|index| erasure(index, Wall(START + index))))).unwrap();
+    database.merge_erasures(&Vec::from_iter((0..100_000).map(|index| erasure(index, Wall(START_MS + index))))).unwrap();
     let is_erased = |index, started| {
         let redaction = crate::Redaction { erasures: database.erasures(), ..Default::default() };
         redaction.is_mentioned(&number(index), Wall(started))
@@ -196,10 +196,10 @@ fn full_list_of_erasures_refuses_or_widens_but_never_forgets() {
         assert!(refusal.to_string().contains("at most 100000 numbers"), "{refusal}");
     }
     database.erase(erasure(100_000, late), late, crate::day::day_of(soon)).unwrap();
-    assert!([0, 1, 100_000, 200_000].into_iter().all(|index| is_erased(index, START - 1)));
-    assert!(is_erased(1, START) && !is_erased(200_000, START));
+    assert!([0, 1, 100_000, 200_000].into_iter().all(|index| is_erased(index, START_MS - 1)));
+    assert!(is_erased(1, START_MS) && !is_erased(200_000, START_MS));
 
     let checksum = database.erasures().checksum();
-    database.merge_erasures(&[erasure(0, Wall(START)), erasure(100_000, soon)]).unwrap();
+    database.merge_erasures(&[erasure(0, Wall(START_MS)), erasure(100_000, soon)]).unwrap();
     assert_eq!(database.erasures().checksum(), checksum, "a node that was down brings back no implied erasure");
 }

@@ -1,6 +1,6 @@
 //! Measures the size and speed of a database with a month of CDRs. `docs/internals/history.md` has the commands.
 
-use super::{START, after_hours, all_pages, everything, row};
+use super::{START_MS, after_hours, all_pages, everything, row};
 use crate::database::Database;
 use crate::day::day_of;
 use cdr::{Cdr, Column, Dimension, Filter, Period, Search, TotalsQuery};
@@ -32,7 +32,7 @@ fn timed<T>(what: &str, work: impl FnOnce() -> Vec<T>) -> Duration {
 }
 
 fn generate(index: u64, count: u64) -> Cdr {
-    row(index, START + index * HOURS * 3_600_000 / count)
+    row(index, START_MS + index * HOURS * 3_600_000 / count)
 }
 
 /// Writes the rows while another thread closes each day that is over, as in a node.

@@ -1,22 +1,22 @@
 //! Executes the state machines' effects and publishes their state.
 
-use super::{Control, Done, PUBLISH};
+use super::{ControlLoop, PUBLISH_INTERVAL, TaskResult};
+use crate::bootstrap;
 use crate::connections::LocalIdentity;
-use crate::core::Phase;
-use crate::entry;
+use crate::core::JoinPhase;
 use crate::handover::{self, Handover};
 use crate::leader::{self, Duty};
 use crate::lease;
-use crate::liveness::{self, State};
+use crate::liveness::{self, PeerState};
 use crate::proto::{
-    Content, ControlReply, Hearing, Heartbeat, Opinion, PROTOCOL, Probe, ProbeAnswer, Release, ReleasedShard, Renew,
-    control_reply, control_request,
+    Content, ControlReply, Hearing, Heartbeat, Opinion, PROTOCOL_VERSION, Probe, ProbeAnswer, Release, ReleasedShard,
+    Renew, control_reply, control_request,
 };
 use placement::{ClusterChange, NodeId, Outcome};
 use primitives::clock::Instant;
 use std::sync::Arc;
 
-impl Control {
+impl ControlLoop {
     /// Executes one effect of each state machine. Returns whether there was any.
     pub(super) fn perform(&mut self) -> bool {
         let mut any = false;
@@ -70,7 +70,7 @@ impl Control {
                 tracing::info!(node, name = %self.core.name(node), ?state, incarnation, "cluster: the liveness state of another node changed");
                 let opinion = leader::Input::Opinion { observer: self.me, about: node, state };
                 self.duties.handle_input(now, opinion);
-                if state == State::Dead && self.leader == Some(node) {
+                if state == PeerState::Dead && self.leader == Some(node) {
                     self.replace_leader();
                 }
                 self.changed = true;
@@ -86,7 +86,7 @@ impl Control {
             for address in &member.sip {
                 answered = answered || core.options.sip_probe.answers(address).await;
             }
-            Done::SipProbed { about, answered }
+            TaskResult::SipProbed { about, answered }
         });
     }
 
@@ -100,21 +100,21 @@ impl Control {
             }
             lease::Effect::Renew { to, stamp, incarnation } => {
                 let opinions = self.opinions(stamp);
-                let raft_store::Content { entry, revision, cluster, digest } = self.core.tables.content();
-                let content = Some(Content { protocol: PROTOCOL, entry, revision, cluster, digest });
+                let raft_store::TablesDigest { entry, revision, cluster, digest } = self.core.tables.content();
+                let content = Some(Content { protocol: PROTOCOL_VERSION, entry, revision, cluster, digest });
                 let lease_ms = u32::try_from(self.holder.wanted().as_millis()).unwrap_or(0);
                 let renew = Renew { sent_us: stamp.as_micros(), incarnation, opinions, content, lease_ms };
                 self.send(to, control_request::Frame::Renew(renew));
             }
             lease::Effect::Start => {
                 let core = Arc::clone(&self.core);
-                self.work.spawn(async move { Done::Start(entry::start(&core).await) });
+                self.work.spawn(async move { TaskResult::Start(bootstrap::start(&core).await) });
             }
             lease::Effect::Begun(incarnation) => {
                 tracing::info!(node = self.me, incarnation, "cluster: this node is an active member");
                 let me = self.core.connections.me();
                 self.core.connections.become_node(LocalIdentity { incarnation, ..me });
-                self.core.phase.send_replace(Phase::In);
+                self.core.phase.send_replace(JoinPhase::In);
             }
             lease::Effect::Held(held) => {
                 tracing::info!(
@@ -129,11 +129,11 @@ impl Control {
     }
 
     fn opinions(&self, now: Instant) -> Vec<Opinion> {
-        let opinion = |(node, figures): (NodeId, liveness::Figures)| {
+        let opinion = |(node, figures): (NodeId, liveness::PeerStats)| {
             let hearing = match figures.opinion {
-                State::Up => Hearing::Up,
-                State::Suspect => Hearing::Suspect,
-                State::Dead => Hearing::Dead,
+                PeerState::Up => Hearing::Up,
+                PeerState::Suspect => Hearing::Suspect,
+                PeerState::Dead => Hearing::Dead,
             };
             Opinion { node, hearing: hearing.into() }
         };
@@ -177,7 +177,7 @@ impl Control {
                     tables.hand_over_to(node).await
                 }
             };
-            Done::Duty { ticket, made }
+            TaskResult::Duty { ticket, made }
         });
     }
 
@@ -188,7 +188,7 @@ impl Control {
         let until = if remaining.is_zero() { Instant::ORIGIN } else { now + remaining };
         self.core.status.set_lease_until(until);
         if self.changed || now >= self.publish_at {
-            self.publish_at = now + PUBLISH;
+            self.publish_at = now + PUBLISH_INTERVAL;
             metrics::gauge!("tandem_lease_remaining_seconds").set(remaining.as_secs_f64());
             metrics::gauge!("tandem_lease_requested_seconds").set(self.holder.wanted().as_secs_f64());
             let is_diverged = self.diverged || !self.core.tables.is_whole();

@@ -1,16 +1,16 @@
 //! Tracks which leader this node last followed and since when, so that as a new leader it can reason about its
 //! predecessor's lease.
 
-use crate::times::{LEASE, MARGIN};
+use crate::timing::{LEASE_MARGIN, MAX_LEASE};
 use placement::NodeId;
 use primitives::clock::Instant;
 
 /// Tracks which other node was most recently seen as Raft leader.
 #[derive(Debug, Default)]
-pub(super) struct FormerLeader(Option<Seen>);
+pub(super) struct FormerLeader(Option<ObservedLeader>);
 
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct ObservedLeader {
     node: NodeId,
     term: u64,
     since: Instant,
@@ -21,7 +21,7 @@ impl FormerLeader {
     pub(super) fn see(&mut self, now: Instant, leader: Option<NodeId>, term: u64) {
         let Some(node) = leader else { return };
         if self.0.is_none_or(|seen| (seen.node, seen.term) != (node, term)) {
-            self.0 = Some(Seen { node, term, since: now });
+            self.0 = Some(ObservedLeader { node, term, since: now });
         }
     }
 
@@ -36,8 +36,8 @@ impl FormerLeader {
     /// that the node granted its last lease to itself: the log (`by_the_log`) shows no leader in between, and the node
     /// led long enough for any lease from its own predecessor to expire.
     pub(super) fn node(&self, now: Instant, by_the_log: Option<NodeId>) -> Option<NodeId> {
-        let Seen { node, since, .. } = self.0?;
-        (by_the_log == Some(node) && now.since(since) >= LEASE + MARGIN).then_some(node)
+        let ObservedLeader { node, since, .. } = self.0?;
+        (by_the_log == Some(node) && now.since(since) >= MAX_LEASE + LEASE_MARGIN).then_some(node)
     }
 }
 

@@ -1,22 +1,22 @@
 //! The Raft leader's own lease, and the changes of leadership that the mesh starts.
 
-use super::Control;
-use crate::lease::{Answer, Input};
-use crate::liveness::State;
+use super::ControlLoop;
+use crate::lease::{Input, LeaseResponse};
+use crate::liveness::PeerState;
 use crate::proto::{Extension, control_request};
-use crate::times::{LEASE, OWN_LEASE};
+use crate::timing::{LEADER_LEASE, MAX_LEASE};
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// The round trip to a quorum above which the leader extends its lease. Raft sends a heartbeat only after the response
-/// to the last one, so [`OWN_LEASE`] has to outlast two round trips.
-const DISTANT: Duration = Duration::from_millis(200);
+/// to the last one, so [`LEADER_LEASE`] has to outlast two round trips.
+const LEASE_EXTENSION_RTT: Duration = Duration::from_millis(200);
 /// The first protocol version with [`Extension`].
-const EXTENSIONS: u32 = 20;
+const EXTENSION_PROTOCOL: u32 = 20;
 
-impl Control {
+impl ControlLoop {
     /// Renews the lease of this node while it is the Raft leader. The rules are the same as for other nodes, but the
     /// lease lasts only as long as no other leader can be elected, or as all possible successors have promised to wait.
     pub(super) fn renew_here(&mut self, incarnation: u64) {
@@ -24,10 +24,10 @@ impl Control {
         self.deferred_renewal = self.is_raft_late.then_some(incarnation);
         let now = self.core.now();
         let Some(age) = self.leads.and_then(|_| self.core.tables.quorum_age()) else { return };
-        let promised = self.extended_at().filter(|_| age < raft_store::NO_VOTE);
-        let extension = promised.map_or(Duration::ZERO, |at| (at + LEASE).since(now));
-        let lease = OWN_LEASE.saturating_sub(age).max(extension);
-        if let Answer::Granted { version } = self.duties.renew(now, self.me, incarnation, LEASE) {
+        let promised = self.extended_at().filter(|_| age < raft_store::NO_VOTE_PERIOD);
+        let extension = promised.map_or(Duration::ZERO, |at| (at + MAX_LEASE).since(now));
+        let lease = LEADER_LEASE.saturating_sub(age).max(extension);
+        if let LeaseResponse::Granted { version } = self.duties.renew(now, self.me, incarnation, MAX_LEASE) {
             self.holder.handle_input(now, Input::Granted { stamp: now, incarnation, version, lease });
         }
     }
@@ -48,12 +48,14 @@ impl Control {
     pub(super) fn request_extension(&self, now: Instant) {
         let voters = self.core.tables.voters();
         let near = self.liveness.figures(now).filter(|(node, figures)| {
-            voters.contains(node) && figures.state == State::Up && figures.rtt.is_none_or(|rtt| rtt <= DISTANT)
+            voters.contains(node)
+                && figures.state == PeerState::Up
+                && figures.rtt.is_none_or(|rtt| rtt <= LEASE_EXTENSION_RTT)
         });
         if self.leads.is_none() || near.count() >= voters.len() / 2 {
             return;
         }
-        for node in self.successors().into_iter().filter(|node| self.protocol_with(*node) >= EXTENSIONS) {
+        for node in self.successors().into_iter().filter(|node| self.protocol_with(*node) >= EXTENSION_PROTOCOL) {
             self.send(node, control_request::Frame::Extend(Extension { sent_us: now.as_micros() }));
         }
     }
@@ -62,7 +64,7 @@ impl Control {
     /// that the votes do not split. If it fails, Raft's own timeouts apply.
     pub(super) fn replace_leader(&self) {
         let tables = self.core.tables.clone();
-        let is_live = |node: &NodeId| *node == self.me || self.liveness.state(*node) == Some(State::Up);
+        let is_live = |node: &NodeId| *node == self.me || self.liveness.state(*node) == Some(PeerState::Up);
         if tables.voters().into_iter().find(is_live) == Some(self.me) {
             supervise::spawn(async move { tables.campaign().await });
         }
@@ -71,7 +73,7 @@ impl Control {
     /// See [`crate::Handle::resign`].
     pub(super) fn resign(&self, successors: &[NodeId]) {
         let (tables, voters) = (self.core.tables.clone(), self.core.tables.voters());
-        let is_fit = |node: &NodeId| voters.contains(node) && self.liveness.state(*node) == Some(State::Up);
+        let is_fit = |node: &NodeId| voters.contains(node) && self.liveness.state(*node) == Some(PeerState::Up);
         if let Some(node) = successors.iter().copied().find(is_fit).filter(|_| self.leader == Some(self.me)) {
             tracing::info!(node, name = self.core.name(node), "cluster: transferring leadership to a healthier node");
             supervise::spawn(async move { tables.hand_over_to(node).await });

@@ -1,21 +1,21 @@
 //! Publishes the state of each peer and the route to it.
 
-use super::Control;
-use crate::liveness::{Figures, State};
-use crate::proto::PROTOCOL;
-use crate::routes::{Direct, FORWARDING};
+use super::ControlLoop;
+use crate::liveness::{PeerState, PeerStats};
+use crate::proto::PROTOCOL_VERSION;
+use crate::routes::{DirectLink, FORWARDING_PROTOCOL};
 use crate::status::Peer;
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-impl Control {
+impl ControlLoop {
     /// The peers that this node can forward messages to.
     pub(super) fn reaches(&self, now: Instant) -> Vec<NodeId> {
         let links = self.core.links.load();
-        let up = self.liveness.figures(now).filter(|(_, figures)| figures.state == State::Up).map(|(node, _)| node);
-        up.filter(|node| links.get(node).is_some_and(|link| link.protocol() >= FORWARDING)).collect()
+        let up = self.liveness.figures(now).filter(|(_, figures)| figures.state == PeerState::Up).map(|(node, _)| node);
+        up.filter(|node| links.get(node).is_some_and(|link| link.protocol() >= FORWARDING_PROTOCOL)).collect()
     }
 
     /// The protocol version negotiated on the direct link to a node; 0 while the link is down.
@@ -25,17 +25,17 @@ impl Control {
 
     pub(super) fn publish_peers(&mut self, now: Instant) {
         let cluster = self.core.tables.cluster();
-        let figures: BTreeMap<NodeId, Figures> = self.liveness.figures(now).collect();
+        let figures: BTreeMap<NodeId, PeerStats> = self.liveness.figures(now).collect();
         self.update_routes(now, &figures);
         let routes = self.core.routes.load();
-        let peer = |(&id, &Figures { state, incarnation, rtt, silent, .. }): (&NodeId, &Figures)| {
+        let peer = |(&id, &PeerStats { state, incarnation, rtt, silent, .. }): (&NodeId, &PeerStats)| {
             let member = cluster.member(id)?;
             let via = routes.get(&id).and_then(|route| route.via);
             let (state, protocol, rtt) = match via.and_then(|via| figures.get(&via)) {
                 // The second hop's round-trip time is not measured, so use that of the former direct link.
                 Some(hop) => {
                     let rtt = hop.rtt.map(|first| first + rtt.unwrap_or(first));
-                    (state.min(State::Suspect), member.protocol.min(PROTOCOL), rtt)
+                    (state.min(PeerState::Suspect), member.protocol.min(PROTOCOL_VERSION), rtt)
                 }
                 None => (state, self.protocol_with(id), rtt),
             };
@@ -58,15 +58,16 @@ impl Control {
         self.core.status.set_peers(figures.iter().filter_map(peer).collect());
     }
 
-    fn update_routes(&mut self, now: Instant, figures: &BTreeMap<NodeId, Figures>) {
+    fn update_routes(&mut self, now: Instant, figures: &BTreeMap<NodeId, PeerStats>) {
         let (cluster, me) = (self.core.tables.cluster(), self.me);
-        let direct = |(&node, figures): (&NodeId, &Figures)| Direct {
+        let direct = |(&node, figures): (&NodeId, &PeerStats)| DirectLink {
             node,
-            is_usable: figures.state == State::Up && self.protocol_with(node) > 0 && self.router.hears(node, me),
+            is_usable: figures.state == PeerState::Up && self.protocol_with(node) > 0 && self.router.hears(node, me),
             silent: figures.overdue,
             is_witness: cluster.member(node).is_some_and(|member| member.witness),
         };
-        let (links, before): (Vec<Direct>, _) = (figures.iter().map(direct).collect(), self.core.routes.load_full());
+        let (links, before): (Vec<DirectLink>, _) =
+            (figures.iter().map(direct).collect(), self.core.routes.load_full());
         let routes = self.router.routes(now, &links, &before);
         for (node, route) in &routes {
             if route.via == before.get(node).and_then(|route| route.via) {

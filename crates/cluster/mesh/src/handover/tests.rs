@@ -1,6 +1,6 @@
 use super::{Effect, Handover, Input};
 use crate::testing::{at, founded, make, member};
-use crate::times::Waits;
+use crate::timing::SafetyDelays;
 use placement::{Cluster, ClusterChange, Move, NodeId};
 
 const SHARD: u16 = 7;
@@ -29,8 +29,8 @@ fn acts(handover: &Handover, ms: u64) -> bool {
 }
 
 #[test]
-fn a_founder_acts_at_once_but_never_without_its_lease() {
-    let mut handover = Handover::new(1, Waits::default());
+fn founder_serves_its_shards_at_once_but_only_with_a_lease() {
+    let mut handover = Handover::new(1, SafetyDelays::default());
     assert!(!acts(&handover, 0));
     see(&mut handover, 0, &founded(&["a"]));
     assert!(acts(&handover, 0) && !handover.acts_for(SHARD, at(0), false));
@@ -38,9 +38,9 @@ fn a_founder_acts_at_once_but_never_without_its_lease() {
 }
 
 #[test]
-fn the_former_owner_lets_go_and_the_new_one_takes_up() {
+fn new_owner_serves_a_shard_once_the_former_owner_releases_it() {
     let mut cluster = founded(&["a", "b"]);
-    let (mut former, mut new) = (Handover::new(1, Waits::default()), Handover::new(2, Waits::default()));
+    let (mut former, mut new) = (Handover::new(1, SafetyDelays::default()), Handover::new(2, SafetyDelays::default()));
     see(&mut former, 0, &cluster);
     see(&mut new, 0, &cluster);
     give(&mut cluster, 2);
@@ -60,7 +60,7 @@ fn the_former_owner_lets_go_and_the_new_one_takes_up() {
 #[test]
 fn a_release_may_overtake_the_change() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, Waits::default());
+    let mut new = Handover::new(2, SafetyDelays::default());
     see(&mut new, 0, &cluster);
     new.handle_input(at(90), Input::Released { from: 1, shards: &[(SHARD, 2)] });
     give(&mut cluster, 2);
@@ -71,7 +71,7 @@ fn a_release_may_overtake_the_change() {
 #[test]
 fn without_a_release_the_new_owner_waits_until_the_lease_cannot_have_lasted() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, Waits::default());
+    let mut new = Handover::new(2, SafetyDelays::default());
     see(&mut new, 0, &cluster);
     give(&mut cluster, 2);
     see(&mut new, 100, &cluster);
@@ -82,7 +82,7 @@ fn without_a_release_the_new_owner_waits_until_the_lease_cannot_have_lasted() {
 #[test]
 fn a_fenced_owner_is_not_waited_for() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, Waits::default());
+    let mut new = Handover::new(2, SafetyDelays::default());
     see(&mut new, 0, &cluster);
     make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1, ends_drain: false });
     give(&mut cluster, 2);
@@ -93,7 +93,7 @@ fn a_fenced_owner_is_not_waited_for() {
 #[test]
 fn an_owner_that_came_back_meanwhile_is_waited_for() {
     let mut cluster = founded(&["a", "b"]);
-    let mut new = Handover::new(2, Waits::default());
+    let mut new = Handover::new(2, SafetyDelays::default());
     see(&mut new, 0, &cluster);
     make(&mut cluster, &ClusterChange::Fence { node: 1, incarnation: 1, ends_drain: false });
     make(&mut cluster, &ClusterChange::Start(member(1, "a")));
@@ -104,9 +104,10 @@ fn an_owner_that_came_back_meanwhile_is_waited_for() {
 
 /// 1 → 2 → 3, while 2 still waits for 1: node 2's release to 3 must also cover node 1.
 #[test]
-fn who_waits_itself_releases_only_when_its_own_wait_is_over() {
+fn waiting_owner_releases_a_shard_only_after_its_own_wait() {
     let mut cluster = founded(&["a", "b", "c"]);
-    let (mut second, mut third) = (Handover::new(2, Waits::default()), Handover::new(3, Waits::default()));
+    let (mut second, mut third) =
+        (Handover::new(2, SafetyDelays::default()), Handover::new(3, SafetyDelays::default()));
     see(&mut second, 0, &cluster);
     see(&mut third, 0, &cluster);
     give(&mut cluster, 2);
@@ -125,7 +126,7 @@ fn who_waits_itself_releases_only_when_its_own_wait_is_over() {
 #[test]
 fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
     let mut cluster = founded(&["a", "b", "c"]);
-    let mut third = Handover::new(3, Waits::default());
+    let mut third = Handover::new(3, SafetyDelays::default());
     see(&mut third, 0, &cluster);
     give(&mut cluster, 2);
     see(&mut third, 100, &cluster);
@@ -133,7 +134,7 @@ fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
     give(&mut cluster, 3);
     see(&mut third, 200, &cluster);
     assert!(!acts(&third, 1299) && acts(&third, 1300));
-    let mut late = Handover::new(3, Waits::default());
+    let mut late = Handover::new(3, SafetyDelays::default());
     see(&mut late, 0, &founded(&["a", "b", "c"]));
     see(&mut late, 200, &cluster);
     assert!(!acts(&late, 1399) && acts(&late, 1400), "the same if both are seen at once");
@@ -143,7 +144,7 @@ fn fencing_the_last_owner_implies_nothing_about_the_previous_one() {
 fn a_new_process_waits_where_others_may_not_know_of_its_ownership() {
     let mut cluster = founded(&["a", "b"]);
     give(&mut cluster, 2);
-    let mut reborn = Handover::new(2, Waits::default());
+    let mut reborn = Handover::new(2, SafetyDelays::default());
     see(&mut reborn, 0, &cluster);
     assert!(!acts(&reborn, 1199) && acts(&reborn, 1200));
 }

@@ -1,8 +1,8 @@
-use super::{Duties, Duty, Effect, Input, Lead, RaftMember};
-use crate::lease::Answer;
-use crate::liveness::State;
+use super::{Duties, Duty, Effect, Input, LeaderTerm, RaftMember};
+use crate::lease::LeaseResponse;
+use crate::liveness::PeerState;
 use crate::testing::{at, balanced, founded, make, member};
-use crate::times::{LEASE, Waits};
+use crate::timing::{MAX_LEASE, SafetyDelays};
 use placement::{Cluster, ClusterChange, Move, NodeId};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ fn raft_members(voters: &[NodeId], learners: &[NodeId]) -> Input {
     Input::Raft(voters.iter().map(|id| raft_member(*id, true)).chain(learners).collect())
 }
 
-fn opinion(observer: NodeId, about: NodeId, state: State) -> Input {
+fn opinion(observer: NodeId, about: NodeId, state: PeerState) -> Input {
     Input::Opinion { observer, about, state }
 }
 
@@ -28,10 +28,11 @@ fn pass(duties: &mut Duties, from: u64, to: u64) -> Vec<Effect> {
     let mut seen = Vec::new();
     for ms in (from..=to).step_by(50) {
         let cluster = Arc::clone(&duties.cluster);
-        let incarnations = |node: NodeId| duties.own_opinion(node).is_some_and(|opinion| opinion.state != State::Dead);
+        let incarnations =
+            |node: NodeId| duties.own_opinion(node).is_some_and(|opinion| opinion.state != PeerState::Dead);
         let living: Vec<_> = cluster.members().values().filter(|member| incarnations(member.id)).collect();
         for member in living.into_iter().filter(|_| ms % 200 == 0) {
-            duties.renew(at(ms), member.id, member.incarnation, LEASE);
+            duties.renew(at(ms), member.id, member.incarnation, MAX_LEASE);
         }
         duties.handle_timeout(at(ms));
         seen.extend(effects(duties));
@@ -41,14 +42,14 @@ fn pass(duties: &mut Duties, from: u64, to: u64) -> Vec<Effect> {
 
 /// Node 1, that began to lead at 0, with all nodes up and all of them voters.
 fn leader(cluster: &Cluster) -> Duties {
-    let mut duties = Duties::new(1, Waits::default());
+    let mut duties = Duties::new(1, SafetyDelays::default());
     duties.handle_input(at(0), Input::Cluster(Arc::new(cluster.clone())));
     let nodes: Vec<NodeId> = cluster.members().keys().copied().collect();
     for node in &nodes[1..] {
-        duties.handle_input(at(0), opinion(1, *node, State::Up));
+        duties.handle_input(at(0), opinion(1, *node, PeerState::Up));
     }
     duties.handle_input(at(0), raft_members(&nodes, &[]));
-    duties.handle_input(at(0), Input::Leads(Some(Lead { term: 1, former: None })));
+    duties.handle_input(at(0), Input::Leads(Some(LeaderTerm { term: 1, former: None })));
     duties
 }
 
@@ -66,12 +67,12 @@ fn moves(effect: &Effect) -> &[Move] {
 }
 
 #[test]
-fn a_balanced_cluster_needs_nothing_and_who_does_not_lead_does_nothing() {
+fn no_duties_arise_in_a_balanced_cluster_or_on_a_follower() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
     assert_eq!(pass(&mut duties, 0, 10_000), []);
-    let mut idle = Duties::new(1, Waits::default());
+    let mut idle = Duties::new(1, SafetyDelays::default());
     idle.handle_input(at(0), Input::Cluster(Arc::new(founded(&["a", "b", "c"]))));
-    idle.handle_input(at(0), opinion(1, 2, State::Dead));
+    idle.handle_input(at(0), opinion(1, 2, PeerState::Dead));
     assert_eq!(pass(&mut idle, 0, 10_000), []);
     assert_eq!(idle.poll_timeout(), None);
 }
@@ -81,14 +82,17 @@ fn a_dead_node_is_fenced_once_its_lease_is_over_and_then_its_shards_are_placed()
     let mut cluster = balanced(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 5000);
-    assert!(matches!(duties.renew(at(5000), 2, 1, LEASE), Answer::Granted { .. }));
-    duties.handle_input(at(5050), opinion(1, 2, State::Dead));
+    assert!(matches!(duties.renew(at(5000), 2, 1, MAX_LEASE), LeaseResponse::Granted { .. }));
+    duties.handle_input(at(5050), opinion(1, 2, PeerState::Dead));
     assert_eq!(effects(&mut duties), [], "its lease lasts");
     assert_eq!(pass(&mut duties, 5100, 6150), []);
     duties.handle_timeout(at(6200));
     let fence = effects(&mut duties);
     assert_eq!(fence[0].duty, Duty::Fence { node: 2, incarnation: 1 });
-    assert!(matches!(duties.renew(at(6210), 2, 1, LEASE), Answer::Refused(_)), "it comes back to life too late");
+    assert!(
+        matches!(duties.renew(at(6210), 2, 1, MAX_LEASE), LeaseResponse::Refused(_)),
+        "it comes back to life too late"
+    );
     assert_eq!(pass(&mut duties, 6250, 7000), [], "one fence at a time, and nothing is placed before it is made");
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     done(&mut duties, 7010, &fence[0], &cluster);
@@ -103,21 +107,21 @@ fn a_dead_node_is_fenced_once_its_lease_is_over_and_then_its_shards_are_placed()
 }
 
 #[test]
-fn a_new_leader_waits_until_what_the_former_one_granted_is_over() {
+fn new_leader_waits_for_its_predecessors_leases_to_expire() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
-    duties.handle_input(at(10), opinion(1, 2, State::Dead));
+    duties.handle_input(at(10), opinion(1, 2, PeerState::Dead));
     assert_eq!(pass(&mut duties, 50, 1150), []);
     assert_eq!(pass(&mut duties, 1200, 1200).len(), 1);
 }
 
 #[test]
-fn a_fence_that_was_begun_is_brought_to_its_end() {
+fn started_fence_is_completed() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
-    duties.handle_input(at(10), opinion(1, 2, State::Dead));
+    duties.handle_input(at(10), opinion(1, 2, PeerState::Dead));
     let fence = pass(&mut duties, 50, 1200);
-    duties.handle_input(at(1300), opinion(1, 2, State::Up));
+    duties.handle_input(at(1300), opinion(1, 2, PeerState::Up));
     duties.handle_input(at(1300), Input::Done { ticket: fence[0].ticket, made: false });
-    assert!(matches!(duties.renew(at(1310), 2, 1, LEASE), Answer::Refused(_)));
+    assert!(matches!(duties.renew(at(1310), 2, 1, MAX_LEASE), LeaseResponse::Refused(_)));
     let again = pass(&mut duties, 1350, 1700);
     assert_eq!((again.len(), &again[0].duty), (1, &fence[0].duty));
 }
@@ -127,7 +131,7 @@ fn shards_of_a_node_that_another_leader_fenced_wait_too() {
     let mut cluster = balanced(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 2000);
-    duties.renew(at(2000), 2, 1, LEASE);
+    duties.renew(at(2000), 2, 1, MAX_LEASE);
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
     duties.handle_input(at(2010), Input::Cluster(Arc::new(cluster)));
     assert_eq!(effects(&mut duties), []);
@@ -136,22 +140,22 @@ fn shards_of_a_node_that_another_leader_fenced_wait_too() {
 }
 
 #[test]
-fn a_leader_that_slept_waits_as_a_new_one() {
+fn paused_leader_waits_like_a_new_one() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
     pass(&mut duties, 0, 2000);
-    duties.handle_input(at(12_000), opinion(1, 2, State::Dead));
+    duties.handle_input(at(12_000), opinion(1, 2, PeerState::Dead));
     assert_eq!(effects(&mut duties), [], "another may have led and granted meanwhile");
     assert_eq!(pass(&mut duties, 12_050, 13_150), []);
     assert_eq!(pass(&mut duties, 13_200, 13_200).len(), 1);
 }
 
 #[test]
-fn who_is_heard_by_another_is_not_fenced() {
+fn node_that_an_observer_reaches_is_not_fenced() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
     pass(&mut duties, 0, 2000);
     for ms in (2000..2900).step_by(50) {
-        duties.handle_input(at(ms), opinion(3, 2, State::Up));
-        duties.handle_input(at(ms), opinion(1, 2, State::Dead));
+        duties.handle_input(at(ms), opinion(3, 2, PeerState::Up));
+        duties.handle_input(at(ms), opinion(1, 2, PeerState::Dead));
         assert_eq!(effects(&mut duties), []);
     }
     assert_eq!(pass(&mut duties, 2900, 3900).len(), 1, "its word is a second old");
@@ -161,9 +165,9 @@ fn who_is_heard_by_another_is_not_fenced() {
 fn without_lease(duties: &mut Duties, observer: NodeId, to: u64) -> Vec<(u64, Duty)> {
     let mut wanted = Vec::new();
     for ms in (50..=to).step_by(50) {
-        duties.handle_input(at(ms), opinion(1, 2, State::Suspect));
-        duties.handle_input(at(ms), opinion(observer, 2, State::Up));
-        duties.renew(at(ms), 3, 1, LEASE);
+        duties.handle_input(at(ms), opinion(1, 2, PeerState::Suspect));
+        duties.handle_input(at(ms), opinion(observer, 2, PeerState::Up));
+        duties.renew(at(ms), 3, 1, MAX_LEASE);
         duties.handle_timeout(at(ms));
         wanted.extend(effects(duties).into_iter().map(|effect| (ms, effect.duty)));
     }
@@ -171,14 +175,14 @@ fn without_lease(duties: &mut Duties, observer: NodeId, to: u64) -> Vec<(u64, Du
 }
 
 #[test]
-fn who_has_no_lease_is_fenced_though_it_is_heard() {
+fn node_without_a_lease_is_fenced_even_if_reachable() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
     let wanted = without_lease(&mut duties, 1, 4500);
     assert_eq!(wanted, [(4000, Duty::Fence { node: 2, incarnation: 1 })]);
 }
 
 #[test]
-fn the_lead_goes_to_a_voter_that_reaches_who_does_not_reach_this_leader() {
+fn leadership_moves_to_a_voter_that_reaches_the_cut_off_node() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
     let wanted = without_lease(&mut duties, 3, 3900);
     assert_eq!(wanted, [(2000, Duty::TransferLead(3))]);
@@ -189,7 +193,7 @@ fn a_node_that_has_just_started_is_not_fenced_for_its_former_incarnation() {
     let mut cluster = balanced(&["a", "b", "c"]);
     let mut duties = leader(&cluster);
     pass(&mut duties, 0, 1150);
-    duties.handle_input(at(1150), opinion(1, 2, State::Dead));
+    duties.handle_input(at(1150), opinion(1, 2, PeerState::Dead));
     make(&mut cluster, &ClusterChange::Start(member(2, "b")));
     duties.handle_input(at(1190), Input::Cluster(Arc::new(cluster)));
     assert_eq!(pass(&mut duties, 1200, 4150), []);
@@ -211,7 +215,7 @@ fn optional_steps_are_paced_and_wait_while_a_node_is_silent() {
     assert_eq!(effects(&mut duties), []);
     let third = pass(&mut duties, 50, 250);
     assert_eq!(third.len(), 1);
-    duties.handle_input(at(260), opinion(1, 3, State::Suspect));
+    duties.handle_input(at(260), opinion(1, 3, PeerState::Suspect));
     make(&mut cluster, &ClusterChange::Place(moves(&third[0]).to_vec()));
     done(&mut duties, 270, &third[0], &cluster);
     assert_eq!(pass(&mut duties, 300, 10_200), []);
@@ -232,16 +236,16 @@ fn a_duty_that_failed_or_was_forgotten_is_tried_again() {
 }
 
 #[test]
-fn leadership_lost_is_the_end_of_everything_under_way() {
+fn losing_leadership_cancels_all_pending_duties() {
     let mut duties = leader(&founded(&["a", "b", "c"]));
     duties.handle_input(at(10), Input::Leads(None));
     assert_eq!(effects(&mut duties), [], "not even what was wanted a moment ago");
-    assert!(matches!(duties.renew(at(10), 2, 1, LEASE), Answer::Refused(_)));
+    assert!(matches!(duties.renew(at(10), 2, 1, MAX_LEASE), LeaseResponse::Refused(_)));
     assert_eq!(pass(&mut duties, 50, 5000), []);
 }
 
 #[test]
-fn members_learn_then_vote_and_who_left_is_let_go() {
+fn members_become_learners_then_voters_and_leave_raft_when_removed() {
     let mut duties = leader(&balanced(&["a", "b", "c"]));
     duties.handle_input(at(0), raft_members(&[1], &[]));
     assert_eq!(pass(&mut duties, 0, 1950), [], "a new leader looks first");

@@ -1,6 +1,6 @@
 //! The leader's side of leases: which node holds one until when, and when a node may be fenced.
 
-use crate::times::{LEASE, Waits};
+use crate::timing::{MAX_LEASE, SafetyDelays};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
@@ -8,7 +8,7 @@ use std::time::Duration;
 
 /// The response to a lease request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Answer {
+pub enum LeaseResponse {
     /// The node holds the lease for the requested time from when it sent the request, provided that its
     /// view of the cluster has reached this version.
     Granted {
@@ -16,12 +16,12 @@ pub enum Answer {
         version: u64,
     },
     /// The lease is refused.
-    Refused(Denial),
+    Refused(DenialReason),
 }
 
 /// Why a lease is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Denial {
+pub enum DenialReason {
     /// This node is not the leader.
     NotLeading,
     /// The node is not a member.
@@ -43,7 +43,7 @@ pub struct Grantor {
     /// node was elected, so there is no need to wait for it.
     former: Option<NodeId>,
     granted: BTreeMap<NodeId, Grants>,
-    waits: Waits,
+    waits: SafetyDelays,
     /// The nodes that this leader has started to declare failed (fence), each with its incarnation (membership period).
     /// They get no more leases, because the decision may already be in the Raft log even if it was not confirmed.
     being_fenced: BTreeMap<NodeId, u64>,
@@ -60,7 +60,7 @@ struct Grants {
 impl Grantor {
     /// Creates a grantor with these safety delays.
     #[must_use]
-    pub fn new(waits: Waits) -> Self {
+    pub fn new(waits: SafetyDelays) -> Self {
         Self { waits, ..Self::default() }
     }
 
@@ -72,7 +72,7 @@ impl Grantor {
     ///
     /// `former` is the previous leader, if no other node can have granted anything since and any lease that others
     /// granted it has expired. The lease that it granted itself ended before any node voted for this one
-    /// ([`OWN_LEASE`](crate::times::OWN_LEASE)). On a repeated call in the same term, `former` applies only if this
+    /// ([`OWN_LEASE`](crate::timing::LEADER_LEASE)). On a repeated call in the same term, `former` applies only if this
     /// node has not granted it a lease since.
     pub fn lead(&mut self, now: Instant, term: u64, former: Option<NodeId>) {
         let former = former.filter(|_| self.term != term || self.former == former);
@@ -88,7 +88,7 @@ impl Grantor {
         self.granted.clear();
     }
 
-    /// Handles a request for a lease that lasts for `lease`, but no longer than [`LEASE`].
+    /// Handles a request for a lease that lasts for `lease`, but no longer than [`MAX_LEASE`].
     pub fn renew(
         &mut self,
         now: Instant,
@@ -96,22 +96,22 @@ impl Grantor {
         node: NodeId,
         incarnation: u64,
         lease: Duration,
-    ) -> Answer {
+    ) -> LeaseResponse {
         let denial = match cluster.member(node) {
-            _ if self.leading_since.is_none() => Denial::NotLeading,
-            None => Denial::Unknown,
-            Some(member) if member.incarnation != incarnation => Denial::Incarnation,
-            Some(member) if member.liveness == Liveness::Fenced => Denial::Fenced,
-            Some(_) if self.is_being_fenced(node, incarnation) => Denial::Fenced,
+            _ if self.leading_since.is_none() => DenialReason::NotLeading,
+            None => DenialReason::Unknown,
+            Some(member) if member.incarnation != incarnation => DenialReason::Incarnation,
+            Some(member) if member.liveness == Liveness::Fenced => DenialReason::Fenced,
+            Some(_) if self.is_being_fenced(node, incarnation) => DenialReason::Fenced,
             Some(_) => {
-                let free_at = now + self.waits.fence.mul_f64(lease.min(LEASE).div_duration_f64(LEASE));
+                let free_at = now + self.waits.fence.mul_f64(lease.min(MAX_LEASE).div_duration_f64(MAX_LEASE));
                 let free_at = self.granted.get(&node).map_or(free_at, |earlier| earlier.free_at.max(free_at));
                 self.granted.insert(node, Grants { last_at: now, free_at });
                 self.former = self.former.filter(|former| *former != node);
-                return Answer::Granted { version: cluster.version };
+                return LeaseResponse::Granted { version: cluster.version };
             }
         };
-        Answer::Refused(denial)
+        LeaseResponse::Refused(denial)
     }
 
     /// The time from which the node certainly holds no lease; `None` if this node is not the leader. A new leader does

@@ -1,19 +1,19 @@
 //! The holder's side of a lease: this node's incarnation (membership period), and until when it may serve its shards.
 
-use crate::delays::Delays;
-use crate::times::{LEASE, RENEW, next_tick};
+use crate::delays::DelayEstimator;
+use crate::timing::{MAX_LEASE, RENEW_INTERVAL, next_tick};
 use placement::{Cluster, Liveness, NodeId};
 use primitives::clock::Instant;
 use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The delay before a failed attempt to rejoin the cluster is retried.
-const START_AGAIN: Duration = Duration::from_millis(300);
+const START_RETRY_DELAY: Duration = Duration::from_millis(300);
 /// The timeout after which an attempt to rejoin the cluster is retried if it has no result.
 const START_TIMEOUT: Duration = Duration::from_secs(5);
 /// The most lease grants that can wait for this node to catch up. A grant takes effect only once this node has applied
 /// the version of the cluster state that the leader had. This many covers all renewals within one lease period.
-const WAITING: usize = 8;
+const MAX_PENDING_GRANTS: usize = 8;
 
 /// An input to the state machine that holds this node's lease.
 #[derive(Debug)]
@@ -65,14 +65,14 @@ pub enum Effect {
     Start,
     /// This node has rejoined the cluster with this incarnation number, which it must use from now on.
     Begun(u64),
-    /// The lease was gained or lost. Between these effects, [`Holder::holds`] is more accurate.
+    /// The lease was gained or lost. Between these effects, [`LeaseHolder::holds`] is more accurate.
     Held(bool),
     /// This node is no longer a member and must stop.
     Expelled,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Incarnation {
+enum IncarnationState {
     /// The node has not rejoined the cluster yet. `due` is when to propose that, or to retry.
     Starting { due: Instant },
     /// The node is an active member in this incarnation (membership period). `shown` is whether its view of the cluster
@@ -84,9 +84,9 @@ enum Incarnation {
 
 /// The state machine that obtains and renews this node's lease.
 #[derive(Debug)]
-pub struct Holder {
+pub struct LeaseHolder {
     me: NodeId,
-    incarnation: Incarnation,
+    incarnation: IncarnationState,
     /// The number of proposals to rejoin the cluster that have no result yet.
     asked: u32,
     leader: Option<NodeId>,
@@ -98,20 +98,20 @@ pub struct Holder {
     waiting: VecDeque<(u64, Instant, Duration)>,
     /// When the newest renewal that has taken effect was sent.
     renewed: Option<Instant>,
-    delays: Delays,
+    delays: DelayEstimator,
     renew_at: Instant,
     reported: bool,
     effects: VecDeque<Effect>,
 }
 
-impl Holder {
+impl LeaseHolder {
     /// Creates the lease holder. A node that joined or founded the cluster in this process passes its incarnation
     /// (membership period); any other must first rejoin to get one.
     #[must_use]
     pub fn new(me: NodeId, incarnation: Option<u64>, now: Instant) -> Self {
         let instance = match incarnation {
-            Some(incarnation) => Incarnation::Running { incarnation, shown: false },
-            None => Incarnation::Starting { due: now },
+            Some(incarnation) => IncarnationState::Running { incarnation, shown: false },
+            None => IncarnationState::Starting { due: now },
         };
         Self {
             me,
@@ -123,7 +123,7 @@ impl Holder {
             until: Instant::ORIGIN,
             waiting: VecDeque::new(),
             renewed: None,
-            delays: Delays::default(),
+            delays: DelayEstimator::default(),
             renew_at: now,
             reported: false,
             effects: VecDeque::new(),
@@ -133,7 +133,7 @@ impl Holder {
     /// Whether this node holds its lease, and so may serve the shards that it owns.
     #[must_use]
     pub fn holds(&self, now: Instant) -> bool {
-        matches!(self.incarnation, Incarnation::Running { .. }) && now < self.until
+        matches!(self.incarnation, IncarnationState::Running { .. }) && now < self.until
     }
 
     /// The time until the lease expires, unless it is renewed.
@@ -152,8 +152,8 @@ impl Holder {
     #[must_use]
     pub const fn incarnation(&self) -> u64 {
         match self.incarnation {
-            Incarnation::Running { incarnation, .. } => incarnation,
-            Incarnation::Starting { .. } | Incarnation::Expelled => 0,
+            IncarnationState::Running { incarnation, .. } => incarnation,
+            IncarnationState::Starting { .. } | IncarnationState::Expelled => 0,
         }
     }
 
@@ -173,25 +173,25 @@ impl Holder {
             Input::Started(incarnation) => {
                 self.asked = self.asked.saturating_sub(1);
                 // The result of an older start may arrive last, when its incarnation is already over.
-                if matches!(self.incarnation, Incarnation::Starting { .. }) && incarnation >= self.known {
-                    self.incarnation = Incarnation::Running { incarnation, shown: false };
+                if matches!(self.incarnation, IncarnationState::Starting { .. }) && incarnation >= self.known {
+                    self.incarnation = IncarnationState::Running { incarnation, shown: false };
                     self.renew_at = now;
                     self.effects.push_back(Effect::Begun(incarnation));
                 }
             }
             Input::StartFailed => {
                 self.asked = self.asked.saturating_sub(1);
-                if let Incarnation::Starting { due } = &mut self.incarnation
+                if let IncarnationState::Starting { due } = &mut self.incarnation
                     && self.asked == 0
                 {
-                    *due = now + START_AGAIN;
+                    *due = now + START_RETRY_DELAY;
                 }
             }
             Input::Refused => self.expel(),
             Input::Waived => self.drop_lease(),
             Input::Disowned => {
-                if matches!(self.incarnation, Incarnation::Running { shown: true, .. }) && !self.holds(now) {
-                    self.incarnation = Incarnation::Starting { due: now };
+                if matches!(self.incarnation, IncarnationState::Running { shown: true, .. }) && !self.holds(now) {
+                    self.incarnation = IncarnationState::Starting { due: now };
                     self.drop_lease();
                 }
             }
@@ -202,18 +202,18 @@ impl Holder {
     /// Processes expired timers.
     pub fn handle_timeout(&mut self, now: Instant) {
         match &mut self.incarnation {
-            Incarnation::Starting { due } if now >= *due => {
+            IncarnationState::Starting { due } if now >= *due => {
                 *due = now + START_TIMEOUT;
                 self.asked += 1;
                 self.effects.push_back(Effect::Start);
             }
-            Incarnation::Running { incarnation, .. } => {
+            IncarnationState::Running { incarnation, .. } => {
                 if let Some(to) = self.leader.filter(|_| now >= self.renew_at) {
-                    self.renew_at = next_tick(now, RENEW);
+                    self.renew_at = next_tick(now, RENEW_INTERVAL);
                     self.effects.push_back(Effect::Renew { to, stamp: now, incarnation: *incarnation });
                 }
             }
-            Incarnation::Starting { .. } | Incarnation::Expelled => {}
+            IncarnationState::Starting { .. } | IncarnationState::Expelled => {}
         }
         let holds = self.holds(now);
         if holds != self.reported {
@@ -226,9 +226,9 @@ impl Holder {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         let due = match self.incarnation {
-            Incarnation::Starting { due } => Some(due),
-            Incarnation::Running { .. } => self.leader.map(|_| self.renew_at),
-            Incarnation::Expelled => None,
+            IncarnationState::Starting { due } => Some(due),
+            IncarnationState::Running { .. } => self.leader.map(|_| self.renew_at),
+            IncarnationState::Expelled => None,
         };
         due.into_iter().chain(self.reported.then_some(self.until)).min()
     }
@@ -241,7 +241,7 @@ impl Holder {
     fn on_cluster(&mut self, now: Instant, cluster: &Cluster) {
         self.version = cluster.version;
         self.known = cluster.member(self.me).map_or(0, |member| member.incarnation);
-        let Incarnation::Running { incarnation, shown } = self.incarnation else { return };
+        let IncarnationState::Running { incarnation, shown } = self.incarnation else { return };
         match cluster.member(self.me) {
             // A view from before we joined does not list us. If an earlier view did, we were removed.
             None if shown => self.expel(),
@@ -252,26 +252,26 @@ impl Holder {
                 // The newer incarnation may stem from another start of ours whose result is in flight. Starting again
                 // would supersede it, and so on indefinitely.
                 let is_ours = self.asked > 0 && member.liveness != Liveness::Fenced;
-                self.incarnation = Incarnation::Starting { due: if is_ours { now + START_TIMEOUT } else { now } };
+                self.incarnation = IncarnationState::Starting { due: if is_ours { now + START_TIMEOUT } else { now } };
                 self.drop_lease();
             }
             Some(_) => {
-                self.incarnation = Incarnation::Running { incarnation, shown: true };
+                self.incarnation = IncarnationState::Running { incarnation, shown: true };
                 self.count_grants(now);
             }
         }
     }
 
     fn on_grant(&mut self, now: Instant, stamp: Instant, incarnation: u64, version: u64, lease: Duration) {
-        if !matches!(self.incarnation, Incarnation::Running { incarnation: ours, .. } if ours == incarnation)
+        if !matches!(self.incarnation, IncarnationState::Running { incarnation: ours, .. } if ours == incarnation)
             || stamp > now
         {
             return;
         }
-        if self.waiting.len() == WAITING {
+        if self.waiting.len() == MAX_PENDING_GRANTS {
             self.waiting.pop_front();
         }
-        self.waiting.push_back((version, stamp, lease.min(LEASE)));
+        self.waiting.push_back((version, stamp, lease.min(MAX_LEASE)));
         self.count_grants(now);
     }
 
@@ -280,7 +280,7 @@ impl Holder {
         for &(_, stamp, lease) in self.waiting.iter().filter(|(version, ..)| *version <= self.version) {
             self.until = self.until.max(stamp + lease);
             // Counting from when the renewal was due includes those that were sent late or never granted.
-            let due = self.renewed.map_or(stamp, |renewed| stamp.min(renewed + RENEW));
+            let due = self.renewed.map_or(stamp, |renewed| stamp.min(renewed + RENEW_INTERVAL));
             self.delays.record(now, now.since(due));
             self.renewed = self.renewed.max(Some(stamp));
         }
@@ -293,8 +293,8 @@ impl Holder {
     }
 
     fn expel(&mut self) {
-        if self.incarnation != Incarnation::Expelled {
-            self.incarnation = Incarnation::Expelled;
+        if self.incarnation != IncarnationState::Expelled {
+            self.incarnation = IncarnationState::Expelled;
             self.drop_lease();
             self.effects.push_back(Effect::Expelled);
         }

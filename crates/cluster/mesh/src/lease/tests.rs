@@ -1,15 +1,15 @@
-use super::{Answer, Denial, Effect, Grantor, Holder, Input};
+use super::{DenialReason, Effect, Grantor, Input, LeaseHolder, LeaseResponse};
 use crate::testing::{at, founded, make, member};
-use crate::times::{LEASE, SHORTEST_LEASE};
+use crate::timing::{MAX_LEASE, MIN_LEASE};
 use placement::{Cluster, ClusterChange, Member};
 
-fn effects(holder: &mut Holder) -> Vec<Effect> {
+fn effects(holder: &mut LeaseHolder) -> Vec<Effect> {
     std::iter::from_fn(|| holder.poll_effect()).collect()
 }
 
 /// A node 2 that joined, with the leader 1 and this view.
-fn joined(cluster: &Cluster) -> Holder {
-    let mut holder = Holder::new(2, Some(1), at(0));
+fn joined(cluster: &Cluster) -> LeaseHolder {
+    let mut holder = LeaseHolder::new(2, Some(1), at(0));
     holder.handle_input(at(0), Input::Cluster(cluster));
     holder.handle_input(at(0), Input::Leader(Some(1)));
     assert_eq!(effects(&mut holder), [Effect::Renew { to: 1, stamp: at(0), incarnation: 1 }]);
@@ -17,7 +17,7 @@ fn joined(cluster: &Cluster) -> Holder {
 }
 
 fn granted(stamp: u64, version: u64) -> Input<'static> {
-    Input::Granted { stamp: at(stamp), incarnation: 1, version, lease: LEASE }
+    Input::Granted { stamp: at(stamp), incarnation: 1, version, lease: MAX_LEASE }
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_grant_for_a_newer_cluster_counts_once_we_see_it() {
 }
 
 #[test]
-fn who_is_fenced_starts_again() {
+fn fenced_node_rejoins() {
     let mut cluster = founded(&["a", "b"]);
     let mut holder = joined(&cluster);
     holder.handle_input(at(10), granted(0, cluster.version));
@@ -88,7 +88,7 @@ fn who_is_fenced_starts_again() {
 }
 
 #[test]
-fn who_was_overtaken_by_a_start_of_its_own_starts_again_and_who_was_removed_stops() {
+fn superseded_incarnation_rejoins_and_removed_node_stops() {
     let mut cluster = founded(&["a", "b"]);
     let mut holder = joined(&cluster);
     make(&mut cluster, &ClusterChange::Start(member(2, "b")));
@@ -104,9 +104,9 @@ fn who_was_overtaken_by_a_start_of_its_own_starts_again_and_who_was_removed_stop
 }
 
 #[test]
-fn a_new_process_starts_first_and_again_if_nothing_is_heard_of_it() {
+fn new_process_requests_a_start_and_retries_on_timeout() {
     let cluster = founded(&["a"]);
-    let mut holder = Holder::new(1, None, at(0));
+    let mut holder = LeaseHolder::new(1, None, at(0));
     holder.handle_input(at(0), Input::Cluster(&cluster));
     assert_eq!(effects(&mut holder), [Effect::Start]);
     holder.handle_timeout(at(4999));
@@ -120,7 +120,7 @@ fn a_new_process_starts_first_and_again_if_nothing_is_heard_of_it() {
 #[test]
 fn of_two_starts_that_are_answered_late_the_last_one_counts() {
     let mut cluster = founded(&["a", "b"]);
-    let mut holder = Holder::new(2, None, at(0));
+    let mut holder = LeaseHolder::new(2, None, at(0));
     holder.handle_input(at(0), Input::Cluster(&cluster));
     holder.handle_timeout(at(5000));
     assert_eq!(effects(&mut holder), [Effect::Start, Effect::Start]);
@@ -139,14 +139,14 @@ fn of_two_starts_that_are_answered_late_the_last_one_counts() {
 #[test]
 fn a_late_start_reply_does_not_restore_an_old_incarnation() {
     let mut cluster = founded(&["a", "b"]);
-    let mut holder = Holder::new(2, None, at(0));
+    let mut holder = LeaseHolder::new(2, None, at(0));
     holder.handle_input(at(0), Input::Cluster(&cluster));
     holder.handle_timeout(at(5000));
     effects(&mut holder);
     let start = ClusterChange::Start(Member { incarnation: 0, ..member(2, "b") });
     make(&mut cluster, &start);
     make(&mut cluster, &start);
-    let mut late = Holder::new(2, None, at(0));
+    let mut late = LeaseHolder::new(2, None, at(0));
     late.handle_input(at(5100), Input::Cluster(&cluster));
     effects(&mut late);
     holder.handle_input(at(5100), Input::Started(3));
@@ -173,7 +173,7 @@ fn an_unknown_node_without_a_lease_rejoins_and_learns_why() {
     holder.handle_input(at(5_100), Input::Refused);
     assert_eq!(effects(&mut holder), [Effect::Expelled]);
     // One that has just joined is not known everywhere.
-    let mut young = Holder::new(2, Some(1), at(0));
+    let mut young = LeaseHolder::new(2, Some(1), at(0));
     young.handle_input(at(0), Input::Disowned);
     assert_eq!(effects(&mut young), []);
 }
@@ -182,11 +182,11 @@ fn an_unknown_node_without_a_lease_rejoins_and_learns_why() {
 fn a_fence_waits_until_the_lease_and_its_margin_are_over() {
     let cluster = founded(&["a", "b"]);
     let mut grantor = Grantor::default();
-    assert_eq!(grantor.renew(at(0), &cluster, 2, 1, LEASE), Answer::Refused(Denial::NotLeading));
+    assert_eq!(grantor.renew(at(0), &cluster, 2, 1, MAX_LEASE), LeaseResponse::Refused(DenialReason::NotLeading));
     assert!(!grantor.may_fence(2, at(9000)));
     grantor.lead(at(0), 1, None);
     assert!(!grantor.may_fence(2, at(1199)) && grantor.may_fence(2, at(1200)), "what the former leader granted");
-    assert_eq!(grantor.renew(at(5000), &cluster, 2, 1, LEASE), Answer::Granted { version: cluster.version });
+    assert_eq!(grantor.renew(at(5000), &cluster, 2, 1, MAX_LEASE), LeaseResponse::Granted { version: cluster.version });
     assert!(!grantor.may_fence(2, at(6199)) && grantor.may_fence(2, at(6200)));
     grantor.keep(at(6199), &cluster);
     assert!(!grantor.may_fence(2, at(6199)));
@@ -195,7 +195,7 @@ fn a_fence_waits_until_the_lease_and_its_margin_are_over() {
 }
 
 #[test]
-fn who_is_being_fenced_or_unknown_gets_no_lease() {
+fn unknown_node_or_one_being_fenced_gets_no_lease() {
     let mut cluster = founded(&["a", "b"]);
     let mut grantor = Grantor::default();
     grantor.lead(at(0), 1, None);
@@ -204,22 +204,22 @@ fn who_is_being_fenced_or_unknown_gets_no_lease() {
         cluster,
         node,
         incarnation,
-        LEASE,
+        MAX_LEASE,
     ) {
-        Answer::Granted { .. } => None,
-        Answer::Refused(denial) => Some(denial),
+        LeaseResponse::Granted { .. } => None,
+        LeaseResponse::Refused(denial) => Some(denial),
     };
-    assert_eq!(ask(&mut grantor, &cluster, 9, 1), Some(Denial::Unknown));
-    assert_eq!(ask(&mut grantor, &cluster, 2, 2), Some(Denial::Incarnation));
+    assert_eq!(ask(&mut grantor, &cluster, 9, 1), Some(DenialReason::Unknown));
+    assert_eq!(ask(&mut grantor, &cluster, 2, 2), Some(DenialReason::Incarnation));
     grantor.begin_fence(2, 1);
-    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(Denial::Fenced), "the fence may be in the log already");
+    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(DenialReason::Fenced), "the fence may be in the log already");
     grantor.resign();
     grantor.lead(at(5), 1, None);
-    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(Denial::Fenced), "in the same term it still may");
+    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(DenialReason::Fenced), "in the same term it still may");
     grantor.lead(at(5), 2, None);
     assert_eq!(ask(&mut grantor, &cluster, 2, 1), None, "in the next it is not");
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false });
-    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(Denial::Fenced));
+    assert_eq!(ask(&mut grantor, &cluster, 2, 1), Some(DenialReason::Fenced));
     make(&mut cluster, &ClusterChange::Start(member(2, "b")));
     assert_eq!(ask(&mut grantor, &cluster, 2, 2), None);
 }
@@ -231,14 +231,14 @@ fn the_lease_that_a_former_leader_gave_itself_is_over_when_another_leads() {
     grantor.lead(at(5000), 2, Some(1));
     assert!(grantor.may_fence(1, at(5000)));
     assert!(!grantor.may_fence(3, at(6199)), "what it granted to others may last");
-    assert_eq!(grantor.renew(at(5100), &cluster, 1, 1, LEASE), Answer::Granted { version: cluster.version });
+    assert_eq!(grantor.renew(at(5100), &cluster, 1, 1, MAX_LEASE), LeaseResponse::Granted { version: cluster.version });
     assert!(!grantor.may_fence(1, at(6299)) && grantor.may_fence(1, at(6300)), "it lives, and has a new one");
     grantor.lead(at(9000), 2, None);
     assert!(!grantor.may_fence(1, at(10_199)), "having slept it knows nothing of that any more");
 }
 
 #[test]
-fn who_leads_again_in_its_term_counts_with_what_it_has_granted_to_the_former_leader() {
+fn leader_resuming_its_term_honours_its_grant_to_the_former_leader() {
     let cluster = founded(&["a", "b", "c"]);
     let mut grantor = Grantor::default();
     for ms in [5000, 5100] {
@@ -247,7 +247,7 @@ fn who_leads_again_in_its_term_counts_with_what_it_has_granted_to_the_former_lea
         grantor.resign();
     }
     grantor.lead(at(5200), 2, Some(1));
-    assert_eq!(grantor.renew(at(5250), &cluster, 1, 1, LEASE), Answer::Granted { version: cluster.version });
+    assert_eq!(grantor.renew(at(5250), &cluster, 1, 1, MAX_LEASE), LeaseResponse::Granted { version: cluster.version });
     grantor.resign();
     grantor.lead(at(5300), 2, Some(1));
     assert!(!grantor.may_fence(1, at(6499)) && grantor.may_fence(1, at(6500)));
@@ -259,7 +259,7 @@ fn a_short_lease_never_shortens_the_wait_for_an_earlier_one() {
     let mut grantor = Grantor::default();
     grantor.lead(at(0), 1, None);
     for (ms, lease, free) in
-        [(100, SHORTEST_LEASE, 1200), (5000, LEASE, 6200), (5200, SHORTEST_LEASE, 6200), (6000, SHORTEST_LEASE, 6540)]
+        [(100, MIN_LEASE, 1200), (5000, MAX_LEASE, 6200), (5200, MIN_LEASE, 6200), (6000, MIN_LEASE, 6540)]
     {
         grantor.renew(at(ms), &cluster, 2, 1, lease);
         assert_eq!(grantor.free_at(2), Some(at(free)));
@@ -273,7 +273,7 @@ fn a_skipped_renewal_lengthens_the_next_lease_and_the_grant_decides() {
     for ms in (0..=6000).step_by(200) {
         holder.handle_input(at(ms + 20), granted(ms, cluster.version));
     }
-    assert_eq!(holder.wanted(), SHORTEST_LEASE);
+    assert_eq!(holder.wanted(), MIN_LEASE);
     assert!(holder.holds(at(6999)), "a leader of an older release grants a whole second");
     holder.handle_input(at(6420), granted(6400, cluster.version));
     assert_eq!(holder.wanted().as_millis(), 840);

@@ -3,17 +3,17 @@
 //!
 //! It only transports and counts frames. The control loop interprets heartbeats and grants.
 
-use crate::admit::check_protocol;
-use crate::backoff::RECONNECT;
-use crate::connections::{Client, Connection, Traffic};
+use crate::authorisation::check_protocol;
+use crate::backoff::RECONNECT_BACKOFF;
+use crate::connections::{Client, Connection, TrafficClass};
 use crate::core::{Core, count_refused};
 use crate::event::Event;
 use crate::link::{Link, Session};
 use crate::proto::{
-    ControlReply, ControlRequest, HelloRequest, Identity, PROTOCOL, ParcelReply, ParcelRequest, control_reply,
+    ControlReply, ControlRequest, HelloRequest, Identity, PROTOCOL_VERSION, ParcelReply, ParcelRequest, control_reply,
     control_request, parcel_reply, parcel_request,
 };
-use crate::queue::{self, CONTROL, MESSAGES};
+use crate::queue::{self, CONTROL_LIMIT, MESSAGE_LIMIT};
 use placement::NodeId;
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use std::time::Duration;
 use tonic::{Code, Status, Streaming};
 
 /// The timeout for the hello and for opening a stream.
-const OPENING: Duration = Duration::from_secs(2);
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Keeps the link up until stopped.
 pub(crate) async fn run(core: Arc<Core>, link: Arc<Link>) -> String {
-    let mut backoff = RECONNECT.with_jitter(core.options.seed ^ link.node.rotate_left(32));
+    let mut backoff = RECONNECT_BACKOFF.with_jitter(core.options.seed ^ link.node.rotate_left(32));
     let mut me = core.connections.watch_me();
     loop {
         // Wait until this node has an incarnation.
@@ -55,7 +55,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
         Ok(opened) => opened,
         Err(why) => return why,
     };
-    let Opened { session, control, messages, peer } = opened;
+    let OpenSession { session, control, messages, peer } = opened;
     // The failure that ended the previous session may have left the bulk connection stalled.
     core.connections.reset_bulk(link.node);
     link.open(Arc::clone(&session));
@@ -70,7 +70,7 @@ async fn session(core: &Arc<Core>, link: &Link) -> String {
 
 /// Opens the bulk connection, so that its handshake does not count against the timeout of the first request.
 async fn connect_bulk(core: &Core, node: NodeId) -> Infallible {
-    if let Ok(connection) = core.connections.to(node, "", Traffic::Bulk) {
+    if let Ok(connection) = core.connections.to(node, "", TrafficClass::Bulk) {
         // After a failure, the first request dials again.
         let _ = greet(core, node, &connection, &mut connection.client.clone()).await;
     }
@@ -81,7 +81,7 @@ fn explain(ended: Result<(), Status>) -> String {
     ended.map_or_else(|status| status.message().to_owned(), |()| "closed by the other node".to_owned())
 }
 
-struct Opened {
+struct OpenSession {
     session: Arc<Session>,
     control: Streaming<ControlReply>,
     messages: Streaming<ParcelReply>,
@@ -89,23 +89,23 @@ struct Opened {
     peer: u64,
 }
 
-async fn open(core: &Arc<Core>, link: &Link) -> Result<Opened, String> {
-    let connection = core.connections.to(link.node, "", Traffic::Urgent).map_err(|error| error.to_string())?;
+async fn open(core: &Arc<Core>, link: &Link) -> Result<OpenSession, String> {
+    let connection = core.connections.to(link.node, "", TrafficClass::Urgent).map_err(|error| error.to_string())?;
     let mut client = connection.client.clone();
     let peer = greet(core, link.node, &connection, &mut client).await?;
-    let (control, outgoing) = queue::queue(CONTROL);
+    let (control, outgoing) = queue::queue(CONTROL_LIMIT);
     let opening = control_request::Frame::Opening(core.connections.identity());
     let _fits = control.push(ControlRequest { frame: Some(opening) }, 0);
     let asked = client.control(outgoing);
     let asked = async { asked.await.inspect_err(|status| notice_disowned(core, status)) };
     let control_in = in_time(&connection, asked).await?;
-    let (messages, outgoing) = queue::queue(MESSAGES);
+    let (messages, outgoing) = queue::queue(MESSAGE_LIMIT);
     let opening = parcel_request::Frame::Opening(core.connections.identity());
     let _fits = messages.push(ParcelRequest { frame: Some(opening), ..ParcelRequest::default() }, 0);
     let messages_in = in_time(&connection, client.parcels(outgoing)).await?;
-    let protocol = peer.protocol.min(PROTOCOL);
+    let protocol = peer.protocol.min(PROTOCOL_VERSION);
     let session = Arc::new(Session::new(control, messages, protocol));
-    Ok(Opened { session, control: control_in, messages: messages_in, peer: peer.incarnation })
+    Ok(OpenSession { session, control: control_in, messages: messages_in, peer: peer.incarnation })
 }
 
 /// Reports to the control loop that a peer does not recognise this node. A node that was removed while stalled gets no
@@ -136,7 +136,7 @@ async fn in_time<T>(
     connection: &Connection,
     asked: impl Future<Output = Result<tonic::Response<T>, Status>>,
 ) -> Result<T, String> {
-    match tokio::time::timeout(OPENING, asked).await {
+    match tokio::time::timeout(OPEN_TIMEOUT, asked).await {
         Ok(Ok(answer)) => Ok(answer.into_inner()),
         Ok(Err(status)) => Err(connection.explain(&status)),
         Err(_) => Err("it does not answer".to_owned()),

@@ -1,7 +1,10 @@
 //! The liveness of one peer: its heartbeats, and observers' reports while it is silent.
 
-use crate::delays::Delays;
-use crate::times::{ALONE, FAR, FIRST_CONTACT, FRESH, NEAR, PROBES, Pace, SLOW_BEAT};
+use crate::delays::DelayEstimator;
+use crate::timing::{
+    CROSS_SITE_TIMING, FIRST_CONTACT_TIMEOUT, HeartbeatTiming, NO_OBSERVER_DELAY, OBSERVER_REPORT_TTL,
+    PROBES_PER_TIMEOUT, SAME_SITE_TIMING, SLOW_HEARTBEAT_INTERVAL,
+};
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::collections::BTreeMap;
@@ -9,16 +12,16 @@ use std::time::Duration;
 
 /// How many consecutive heartbeats a peer that was declared dead must send to count as alive again, unless it has
 /// failed repeatedly.
-const PROOF: u32 = 3;
+const MIN_RECOVERY_HEARTBEATS: u32 = 3;
 /// The most consecutive heartbeats that a dead peer must send to count as alive again. The required number doubles each
 /// time that the peer was declared dead in the last minute.
-const MOST_PROOF: u32 = 12;
+const MAX_RECOVERY_HEARTBEATS: u32 = 12;
 /// How long the failure detector remembers that a peer was declared dead, in order to recognise repeated failures.
-const REMEMBERED: Duration = Duration::from_secs(60);
+const FLAP_WINDOW: Duration = Duration::from_secs(60);
 
 /// A peer's liveness state.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash)]
-pub enum State {
+pub enum PeerState {
     /// The peer's heartbeats are arriving.
     Up,
     /// The peer is silent, or has never responded.
@@ -29,11 +32,11 @@ pub enum State {
 
 /// A peer's liveness statistics.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Figures {
+pub struct PeerStats {
     /// The peer's liveness state.
-    pub state: State,
+    pub state: PeerState,
     /// The state to report to the Raft leader: a peer counts as up only while its heartbeats are frequent.
-    pub opinion: State,
+    pub opinion: PeerState,
     /// The peer's newest known incarnation (membership period).
     pub incarnation: u64,
     /// The time since the peer's last heartbeat.
@@ -48,18 +51,18 @@ pub struct Figures {
 
 /// How closely this node monitors a peer that is up. Any other peer gets a heartbeat in every interval.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Watch {
+pub(super) enum MonitoringLevel {
     /// A heartbeat in every interval.
     Full,
-    /// The peer sends one in every interval. This node sends one every [`SLOW_BEAT`], and when the peer's are late.
+    /// The peer sends one in every interval. This node sends one every [`SLOW_HEARTBEAT_INTERVAL`], and when the peer's are late.
     Listening,
-    /// A heartbeat every [`SLOW_BEAT`]. The timeouts start when it is sent.
+    /// A heartbeat every [`SLOW_HEARTBEAT_INTERVAL`]. The timeouts start when it is sent.
     Slow,
 }
 
 /// The reports of third nodes (observers) on whether they can reach a silent peer.
 #[derive(Debug)]
-struct Inquiry {
+struct ObserverReports {
     ask_at: Instant,
     /// The third nodes that were last asked about the silent peer.
     asked: Vec<NodeId>,
@@ -74,25 +77,25 @@ struct Inquiry {
 pub(super) struct Peer {
     near: bool,
     incarnation: u64,
-    state: State,
+    state: PeerState,
     heard_at: Instant,
     /// Whether the peer has responded since this process started or last had a long stall.
     met: bool,
-    /// When the next heartbeat is due with [`Watch::Full`].
+    /// When the next heartbeat is due with [`MonitoringLevel::Full`].
     beat_at: Instant,
-    watch: Watch,
+    watch: MonitoringLevel,
     /// The start of the timeouts; `None` between two slow heartbeats.
     awaited_since: Option<Instant>,
-    /// Whether the last heartbeat arrived with [`Watch::Slow`], and so says little about the present.
+    /// Whether the last heartbeat arrived with [`MonitoringLevel::Slow`], and so says little about the present.
     is_stale: bool,
     rtt: Option<Duration>,
-    delays: Delays,
+    delays: DelayEstimator,
     /// The number of consecutive heartbeats received since the peer was declared dead.
     proof: u32,
     flaps: u32,
     died_at: Instant,
     round: u32,
-    inquiry: Option<Inquiry>,
+    inquiry: Option<ObserverReports>,
 }
 
 impl Peer {
@@ -100,15 +103,15 @@ impl Peer {
         Self {
             near: false,
             incarnation: 0,
-            state: State::Suspect,
+            state: PeerState::Suspect,
             heard_at: now,
             met: false,
             beat_at: now,
-            watch: Watch::Full,
+            watch: MonitoringLevel::Full,
             awaited_since: Some(now),
             is_stale: false,
             rtt: None,
-            delays: Delays::default(),
+            delays: DelayEstimator::default(),
             proof: 0,
             flaps: 0,
             died_at: Instant::ORIGIN,
@@ -117,17 +120,17 @@ impl Peer {
         }
     }
 
-    pub(super) const fn state(&self) -> State {
+    pub(super) const fn state(&self) -> PeerState {
         self.state
     }
 
     /// The state, unless the peer has not been monitored closely enough to tell others. A late peer is suspect
     /// to them even before it is here, so that this node does not vouch for it.
-    pub(super) fn opinion(&self, now: Instant) -> Option<State> {
-        if self.state == State::Up && self.overdue(now) >= self.late_after() {
-            return Some(State::Suspect);
+    pub(super) fn opinion(&self, now: Instant) -> Option<PeerState> {
+        if self.state == PeerState::Up && self.overdue(now) >= self.late_after() {
+            return Some(PeerState::Suspect);
         }
-        Some(self.state).filter(|state| *state != State::Up || !self.is_stale)
+        Some(self.state).filter(|state| *state != PeerState::Up || !self.is_stale)
     }
 
     fn overdue(&self, now: Instant) -> Duration {
@@ -138,30 +141,30 @@ impl Peer {
         self.incarnation
     }
 
-    pub(super) fn figures(&self, now: Instant) -> Figures {
-        Figures {
+    pub(super) fn figures(&self, now: Instant) -> PeerStats {
+        PeerStats {
             state: self.state,
             incarnation: self.incarnation,
             silent: now.since(self.heard_at),
             overdue: self.overdue(now),
-            opinion: self.opinion(now).unwrap_or(State::Suspect),
+            opinion: self.opinion(now).unwrap_or(PeerState::Suspect),
             rtt: self.rtt,
-            flaps: if now.since(self.died_at) > REMEMBERED { 0 } else { self.flaps },
+            flaps: if now.since(self.died_at) > FLAP_WINDOW { 0 } else { self.flaps },
         }
     }
 
-    const fn pace(&self) -> Pace {
-        if self.near { NEAR } else { FAR }
+    const fn pace(&self) -> HeartbeatTiming {
+        if self.near { SAME_SITE_TIMING } else { CROSS_SITE_TIMING }
     }
 
     /// The silence after which a peer that has responded before can be dead.
     fn dead_after(&self) -> Duration {
-        if self.near { NEAR.dead } else { self.delays.timeout().min(FAR.dead) }
+        if self.near { SAME_SITE_TIMING.dead } else { self.delays.timeout().min(CROSS_SITE_TIMING.dead) }
     }
 
     /// The silence after which third nodes are asked, early enough for two rounds of probes.
     fn late_after(&self) -> Duration {
-        self.dead_after() * (PROBES - 2) / PROBES
+        self.dead_after() * (PROBES_PER_TIMEOUT - 2) / PROBES_PER_TIMEOUT
     }
 
     pub(super) fn on_member(&mut self, now: Instant, near: bool, incarnation: u64) {
@@ -177,8 +180,8 @@ impl Peer {
     /// timeout for a first heartbeat.
     fn begin_incarnation(&mut self, now: Instant, incarnation: u64) {
         self.incarnation = incarnation;
-        if self.state != State::Up {
-            (self.state, self.met, self.heard_at, self.inquiry) = (State::Suspect, false, now, None);
+        if self.state != PeerState::Up {
+            (self.state, self.met, self.heard_at, self.inquiry) = (PeerState::Suspect, false, now, None);
             self.awaited_since = Some(now);
         }
     }
@@ -196,15 +199,17 @@ impl Peer {
             (smoothed, rtt) => rtt.or(smoothed),
         };
         (self.heard_at, self.inquiry) = (now, None);
-        self.is_stale = self.watch == Watch::Slow && self.state == State::Up;
+        self.is_stale = self.watch == MonitoringLevel::Slow && self.state == PeerState::Up;
         self.awaited_since = (!self.is_stale).then_some(now);
-        if self.state == State::Dead {
+        if self.state == PeerState::Dead {
             self.proof = if gap > self.pace().beat * 3 { 1 } else { self.proof + 1 };
-            if self.proof < (PROOF << self.flaps.saturating_sub(1).min(4)).min(MOST_PROOF) {
+            if self.proof
+                < (MIN_RECOVERY_HEARTBEATS << self.flaps.saturating_sub(1).min(4)).min(MAX_RECOVERY_HEARTBEATS)
+            {
                 return;
             }
         }
-        (self.state, self.met) = (State::Up, true);
+        (self.state, self.met) = (PeerState::Up, true);
     }
 
     /// Restarts the peer's timeouts after this process was stalled, because missing heartbeats during the stall do not
@@ -215,7 +220,7 @@ impl Peer {
         self.awaited_since = Some(now);
     }
 
-    pub(super) const fn set_watch(&mut self, watch: Watch) {
+    pub(super) const fn set_watch(&mut self, watch: MonitoringLevel) {
         self.watch = watch;
     }
 
@@ -223,15 +228,15 @@ impl Peer {
         // On a grid, so that one wake-up sends the heartbeats to all peers.
 
         let sent_at = self.beat_at.as_micros().saturating_sub(u64::try_from(self.pace().beat.as_micros()).unwrap_or(0));
-        let [slow, full] =
-            [SLOW_BEAT, self.pace().beat].map(|period| crate::times::next_tick(Instant::from_micros(sent_at), period));
+        let [slow, full] = [SLOW_HEARTBEAT_INTERVAL, self.pace().beat]
+            .map(|period| crate::timing::next_tick(Instant::from_micros(sent_at), period));
         match self.watch {
-            Watch::Slow if self.awaited_since.is_none() => slow,
-            Watch::Listening if self.state == State::Up => {
+            MonitoringLevel::Slow if self.awaited_since.is_none() => slow,
+            MonitoringLevel::Listening if self.state == PeerState::Up => {
                 slow.min(self.beat_at.max(self.heard_at + self.pace().beat * 3 / 2))
             }
-            Watch::Full => full.min(self.beat_at),
-            Watch::Listening | Watch::Slow => self.beat_at,
+            MonitoringLevel::Full => full.min(self.beat_at),
+            MonitoringLevel::Listening | MonitoringLevel::Slow => self.beat_at,
         }
     }
 
@@ -246,7 +251,7 @@ impl Peer {
 
     /// Whether the peer is in another site and has been silent for long enough to ask third nodes about it.
     pub(super) fn needs_observers(&self, now: Instant) -> bool {
-        !self.near && self.state != State::Dead && self.overdue(now) >= self.late_after()
+        !self.near && self.state != PeerState::Dead && self.overdue(now) >= self.late_after()
     }
 
     /// The number of the next probe round, if it is time to ask third nodes whether they reach this peer.
@@ -254,10 +259,15 @@ impl Peer {
         if !self.needs_observers(now) || self.inquiry.as_ref().is_some_and(|inquiry| now < inquiry.ask_at) {
             return None;
         }
-        let fresh =
-            || Inquiry { ask_at: now, asked: Vec::new(), answers: BTreeMap::new(), answered: None, vetoed: false };
+        let fresh = || ObserverReports {
+            ask_at: now,
+            asked: Vec::new(),
+            answers: BTreeMap::new(),
+            answered: None,
+            vetoed: false,
+        };
         // The rounds slow down, or the answers of a distant observer would always be outdated.
-        let interval = self.overdue(now).clamp(self.dead_after(), FAR.dead) / PROBES;
+        let interval = self.overdue(now).clamp(self.dead_after(), CROSS_SITE_TIMING.dead) / PROBES_PER_TIMEOUT;
         self.inquiry.get_or_insert_with(fresh).ask_at = now + interval;
         self.round = self.round.wrapping_add(1);
         Some(self.round)
@@ -285,23 +295,23 @@ impl Peer {
 
     /// How long the peer may be silent before it is declared dead.
     fn timeout(&self) -> Duration {
-        if self.met { self.dead_after() } else { FIRST_CONTACT }
+        if self.met { self.dead_after() } else { FIRST_CONTACT_TIMEOUT }
     }
 
     /// Updates the state from the duration of the silence. Returns whether an observer or a SIP response has just
     /// prevented the peer from being declared dead.
     pub(super) fn judge(&mut self, now: Instant) -> bool {
         let silent = self.overdue(now);
-        if self.state == State::Up && silent >= self.pace().suspect {
-            self.state = State::Suspect;
+        if self.state == PeerState::Up && silent >= self.pace().suspect {
+            self.state = PeerState::Suspect;
         }
-        if self.state == State::Dead || silent < self.timeout() {
+        if self.state == PeerState::Dead || silent < self.timeout() {
             return false;
         }
         if self.near || self.is_agreed(now, silent) {
-            self.state = State::Dead;
+            self.state = PeerState::Dead;
             (self.proof, self.inquiry) = (0, None);
-            self.flaps = if now.since(self.died_at) > REMEMBERED { 1 } else { self.flaps.saturating_add(1) };
+            self.flaps = if now.since(self.died_at) > FLAP_WINDOW { 1 } else { self.flaps.saturating_add(1) };
             self.died_at = now;
             return false;
         }
@@ -310,7 +320,7 @@ impl Peer {
     }
 
     fn is_vetoed(&self, now: Instant) -> bool {
-        let fresh = |at: Instant| now.since(at) < FRESH;
+        let fresh = |at: Instant| now.since(at) < OBSERVER_REPORT_TTL;
         self.inquiry.as_ref().is_some_and(|inquiry| {
             inquiry.answered.is_some_and(fresh) || inquiry.answers.values().any(|(heard, at)| *heard && fresh(*at))
         })
@@ -320,8 +330,8 @@ impl Peer {
     /// longer silence suffices.
     fn is_agreed(&self, now: Instant, silent: Duration) -> bool {
         let Some(inquiry) = &self.inquiry else { return false };
-        let unreachable = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < FRESH);
-        let alone = inquiry.asked.is_empty() && silent >= self.timeout() + ALONE;
+        let unreachable = inquiry.answers.values().any(|(heard, at)| !*heard && now.since(*at) < OBSERVER_REPORT_TTL);
+        let alone = inquiry.asked.is_empty() && silent >= self.timeout() + NO_OBSERVER_DELAY;
         !self.is_vetoed(now) && (unreachable || alone)
     }
 
@@ -330,7 +340,7 @@ impl Peer {
         let marks = self
             .awaited_since
             .map(|since| [self.late_after(), self.pace().suspect, self.timeout()].map(|mark| since + mark));
-        let ahead = marks.into_iter().flatten().filter(|at| self.state != State::Dead && *at > now);
+        let ahead = marks.into_iter().flatten().filter(|at| self.state != PeerState::Dead && *at > now);
         // A heartbeat can be overdue when slow heartbeats have just ended, and a deadline in the past would look like a stall.
         let beat_at = self.next_beat().max(now);
         ahead.chain(self.inquiry.as_ref().map(|inquiry| inquiry.ask_at)).fold(beat_at, Instant::min)

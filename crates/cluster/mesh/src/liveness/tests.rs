@@ -1,4 +1,4 @@
-use super::{Effect, Input, Liveness, State};
+use super::{Effect, Input, Liveness, PeerState};
 use crate::testing::{at, founded, make, member};
 use placement::{ClusterChange, NodeId};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ fn effects(liveness: &mut Liveness) -> Vec<Effect> {
     std::iter::from_fn(|| liveness.poll_effect()).filter(|effect| !matches!(effect, Effect::Beat { .. })).collect()
 }
 
-fn changed(node: NodeId, state: State) -> Effect {
+fn changed(node: NodeId, state: PeerState) -> Effect {
     Effect::Changed { node, state, incarnation: 1 }
 }
 
@@ -21,7 +21,7 @@ fn node(sites: &[&str]) -> Liveness {
     let mut liveness = Liveness::new(1, at(0));
     liveness.handle_input(at(0), Input::Cluster(Arc::new(founded(sites))));
     for peer in 2..=sites.len() as u64 {
-        assert_eq!(liveness.state(peer), Some(State::Suspect), "never heard");
+        assert_eq!(liveness.state(peer), Some(PeerState::Suspect), "never heard");
         liveness.handle_input(at(0), heard(peer));
     }
     effects(&mut liveness);
@@ -118,7 +118,10 @@ fn the_timeouts_start_with_a_slow_heartbeat_and_stay_the_same_for_a_voter() {
         echoing(&mut liveness, 10, 3410, 0);
         let mut seen = echoing(&mut liveness, 3410, 6000, silent);
         seen.retain(|(_, effect)| !matches!(effect, Effect::Beat { .. }));
-        assert_eq!(seen, [(since + 300, changed(silent, State::Suspect)), (since + 500, changed(silent, State::Dead))]);
+        assert_eq!(
+            seen,
+            [(since + 300, changed(silent, PeerState::Suspect)), (since + 500, changed(silent, PeerState::Dead))]
+        );
         assert_eq!(liveness.totals().stalls, 0);
     }
 }
@@ -129,7 +132,7 @@ fn a_voter_that_misses_a_node_makes_a_non_voter_check_at_once() {
     echoing(&mut liveness, 10, 3400, 0);
     liveness.note_reach(at(3400), 3, &[1, 2, 4, 6, 7, 8]);
     let seen = echoing(&mut liveness, 3400, 4400, 5);
-    assert!(seen.contains(&(3700, changed(5, State::Suspect))), "{seen:?}");
+    assert!(seen.contains(&(3700, changed(5, PeerState::Suspect))), "{seen:?}");
 }
 
 #[test]
@@ -139,18 +142,18 @@ fn a_slow_heartbeat_is_no_evidence_for_other_nodes() {
     let opinion = |liveness: &Liveness| liveness.figures(at(3400)).find(|(node, _)| *node == 5).unwrap().1.opinion;
     let asked = |round| Input::Asked { from: 2, about: 5, round };
     liveness.handle_input(at(3400), asked(1));
-    assert_eq!(opinion(&liveness), State::Suspect);
+    assert_eq!(opinion(&liveness), PeerState::Suspect);
     assert!(echoing(&mut liveness, 3400, 3410, 0).iter().all(|(_, effect)| matches!(effect, Effect::Beat { .. })));
     liveness.handle_input(at(3410), asked(2));
     assert_eq!(effects(&mut liveness), [Effect::Answer { to: 2, about: 5, round: 2, heard: true }]);
-    assert_eq!(opinion(&liveness), State::Up);
+    assert_eq!(opinion(&liveness), PeerState::Up);
 }
 
 #[test]
 fn a_neighbour_is_suspect_after_300_ms_and_dead_after_500() {
     let mut liveness = node(&["a", "a", "b"]);
     let seen = pass(&mut liveness, 10, 600, &[3]);
-    assert_eq!(seen, [(300, changed(2, State::Suspect)), (500, changed(2, State::Dead))]);
+    assert_eq!(seen, [(300, changed(2, PeerState::Suspect)), (500, changed(2, PeerState::Dead))]);
     assert_eq!(liveness.totals().deaths, 1);
 }
 
@@ -158,15 +161,15 @@ fn a_neighbour_is_suspect_after_300_ms_and_dead_after_500() {
 fn another_site_s_node_is_dead_after_a_second_if_an_observer_agrees() {
     let mut liveness = node(&["a", "b", "c"]);
     let seen = pass(&mut liveness, 10, 990, &[3]);
-    assert!(seen.contains(&(600, changed(2, State::Suspect))));
+    assert!(seen.contains(&(600, changed(2, PeerState::Suspect))));
     assert_eq!(probes(&seen), [(600, 3, 1), (800, 3, 2)]);
     assert!(seen.contains(&(600, Effect::ProbeSip { about: 2 })));
     liveness.handle_input(at(990), Input::Answered { via: 3, about: 2, round: 2, heard: false });
-    assert_eq!(pass(&mut liveness, 1000, 1000, &[3]).last(), Some(&(1000, changed(2, State::Dead))));
+    assert_eq!(pass(&mut liveness, 1000, 1000, &[3]).last(), Some(&(1000, changed(2, PeerState::Dead))));
 }
 
 #[test]
-fn one_observer_that_hears_it_keeps_it_from_being_dead() {
+fn peer_that_one_observer_reaches_is_not_declared_dead() {
     let mut liveness = node(&["a", "b", "c", "d"]);
     let mut seen = Vec::new();
     for round in 0..100 {
@@ -178,12 +181,12 @@ fn one_observer_that_hears_it_keeps_it_from_being_dead() {
         }
         seen.extend(now);
     }
-    assert_eq!(liveness.state(2), Some(State::Suspect));
+    assert_eq!(liveness.state(2), Some(PeerState::Suspect));
     assert_eq!((liveness.totals().deaths, liveness.totals().vetoes), (0, 1));
 }
 
 #[test]
-fn a_sip_address_that_answers_keeps_it_from_being_dead() {
+fn peer_whose_sip_address_responds_is_not_declared_dead() {
     let mut liveness = node(&["a", "b", "c"]);
     for round in 0..50 {
         let begin = 10 + round * 100;
@@ -191,27 +194,27 @@ fn a_sip_address_that_answers_keeps_it_from_being_dead() {
             liveness.handle_input(at(ms), Input::Answered { via, about: 2, round, heard: false });
         }
         liveness.handle_input(at(begin + 95), Input::SipProbed { about: 2, answered: begin < 3000 });
-        let dead = liveness.state(2) == Some(State::Dead);
+        let dead = liveness.state(2) == Some(PeerState::Dead);
         assert_eq!(dead, begin > 3400, "at {begin}");
     }
 }
 
 #[test]
-fn answers_that_are_old_or_unasked_for_count_for_nothing() {
+fn stale_or_unsolicited_probe_replies_are_ignored() {
     let mut liveness = node(&["a", "b", "c"]);
     pass(&mut liveness, 10, 990, &[3]);
     for (via, round) in [(3, 99), (3, u32::MAX - 5), (2, 2), (7, 2)] {
         liveness.handle_input(at(990), Input::Answered { via, about: 2, round, heard: false });
     }
     let seen = pass(&mut liveness, 1000, 1500, &[3]);
-    assert!(!seen.iter().any(|(_, effect)| *effect == changed(2, State::Dead)), "{seen:?}");
+    assert!(!seen.iter().any(|(_, effect)| *effect == changed(2, PeerState::Dead)), "{seen:?}");
 }
 
 #[test]
-fn without_a_peer_to_ask_it_takes_a_second_more() {
+fn failure_detection_takes_a_second_longer_without_an_observer() {
     let mut liveness = node(&["a", "b"]);
     let seen = pass(&mut liveness, 10, 2500, &[]);
-    assert_eq!(seen.last(), Some(&(2000, changed(2, State::Dead))));
+    assert_eq!(seen.last(), Some(&(2000, changed(2, PeerState::Dead))));
 }
 
 #[test]
@@ -223,9 +226,12 @@ fn a_local_pause_declares_no_peer_dead() {
     assert_eq!(effects(&mut liveness), []);
     assert_eq!(liveness.totals().stalls, 1);
     let seen = pass(&mut liveness, 10_210, 12_900, &[]);
-    assert!(!seen.iter().any(|(_, effect)| matches!(effect, Effect::Changed { state: State::Dead, .. })), "{seen:?}");
+    assert!(
+        !seen.iter().any(|(_, effect)| matches!(effect, Effect::Changed { state: PeerState::Dead, .. })),
+        "{seen:?}"
+    );
     assert_eq!(
-        pass(&mut liveness, 12_910, 13_300, &[3, 4]).iter().filter(|(_, e)| *e == changed(2, State::Dead)).count(),
+        pass(&mut liveness, 12_910, 13_300, &[3, 4]).iter().filter(|(_, e)| *e == changed(2, PeerState::Dead)).count(),
         1
     );
 }
@@ -237,27 +243,27 @@ fn a_clock_that_jumps_back_causes_no_false_or_missed_failure() {
     liveness.handle_input(at(3_600_000), heard(2));
     effects(&mut liveness);
     let seen = pass(&mut liveness, 0, 3200, &[]);
-    assert_eq!(seen.last(), Some(&(3000, changed(2, State::Dead))));
+    assert_eq!(seen.last(), Some(&(3000, changed(2, PeerState::Dead))));
 }
 
 #[test]
-fn a_stranger_is_awaited_longer_than_a_friend() {
+fn first_heartbeat_of_a_peer_has_a_longer_timeout() {
     let mut liveness = Liveness::new(1, at(0));
     liveness.handle_input(at(0), Input::Cluster(Arc::new(founded(&["a", "a"]))));
     let seen = pass(&mut liveness, 0, 3100, &[]);
-    assert_eq!(seen, [(0, changed(2, State::Suspect)), (3000, changed(2, State::Dead))]);
+    assert_eq!(seen, [(0, changed(2, PeerState::Suspect)), (3000, changed(2, PeerState::Dead))]);
 }
 
 #[test]
-fn a_dead_peer_must_prove_itself_and_longer_each_time() {
+fn dead_peer_needs_more_heartbeats_to_recover_each_time() {
     let mut liveness = node(&["a", "a"]);
     let (mut ms, mut needed) = (0, Vec::new());
     for _ in 0..4 {
         pass(&mut liveness, ms + 10, ms + 600, &[]);
-        assert_eq!(liveness.state(2), Some(State::Dead));
+        assert_eq!(liveness.state(2), Some(PeerState::Dead));
         ms += 600;
         let mut beats = 0;
-        while liveness.state(2) == Some(State::Dead) {
+        while liveness.state(2) == Some(PeerState::Dead) {
             ms += 100;
             liveness.handle_timeout(at(ms));
             liveness.handle_input(at(ms), heard(2));
@@ -270,18 +276,18 @@ fn a_dead_peer_must_prove_itself_and_longer_each_time() {
 }
 
 #[test]
-fn a_new_incarnation_is_believed_at_once_and_a_former_one_never() {
+fn new_incarnation_is_up_at_once_and_a_former_one_is_ignored() {
     let mut cluster = founded(&["a", "a"]);
     let mut liveness = node(&["a", "a"]);
     pass(&mut liveness, 10, 600, &[]);
-    assert_eq!(liveness.state(2), Some(State::Dead));
+    assert_eq!(liveness.state(2), Some(PeerState::Dead));
     make(&mut cluster, &ClusterChange::Start(member(2, "a")));
     liveness.handle_input(at(610), Input::Cluster(Arc::new(cluster)));
-    assert_eq!(liveness.state(2), Some(State::Suspect));
+    assert_eq!(liveness.state(2), Some(PeerState::Suspect));
     liveness.handle_input(at(620), heard(2));
-    assert_eq!((liveness.state(2), liveness.totals().strays), (Some(State::Suspect), 1));
+    assert_eq!((liveness.state(2), liveness.totals().strays), (Some(PeerState::Suspect), 1));
     liveness.handle_input(at(630), Input::Heard { from: 2, incarnation: 2, rtt: None });
-    assert_eq!(liveness.state(2), Some(State::Up));
+    assert_eq!(liveness.state(2), Some(PeerState::Up));
     liveness.handle_input(at(640), heard(9));
     assert_eq!(liveness.totals().strays, 2);
 }

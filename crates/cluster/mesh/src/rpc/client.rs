@@ -1,11 +1,11 @@
 //! Sends an RPC on the connection for its kind of traffic.
 
-use super::codec::Encoded;
-use super::{REJECTED, SENDER, SINCE};
-use crate::connections::{MESSAGE, Traffic};
+use super::codec::RawCodec;
+use super::{REJECTED_CODE, RPC_PROTOCOL, SENDER_METADATA_KEY};
+use crate::connections::{MAX_MESSAGE_BYTES, TrafficClass};
 use crate::core::Core;
 use crate::link::{Envelope, Link};
-use crate::net::Boxed;
+use crate::net::NetFuture;
 use crate::proto::Sender;
 use crate::{Error, RpcResult};
 use ::proto::Method;
@@ -19,11 +19,11 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 /// The largest reply on the bulk connection, in bytes. The totals of the CDR history can have 200,000 groups.
-const BULK_REPLY: usize = 128 << 20;
+const MAX_BULK_REPLY_BYTES: usize = 128 << 20;
 /// How long a request stays open after its timeout: as long as a connection can stall without being closed. If it were
 /// cancelled, a node that pauses would lose requests that are never repeated, and would take the burst of stream resets
 /// for abuse and close the connection.
-const LINGER: Duration = Duration::from_secs(5);
+const REQUEST_LINGER: Duration = Duration::from_secs(5);
 
 /// Starts an RPC to the node at the other end of `link`, and returns its pending result.
 pub(crate) fn send(
@@ -32,24 +32,28 @@ pub(crate) fn send(
     envelope: Envelope,
     (method, body): (Method, Bytes),
     timeout: Duration,
-) -> Result<Boxed<'static, Result<RpcResult, Error>>, Error> {
+) -> Result<NetFuture<'static, Result<RpcResult, Error>>, Error> {
     let Envelope { generation: route_generation, forwarding } = envelope;
     let to = forwarding.map_or(link.node, |ends| ends.to);
-    if link.protocol() < SINCE {
+    if link.protocol() < RPC_PROTOCOL {
         return Err(Error::Unreachable(to));
     }
-    let (traffic, largest) = if method.is_bulk() { (Traffic::Bulk, BULK_REPLY) } else { (Traffic::Urgent, MESSAGE) };
+    let (traffic, largest) = if method.is_bulk() {
+        (TrafficClass::Bulk, MAX_BULK_REPLY_BYTES)
+    } else {
+        (TrafficClass::Urgent, MAX_MESSAGE_BYTES)
+    };
     let permit = link.reserve_rpc(traffic)?;
     let client = Grpc::new(core.connections.to(link.node, "", traffic)?.channel).max_decoding_message_size(largest);
     let sender = Sender { from: Some(core.connections.identity()), route_generation, forwarding };
     let mut request = Request::new(body);
-    request.metadata_mut().insert_bin(SENDER, BinaryMetadataValue::from_bytes(&sender.encode_to_vec()));
+    request.metadata_mut().insert_bin(SENDER_METADATA_KEY, BinaryMetadataValue::from_bytes(&sender.encode_to_vec()));
     let task = supervise::spawn(async move {
-        let result = tokio::time::timeout(timeout + LINGER, unary(client, method, request)).await;
+        let result = tokio::time::timeout(timeout + REQUEST_LINGER, unary(client, method, request)).await;
         drop(permit);
         match result.map_err(|_| Error::TimedOut(to))? {
             Ok(reply) => Ok(Ok(reply)),
-            Err(status) if status.code() == REJECTED => Ok(Err(status.message().to_owned())),
+            Err(status) if status.code() == REJECTED_CODE => Ok(Err(status.message().to_owned())),
             Err(status) => {
                 tracing::debug!(node = to, ?method, %status, "cluster: an RPC to another node failed");
                 Err(Error::Unreachable(to))
@@ -66,5 +70,5 @@ pub(crate) fn send(
 
 async fn unary(mut client: Grpc<Channel>, method: Method, request: Request<Bytes>) -> Result<Bytes, Status> {
     client.ready().await.map_err(|error| Status::unavailable(error.to_string()))?;
-    client.unary(request, PathAndQuery::from_static(method.path()), Encoded).await.map(Response::into_inner)
+    client.unary(request, PathAndQuery::from_static(method.path()), RawCodec).await.map(Response::into_inner)
 }

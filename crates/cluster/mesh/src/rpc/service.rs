@@ -1,14 +1,14 @@
 //! Receives an RPC: checks its sender, and delivers it to this node or forwards it.
 
 use super::client::send;
-use super::codec::Encoded;
-use super::{REJECTED, SENDER};
+use super::codec::RawCodec;
+use super::{REJECTED_CODE, SENDER_METADATA_KEY};
 use crate::RpcResult;
-use crate::admit::{Purpose, admit, admit_tool, certificate, refused};
+use crate::authorisation::{RequestKind, admit, admit_tool, certificate, refused};
 use crate::core::{Core, count_refused};
 use crate::forward::{self, Hop};
 use crate::link::Envelope;
-use crate::message::LARGEST;
+use crate::message::MAX_BODY_BYTES;
 use crate::proto::{Forwarding, Sender};
 use ::proto::Method;
 use bytes::Bytes;
@@ -57,7 +57,7 @@ where
         };
         let handler = MethodHandler { core: Arc::clone(&self.core), method };
         Box::pin(async move {
-            let mut server = Grpc::new(Encoded).max_decoding_message_size(LARGEST);
+            let mut server = Grpc::new(RawCodec).max_decoding_message_size(MAX_BODY_BYTES);
             Ok(server.unary(handler, request).await)
         })
     }
@@ -90,20 +90,22 @@ async fn serve(core: Arc<Core>, method: Method, request: Request<Bytes>) -> Resu
             pending.await.map_err(|error| Status::unavailable(error.to_string()))?
         }
     };
-    result.map(Response::new).map_err(|why| Status::new(REJECTED, why.chars().take(REASON_CHARS).collect::<String>()))
+    result
+        .map(Response::new)
+        .map_err(|why| Status::new(REJECTED_CODE, why.chars().take(REASON_CHARS).collect::<String>()))
 }
 
 /// Checks a node's request like a message on its stream. Returns the route if the request is for another node.
 fn check(core: &Core, method: Method, request: &Request<Bytes>) -> Result<Option<(Envelope, Forwarding)>, Status> {
     let (cluster, certificate) = (core.tables.cluster(), certificate(request));
-    let Some(sender) = request.metadata().get_bin(SENDER) else {
+    let Some(sender) = request.metadata().get_bin(SENDER_METADATA_KEY) else {
         admit_tool(&cluster, certificate.as_deref(), method).inspect_err(|_| count_refused("admission"))?;
         return Ok(None);
     };
     let sender = sender.to_bytes().ok().and_then(|bytes| Sender::decode(bytes).ok());
     let Sender { from, route_generation, forwarding } = sender.ok_or_else(|| refusal("garbled"))?;
     let from = from.unwrap_or_default();
-    admit(&core.connections.borrow_me(), &cluster, &from, certificate.as_deref(), Purpose::Messages)
+    admit(&core.connections.borrow_me(), &cluster, &from, certificate.as_deref(), RequestKind::Messages)
         .inspect_err(|status| refused(&from, status))?;
     if !core.inbound.is_current(from.node, from.incarnation) {
         return Err(refusal("admission"));
@@ -117,7 +119,7 @@ fn check(core: &Core, method: Method, request: &Request<Bytes>) -> Result<Option
 
 fn refusal(reason: &'static str) -> Status {
     count_refused(reason);
-    Status::failed_precondition(format!("the sender or route in `{SENDER}` is rejected: {reason}"))
+    Status::failed_precondition(format!("the sender or route in `{SENDER_METADATA_KEY}` is rejected: {reason}"))
 }
 
 /// Passes a request to this node's receiver, whose tasks stay off the mesh's runtime.

@@ -3,9 +3,9 @@
 use super::Message;
 use crate::handover::{self, Handover};
 use crate::leader::{self, Duties, Duty};
-use crate::lease::{self, Answer, Holder};
+use crate::lease::{self, LeaseHolder, LeaseResponse};
 use crate::liveness::{self, Liveness};
-use crate::times::Waits;
+use crate::timing::SafetyDelays;
 use placement::{Cluster, NodeId};
 use primitives::clock::Instant;
 use std::sync::Arc;
@@ -39,7 +39,7 @@ pub(super) struct Node {
     pub(super) applied: usize,
     pub(super) view: Arc<Cluster>,
     pub(super) liveness: Liveness,
-    pub(super) holder: Holder,
+    pub(super) holder: LeaseHolder,
     pub(super) duties: Duties,
     pub(super) handover: Handover,
     /// The term in which the node considers itself the leader.
@@ -65,9 +65,9 @@ impl Node {
             applied: 0,
             view: Arc::new(Cluster::default()),
             liveness: Liveness::new(id, mono),
-            holder: Holder::new(id, incarnation, mono),
-            duties: Duties::new(id, Waits::default()),
-            handover: Handover::new(id, Waits::default()),
+            holder: LeaseHolder::new(id, incarnation, mono),
+            duties: Duties::new(id, SafetyDelays::default()),
+            handover: Handover::new(id, SafetyDelays::default()),
             leads: None,
             confirmed: 0,
             lease_truth: 0,
@@ -131,7 +131,7 @@ impl Node {
             }
             Message::ProbeReply { about, round, heard } => {
                 if !heard {
-                    let state = liveness::State::Suspect;
+                    let state = liveness::PeerState::Suspect;
                     self.duties.handle_input(mono, leader::Input::Opinion { observer: from, about, state });
                 }
                 self.liveness.handle_input(mono, liveness::Input::Answered { via: from, about, round, heard });
@@ -159,8 +159,10 @@ impl Node {
             Message::Done { ticket, made } => self.duties.handle_input(mono, leader::Input::Done { ticket, made }),
             Message::Leads(term) => {
                 self.leads = term;
-                self.duties
-                    .handle_input(mono, leader::Input::Leads(term.map(|term| leader::Lead { term, former: None })));
+                self.duties.handle_input(
+                    mono,
+                    leader::Input::Leads(term.map(|term| leader::LeaderTerm { term, former: None })),
+                );
             }
             Message::Leader(leader, voters) => {
                 self.liveness.set_voters(voters);
@@ -179,10 +181,10 @@ impl Node {
         }
         match self.duties.renew(self.mono(now), to, incarnation, lease) {
             // `sent` is filled in by the world, which knows the sender's clock.
-            Answer::Granted { version } => {
+            LeaseResponse::Granted { version } => {
                 Some(NodeAction::Send(to, Message::Grant { stamp, incarnation, version, lease, sent: 0 }))
             }
-            Answer::Refused(_) => None,
+            LeaseResponse::Refused(_) => None,
         }
     }
 

@@ -1,7 +1,7 @@
 use super::node::Status;
 use super::tcp::Tcp;
 use super::world::World;
-use crate::liveness::State;
+use crate::liveness::PeerState;
 use placement::{ClusterChange, Liveness, NodeId, balance};
 
 /// How many seeds each test of chaos runs; `MESH_SEEDS` asks for more, `MESH_SEED` for one.
@@ -15,7 +15,7 @@ fn seeds() -> std::ops::Range<u64> {
 }
 
 /// Nodes 1 to 5 are the voters.
-const LARGE: [&str; 9] = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
+const LARGE_CLUSTER: [&str; 9] = ["a", "b", "c", "a", "b", "c", "a", "b", "c"];
 
 /// How many incarnations were fenced. The leader repeats a fence whose result was lost, which changes nothing.
 fn fences(world: &World) -> usize {
@@ -47,7 +47,7 @@ fn a_quiet_cluster_serves_every_shard_and_moves_nothing() {
 }
 
 #[test]
-fn shards_of_one_node_are_spread_without_being_left_alone() {
+fn shards_of_one_node_are_rebalanced_and_served_without_fencing() {
     let mut world = World::new(3, &["a", "b", "c", "a", "b"], false);
     world.run(4000);
     let spread = world.run_until(20_000, |world| balance(world.oracle.newest()).is_empty());
@@ -74,18 +74,18 @@ fn a_killed_node_s_shards_are_taken_within_two_and_a_half_seconds() {
 #[test]
 fn a_large_cluster_suspects_a_killed_non_voter_everywhere_before_its_shards_move() {
     for seed in 0..8 {
-        let mut world = calm(seed, &LARGE);
+        let mut world = calm(seed, &LARGE_CLUSTER);
         world.run(2000 + seed * 190);
         assert_eq!(
             world.nodes[&6]
                 .liveness
                 .figures(world.nodes[&6].mono(world.now))
-                .filter(|(_, it)| it.opinion == State::Up)
+                .filter(|(_, it)| it.opinion == PeerState::Up)
                 .count(),
             5
         );
         world.kill(9);
-        let is_suspected = |world: &World| (1..=8).all(|id| world.nodes[&id].liveness.state(9) != Some(State::Up));
+        let is_suspected = |world: &World| (1..=8).all(|id| world.nodes[&id].liveness.state(9) != Some(PeerState::Up));
         let suspected = world.run_until(1400, is_suspected).expect("all nodes suspect it");
         assert!(world.run_until(2500 - suspected, all_served).is_some(), "seed {seed}");
         assert_eq!(fences(&world), 1);
@@ -101,7 +101,7 @@ fn a_node_that_stood_still_for_ten_seconds_comes_back_fenced_and_rejoins() {
             world.run(10_000);
             assert!(all_served(&world));
             let others = || world.nodes.values().filter(|node| node.id != victim);
-            assert!(others().all(|node| node.liveness.state(victim) == Some(State::Dead)));
+            assert!(others().all(|node| node.liveness.state(victim) == Some(PeerState::Dead)));
             assert_eq!(world.oracle.newest().members()[&victim].liveness, Liveness::Fenced);
             world.resume(victim);
             assert!(!world.nodes[&victim].leased(world.now), "it wakes without a lease");
@@ -139,7 +139,7 @@ fn a_cut_between_two_sites_with_a_third_seeing_both_fences_no_node() {
 #[test]
 fn a_cut_between_the_leader_and_a_non_voter_s_site_fences_no_node() {
     for seed in 0..3 {
-        let mut world = calm(seed, &LARGE);
+        let mut world = calm(seed, &LARGE_CLUSTER);
         let own = world.nodes[&world.oracle.leader.expect("a leader")].site;
         let (one, other) = (world.in_site(own), world.in_site(if own == "c" { "a" } else { "c" }));
         world.link(&one, &other, false);
@@ -316,7 +316,7 @@ fn chaos_with_a_witness() {
 
 #[test]
 fn chaos_in_a_large_cluster() {
-    every_seed(&LARGE);
+    every_seed(&LARGE_CLUSTER);
 }
 
 #[test]

@@ -6,11 +6,11 @@ use super::tcp::Tcp;
 use super::{Message, SeededRng};
 use crate::leader::{self, Duty};
 use crate::testing::{balanced, founded, member};
-use placement::{ClusterChange, Member, NodeId, Outcome, SHARDS};
+use placement::{ClusterChange, Member, NodeId, Outcome, SHARD_COUNT};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-const TICK: u64 = 20_000;
+const TICK_US: u64 = 20_000;
 
 #[derive(Debug)]
 enum Event {
@@ -73,7 +73,7 @@ impl World {
         for id in world.ids() {
             world.with(id, |node, now, oracle| node.see(now, 0, oracle.newest()));
         }
-        world.after(TICK, Event::Tick);
+        world.after(TICK_US, Event::Tick);
         world
     }
 
@@ -162,7 +162,7 @@ impl World {
     /// The number of shards that some node is serving.
     pub(super) fn served(&self) -> usize {
         let acts = |shard: &u16| self.nodes.values().any(|node| node.acts_for(*shard, self.now));
-        (0..SHARDS).filter(acts).count()
+        (0..SHARD_COUNT).filter(acts).count()
     }
 
     /// Applies an operator's change, if there is a leader.
@@ -394,7 +394,7 @@ impl World {
 
     /// Runs every 20 ms: elections, leadership confirmations, log replication and the nodes' periodic reports.
     fn tick(&mut self) {
-        self.after(TICK, Event::Tick);
+        self.after(TICK_US, Event::Tick);
         self.elect();
         let newest = self.oracle.states.len() - 1;
         for id in self.ids().into_iter().filter(|id| self.nodes[id].status == Status::Running).collect::<Vec<_>>() {
@@ -489,7 +489,7 @@ impl World {
             if other.id == id || other.applied == node.applied || !other.leased(self.now) {
                 continue;
             }
-            for shard in 0..SHARDS {
+            for shard in 0..SHARD_COUNT {
                 let both = node.acts_for(shard, self.now) && other.acts_for(shard, self.now);
                 assert!(!both, "{}: nodes {id} and {} both act for shard {shard}", self.now, other.id);
             }

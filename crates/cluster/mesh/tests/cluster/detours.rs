@@ -3,12 +3,12 @@
 use crate::faults::three_voters;
 use crate::lab::{Lab, Node, message};
 use bytes::Bytes;
-use mesh::{Error, Kind};
+use mesh::{Error, MessageKind};
 use placement::NodeId;
 use proto::Method;
 use std::time::Duration;
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(1);
 
 fn set_link(lab: &Lab, one: &Node, other: &Node, is_open: bool) {
     lab.wire.set_open(&one.address, &other.address, is_open);
@@ -41,23 +41,26 @@ async fn each_link_can_be_bypassed_in_both_directions() {
         for (from, to) in [(one, other), (other, one)] {
             routes(from, to, Some(third)).await;
             let id = to.handle.me();
-            from.handle.cast(id, message(Kind::Sip, "BYE")).expect("it is sent");
-            assert_eq!(from.handle.ask(id, message(Kind::Trunk, "abc"), TIMEOUT).await.expect("an answer"), "cba");
-            let refused = from.handle.ask(id, message(Kind::Query, ""), TIMEOUT).await;
+            from.handle.cast(id, message(MessageKind::Sip, "BYE")).expect("it is sent");
+            assert_eq!(
+                from.handle.ask(id, message(MessageKind::Trunk, "abc"), REQUEST_TIMEOUT).await.expect("an answer"),
+                "cba"
+            );
+            let refused = from.handle.ask(id, message(MessageKind::Query, ""), REQUEST_TIMEOUT).await;
             assert!(matches!(refused, Err(Error::Refused(node)) if node == id), "{refused:?}");
             assert_eq!(received(to), [(from.handle.me(), "BYE".into())], "it names the sender, not the forwarder");
             assert!(from.handle.has_rpcs(id));
             for method in [Method::HangUp, Method::StoreRecording] {
                 assert_eq!(
-                    from.handle.call(id, method, "abc".into(), TIMEOUT).await.expect("a reply"),
+                    from.handle.call(id, method, "abc".into(), REQUEST_TIMEOUT).await.expect("a reply"),
                     Ok("cba".into())
                 );
                 assert_eq!(
-                    from.handle.call(id, method, "".into(), TIMEOUT).await.expect("a reply"),
+                    from.handle.call(id, method, "".into(), REQUEST_TIMEOUT).await.expect("a reply"),
                     Err("empty".into())
                 );
             }
-            from.handle.call(id, Method::ReadRecording, "abc".into(), TIMEOUT).await.expect_err("no reply");
+            from.handle.call(id, Method::ReadRecording, "abc".into(), REQUEST_TIMEOUT).await.expect_err("no reply");
             assert_eq!([to, third].map(|node| node.inbox.stalled.lock().expect("whole").len()), [1, 0]);
             assert!(from.leased() && from.handle.incarnation() == 1);
         }
@@ -74,13 +77,13 @@ async fn the_backlog_of_a_stalled_link_is_not_delivered_after_newer_messages() {
     let [third, from, to] = &nodes[..] else { unreachable!() };
     let (sender, id) = (from.handle.me(), to.handle.me());
     set_link(&lab, from, to, false);
-    from.handle.cast(id, message(Kind::Sip, "old")).expect("it is queued");
+    from.handle.cast(id, message(MessageKind::Sip, "old")).expect("it is queued");
     routes(from, to, Some(third)).await;
-    from.handle.cast(id, message(Kind::Sip, "new")).expect("it is sent");
+    from.handle.cast(id, message(MessageKind::Sip, "new")).expect("it is sent");
     to.sees("the forwarded parcel", |node| !received(node).is_empty()).await;
     set_link(&lab, from, to, true);
     routes(from, to, None).await;
-    from.handle.ask(id, message(Kind::Trunk, "abc"), TIMEOUT).await.expect("the direct link works");
+    from.handle.ask(id, message(MessageKind::Trunk, "abc"), REQUEST_TIMEOUT).await.expect("the direct link works");
     assert_eq!(received(to), [(sender, "new".into())]);
 }
 
@@ -91,10 +94,10 @@ async fn a_link_that_is_blocked_in_one_direction_is_bypassed_in_both() {
     let [third, from, to] = &nodes[..] else { unreachable!() };
     lab.wire.set_open(&from.address, &to.address, false);
     routes(from, to, Some(third)).await;
-    assert!(from.handle.ask(to.handle.me(), message(Kind::Trunk, "abc"), TIMEOUT).await.is_ok());
+    assert!(from.handle.ask(to.handle.me(), message(MessageKind::Trunk, "abc"), REQUEST_TIMEOUT).await.is_ok());
     // The other end still gets heartbeats, and learns of the failure from them.
     routes(to, from, Some(third)).await;
-    assert!(to.handle.ask(from.handle.me(), message(Kind::Trunk, "abc"), TIMEOUT).await.is_ok());
+    assert!(to.handle.ask(from.handle.me(), message(MessageKind::Trunk, "abc"), REQUEST_TIMEOUT).await.is_ok());
 }
 
 #[tokio::test(start_paused = true)]

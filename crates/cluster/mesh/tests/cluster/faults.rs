@@ -10,7 +10,7 @@ fn fenced(node: &Node, about: NodeId) -> bool {
 
 /// No two of these act for one shard now.
 fn no_shard_twice(nodes: &[Node]) {
-    for shard in 0..placement::SHARDS {
+    for shard in 0..placement::SHARD_COUNT {
         let acting = nodes.iter().filter(|node| node.handle.acts_for(shard, (node.clock)()));
         let acting: Vec<NodeId> = acting.map(|node| node.handle.me()).collect();
         assert!(acting.len() <= 1, "shard {shard} has {acting:?}");
@@ -51,7 +51,7 @@ async fn a_node_that_is_cut_off_is_fenced_and_comes_back_in_a_new_incarnation() 
     for node in &nodes[..2] {
         node.sees("that it acts for all it owns", |node| node.acting() == node.owned(node.handle.me())).await;
     }
-    assert_eq!(nodes.iter().map(Node::acting).sum::<usize>(), usize::from(placement::SHARDS));
+    assert_eq!(nodes.iter().map(Node::acting).sum::<usize>(), usize::from(placement::SHARD_COUNT));
     nodes[2].socket.open();
     nodes[2].sees("a new life", |node| node.handle.incarnation() == 2 && node.leased()).await;
     nodes[2].sees("its share again", |node| node.acting() > 300).await;

@@ -1,8 +1,8 @@
 //! Nodes of a cluster under test.
 
-use crate::wire::{Socket, Wire};
+use crate::network::{SimulatedNetwork, Socket};
 use bytes::Bytes;
-use mesh::{Clock, Error, Handle, Kind, Mesh, NodeMessage, Options, Receiver, Reply, RpcReply};
+use mesh::{Clock, Error, Handle, Mesh, MessageKind, NodeMessage, Options, Receiver, Reply, RpcReply};
 use placement::NodeId;
 use proto::Method;
 use ractor::{Actor, ActorRef};
@@ -10,15 +10,15 @@ use raft_store::Storage;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
-use supervise::{Child, Inspect, Plan, Strategy, Supervisor};
+use supervise::{Child, StatusRequest, Strategy, Supervisor, SupervisorSpec};
 
 /// The timeout for any step, in virtual time.
-pub(crate) const SOON: Duration = Duration::from_secs(60);
+pub(crate) const STEP_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// State shared by the nodes.
 #[derive(Default)]
 pub(crate) struct Lab {
-    pub(crate) wire: Wire,
+    pub(crate) wire: SimulatedNetwork,
 }
 
 /// A node that runs.
@@ -29,7 +29,7 @@ pub(crate) struct Node {
     pub(crate) socket: Socket,
     pub(crate) clock: Clock,
     pub(crate) address: String,
-    root: ActorRef<Inspect>,
+    root: ActorRef<StatusRequest>,
 }
 
 /// Stores one-way messages, answers a request with its body reversed, and rejects an empty one. Checkpoint requests and
@@ -45,7 +45,7 @@ impl Receiver for Inbox {
     fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>) {
         match reply {
             None => self.received.lock().expect("whole").push((from, message)),
-            Some(reply) if message.kind == Kind::Checkpoint => self.kept.lock().expect("whole").push(reply),
+            Some(reply) if message.kind == MessageKind::Checkpoint => self.kept.lock().expect("whole").push(reply),
             Some(_) if message.body.is_empty() => {}
             Some(reply) => reply.send(message.body.iter().rev().copied().collect()),
         }
@@ -98,7 +98,7 @@ impl Lab {
                 async move { service.spawn(up).await }
             }),
         ];
-        let plan = Plan { name: "node", strategy: Strategy::RestForOne, children };
+        let plan = SupervisorSpec { name: "node", strategy: Strategy::RestForOne, children };
         let (root, _) = Actor::spawn(None, Supervisor, plan).await.expect("starts");
         Node { handle, tables, inbox, socket, clock, address, root }
     }
@@ -127,7 +127,7 @@ impl Lab {
 
 impl Node {
     pub(crate) async fn entered(&self) -> Result<(), Error> {
-        tokio::time::timeout(SOON, self.handle.entered()).await.expect("it enters or is refused in time")
+        tokio::time::timeout(STEP_TIMEOUT, self.handle.entered()).await.expect("it enters or is refused in time")
     }
 
     /// Waits until it is so.
@@ -140,7 +140,7 @@ impl Node {
                 let _ = tokio::time::timeout(Duration::from_millis(20), changes.changed()).await;
             }
         };
-        let in_time = tokio::time::timeout(SOON, watched).await;
+        let in_time = tokio::time::timeout(STEP_TIMEOUT, watched).await;
         let raft = self.tables.leadership().borrow().clone();
         let (me, voters, peers) = (self.handle.me(), self.tables.voters(), self.handle.peers());
         assert!(in_time.is_ok(), "node {me} does not see {what}: {raft:?}, voters {voters:?}, {peers:?}");
@@ -152,7 +152,7 @@ impl Node {
 
     pub(crate) fn acting(&self) -> usize {
         let now = (self.clock)();
-        (0..placement::SHARDS).filter(|shard| self.handle.acts_for(*shard, now)).count()
+        (0..placement::SHARD_COUNT).filter(|shard| self.handle.acts_for(*shard, now)).count()
     }
 
     pub(crate) fn owned(&self, by: NodeId) -> usize {
@@ -164,11 +164,11 @@ impl Node {
     }
 
     pub(crate) async fn stop(self) {
-        self.root.stop_and_wait(None, Some(SOON)).await.expect("it stops");
+        self.root.stop_and_wait(None, Some(STEP_TIMEOUT)).await.expect("it stops");
     }
 }
 
-pub(crate) fn message(kind: Kind, body: &'static str) -> NodeMessage {
+pub(crate) fn message(kind: MessageKind, body: &'static str) -> NodeMessage {
     NodeMessage { kind, body: Bytes::from_static(body.as_bytes()) }
 }
 

@@ -1,6 +1,6 @@
 //! Machines that come back without their disk, elsewhere, or with other tables.
 
-use crate::lab::{Lab, Node, SOON};
+use crate::lab::{Lab, Node, STEP_TIMEOUT};
 use crate::tls::{subjects, with_tls};
 use mesh::Options;
 use mesh::certs::make;
@@ -14,14 +14,14 @@ async fn a_member_that_has_lost_its_disk_founds_no_second_cluster() {
     nodes.remove(0).stop().await;
     // As after installation, with an empty `join`.
     let again = lab.start(lab.options("fra", 1), Storage::Memory).await;
-    let error = tokio::time::timeout(SOON, again.handle.expelled()).await.expect("it is told").to_string();
+    let error = tokio::time::timeout(STEP_TIMEOUT, again.handle.expelled()).await.expect("it is told").to_string();
     assert!(error.contains("lon-2 of cluster") && error.contains("in `join`"), "{error}");
     assert!(!again.leased());
 }
 
 /// The other node calls it every one or two seconds, and has just done so when it starts once more.
 #[tokio::test(start_paused = true)]
-async fn a_member_that_has_lost_its_disk_is_called_before_it_has_founded_anything() {
+async fn member_that_lost_its_disk_is_contacted_before_it_founds_a_cluster() {
     let (lab, dir) = (Lab::default(), tempfile::tempdir().expect("a folder"));
     make(dir.path(), &subjects(&["fra-1", "lon-2"])).expect("makes");
     let options = |site, number: u8| {
@@ -37,7 +37,7 @@ async fn a_member_that_has_lost_its_disk_is_called_before_it_has_founded_anythin
     first.stop().await;
     for start in 0..8 {
         let again = lab.start(options("fra", 1), Storage::Memory).await;
-        let error = tokio::time::timeout(SOON, again.handle.expelled()).await.expect("it is told").to_string();
+        let error = tokio::time::timeout(STEP_TIMEOUT, again.handle.expelled()).await.expect("it is told").to_string();
         assert!(error.contains("empty `data_dir`"), "{error}");
         assert!(again.tables.identity().is_none(), "start {start}: it has founded a cluster");
         again.stop().await;
@@ -45,7 +45,7 @@ async fn a_member_that_has_lost_its_disk_is_called_before_it_has_founded_anythin
 }
 
 #[tokio::test(start_paused = true)]
-async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_join() {
+async fn nodes_that_all_changed_address_reconnect_through_their_join_lists() {
     let lab = Lab::default();
     let stores: Vec<MemoryStore> = (0..3).map(|_| MemoryStore::default()).collect();
     let sites = ["fra", "lon", "ams"];
@@ -86,7 +86,7 @@ async fn nodes_that_have_all_moved_at_once_find_each_other_by_those_that_they_jo
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_with_other_tables_acts_for_nothing_until_it_has_those_of_the_others() {
+async fn diverged_node_serves_no_shard_until_it_has_resynchronised() {
     let lab = Lab::default();
     let nodes = lab.cluster(&["fra", "lon", "ams"]).await;
     nodes[2].sees("its shards", |node| node.acting() > 300).await;

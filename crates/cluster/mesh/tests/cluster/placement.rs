@@ -1,7 +1,7 @@
 //! Shards over the nodes.
 
 use crate::lab::{Lab, Node};
-use placement::{ClusterChange, SHARDS};
+use placement::{ClusterChange, SHARD_COUNT};
 use raft_store::Storage;
 use std::collections::BTreeMap;
 
@@ -17,7 +17,7 @@ fn is_even(node: &Node, carrying: usize) -> bool {
         }
         *owned.entry(owner).or_default() += 1;
     }
-    let mean = usize::from(SHARDS) / carrying;
+    let mean = usize::from(SHARD_COUNT) / carrying;
     owned.len() == carrying && owned.values().all(|count| count.abs_diff(mean) * 10 <= mean)
 }
 
@@ -37,7 +37,7 @@ async fn shards_spread_evenly_with_backups_in_other_sites_and_a_joiner_gets_its_
         node.sees("the last move", |node| node.handle.cluster().version >= version).await;
         node.sees("that it acts for all it owns", |node| node.acting() == node.owned(node.handle.me())).await;
     }
-    assert_eq!(nodes.iter().map(Node::acting).sum::<usize>(), usize::from(SHARDS));
+    assert_eq!(nodes.iter().map(Node::acting).sum::<usize>(), usize::from(SHARD_COUNT));
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,7 +2,7 @@
 
 use crate::lab::{Lab, Node};
 use mesh::certs::{Subject, make};
-use mesh::{Certificates, Error, Files, Mesh, Options};
+use mesh::{Certificates, Error, Mesh, Options, TlsFiles};
 use raft_store::Storage;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ pub(crate) fn subjects(names: &[&str]) -> Vec<Subject> {
 
 fn certificates(ca: PathBuf, own: &Path, name: &str) -> Option<Certificates> {
     let (cert, key) = (own.join(format!("{name}.pem")), own.join(format!("{name}.key")));
-    Some(Certificates::load(Files { ca, cert, key }, name).expect("they are good"))
+    Some(Certificates::load(TlsFiles { ca, cert, key }, name).expect("they are good"))
 }
 
 pub(crate) fn with_tls(lab: &Lab, dir: &Path, site: &str, number: u16) -> Options {
@@ -69,7 +69,7 @@ async fn certificates_of_another_authority_are_refused_on_both_sides() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_without_tls_is_not_taken_by_one_with() {
+async fn tls_node_rejects_a_node_without_tls() {
     let (lab, dir) = (Lab::default(), tempfile::tempdir().expect("a folder"));
     make(dir.path(), &subjects(&["fra-1"])).expect("makes");
     let first = lab.start(with_tls(&lab, dir.path(), "fra", 1), Storage::Memory).await;
@@ -83,7 +83,7 @@ async fn a_node_without_tls_is_not_taken_by_one_with() {
 }
 
 #[test]
-fn beyond_loopback_nothing_goes_without_tls() {
+fn tls_is_required_beyond_loopback() {
     let rt = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     rt.block_on(async {
         let open = Options {

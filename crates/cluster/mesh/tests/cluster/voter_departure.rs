@@ -1,14 +1,14 @@
 //! Two nodes of which only one votes, and that one goes.
 
 use crate::lab::{Lab, Node};
-use mesh::NoRescue;
-use placement::{ClusterChange, SHARDS};
+use mesh::RescueError;
+use placement::{ClusterChange, SHARD_COUNT};
 use raft_store::{MemoryStore, Storage};
 
 /// It decides alone and acts for everything.
 async fn goes_on(node: &Node) {
     node.sees("that it leads", Node::leads).await;
-    node.sees("that it acts for everything", |node| node.leased() && node.acting() == usize::from(SHARDS)).await;
+    node.sees("that it acts for everything", |node| node.leased() && node.acting() == usize::from(SHARD_COUNT)).await;
 }
 
 #[tokio::test(start_paused = true)]
@@ -21,7 +21,8 @@ async fn the_only_voter_is_removed_and_the_other_goes_on() {
     assert!(nodes[1].handle.give_vote_on(1).await.expect("it is given"));
     nodes[1].tables.change_cluster(ClusterChange::Remove(1)).await.expect("it is removed");
     goes_on(&nodes[1]).await;
-    let received = tokio::time::timeout(crate::lab::SOON, nodes[0].handle.expelled()).await.expect("it is told");
+    let received =
+        tokio::time::timeout(crate::lab::STEP_TIMEOUT, nodes[0].handle.expelled()).await.expect("it is told");
     assert!(received.to_string().contains("removed"), "{received}");
 }
 
@@ -62,7 +63,7 @@ async fn a_node_without_a_quorum_continues_alone_on_request() {
     let left = &nodes[2];
     left.sees("three voters", |node| node.tables.voters().len() == 3).await;
     let both = ["fra-1", "lon-2"].map(str::to_owned);
-    assert_eq!(left.handle.rescue(&both).await, Err(NoRescue::Needless));
+    assert_eq!(left.handle.rescue(&both).await, Err(RescueError::Needless));
     nodes[0].socket.close();
     nodes[1].socket.close();
     left.sees("that it is alone", |node| !node.leased() && !node.handle.is_up(1) && !node.handle.is_up(2)).await;

@@ -1,6 +1,6 @@
 use super::balance;
 use crate::testing::{cluster, make, member, settle};
-use crate::{Cluster, ClusterChange, Liveness, Member, Move, NodeId, STEP};
+use crate::{Cluster, ClusterChange, Liveness, MAX_REBALANCE_MOVES, Member, Move, NodeId};
 use proptest::prelude::*;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -117,7 +117,7 @@ fn a_dead_node_s_shards_go_to_their_backups_first_and_to_all_survivors() {
     make(&mut cluster, &fence(1));
     let first = balance(&cluster);
     let owned = before.shards().iter().filter(|shard| shard.owner == Some(1)).count();
-    assert!(owned > STEP && first.len() == owned, "all at once: {} of {owned}", first.len());
+    assert!(owned > MAX_REBALANCE_MOVES && first.len() == owned, "all at once: {} of {owned}", first.len());
     for step in &first {
         let was = before.shard(step.shard);
         assert_eq!((was.owner, step.owner, step.epoch), (Some(1), was.backup, was.epoch));
@@ -161,7 +161,7 @@ fn a_whole_site_s_shards_are_spread_over_the_others() {
 }
 
 #[test]
-fn a_draining_node_is_emptied_after_the_dead_are_served() {
+fn shards_of_dead_nodes_move_before_those_of_a_draining_node() {
     let mut cluster = cluster(&["a", "b", "c"]);
     settle(&mut cluster);
     make(&mut cluster, &ClusterChange::Drain { node: 2, draining: true });
@@ -248,7 +248,7 @@ fn walk(cluster: &mut Cluster, steps: usize) {
             let shard = cluster.shard(step.shard);
             incarnations(shard.owner) && (incarnations(shard.backup) || shard.owner != step.owner)
         };
-        assert!(moves.iter().filter(can_wait).count() <= STEP);
+        assert!(moves.iter().filter(can_wait).count() <= MAX_REBALANCE_MOVES);
         if moves.is_empty() {
             return;
         }
@@ -270,7 +270,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
     #[test]
-    fn whatever_happens_it_settles(happenings in proptest::collection::vec(happening(), 1..25), first in 1usize..6) {
+    fn rebalancing_always_converges(happenings in proptest::collection::vec(happening(), 1..25), first in 1usize..6) {
         let mut cluster = cluster(&["a", "b", "c", "a", "b", "wd"][..first]);
         for (nth, what) in happenings.iter().enumerate() {
             happen(&mut cluster, what, nth);

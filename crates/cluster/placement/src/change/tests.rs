@@ -1,10 +1,10 @@
-use super::{ClusterChange, Move, Outcome, Stale};
+use super::{ClusterChange, Move, Outcome, RejectReason};
 use crate::testing::{cluster, make, member, settle};
-use crate::{Cluster, Liveness, MAX_MEMBERS, Member, RESCUE};
+use crate::{Cluster, Liveness, MAX_MEMBERS, MAX_MOVES_PER_CHANGE, Member};
 use proptest::prelude::*;
 
 /// A change that must be refused, and must leave no trace.
-fn refused(cluster: &mut Cluster, change: &ClusterChange) -> Stale {
+fn refused(cluster: &mut Cluster, change: &ClusterChange) -> RejectReason {
     let before = cluster.clone();
     let outcome = cluster.apply(change);
     assert_eq!(*cluster, before, "{change:?} left a trace");
@@ -21,13 +21,13 @@ fn found(founder: Member) -> ClusterChange {
 #[test]
 fn a_cluster_is_founded_once_and_before_anything_else() {
     let mut cluster = Cluster::default();
-    assert_eq!(refused(&mut cluster, &ClusterChange::Join(member("a", "x", false))), Stale::Unfounded);
+    assert_eq!(refused(&mut cluster, &ClusterChange::Join(member("a", "x", false))), RejectReason::Unfounded);
     let nameless = ClusterChange::Found { id: String::new(), secret: [0; 32], founder: member("a", "x", false) };
-    assert!(matches!(refused(&mut cluster, &nameless), Stale::Malformed(_)));
-    assert!(matches!(refused(&mut cluster, &found(member("", "x", false))), Stale::Malformed(_)));
+    assert!(matches!(refused(&mut cluster, &nameless), RejectReason::Malformed(_)));
+    assert!(matches!(refused(&mut cluster, &found(member("", "x", false))), RejectReason::Malformed(_)));
     make(&mut cluster, &found(member("a", "x", false)));
     assert!(cluster.shards().iter().all(|shard| shard.owner == Some(1) && shard.epoch == 1 && shard.past.is_empty()));
-    assert_eq!(refused(&mut cluster, &found(member("b", "x", false))), Stale::Founded);
+    assert_eq!(refused(&mut cluster, &found(member("b", "x", false))), RejectReason::Founded);
 }
 
 #[test]
@@ -41,7 +41,7 @@ fn a_founder_that_is_a_witness_owns_nothing() {
 fn a_name_is_unique_and_a_number_is_never_given_again() {
     let mut cluster = cluster(&["a", "b", "c"]);
     let twin = ClusterChange::Join(member("node-2", "z", false));
-    assert_eq!(refused(&mut cluster, &twin), Stale::NameTaken("node-2".to_owned()));
+    assert_eq!(refused(&mut cluster, &twin), RejectReason::NameTaken("node-2".to_owned()));
     assert!((0..9).all(|node| !cluster.was_removed(node)));
     make(&mut cluster, &ClusterChange::Remove(3));
     assert_eq!((0..9).filter(|node| cluster.was_removed(*node)).collect::<Vec<_>>(), [3]);
@@ -49,8 +49,8 @@ fn a_name_is_unique_and_a_number_is_never_given_again() {
         cluster.apply(&ClusterChange::Join(member("node-3", "c", false))),
         Outcome::Done { node: 4, incarnation: 1 }
     );
-    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(3)), Stale::Unknown(3));
-    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(1)), Stale::Owns(1, 1024));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(3)), RejectReason::Unknown(3));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Remove(1)), RejectReason::Owns(1, 1024));
 }
 
 #[test]
@@ -60,13 +60,13 @@ fn a_start_is_a_new_incarnation_of_the_same_node() {
     assert_eq!(cluster.apply(&ClusterChange::Start(moved.clone())), Outcome::Done { node: 2, incarnation: 2 });
     assert_eq!(&*cluster.members()[&2].mesh, "127.0.0.2:7000");
     let stolen = Member { id: 1, ..moved.clone() };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stolen)), Stale::NameTaken("node-2".to_owned()));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stolen)), RejectReason::NameTaken("node-2".to_owned()));
     let known = |incarnation| ClusterChange::Start(Member { incarnation, ..moved.clone() });
-    assert_eq!(refused(&mut cluster, &known(1)), Stale::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &known(1)), RejectReason::Incarnation(2));
     assert_eq!(cluster.apply(&known(2)), Outcome::Done { node: 2, incarnation: 3 });
-    assert_eq!(refused(&mut cluster, &known(2)), Stale::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &known(2)), RejectReason::Incarnation(2));
     let stranger = Member { id: 9, ..moved };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stranger)), Stale::Unknown(9));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Start(stranger)), RejectReason::Unknown(9));
 }
 
 #[test]
@@ -74,10 +74,10 @@ fn a_fence_strikes_only_the_incarnation_that_it_was_meant_for() {
     let mut cluster = cluster(&["a", "b"]);
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
     let late = ClusterChange::Fence { node: 2, incarnation: 1, ends_drain: false };
-    assert_eq!(refused(&mut cluster, &late), Stale::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &late), RejectReason::Incarnation(2));
     make(&mut cluster, &ClusterChange::Fence { node: 2, incarnation: 2, ends_drain: false });
     assert!(!cluster.members()[&2].carries());
-    assert_eq!(refused(&mut cluster, &ClusterChange::Drain { node: 2, draining: true }), Stale::Fenced(2));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Drain { node: 2, draining: true }), RejectReason::Fenced(2));
     make(&mut cluster, &ClusterChange::Start(Member { id: 2, ..member("node-2", "b", false) }));
     assert_eq!((cluster.members()[&2].incarnation, cluster.members()[&2].liveness), (3, Liveness::Up));
 }
@@ -109,7 +109,7 @@ fn drain_outlasts_a_fence_but_not_a_restart_or_an_undrain() {
     let undrain = cluster.undrain_fenced(2).unwrap();
     make(&mut cluster, &undrain);
     assert_eq!(start(&mut cluster, 2, 21, Liveness::Draining), Liveness::Up);
-    assert_eq!(refused(&mut cluster, &undrain), Stale::Incarnation(2));
+    assert_eq!(refused(&mut cluster, &undrain), RejectReason::Incarnation(2));
 }
 
 #[test]
@@ -129,13 +129,13 @@ fn a_move_takes_effect_only_in_the_epoch_that_it_was_decided_in() {
     assert_eq!((cluster.owner_at(7, 1), cluster.owner_at(7, 2), cluster.owner_at(7, 3)), (Some(1), Some(2), None));
     let since = |epoch| cluster.shard(7).owners_since(epoch).collect::<Vec<_>>();
     assert_eq!((since(1), since(2), since(3)), (vec![1, 2], vec![2], vec![]));
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![step])), Stale::Moved);
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![step])), RejectReason::Moved);
     let beyond = Move { shard: 1024, ..step };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![beyond])), Stale::Moved);
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![beyond])), RejectReason::Moved);
     let invalid = Move { shard: 8, owner: Some(3), ..step };
-    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![invalid])), Stale::Moved);
-    let many = ClusterChange::Place(vec![step; RESCUE + 1]);
-    assert_eq!(refused(&mut cluster, &many), Stale::Steps(RESCUE + 1));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Place(vec![invalid])), RejectReason::Moved);
+    let many = ClusterChange::Place(vec![step; MAX_MOVES_PER_CHANGE + 1]);
+    assert_eq!(refused(&mut cluster, &many), RejectReason::Steps(MAX_MOVES_PER_CHANGE + 1));
 }
 
 #[test]
@@ -152,18 +152,18 @@ fn a_nodes_self_description_is_bounded() {
         Member { sip: vec!["x".repeat(262).into()], ..good.clone() },
     ];
     for member in bad {
-        assert!(matches!(refused(&mut cluster, &ClusterChange::Join(member.clone())), Stale::Malformed(_)));
+        assert!(matches!(refused(&mut cluster, &ClusterChange::Join(member.clone())), RejectReason::Malformed(_)));
         let start = ClusterChange::Start(Member { id: 1, ..member });
-        assert!(matches!(refused(&mut cluster, &start), Stale::Malformed(_)));
+        assert!(matches!(refused(&mut cluster, &start), RejectReason::Malformed(_)));
     }
     for nth in 1..MAX_MEMBERS {
         make(&mut cluster, &ClusterChange::Join(member(&format!("more-{nth}"), "x", false)));
     }
-    assert_eq!(refused(&mut cluster, &ClusterChange::Join(good)), Stale::Full(MAX_MEMBERS));
+    assert_eq!(refused(&mut cluster, &ClusterChange::Join(good)), RejectReason::Full(MAX_MEMBERS));
 }
 
 #[test]
-fn a_written_cluster_is_read_again_and_a_crooked_one_is_refused() {
+fn cluster_state_round_trips_and_an_invalid_one_is_rejected() {
     let mut cluster = cluster(&["a", "b", "wc"]);
     settle(&mut cluster);
     let bytes = serde_json::to_vec(&cluster).unwrap();
@@ -224,7 +224,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
     #[test]
-    fn a_change_is_whole_or_nothing_and_the_same_everywhere(changes in proptest::collection::vec(any_change(), 1..40)) {
+    fn changes_are_atomic_and_deterministic(changes in proptest::collection::vec(any_change(), 1..40)) {
         let mut one = cluster(&["a", "b"]);
         let mut other = one.clone();
         for change in &changes {

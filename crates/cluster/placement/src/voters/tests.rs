@@ -1,4 +1,4 @@
-use super::{GONE, voters};
+use super::{VOTER_REPLACEMENT_DELAY, voters};
 use crate::testing::{cluster, make};
 use crate::{Cluster, ClusterChange, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +18,9 @@ fn all(cluster: &Cluster) -> Set {
 fn settle(cluster: &Cluster, from: &Set, live: &Set, gone: &Set) -> Set {
     let mut current = from.clone();
     for _ in 0..20 {
-        let Some(next) = voters(cluster, &current, live, |node| gone.contains(&node).then_some(GONE)) else {
+        let Some(next) =
+            voters(cluster, &current, live, |node| gone.contains(&node).then_some(VOTER_REPLACEMENT_DELAY))
+        else {
             return current;
         };
         let changed = next.symmetric_difference(&current).count();
@@ -92,9 +94,9 @@ fn a_silent_voter_keeps_its_seat_until_it_is_long_gone() {
     let cluster = cluster(&["a", "b", "c", "c"]);
     let (current, live) = (set(&[1, 2, 3]), set(&[1, 2, 4]));
     assert_eq!(voters(&cluster, &current, &live, |_| None), None);
-    let just = |_| Some(GONE - Duration::from_millis(1));
+    let just = |_| Some(VOTER_REPLACEMENT_DELAY - Duration::from_millis(1));
     assert_eq!(voters(&cluster, &current, &live, just), None);
-    let gone = |node| (node == 3).then_some(GONE);
+    let gone = |node| (node == 3).then_some(VOTER_REPLACEMENT_DELAY);
     assert_eq!(voters(&cluster, &current, &live, gone), Some(set(&[1, 2, 4])));
 }
 
@@ -106,7 +108,7 @@ fn a_removed_voter_is_replaced_at_once() {
 }
 
 #[test]
-fn three_become_one_when_only_two_nodes_are_members() {
+fn three_voters_become_one_in_a_two_node_cluster() {
     let mut cluster = cluster(&["a", "b", "c"]);
     make(&mut cluster, &ClusterChange::Remove(3));
     let voters = settle(&cluster, &set(&[1, 2, 3]), &set(&[1, 2]), &Set::new());
@@ -122,7 +124,7 @@ fn a_long_absence_removes_no_voter_that_cannot_be_replaced() {
 }
 
 #[test]
-fn five_become_three_when_two_are_gone_for_good_and_five_again() {
+fn five_voters_shrink_to_three_when_two_are_lost_and_grow_back() {
     let cluster = cluster(&["a", "a", "b", "b", "c"]);
     let five = all(&cluster);
     assert_eq!(settle(&cluster, &five, &set(&[1, 3, 4, 5]), &set(&[2])), five, "one of five changes nothing");
@@ -132,9 +134,12 @@ fn five_become_three_when_two_are_gone_for_good_and_five_again() {
 }
 
 #[test]
-fn without_a_quorum_of_the_living_nothing_is_changed() {
+fn voters_do_not_change_without_a_live_quorum() {
     let cluster = cluster(&["a", "b", "c", "a", "b", "c"]);
-    assert_eq!(voters(&cluster, &set(&[1, 2, 3]), &set(&[1, 4, 5, 6]), |node| (node < 4).then_some(GONE)), None);
+    assert_eq!(
+        voters(&cluster, &set(&[1, 2, 3]), &set(&[1, 4, 5, 6]), |node| (node < 4).then_some(VOTER_REPLACEMENT_DELAY)),
+        None
+    );
     assert_eq!(voters(&cluster, &Set::new(), &all(&cluster), |_| None), None);
 }
 
@@ -150,7 +155,7 @@ fn a_draining_or_fenced_node_is_given_no_seat() {
 
 /// Every small history: from any odd set, with any nodes silent or gone, the plan ends and never loses a quorum.
 #[test]
-fn from_anywhere_it_ends() {
+fn voter_selection_converges_from_any_state_and_keeps_the_quorum() {
     let cluster = cluster(&["a", "a", "b", "b", "c", "wd"]);
     let subset = |bits: u32| -> Set { (1..=6).filter(|id| bits >> (id - 1) & 1 == 1).collect() };
     for current in (1..64).map(subset).filter(|set| set.len() <= 5) {

@@ -8,12 +8,12 @@ use std::sync::{Mutex, PoisonError};
 /// The most bytes of a reply per message. A message must stay below 1 MB, even if JSON escapes every byte.
 const PART_BYTES: usize = 256 << 10;
 /// The most long replies whose remaining parts are kept.
-const LONG_REPLIES: usize = 16;
+const MAX_LONG_REPLIES: usize = 16;
 
 /// The messages that transfer a long reply.
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-enum Paging {
+enum PagingMessage {
     /// Requests the part with this ticket.
     More(u64),
     /// A part, and the ticket for the next unless it is the last.
@@ -31,10 +31,10 @@ pub fn ask<R: DeserializeOwned>(
     send: impl Fn(String) -> Result<String, String>,
 ) -> Result<R, String> {
     let (mut reply, mut text) = (send(encode(request))?, String::new());
-    while let Ok(Paging::Part(part, ticket)) = serde_json::from_str(&reply) {
+    while let Ok(PagingMessage::Part(part, ticket)) = serde_json::from_str(&reply) {
         text.push_str(&part);
         reply = match ticket {
-            Some(ticket) => send(encode(&Paging::More(ticket)))?,
+            Some(ticket) => send(encode(&PagingMessage::More(ticket)))?,
             None => std::mem::take(&mut text),
         };
     }
@@ -53,7 +53,7 @@ impl Server {
         handle: impl FnOnce(Option<Q>) -> R,
     ) -> String {
         let unsent = || self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Ok(Paging::More(ticket)) = serde_json::from_str(message) {
+        if let Ok(PagingMessage::More(ticket)) = serde_json::from_str(message) {
             return unsent().next(ticket);
         }
         let reply = encode(&handle(serde_json::from_str(message).ok()));
@@ -82,20 +82,20 @@ impl LongReplies {
         let found = self.unsent.iter().position(|(known, _)| *known == ticket).and_then(|at| self.unsent.remove(at));
         match found {
             Some((_, text)) => self.part(text),
-            None => encode(&Paging::Unavailable("too many long replies at once".to_owned())),
+            None => encode(&PagingMessage::Unavailable("too many long replies at once".to_owned())),
         }
     }
 
     fn part(&mut self, mut text: String) -> String {
         let rest = text.split_off(text.floor_char_boundary(PART_BYTES));
         if rest.is_empty() {
-            return encode(&Paging::Part(text, None));
+            return encode(&PagingMessage::Part(text, None));
         }
-        if self.unsent.len() == LONG_REPLIES {
+        if self.unsent.len() == MAX_LONG_REPLIES {
             self.unsent.pop_front();
         }
         self.last_ticket += 1;
         self.unsent.push_back((self.last_ticket, rest));
-        encode(&Paging::Part(text, Some(self.last_ticket)))
+        encode(&PagingMessage::Part(text, Some(self.last_ticket)))
     }
 }

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 const VERSION: u32 = 1;
 
 #[derive(Serialize, Deserialize)]
-struct Versioned<T> {
+struct VersionedQuery<T> {
     version: u32,
     #[serde(flatten)]
     what: T,
@@ -15,13 +15,13 @@ struct Versioned<T> {
 
 /// Encodes a query or a reply; `None` if it has no JSON form.
 pub fn encode<T: Serialize>(what: &T) -> Option<Bytes> {
-    serde_json::to_vec(&Versioned { version: VERSION, what }).ok().map(Bytes::from)
+    serde_json::to_vec(&VersionedQuery { version: VERSION, what }).ok().map(Bytes::from)
 }
 
 /// Decodes a query or a reply; `None` if it is malformed or has a newer version.
 #[must_use]
 pub fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    let read: Versioned<T> = serde_json::from_slice(bytes).ok()?;
+    let read: VersionedQuery<T> = serde_json::from_slice(bytes).ok()?;
     (read.version <= VERSION).then_some(read.what)
 }
 

@@ -11,11 +11,11 @@ struct Content {
 }
 
 #[test]
-fn parcel_is_postcard_after_version_1() {
-    assert_eq!(*parcel::encode(&(300_u32, "a")), [1, 0xac, 2, 1, b'a']);
-    assert_eq!(parcel::decode(&[1, 0xac, 2]), Some(300_u32));
-    assert_eq!(parcel::decode::<u32>(&[3, 0xac, 2]), None);
-    assert_eq!(parcel::decode::<u32>(&[]), None);
+fn binary_message_is_a_version_byte_and_postcard() {
+    assert_eq!(*binary::encode(&(300_u32, "a")), [1, 0xac, 2, 1, b'a']);
+    assert_eq!(binary::decode(&[1, 0xac, 2]), Some(300_u32));
+    assert_eq!(binary::decode::<u32>(&[3, 0xac, 2]), None);
+    assert_eq!(binary::decode::<u32>(&[]), None);
 }
 
 #[test]

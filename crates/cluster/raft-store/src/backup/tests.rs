@@ -1,11 +1,11 @@
 //! A written backup can be read, and an incomplete one cannot.
 
-use super::{Backup, LINE_MAX, Reader, Statement, write};
+use super::{Backup, BackupReader, LedgerBackup, MAX_LINE_BYTES, write};
 use crate::Keyring;
 use ledger::Payment;
 use ledger::credit::Money;
 use routing::View;
-use schema::{Document, Scope, Tables};
+use schema::{ApplyScope, Document, Tables};
 
 const TABLES: &str = r#"
 [[account]]
@@ -42,12 +42,12 @@ lrn = "+447700900000"
 fn tables() -> Tables {
     let document = Document::parse(&[("t.toml".into(), TABLES.to_owned())]).expect("a document");
     let mut tables = Tables::default();
-    let change = tables.plan_change(&document, Scope::Merge).expect("valid");
+    let change = tables.plan_change(&document, ApplyScope::Merge).expect("valid");
     tables.apply(&change).expect("valid");
     tables
 }
 
-fn statement() -> Statement {
+fn statement() -> LedgerBackup {
     let payment = Payment {
         account: "acme".into(),
         reference: "SEPA 1".to_owned(),
@@ -58,14 +58,14 @@ fn statement() -> Statement {
         token: String::new(),
         request: 7,
     };
-    Statement { accounts: vec![("acme".into(), Money(30))], payments: vec![payment], ..Statement::default() }
+    LedgerBackup { accounts: vec![("acme".into(), Money(30))], payments: vec![payment], ..LedgerBackup::default() }
 }
 
 fn written() -> Vec<u8> {
     written_with(statement())
 }
 
-fn written_with(ledger: Statement) -> Vec<u8> {
+fn written_with(ledger: LedgerBackup) -> Vec<u8> {
     let mut file = Vec::new();
     write(&View::build(&tables(), 7), ("c-1", "2026-01-01T00:00:00Z"), ledger, Vec::new(), &Keyring::EMPTY, |piece| {
         file.extend(piece);
@@ -76,13 +76,13 @@ fn written_with(ledger: Statement) -> Vec<u8> {
 
 /// In pieces of a length that cuts lines anywhere.
 fn read(file: &[u8], piece: usize) -> Result<Backup, String> {
-    let mut reader = Reader::default();
+    let mut reader = BackupReader::default();
     file.chunks(piece).for_each(|piece| reader.feed(piece));
     reader.finish()
 }
 
 #[test]
-fn what_was_written_is_read_with_its_secrets() {
+fn backup_round_trips_with_its_secrets() {
     let file = written();
     for piece in [1, 7, 64, file.len()] {
         let backup = read(&file, piece).expect("whole");
@@ -93,7 +93,7 @@ fn what_was_written_is_read_with_its_secrets() {
 }
 
 #[test]
-fn the_ledger_of_a_backup_comes_to_the_same_balance_again() {
+fn restored_ledger_has_the_same_balance() {
     let payments = statement().payments_from("c-1", 9, |_| Money(20));
     let total: Money = payments.iter().map(|payment| payment.amount).sum();
     assert_eq!(Money(20) + total, Money(30), "with the opening balance that the row brings along");
@@ -102,8 +102,8 @@ fn the_ledger_of_a_backup_comes_to_the_same_balance_again() {
 }
 
 #[test]
-fn who_had_no_money_and_owed_none_is_paid_nothing() {
-    let idle = Statement { accounts: vec![("idle".into(), Money::ZERO)], ..Statement::default() };
+fn zero_balance_is_restored_without_a_payment() {
+    let idle = LedgerBackup { accounts: vec![("idle".into(), Money::ZERO)], ..LedgerBackup::default() };
     assert!(idle.payments_from("c-1", 9, |_| Money::ZERO).is_empty());
 }
 
@@ -112,9 +112,9 @@ fn a_ledger_that_is_too_long_for_a_line_takes_several_and_is_read_whole() {
     let [payment] = statement().payments.try_into().expect("one");
     let reason = "x".repeat(1_000);
     let long = |at: usize| Payment { reference: format!("SEPA {at}"), correction: reason.clone(), ..payment.clone() };
-    let ledger = Statement { payments: (0..9_000).map(long).collect(), ..statement() };
+    let ledger = LedgerBackup { payments: (0..9_000).map(long).collect(), ..statement() };
     let file = written_with(ledger.clone());
-    assert!(file.split(|byte| *byte == b'\n').all(|line| line.len() < LINE_MAX));
+    assert!(file.split(|byte| *byte == b'\n').all(|line| line.len() < MAX_LINE_BYTES));
     let backup = read(&file, 1 << 20).expect("whole");
     assert_eq!((backup.head.tandem_backup, backup.rows), (2, 7));
     assert!(backup.head.ledger == ledger, "nothing is missing and nothing is there twice");
@@ -127,8 +127,8 @@ fn a_ledger_that_is_too_long_for_a_line_takes_several_and_is_read_whole() {
 #[test]
 fn a_head_without_a_ledger_is_read() {
     let head = br#"{"tandem_backup":1,"cluster":"c","revision":1,"made":""}"#;
-    let head: super::Head = serde_json::from_slice(head).expect("it reads");
-    assert_eq!(head.ledger, Statement::default());
+    let head: super::BackupHeader = serde_json::from_slice(head).expect("it reads");
+    assert_eq!(head.ledger, LedgerBackup::default());
 }
 
 #[test]
@@ -141,7 +141,7 @@ fn a_file_that_was_cut_off_anywhere_is_refused() {
 }
 
 #[test]
-fn a_byte_that_is_another_one_is_noticed() {
+fn changed_byte_is_detected() {
     let file = written();
     for at in 0..file.len() {
         let mut damaged = file.clone();
@@ -151,7 +151,7 @@ fn a_byte_that_is_another_one_is_noticed() {
 }
 
 #[test]
-fn a_line_more_or_less_is_noticed() {
+fn added_or_missing_line_is_detected() {
     let file = String::from_utf8(written()).expect("text");
     let lines: Vec<&str> = file.lines().collect();
     for left_out in 0..lines.len() {
@@ -172,8 +172,8 @@ fn other_files_are_distinguished() {
     let later = br#"{"tandem_backup":4,"cluster":"c","revision":1,"made":""}"#;
     let error = read(&[later.as_slice(), b"\n"].concat(), 64).expect_err("later");
     assert_eq!(error, "line 1: is of format 4, and this version reads up to 3");
-    let mut endless = Reader::default();
-    for _ in 0..=LINE_MAX >> 20 {
+    let mut endless = BackupReader::default();
+    for _ in 0..=MAX_LINE_BYTES >> 20 {
         endless.feed(&vec![b'x'; 1 << 20]);
     }
     assert!(endless.has_failed(), "a line without an end fills no memory");

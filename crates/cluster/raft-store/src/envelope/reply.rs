@@ -1,17 +1,17 @@
 //! Converts the leader's replies to and from `LeaderReply` in `leader.proto`.
 
-use super::stored;
+use super::json_fields;
 use crate::outcome::{Outcome, Reply};
 use crate::raft::{Message, NO_OUTCOME};
-use crate::{Applied, EditReply, Error};
-use placement::Stale;
+use crate::{ApplyOutcome, EditReply, Error};
+use placement::RejectReason;
 use proto::cluster_outcome::Result as ClusterResult;
 use proto::leader_error::Reason;
 use proto::leader_reply::Outcome as Wire;
 use proto::ledger_outcome::Result as LedgerResult;
 use proto::{EditRefusal, EditedRow, Empty, ValidationError};
 use schema::SourceLine;
-use schema::resource::{Code, Refusal, Shown};
+use schema::resource::{EditError, EditErrorCode, JsonRow};
 use std::path::Path;
 
 /// An enum of another crate that has the same variants as a generated one.
@@ -39,11 +39,11 @@ macro_rules! enumerations {
 }
 
 enumerations! {
-    access::tokens::Outcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
-    access::logins::Outcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
-    fraud::Outcome => FraudOutcome { Done, NotFound, Closed, Full }
+    access::tokens::TokenOutcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
+    access::logins::LoginOutcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
+    fraud::ChangeOutcome => FraudOutcome { Done, NotFound, Closed, Full }
     messaging::Outcome => MessagingOutcome { Done, NotFound, TooLarge, Full, Unpriced, OverLimit, NoCredit }
-    Code => RefusalCode {
+    EditErrorCode => RefusalCode {
         Invalid, NotFound, Exists, InUse, OtherAccount, Foreign, Forbidden, Stale, Unconfirmed, KeyReused
     }
 }
@@ -64,7 +64,7 @@ impl Message for Result<Reply, Error> {
             Wire::Error(error) => return read_error(error.reason.ok_or(NO_OUTCOME)?).map(Err),
             Wire::Done(_) => Outcome::Nothing,
             Wire::Revision(proto::AppliedRevision { revision, lines }) => {
-                Outcome::Revision(Applied { revision, lines })
+                Outcome::Revision(ApplyOutcome { revision, lines })
             }
             Wire::Edited(proto::EditedRows { revision, rows, lines, losses, is_replayed }) => {
                 let rows = rows.into_iter().map(read_row).collect::<Result<_, _>>()?;
@@ -86,7 +86,9 @@ impl Message for Result<Reply, Error> {
 fn write_outcome(outcome: Outcome) -> Result<Wire, Error> {
     Ok(match outcome {
         Outcome::Nothing => Wire::Done(Empty {}),
-        Outcome::Revision(Applied { revision, lines }) => Wire::Revision(proto::AppliedRevision { revision, lines }),
+        Outcome::Revision(ApplyOutcome { revision, lines }) => {
+            Wire::Revision(proto::AppliedRevision { revision, lines })
+        }
         Outcome::Edited(reply) => {
             let EditReply { revision, rows, lines, losses, is_replayed } = *reply;
             let rows = rows.into_iter().map(write_row).collect::<Result<_, _>>()?;
@@ -103,33 +105,33 @@ fn write_outcome(outcome: Outcome) -> Result<Wire, Error> {
     })
 }
 
-fn write_row(row: Option<Shown>) -> Result<EditedRow, Error> {
-    let Some(Shown { key, row, etag }) = row else { return Ok(EditedRow::default()) };
-    Ok(EditedRow { key: stored::write(&key)?, row: stored::write(&row)?, etag })
+fn write_row(row: Option<JsonRow>) -> Result<EditedRow, Error> {
+    let Some(JsonRow { key, row, etag }) = row else { return Ok(EditedRow::default()) };
+    Ok(EditedRow { key: json_fields::write(&key)?, row: json_fields::write(&row)?, etag })
 }
 
-fn read_row(EditedRow { key, row, etag }: EditedRow) -> Result<Option<Shown>, String> {
+fn read_row(EditedRow { key, row, etag }: EditedRow) -> Result<Option<JsonRow>, String> {
     if key.is_empty() {
         return Ok(None);
     }
-    Ok(Some(Shown { key: stored::read(&key)?, row: stored::read(&row)?, etag }))
+    Ok(Some(JsonRow { key: json_fields::read(&key)?, row: json_fields::read(&row)?, etag }))
 }
 
 fn write_cluster(outcome: placement::Outcome) -> proto::ClusterOutcome {
     let (node, result) = match outcome {
         placement::Outcome::Done { node, incarnation } => (node, ClusterResult::Done(incarnation)),
         placement::Outcome::Stale(stale) => match stale {
-            Stale::Founded => (0, ClusterResult::AlreadyFounded(Empty {})),
-            Stale::Unfounded => (0, ClusterResult::NotFounded(Empty {})),
-            Stale::NameTaken(name) => (0, ClusterResult::NameTaken(name)),
-            Stale::Unknown(node) => (node, ClusterResult::UnknownNode(Empty {})),
-            Stale::Incarnation(node) => (node, ClusterResult::Restarted(Empty {})),
-            Stale::Fenced(node) => (node, ClusterResult::Fenced(Empty {})),
-            Stale::Owns(node, shards) => (node, ClusterResult::OwnsShards(shards as u64)),
-            Stale::Full(members) => (0, ClusterResult::Full(members as u64)),
-            Stale::Malformed(what) => (0, ClusterResult::Malformed(what)),
-            Stale::Steps(moves) => (0, ClusterResult::TooManyMoves(moves as u64)),
-            Stale::Moved => (0, ClusterResult::StaleMoves(Empty {})),
+            RejectReason::Founded => (0, ClusterResult::AlreadyFounded(Empty {})),
+            RejectReason::Unfounded => (0, ClusterResult::NotFounded(Empty {})),
+            RejectReason::NameTaken(name) => (0, ClusterResult::NameTaken(name)),
+            RejectReason::Unknown(node) => (node, ClusterResult::UnknownNode(Empty {})),
+            RejectReason::Incarnation(node) => (node, ClusterResult::Restarted(Empty {})),
+            RejectReason::Fenced(node) => (node, ClusterResult::Fenced(Empty {})),
+            RejectReason::Owns(node, shards) => (node, ClusterResult::OwnsShards(shards as u64)),
+            RejectReason::Full(members) => (0, ClusterResult::Full(members as u64)),
+            RejectReason::Malformed(what) => (0, ClusterResult::Malformed(what)),
+            RejectReason::Steps(moves) => (0, ClusterResult::TooManyMoves(moves as u64)),
+            RejectReason::Moved => (0, ClusterResult::StaleMoves(Empty {})),
         },
     };
     proto::ClusterOutcome { node, result: Some(result) }
@@ -138,17 +140,17 @@ fn write_cluster(outcome: placement::Outcome) -> proto::ClusterOutcome {
 fn read_cluster(node: placement::NodeId, result: ClusterResult) -> placement::Outcome {
     placement::Outcome::Stale(match result {
         ClusterResult::Done(incarnation) => return placement::Outcome::Done { node, incarnation },
-        ClusterResult::AlreadyFounded(_) => Stale::Founded,
-        ClusterResult::NotFounded(_) => Stale::Unfounded,
-        ClusterResult::NameTaken(name) => Stale::NameTaken(name),
-        ClusterResult::UnknownNode(_) => Stale::Unknown(node),
-        ClusterResult::Restarted(_) => Stale::Incarnation(node),
-        ClusterResult::Fenced(_) => Stale::Fenced(node),
-        ClusterResult::OwnsShards(shards) => Stale::Owns(node, read_count(shards)),
-        ClusterResult::Full(members) => Stale::Full(read_count(members)),
-        ClusterResult::Malformed(what) => Stale::Malformed(what),
-        ClusterResult::TooManyMoves(moves) => Stale::Steps(read_count(moves)),
-        ClusterResult::StaleMoves(_) => Stale::Moved,
+        ClusterResult::AlreadyFounded(_) => RejectReason::Founded,
+        ClusterResult::NotFounded(_) => RejectReason::Unfounded,
+        ClusterResult::NameTaken(name) => RejectReason::NameTaken(name),
+        ClusterResult::UnknownNode(_) => RejectReason::Unknown(node),
+        ClusterResult::Restarted(_) => RejectReason::Incarnation(node),
+        ClusterResult::Fenced(_) => RejectReason::Fenced(node),
+        ClusterResult::OwnsShards(shards) => RejectReason::Owns(node, read_count(shards)),
+        ClusterResult::Full(members) => RejectReason::Full(read_count(members)),
+        ClusterResult::Malformed(what) => RejectReason::Malformed(what),
+        ClusterResult::TooManyMoves(moves) => RejectReason::Steps(read_count(moves)),
+        ClusterResult::StaleMoves(_) => RejectReason::Moved,
     })
 }
 
@@ -156,23 +158,23 @@ fn read_count(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
 }
 
-fn write_ledger(outcome: ledger::Outcome) -> Result<LedgerResult, Error> {
+fn write_ledger(outcome: ledger::ChangeOutcome) -> Result<LedgerResult, Error> {
     Ok(match outcome {
-        ledger::Outcome::Done => LedgerResult::Done(Empty {}),
-        ledger::Outcome::Known(payment) => LedgerResult::Duplicate(stored::write(&payment)?),
-        ledger::Outcome::NoAccount => LedgerResult::NoAccount(Empty {}),
-        ledger::Outcome::Elsewhere(expected) => LedgerResult::OutOfSequence(proto::LedgerPosition { expected }),
-        ledger::Outcome::Stranger => LedgerResult::NotMember(Empty {}),
+        ledger::ChangeOutcome::Done => LedgerResult::Done(Empty {}),
+        ledger::ChangeOutcome::Known(payment) => LedgerResult::Duplicate(json_fields::write(&payment)?),
+        ledger::ChangeOutcome::NoAccount => LedgerResult::NoAccount(Empty {}),
+        ledger::ChangeOutcome::Elsewhere(expected) => LedgerResult::OutOfSequence(proto::LedgerPosition { expected }),
+        ledger::ChangeOutcome::Stranger => LedgerResult::NotMember(Empty {}),
     })
 }
 
-fn read_ledger(result: LedgerResult) -> Result<ledger::Outcome, String> {
+fn read_ledger(result: LedgerResult) -> Result<ledger::ChangeOutcome, String> {
     Ok(match result {
-        LedgerResult::Done(_) => ledger::Outcome::Done,
-        LedgerResult::Duplicate(payment) => ledger::Outcome::Known(stored::read(&payment)?),
-        LedgerResult::NoAccount(_) => ledger::Outcome::NoAccount,
-        LedgerResult::OutOfSequence(position) => ledger::Outcome::Elsewhere(position.expected),
-        LedgerResult::NotMember(_) => ledger::Outcome::Stranger,
+        LedgerResult::Done(_) => ledger::ChangeOutcome::Done,
+        LedgerResult::Duplicate(payment) => ledger::ChangeOutcome::Known(json_fields::read(&payment)?),
+        LedgerResult::NoAccount(_) => ledger::ChangeOutcome::NoAccount,
+        LedgerResult::OutOfSequence(position) => ledger::ChangeOutcome::Elsewhere(position.expected),
+        LedgerResult::NotMember(_) => ledger::ChangeOutcome::Stranger,
     })
 }
 
@@ -225,7 +227,7 @@ fn write_invalid(error: schema::Error) -> Result<ValidationError, Error> {
             ValidationError { what, hint, column: Some(column), header, ..at(place) }
         }
         schema::Error::Row { key, what, hint } => {
-            ValidationError { what, hint, key: Some(stored::write(&key)?), ..ValidationError::default() }
+            ValidationError { what, hint, key: Some(json_fields::write(&key)?), ..ValidationError::default() }
         }
     })
 }
@@ -234,16 +236,16 @@ fn read_invalid(error: ValidationError) -> Result<schema::Error, String> {
     let ValidationError { what, hint, key, file, line, column, header } = error;
     let place = SourceLine { file: Path::new(&file).into(), line };
     Ok(match (key, column) {
-        (Some(key), _) => schema::Error::Row { key: stored::read(&key)?, what, hint },
+        (Some(key), _) => schema::Error::Row { key: json_fields::read(&key)?, what, hint },
         (None, Some(column)) => schema::Error::Cell { place, column, header, what, hint },
         (None, None) => schema::Error::Written { place, what, hint },
     })
 }
 
-fn write_refusal(Refusal { code, what, hint, row, field, edit }: Refusal) -> EditRefusal {
+fn write_refusal(EditError { code, what, hint, row, field, edit }: EditError) -> EditRefusal {
     EditRefusal { code: code.number(), what, hint, row, field, edit: edit.map(|position| position as u64) }
 }
 
-fn read_refusal(EditRefusal { code, what, hint, row, field, edit }: EditRefusal) -> Result<Refusal, String> {
-    Ok(Refusal { code: Code::from_number(code)?, what, hint, row, field, edit: edit.map(read_count) })
+fn read_refusal(EditRefusal { code, what, hint, row, field, edit }: EditRefusal) -> Result<EditError, String> {
+    Ok(EditError { code: EditErrorCode::from_number(code)?, what, hint, row, field, edit: edit.map(read_count) })
 }

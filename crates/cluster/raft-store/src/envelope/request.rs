@@ -1,19 +1,19 @@
 //! Converts requests to and from `LeaderRequest` in `leader.proto`.
 
-use super::{Envelope, stored};
-use crate::ask::Ask;
+use super::{Envelope, json_fields};
 use crate::command::RequestId;
+use crate::leader_op::LeaderOp;
 use crate::raft::Message;
-use crate::{EditRequest, Error, Rebase, Signature};
+use crate::{Authorship, EditRequest, Error, Rebase};
 use bytes::Bytes;
 use proto::leader_request::Operation;
 use proto::{ChangeAuthor, EditPermits, Empty, ImportRebase, LeaderRequestId, edit_rows, row_edit};
-use schema::document::Portable;
-use schema::resource::{Action, Audience, Edit, Edits, Permits};
+use schema::document::PortableDocument;
+use schema::resource::{Audience, Edit, EditAction, EditPermissions, Edits};
 use schema::{Change, Document, SourceLine};
 use std::path::Path;
 
-const UNKNOWN: &str = "its operation is unknown to this release";
+const UNKNOWN_OPERATION: &str = "its operation is unknown to this release";
 
 impl Message for Envelope {
     type Wire = proto::LeaderRequest;
@@ -31,55 +31,55 @@ impl Message for Envelope {
 
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
         let id = read_id(wire.id)?;
-        let ask = match wire.operation.ok_or(UNKNOWN)? {
+        let ask = match wire.operation.ok_or(UNKNOWN_OPERATION)? {
             Operation::Part(proto::LeaderRequestPart { number, of, data }) => {
                 return Ok(Self::Part { id, number, of, data });
             }
             Operation::Poll(_) => return Ok(Self::Again { id }),
-            Operation::ReadIndex(_) => Ask::ReadIndex,
-            Operation::Propose(proto::ProposeRows { put, delete, by, expect, rebase }) => Ask::Propose {
-                change: Change { put: stored::read_all(put)?, delete: stored::read_all(delete)? },
+            Operation::ReadIndex(_) => LeaderOp::ReadIndex,
+            Operation::Propose(proto::ProposeRows { put, delete, by, expect, rebase }) => LeaderOp::Propose {
+                change: Change { put: json_fields::read_all(put)?, delete: json_fields::read_all(delete)? },
                 by: read_author(by),
                 expect,
                 rebase: rebase.map(read_rebase).transpose()?,
             },
-            Operation::Apply(proto::ApplyDocument { document, prune, by, expect }) => Ask::Apply {
+            Operation::Apply(proto::ApplyDocument { document, prune, by, expect }) => LeaderOp::Apply {
                 document: read_document(document.ok_or("it has no document")?)?,
                 prune,
                 by: read_author(by),
                 expect,
             },
             Operation::RollBack(proto::RollBack { to, by, expect }) => {
-                Ask::Rollback { to, by: read_author(by), expect }
+                LeaderOp::Rollback { to, by: read_author(by), expect }
             }
             Operation::CommitImport(proto::CommitImport { import, pieces, replace, by, expect, rebase }) => {
-                Ask::Commit {
+                LeaderOp::Commit {
                     import: read_id(import)?,
                     pieces,
-                    replace: stored::read_all(replace)?,
+                    replace: json_fields::read_all(replace)?,
                     by: read_author(by),
                     expect,
                     rebase: rebase.map(read_rebase).transpose()?,
                 }
             }
             Operation::StageImport(proto::StageImport { import, piece, body }) => {
-                Ask::Stage { import: read_id(import)?, piece, body }
+                LeaderOp::Stage { import: read_id(import)?, piece, body }
             }
-            Operation::DiscardImport(import) => Ask::Discard { import: read_id(Some(import))? },
-            Operation::Edit(edits) => Ask::Edit(read_edits(edits)?),
-            Operation::AddLearner(proto::AddLearner { node, address }) => Ask::AddLearner { node, address },
-            Operation::SetVoters(voters) => Ask::SetVoters(voters.nodes.into_iter().collect()),
-            Operation::RemoveLearner(node) => Ask::RemoveLearner(node),
-            Operation::Cluster(change) => Ask::Cluster(stored::read(&change)?),
-            Operation::Ledger(change) => Ask::Money(stored::read(&change)?),
-            Operation::Tokens(change) => Ask::Tokens(stored::read(&change)?),
-            Operation::Fraud(change) => Ask::Fraud(stored::read(&change)?),
-            Operation::Logins(change) => Ask::Logins(stored::read(&change)?),
-            Operation::Voicemail(change) => Ask::Voicemail(stored::read(&change)?),
-            Operation::Mail(change) => Ask::Mail(stored::read(&change)?),
-            Operation::Messaging(change) => Ask::Messaging(stored::read(&change)?),
-            Operation::Availability(change) => Ask::Availability(stored::read(&change)?),
-            Operation::Receipts(change) => Ask::Receipts(stored::read(&change)?),
+            Operation::DiscardImport(import) => LeaderOp::Discard { import: read_id(Some(import))? },
+            Operation::Edit(edits) => LeaderOp::Edit(read_edits(edits)?),
+            Operation::AddLearner(proto::AddLearner { node, address }) => LeaderOp::AddLearner { node, address },
+            Operation::SetVoters(voters) => LeaderOp::SetVoters(voters.nodes.into_iter().collect()),
+            Operation::RemoveLearner(node) => LeaderOp::RemoveLearner(node),
+            Operation::Cluster(change) => LeaderOp::Cluster(json_fields::read(&change)?),
+            Operation::Ledger(change) => LeaderOp::Money(json_fields::read(&change)?),
+            Operation::Tokens(change) => LeaderOp::Tokens(json_fields::read(&change)?),
+            Operation::Fraud(change) => LeaderOp::Fraud(json_fields::read(&change)?),
+            Operation::Logins(change) => LeaderOp::Logins(json_fields::read(&change)?),
+            Operation::Voicemail(change) => LeaderOp::Voicemail(json_fields::read(&change)?),
+            Operation::Mail(change) => LeaderOp::Mail(json_fields::read(&change)?),
+            Operation::Messaging(change) => LeaderOp::Messaging(json_fields::read(&change)?),
+            Operation::Availability(change) => LeaderOp::Availability(json_fields::read(&change)?),
+            Operation::Receipts(change) => LeaderOp::Receipts(json_fields::read(&change)?),
         };
         Ok(Self::Whole { id, ask: Box::new(ask) })
     }
@@ -102,55 +102,57 @@ impl Message for Envelope {
     }
 }
 
-fn write_ask(ask: &Ask) -> Result<Operation, Error> {
+fn write_ask(ask: &LeaderOp) -> Result<Operation, Error> {
     Ok(match ask {
-        Ask::ReadIndex => Operation::ReadIndex(Empty {}),
-        Ask::Propose { change, by, expect, rebase } => Operation::Propose(proto::ProposeRows {
-            put: stored::write_all(&change.put)?,
-            delete: stored::write_all(&change.delete)?,
+        LeaderOp::ReadIndex => Operation::ReadIndex(Empty {}),
+        LeaderOp::Propose { change, by, expect, rebase } => Operation::Propose(proto::ProposeRows {
+            put: json_fields::write_all(&change.put)?,
+            delete: json_fields::write_all(&change.delete)?,
             by: Some(write_author(by)),
             expect: *expect,
             rebase: rebase.as_ref().map(write_rebase).transpose()?,
         }),
-        Ask::Apply { document, prune, by, expect } => Operation::Apply(proto::ApplyDocument {
+        LeaderOp::Apply { document, prune, by, expect } => Operation::Apply(proto::ApplyDocument {
             document: Some(write_document(document)?),
             prune: *prune,
             by: Some(write_author(by)),
             expect: *expect,
         }),
-        Ask::Rollback { to, by, expect } => {
+        LeaderOp::Rollback { to, by, expect } => {
             Operation::RollBack(proto::RollBack { to: *to, by: Some(write_author(by)), expect: *expect })
         }
-        Ask::Commit { import, pieces, replace, by, expect, rebase } => Operation::CommitImport(proto::CommitImport {
-            import: Some(write_id(*import)),
-            pieces: *pieces,
-            replace: stored::write_all(replace)?,
-            by: Some(write_author(by)),
-            expect: *expect,
-            rebase: rebase.as_ref().map(write_rebase).transpose()?,
-        }),
-        Ask::Stage { import, piece, body } => Operation::StageImport(proto::StageImport {
+        LeaderOp::Commit { import, pieces, replace, by, expect, rebase } => {
+            Operation::CommitImport(proto::CommitImport {
+                import: Some(write_id(*import)),
+                pieces: *pieces,
+                replace: json_fields::write_all(replace)?,
+                by: Some(write_author(by)),
+                expect: *expect,
+                rebase: rebase.as_ref().map(write_rebase).transpose()?,
+            })
+        }
+        LeaderOp::Stage { import, piece, body } => Operation::StageImport(proto::StageImport {
             import: Some(write_id(*import)),
             piece: *piece,
             body: body.clone(),
         }),
-        Ask::Discard { import } => Operation::DiscardImport(write_id(*import)),
-        Ask::Edit(request) => Operation::Edit(write_edits(request)?),
-        Ask::AddLearner { node, address } => {
+        LeaderOp::Discard { import } => Operation::DiscardImport(write_id(*import)),
+        LeaderOp::Edit(request) => Operation::Edit(write_edits(request)?),
+        LeaderOp::AddLearner { node, address } => {
             Operation::AddLearner(proto::AddLearner { node: *node, address: address.clone() })
         }
-        Ask::SetVoters(nodes) => Operation::SetVoters(proto::SetVoters { nodes: nodes.iter().copied().collect() }),
-        Ask::RemoveLearner(node) => Operation::RemoveLearner(*node),
-        Ask::Cluster(change) => Operation::Cluster(stored::write(change)?),
-        Ask::Money(change) => Operation::Ledger(stored::write(change)?),
-        Ask::Tokens(change) => Operation::Tokens(stored::write(change)?),
-        Ask::Fraud(change) => Operation::Fraud(stored::write(change)?),
-        Ask::Logins(change) => Operation::Logins(stored::write(change)?),
-        Ask::Voicemail(change) => Operation::Voicemail(stored::write(change)?),
-        Ask::Mail(change) => Operation::Mail(stored::write(change)?),
-        Ask::Messaging(change) => Operation::Messaging(stored::write(change)?),
-        Ask::Availability(change) => Operation::Availability(stored::write(change)?),
-        Ask::Receipts(change) => Operation::Receipts(stored::write(change)?),
+        LeaderOp::SetVoters(nodes) => Operation::SetVoters(proto::SetVoters { nodes: nodes.iter().copied().collect() }),
+        LeaderOp::RemoveLearner(node) => Operation::RemoveLearner(*node),
+        LeaderOp::Cluster(change) => Operation::Cluster(json_fields::write(change)?),
+        LeaderOp::Money(change) => Operation::Ledger(json_fields::write(change)?),
+        LeaderOp::Tokens(change) => Operation::Tokens(json_fields::write(change)?),
+        LeaderOp::Fraud(change) => Operation::Fraud(json_fields::write(change)?),
+        LeaderOp::Logins(change) => Operation::Logins(json_fields::write(change)?),
+        LeaderOp::Voicemail(change) => Operation::Voicemail(json_fields::write(change)?),
+        LeaderOp::Mail(change) => Operation::Mail(json_fields::write(change)?),
+        LeaderOp::Messaging(change) => Operation::Messaging(json_fields::write(change)?),
+        LeaderOp::Availability(change) => Operation::Availability(json_fields::write(change)?),
+        LeaderOp::Receipts(change) => Operation::Receipts(json_fields::write(change)?),
     })
 }
 
@@ -163,48 +165,48 @@ fn read_id(id: Option<LeaderRequestId>) -> Result<RequestId, String> {
     Ok(RequestId { process, number })
 }
 
-fn write_author(by: &Signature) -> ChangeAuthor {
-    let Signature { who, token, comment } = by.clone();
+fn write_author(by: &Authorship) -> ChangeAuthor {
+    let Authorship { who, token, comment } = by.clone();
     ChangeAuthor { who, token, comment }
 }
 
-fn read_author(by: Option<ChangeAuthor>) -> Signature {
+fn read_author(by: Option<ChangeAuthor>) -> Authorship {
     let ChangeAuthor { who, token, comment } = by.unwrap_or_default();
-    Signature { who, token, comment }
+    Authorship { who, token, comment }
 }
 
-const fn write_permits(Permits { losses, moves, foreign }: Permits) -> EditPermits {
+const fn write_permits(EditPermissions { losses, moves, foreign }: EditPermissions) -> EditPermits {
     EditPermits { losses, moves, foreign }
 }
 
-const fn read_permits(EditPermits { losses, moves, foreign }: EditPermits) -> Permits {
-    Permits { losses, moves, foreign }
+const fn read_permits(EditPermits { losses, moves, foreign }: EditPermits) -> EditPermissions {
+    EditPermissions { losses, moves, foreign }
 }
 
 fn write_rebase(rebase: &Rebase) -> Result<ImportRebase, Error> {
     Ok(ImportRebase {
-        depends_on: stored::write_all(&rebase.depends_on)?,
-        sources: stored::write_all(&rebase.sources)?,
+        depends_on: json_fields::write_all(&rebase.depends_on)?,
+        sources: json_fields::write_all(&rebase.sources)?,
         permits: rebase.permits.map(write_permits),
     })
 }
 
 fn read_rebase(rebase: ImportRebase) -> Result<Rebase, String> {
     Ok(Rebase {
-        depends_on: stored::read_all(rebase.depends_on)?,
-        sources: stored::read_all(rebase.sources)?,
+        depends_on: json_fields::read_all(rebase.depends_on)?,
+        sources: json_fields::read_all(rebase.sources)?,
         permits: rebase.permits.map(read_permits),
     })
 }
 
 fn write_document(document: &Document) -> Result<proto::SourceDocument, Error> {
-    let Portable { rows, marks, kinds, decks_kept } = document.into();
+    let PortableDocument { rows, marks, kinds, decks_kept } = document.into();
     let rows = rows.into_iter().map(|(row, SourceLine { file, line })| {
-        Ok(proto::SourceRow { row: stored::write(&row)?, file: file.display().to_string(), line })
+        Ok(proto::SourceRow { row: json_fields::write(&row)?, file: file.display().to_string(), line })
     });
     let fields = marks.into_iter().map(|(key, lines)| {
         let fields = lines.into_iter().map(|(name, line)| proto::SourceField { name, line }).collect();
-        Ok(proto::SourceFields { key: stored::write(&key)?, fields })
+        Ok(proto::SourceFields { key: json_fields::write(&key)?, fields })
     });
     Ok(proto::SourceDocument {
         rows: rows.collect::<Result<_, Error>>()?,
@@ -216,12 +218,12 @@ fn write_document(document: &Document) -> Result<proto::SourceDocument, Error> {
 
 fn read_document(wire: proto::SourceDocument) -> Result<Document, String> {
     let rows = wire.rows.into_iter().map(|proto::SourceRow { row, file, line }| {
-        Ok((stored::read(&row)?, SourceLine { file: Path::new(&file).into(), line }))
+        Ok((json_fields::read(&row)?, SourceLine { file: Path::new(&file).into(), line }))
     });
     let marks = wire.fields.into_iter().map(|proto::SourceFields { key, fields }| {
-        Ok((stored::read(&key)?, fields.into_iter().map(|field| (field.name, field.line)).collect()))
+        Ok((json_fields::read(&key)?, fields.into_iter().map(|field| (field.name, field.line)).collect()))
     });
-    Ok(Document::from(Portable {
+    Ok(Document::from(PortableDocument {
         rows: rows.collect::<Result<_, String>>()?,
         marks: marks.collect::<Result<_, String>>()?,
         kinds: wire.tables,
@@ -258,33 +260,38 @@ fn read_edits(wire: proto::EditRows) -> Result<EditRequest, String> {
 
 fn write_edit(edit: &Edit) -> Result<proto::RowEdit, Error> {
     let (target, action) = match &edit.action {
-        Action::Create { kind, parent, row } => {
-            let row = proto::CreateRow { parent: parent.as_ref().map(ToString::to_string), row: stored::write(row)? };
-            (stored::write(kind)?, row_edit::Action::Create(row))
+        EditAction::Create { kind, parent, row } => {
+            let row =
+                proto::CreateRow { parent: parent.as_ref().map(ToString::to_string), row: json_fields::write(row)? };
+            (json_fields::write(kind)?, row_edit::Action::Create(row))
         }
-        Action::Patch(key, patch) => (stored::write(key)?, row_edit::Action::Patch(stored::write(patch)?)),
-        Action::Entries { key, field, add, remove } => {
+        EditAction::Patch(key, patch) => {
+            (json_fields::write(key)?, row_edit::Action::Patch(json_fields::write(patch)?))
+        }
+        EditAction::Entries { key, field, add, remove } => {
             let list = proto::EditList { field: field.clone(), add: add.clone(), remove: remove.clone() };
-            (stored::write(key)?, row_edit::Action::Entries(list))
+            (json_fields::write(key)?, row_edit::Action::Entries(list))
         }
-        Action::Delete { key, cascade } => {
-            (stored::write(key)?, row_edit::Action::Delete(proto::DeleteRow { cascade: *cascade }))
+        EditAction::Delete { key, cascade } => {
+            (json_fields::write(key)?, row_edit::Action::Delete(proto::DeleteRow { cascade: *cascade }))
         }
     };
     Ok(proto::RowEdit { target, if_match: edit.if_match.clone(), action: Some(action) })
 }
 
 fn read_edit(proto::RowEdit { target, if_match, action }: proto::RowEdit) -> Result<Edit, String> {
-    let action = match action.ok_or(UNKNOWN)? {
-        row_edit::Action::Create(proto::CreateRow { parent, row }) => {
-            Action::Create { kind: stored::read(&target)?, parent: parent.map(Into::into), row: stored::read(&row)? }
-        }
-        row_edit::Action::Patch(patch) => Action::Patch(stored::read(&target)?, stored::read(&patch)?),
+    let action = match action.ok_or(UNKNOWN_OPERATION)? {
+        row_edit::Action::Create(proto::CreateRow { parent, row }) => EditAction::Create {
+            kind: json_fields::read(&target)?,
+            parent: parent.map(Into::into),
+            row: json_fields::read(&row)?,
+        },
+        row_edit::Action::Patch(patch) => EditAction::Patch(json_fields::read(&target)?, json_fields::read(&patch)?),
         row_edit::Action::Entries(proto::EditList { field, add, remove }) => {
-            Action::Entries { key: stored::read(&target)?, field, add, remove }
+            EditAction::Entries { key: json_fields::read(&target)?, field, add, remove }
         }
         row_edit::Action::Delete(proto::DeleteRow { cascade }) => {
-            Action::Delete { key: stored::read(&target)?, cascade }
+            EditAction::Delete { key: json_fields::read(&target)?, cascade }
         }
     };
     Ok(Edit { action, if_match })

@@ -3,7 +3,7 @@
 use super::*;
 use crate::outcome::Reply;
 use crate::raft::assert_compatible;
-use crate::{RaftCall, Signature};
+use crate::{Authorship, RaftCall};
 use schema::{Change, Document};
 
 const ID: RequestId = RequestId { process: 1, number: 2 };
@@ -74,8 +74,8 @@ fn rows_and_their_source_lines_survive_protobuf() {
     let document = Document::parse(&[("a.toml".into(), text.into())]).unwrap();
     let change = Change { put: document.rows().cloned().collect(), delete: Vec::new() };
     for ask in [
-        Ask::Propose { change, by: Signature::default(), expect: None, rebase: None },
-        Ask::Apply { document, prune: false, by: Signature::default(), expect: None },
+        LeaderOp::Propose { change, by: Authorship::default(), expect: None, rebase: None },
+        LeaderOp::Apply { document, prune: false, by: Authorship::default(), expect: None },
     ] {
         let json = serde_json::to_string(&Envelope::Whole { id: ID, ask: Box::new(ask) }).unwrap();
         assert_compatible::<Envelope>(&json, "");
@@ -128,10 +128,10 @@ fn edit_for_an_unknown_audience_is_rejected() {
 
 #[test]
 fn long_request_is_reassembled_in_both_encodings() {
-    let ask = Ask::Stage { import: ID, piece: 0, body: vec![7; 2 * PART].into() };
+    let ask = LeaderOp::Stage { import: ID, piece: 0, body: vec![7; 2 * MAX_PART_BYTES].into() };
     for encoding in [Encoding::Legacy, Encoding::Protobuf] {
         let Ok(EncodedRequest::Parts(messages)) = EncodedRequest::write(ID, &ask, encoding) else { panic!("one part") };
-        let parts = Parts::default();
+        let parts = RequestAssembler::default();
         let whole = messages.into_iter().find_map(|message| {
             assert_eq!(Encoding::of(&message), encoding);
             let Ok(Envelope::Part { id, number, of, data }) = read_message(message) else { panic!("no part") };

@@ -3,22 +3,22 @@
 use super::Handle;
 use crate::Error;
 use crate::compatibility::all_can_recover;
-use access::logins::{self, Entry, Login, Operation, Policy};
+use access::logins::{self, AuditEntry, Login, LoginOperation, SignInPolicy};
 use access::tokens::{self, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
 /// The associated data of the encryption.
-const CONTEXT: &[u8] = b"access";
+const ENCRYPTION_CONTEXT: &[u8] = b"access";
 
 /// The credentials of a cluster, without sessions and revoked tokens, and its waiting texts.
 #[derive(Serialize, Deserialize)]
 pub struct AccessBackup {
     tokens: Vec<Token>,
     logins: Vec<Login>,
-    audit: Vec<(u64, Entry)>,
+    audit: Vec<(u64, AuditEntry)>,
     #[serde(default)]
-    policy: Policy,
+    policy: SignInPolicy,
     #[serde(default)]
     texts: Vec<messaging::Text>,
 }
@@ -34,7 +34,7 @@ impl Handle {
         let texts = self.messaging().all_texts().cloned().collect();
         let backup =
             AccessBackup { tokens, logins, policy, texts, audit: self.logins().audit.values().cloned().collect() };
-        self.keys().encrypt(CONTEXT, serde_json::to_vec(&backup).expect("it has no maps"))
+        self.keys().encrypt(ENCRYPTION_CONTEXT, serde_json::to_vec(&backup).expect("it has no maps"))
     }
 
     /// Reads the result of [`Handle::write_access`].
@@ -42,7 +42,8 @@ impl Handle {
     /// # Errors
     /// This node lacks the key, or the format is unknown.
     pub fn read_access(&self, bytes: &[u8]) -> Result<AccessBackup, String> {
-        let plain = self.keys().decrypt(CONTEXT, bytes).map_err(|error| format!("the backup's logins: {error}"))?;
+        let plain =
+            self.keys().decrypt(ENCRYPTION_CONTEXT, bytes).map_err(|error| format!("the backup's logins: {error}"))?;
         serde_json::from_slice(plain.as_deref().unwrap_or(bytes))
             .map_err(|_| "the backup's logins are unreadable".to_owned())
     }
@@ -52,35 +53,40 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::change_logins`]. It can then be repeated.
-    pub async fn restore_access(&self, backup: AccessBackup, by: Entry) -> Result<Vec<String>, Error> {
+    pub async fn restore_access(&self, backup: AccessBackup, by: AuditEntry) -> Result<Vec<String>, Error> {
         all_can_recover(&self.cluster())?;
         let mut skipped = Vec::new();
         let warning = |name: String| format!("the {name} is not restored: its name is taken, or its account is gone");
         for token in backup.tokens {
             let name = format!("token {}", token.name);
-            if self.change_tokens(tokens::Change::Create(token)).await? != tokens::Outcome::Done {
+            if self.change_tokens(tokens::TokenChange::Create(token)).await? != tokens::TokenOutcome::Done {
                 skipped.push(warning(name));
             }
         }
         let known: BTreeSet<u64> = self.logins().audit.values().map(|(id, _)| *id).collect();
         for (id, entry) in backup.audit {
             if !known.contains(&id) {
-                self.change_logins(logins::Change { id, entry, login: None, policy: None }).await?;
+                self.change_logins(logins::LoginChange { id, entry, login: None, policy: None }).await?;
             }
         }
         let mut policy = self.logins().policy.clone();
         if !policy.second_factor.is_superset(&backup.policy.second_factor) {
             policy.second_factor.extend(backup.policy.second_factor);
-            let entry = Entry { action: format!("{} login policy", by.action), ..by.clone() };
-            self.change_logins(logins::Change { id: self.shared.draw(), entry, login: None, policy: Some(policy) })
-                .await?;
+            let entry = AuditEntry { action: format!("{} login policy", by.action), ..by.clone() };
+            self.change_logins(logins::LoginChange {
+                id: self.shared.draw(),
+                entry,
+                login: None,
+                policy: Some(policy),
+            })
+            .await?;
         }
         for login in backup.logins {
             let name = format!("login {}", login.name);
-            let entry = Entry { action: format!("{} {name}", by.action), ..by.clone() };
-            let login = Some((login.name.clone(), Operation::Restore(Box::new(login))));
-            if self.change_logins(logins::Change { id: self.shared.draw(), entry, login, policy: None }).await?
-                != logins::Outcome::Done
+            let entry = AuditEntry { action: format!("{} {name}", by.action), ..by.clone() };
+            let login = Some((login.name.clone(), LoginOperation::Restore(Box::new(login))));
+            if self.change_logins(logins::LoginChange { id: self.shared.draw(), entry, login, policy: None }).await?
+                != logins::LoginOutcome::Done
             {
                 skipped.push(warning(name));
             }

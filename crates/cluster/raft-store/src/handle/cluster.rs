@@ -1,11 +1,11 @@
 //! The handle's cluster operations: leadership, membership and messages from other nodes.
 
 use super::Handle;
-use crate::ask::Ask;
+use crate::leader_op::LeaderOp;
 use crate::shared::{Message, Request};
-use crate::{Content, Error, Identity, Leadership, RaftCall, client, identity, leader};
+use crate::{Error, Identity, Leadership, RaftCall, TablesDigest, client, identity, leader};
 use bytes::Bytes;
-use placement::{Cluster, ClusterChange, Member, NodeId, Outcome, Stale};
+use placement::{Cluster, ClusterChange, Member, NodeId, Outcome, RejectReason};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,22 +32,23 @@ impl Handle {
     }
 
     /// Changes the cluster state, from any node. Retries automatically and never applies a change twice.
-    /// Undraining a fenced node returns [`Stale::Fenced`], and takes effect when that node rejoins.
+    /// Undraining a fenced node returns [`RejectReason::Fenced`], and takes effect when that node rejoins.
     ///
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Busy`], [`Error::Write`].
     pub async fn change_cluster(&self, change: ClusterChange) -> Result<Outcome, Error> {
-        let outcome = self.ask(Ask::Cluster(change.clone())).await?.of_cluster()?;
-        let (&ClusterChange::Drain { node, draining: false }, Outcome::Stale(Stale::Fenced(_))) = (&change, &outcome)
+        let outcome = self.ask(LeaderOp::Cluster(change.clone())).await?.of_cluster()?;
+        let (&ClusterChange::Drain { node, draining: false }, Outcome::Stale(RejectReason::Fenced(_))) =
+            (&change, &outcome)
         else {
             return Ok(outcome);
         };
         self.read_index().await?;
         if let Some(undrain) = self.cluster().undrain_fenced(node) {
-            self.ask(Ask::Cluster(undrain)).await?;
+            self.ask(LeaderOp::Cluster(undrain)).await?;
         }
         // The node may have rejoined meanwhile, and resumed its drain.
-        self.ask(Ask::Cluster(change)).await?.of_cluster()
+        self.ask(LeaderOp::Cluster(change)).await?.of_cluster()
     }
 
     /// Like [`Handle::change_cluster`], but only while this node is leader. It is never forwarded to a new leader,
@@ -57,7 +58,7 @@ impl Handle {
     /// # Errors
     /// As [`Handle::change_cluster`]; [`Error::NoQuorum`] if this node is not the leader.
     pub async fn change_cluster_as_leader(&self, change: ClusterChange) -> Result<Outcome, Error> {
-        let (id, ask) = (self.shared.next_id(), Arc::new(Ask::Cluster(change)));
+        let (id, ask) = (self.shared.next_id(), Arc::new(LeaderOp::Cluster(change)));
         leader::serve(&self.shared, id, ask, None).await?.outcome.of_cluster()
     }
 
@@ -78,14 +79,14 @@ impl Handle {
 
     /// A summary of this node's tables, which other nodes compare with theirs to detect divergence.
     #[must_use]
-    pub fn content(&self) -> Content {
+    pub fn content(&self) -> TablesDigest {
         self.shared.core.replica.summary().content
     }
 
     /// Whether another node's summary of the tables matches this node's at the same Raft log entry; `None` if that is
     /// not known.
     #[must_use]
-    pub fn is_same(&self, other: &Content) -> Option<bool> {
+    pub fn is_same(&self, other: &TablesDigest) -> Option<bool> {
         self.shared.core.replica.is_same(other)
     }
 
@@ -124,7 +125,7 @@ impl Handle {
     }
 
     /// How long ago this node, as Raft leader, sent the last message that a quorum acknowledged; `None` if it is not
-    /// the leader. For [`NO_VOTE`](crate::NO_VOTE) after that message, no other leader can be elected unless this node
+    /// the leader. For [`NO_VOTE`](crate::NO_VOTE_PERIOD) after that message, no other leader can be elected unless this node
     /// transfers leadership.
     #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
@@ -139,7 +140,7 @@ impl Handle {
         }
     }
 
-    /// Whether another node has acted as this node's leader within [`NO_VOTE`](crate::NO_VOTE).
+    /// Whether another node has acted as this node's leader within [`NO_VOTE`](crate::NO_VOTE_PERIOD).
     #[must_use]
     pub fn was_just_led(&self) -> bool {
         self.shared.running().is_ok_and(|running| running.was_just_led())
@@ -180,7 +181,7 @@ impl Handle {
         match self.change_cluster(ClusterChange::Start(me)).await? {
             Outcome::Done { node, incarnation } => Ok((node, incarnation)),
             // This node's tables are behind; it can retry once they have caught up.
-            Outcome::Stale(Stale::Incarnation(_)) => Err(Error::Behind),
+            Outcome::Stale(RejectReason::Incarnation(_)) => Err(Error::Behind),
             Outcome::Stale(stale) => Err(Error::Membership(stale.to_string())),
         }
     }
@@ -218,7 +219,7 @@ impl Handle {
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Membership`].
     pub async fn add_learner(&self, node: NodeId, address: String) -> Result<(), Error> {
-        self.ask(Ask::AddLearner { node, address }).await.map(drop)
+        self.ask(LeaderOp::AddLearner { node, address }).await.map(drop)
     }
 
     /// Sets the voters to exactly these nodes; other voters become learners. Each must already be a learner or voter.
@@ -226,7 +227,7 @@ impl Handle {
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Membership`].
     pub async fn set_voters(&self, voters: BTreeSet<NodeId>) -> Result<(), Error> {
-        self.ask(Ask::SetVoters(voters)).await.map(drop)
+        self.ask(LeaderOp::SetVoters(voters)).await.map(drop)
     }
 
     /// Removes a learner. The node must not be a voter.
@@ -234,7 +235,7 @@ impl Handle {
     /// # Errors
     /// [`Error::NoQuorum`], [`Error::Membership`].
     pub async fn remove_learner(&self, node: NodeId) -> Result<(), Error> {
-        self.ask(Ask::RemoveLearner(node)).await.map(drop)
+        self.ask(LeaderOp::RemoveLearner(node)).await.map(drop)
     }
 
     /// The current voters.
@@ -261,7 +262,7 @@ impl Handle {
     /// [`Error::NoQuorum`].
     pub async fn read_index(&self) -> Result<(), Error> {
         // Customers' reads cause this too, so it must not take a slot of the provider's changes.
-        client::ask(&self.shared, Ask::ReadIndex, None).await.map(drop)
+        client::ask(&self.shared, LeaderOp::ReadIndex, None).await.map(drop)
     }
 
     /// Transfers leadership to this voter. Returns whether another node then leads.

@@ -5,13 +5,13 @@ use crate::blocking::blocking;
 use crate::replica::entries::keep_newest;
 use crate::{Error, limits};
 use ledger::credit::{Calendar, Day};
-use ledger::{Change, LedgerEntry, Payment, Position, Renewal, Subscriptions};
+use ledger::{Change, EntryPosition, FeeRenewal, LedgerEntry, Payment, Subscriptions};
 use primitives::clock::Wall;
 use std::ops::Range;
 use std::sync::Arc;
 
 /// The most bytes of renewals in one Raft log entry.
-const RENEWED: usize = 256 << 10;
+const RENEWAL_BATCH_BYTES: usize = 256 << 10;
 
 impl Handle {
     /// Posts the monthly fees that are due at `now`. Repeating it, on any node, posts nothing twice.
@@ -19,8 +19,8 @@ impl Handle {
     /// # Errors
     /// As [`Handle::change_ledger`].
     pub async fn post_fees(&self, wanted: &Subscriptions, now: Wall) -> Result<(), Error> {
-        let due: Vec<Renewal> = self.ledger().renewals(wanted, now).collect();
-        for renewals in limits::portions(due, RENEWED) {
+        let due: Vec<FeeRenewal> = self.ledger().renewals(wanted, now).collect();
+        for renewals in limits::portions(due, RENEWAL_BATCH_BYTES) {
             self.change_ledger(Change::Renew(renewals)).await?;
         }
         Ok(())
@@ -35,7 +35,7 @@ impl Handle {
         &self,
         account: &str,
         days: Range<Day>,
-        after: Option<Position>,
+        after: Option<EntryPosition>,
         limit: usize,
     ) -> Result<Vec<LedgerEntry>, Error> {
         let zone = self

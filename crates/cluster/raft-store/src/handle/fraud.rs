@@ -1,10 +1,10 @@
 //! The handle's operations on fraud incidents and account histories.
 
 use super::Handle;
-use crate::ask::Ask;
 use crate::compatibility::{all_keep_incidents, drop_unknown_threshold};
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
-use fraud::{Change, Outcome, Store};
+use fraud::{Change, ChangeOutcome, Store};
 use parking_lot::RwLockReadGuard;
 
 impl Handle {
@@ -19,9 +19,9 @@ impl Handle {
     /// # Errors
     /// [`Error::Older`] while a member runs a release without fraud control: nothing has changed. [`Error::NoQuorum`],
     /// [`Error::Write`]: the outcome is unknown, and the change may be repeated.
-    pub async fn change_fraud(&self, mut change: Change) -> Result<Outcome, Error> {
+    pub async fn change_fraud(&self, mut change: Change) -> Result<ChangeOutcome, Error> {
         all_keep_incidents(&self.cluster())?;
         drop_unknown_threshold(&self.cluster(), &mut change);
-        client::ask(&self.shared, Ask::Fraud(Box::new(change)), None).await?.of_fraud()
+        client::ask(&self.shared, LeaderOp::Fraud(Box::new(change)), None).await?.of_fraud()
     }
 }

@@ -1,8 +1,8 @@
 //! The handle's operations on the mail queue.
 
 use super::Handle;
-use crate::ask::Ask;
 use crate::compatibility::all_keep_mail;
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
 use mail_queue::{Change, Outcome, Queue};
 use parking_lot::RwLockReadGuard;
@@ -20,6 +20,6 @@ impl Handle {
     /// [`Error::Write`]: the change may still be applied.
     pub async fn change_mail(&self, change: Change) -> Result<Outcome, Error> {
         all_keep_mail(&self.cluster())?;
-        client::ask(&self.shared, Ask::Mail(Box::new(change)), None).await?.of_mail()
+        client::ask(&self.shared, LeaderOp::Mail(Box::new(change)), None).await?.of_mail()
     }
 }

@@ -1,8 +1,8 @@
 //! The handle's operations on stored texts, relayed MWI and the charges for texts.
 
 use super::Handle;
-use crate::ask::Ask;
 use crate::compatibility::all_keep_texts;
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
 use messaging::{Change, Notice, Outcome, Store};
 use parking_lot::RwLockReadGuard;
@@ -27,6 +27,6 @@ impl Handle {
     /// [`Error::Write`]: the change may still be applied.
     pub async fn change_messaging(&self, change: Change) -> Result<Outcome, Error> {
         all_keep_texts(&self.cluster())?;
-        client::ask(&self.shared, Ask::Messaging(Box::new(change)), None).await?.of_messaging()
+        client::ask(&self.shared, LeaderOp::Messaging(Box::new(change)), None).await?.of_messaging()
     }
 }

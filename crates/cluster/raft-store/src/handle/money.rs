@@ -1,20 +1,20 @@
 //! The handle's ledger operations: balances, payments and posted CDR charges.
 
 use super::Handle;
-use crate::ask::Ask;
-use crate::backup::Statement;
+use crate::backup::LedgerBackup;
 use crate::blocking::blocking;
 use crate::compatibility::{all_can_apply, all_keep_the_ledger};
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
-use ledger::credit::{Books, Entry};
-use ledger::{Change, Ledger, Outcome, Payment};
+use ledger::credit::{BalanceOperation, Books};
+use ledger::{Change, ChangeOutcome, Ledger, Payment};
 use parking_lot::{MappedRwLockReadGuard, RwLockReadGuard};
 use schema::{Billing, Name};
 use std::sync::Arc;
 use tokio::sync::watch;
 
 /// The most accounts whose opening balances are entered into the ledger by one Raft log entry.
-const OPENED: usize = 2_000;
+const OPENING_BATCH_ACCOUNTS: usize = 2_000;
 
 impl Handle {
     /// Read-locks the ledger, which blocks changes. Hold it briefly and never across an await.
@@ -53,9 +53,10 @@ impl Handle {
     pub async fn open_accounts(&self) -> Result<(), Error> {
         loop {
             let view = self.view();
-            let open = |account: Name| Entry::Open { account };
-            let entries: Vec<Entry> = self.ledger().unopened(view.tables()).take(OPENED).map(open).collect();
-            let is_last = entries.len() < OPENED;
+            let open = |account: Name| BalanceOperation::Open { account };
+            let entries: Vec<BalanceOperation> =
+                self.ledger().unopened(view.tables()).take(OPENING_BATCH_ACCOUNTS).map(open).collect();
+            let is_last = entries.len() < OPENING_BATCH_ACCOUNTS;
             if !entries.is_empty() {
                 self.money(entries).await?;
             }
@@ -69,7 +70,7 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::change_ledger`].
-    pub async fn money(&self, entries: Vec<Entry>) -> Result<(), Error> {
+    pub async fn money(&self, entries: Vec<BalanceOperation>) -> Result<(), Error> {
         self.change_ledger(Change::Enter(entries)).await.map(drop)
     }
 
@@ -80,21 +81,21 @@ impl Handle {
     /// # Errors
     /// [`Error::Older`] as for [`Handle::keeps_ledger`]: nothing has changed. [`Error::NoQuorum`], [`Error::Write`]:
     /// the change may still be applied.
-    pub async fn change_ledger(&self, change: Change) -> Result<Outcome, Error> {
+    pub async fn change_ledger(&self, change: Change) -> Result<ChangeOutcome, Error> {
         all_can_apply(&self.cluster(), &change)?;
-        client::ask(&self.shared, Ask::Money(Box::new(change)), None).await?.of_ledger()
+        client::ask(&self.shared, LeaderOp::Money(Box::new(change)), None).await?.of_ledger()
     }
 
     /// Posts a payment. If one with the same reference exists, returns that one and changes nothing.
     ///
     /// # Errors
     /// As [`Handle::change_ledger`].
-    pub async fn pay(&self, payment: Payment) -> Result<Outcome, Error> {
+    pub async fn pay(&self, payment: Payment) -> Result<ChangeOutcome, Error> {
         let payment = Payment { request: self.shared.draw(), ..payment };
         let outcome = self.change_ledger(Change::Pay(payment.clone())).await?;
         // A retry after a lost reply finds its own payment.
-        let is_ours = matches!(&outcome, Outcome::Known(known) if known.request == payment.request);
-        Ok(if is_ours { Outcome::Done } else { outcome })
+        let is_ours = matches!(&outcome, ChangeOutcome::Known(known) if known.request == payment.request);
+        Ok(if is_ours { ChangeOutcome::Done } else { outcome })
     }
 
     /// Up to `limit` payments of one account or of all, newest first.
@@ -129,11 +130,11 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::payments`].
-    pub async fn statement(&self) -> Result<Statement, Error> {
+    pub async fn statement(&self) -> Result<LedgerBackup, Error> {
         let billing = self.billing_records(None).await?;
-        let payments = self.payments(None, Statement::PAYMENTS).await?;
+        let payments = self.payments(None, LedgerBackup::MAX_PAYMENTS).await?;
         let replica = Arc::clone(&self.shared.core.replica);
-        let read = move || replica.entries(None, |_| true, Statement::ENTRIES);
+        let read = move || replica.entries(None, |_| true, LedgerBackup::MAX_ENTRIES);
         let entries = blocking(&self.shared.core.replica, read).await?;
         let availability = self.availability().spans().collect();
         let (view, ledger) = (self.view(), self.ledger());
@@ -147,7 +148,7 @@ impl Handle {
             accounts.push((account.clone(), book.balance()));
             recent.extend(book.recent_charges().map(|(day, amount)| (account.clone(), day, amount)));
         }
-        Ok(Statement {
+        Ok(LedgerBackup {
             accounts,
             payments,
             plans: ledger.plan_backups(entries),

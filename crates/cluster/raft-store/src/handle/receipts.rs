@@ -1,10 +1,10 @@
 //! The handle's operations on the receipts of API requests.
 
 use super::Handle;
-use crate::ask::Ask;
 use crate::compatibility::all_keep_receipts;
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
-use access::receipts::{Change, Receipt};
+use access::receipts::{Receipt, ReceiptChange};
 
 impl Handle {
     /// This node's copy of the receipt with this [`Receipt::key`].
@@ -19,8 +19,8 @@ impl Handle {
     /// # Errors
     /// [`Error::Older`] while a member runs a release without receipts: nothing has changed. [`Error::NoQuorum`],
     /// [`Error::Write`]: the change may still be applied.
-    pub async fn change_receipts(&self, change: Change) -> Result<(), Error> {
+    pub async fn change_receipts(&self, change: ReceiptChange) -> Result<(), Error> {
         all_keep_receipts(&self.cluster())?;
-        client::ask(&self.shared, Ask::Receipts(Box::new(change)), None).await.map(drop)
+        client::ask(&self.shared, LeaderOp::Receipts(Box::new(change)), None).await.map(drop)
     }
 }

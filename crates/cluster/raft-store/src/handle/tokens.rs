@@ -1,10 +1,10 @@
 //! The handle's operations on API tokens.
 
 use super::Handle;
-use crate::ask::Ask;
 use crate::compatibility::all_keep_tokens;
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
-use access::tokens::{Change, Outcome, Tokens};
+use access::tokens::{TokenChange, TokenOutcome, Tokens};
 use parking_lot::RwLockReadGuard;
 
 impl Handle {
@@ -18,8 +18,8 @@ impl Handle {
     /// # Errors
     /// [`Error::Older`] while a member runs a release without tokens: nothing has changed. [`Error::NoQuorum`],
     /// [`Error::Write`]: the change may still be applied.
-    pub async fn change_tokens(&self, change: Change) -> Result<Outcome, Error> {
+    pub async fn change_tokens(&self, change: TokenChange) -> Result<TokenOutcome, Error> {
         all_keep_tokens(&self.cluster())?;
-        client::ask(&self.shared, Ask::Tokens(Box::new(change)), None).await?.of_tokens()
+        client::ask(&self.shared, LeaderOp::Tokens(Box::new(change)), None).await?.of_tokens()
     }
 }

@@ -1,12 +1,12 @@
 //! Undoes one revision and keeps later changes.
 
 use super::Handle;
+use crate::Authorship;
 use crate::Revision;
-use crate::Signature;
 use crate::blocking::blocking;
-use crate::proposal::{Applied, Proposal};
+use crate::proposal::{ApplyOutcome, Proposal};
 use crate::replica::Replica;
-use crate::{Error, Rebase, limits, overtaken};
+use crate::{Error, Rebase, limits, lost_updates};
 use routing::View;
 use schema::Change;
 use std::sync::Arc;
@@ -35,9 +35,9 @@ impl Handle {
         &self,
         revision: Revision,
         expect: Option<Revision>,
-        by: Signature,
+        by: Authorship,
         dry_run: bool,
-    ) -> Result<Applied, Error> {
+    ) -> Result<ApplyOutcome, Error> {
         let (view, replica) = (self.view(), Arc::clone(&self.shared.core.replica));
         let seen = view.revision;
         if let Some(expected) = expect.filter(|expected| *expected != seen) {
@@ -51,7 +51,7 @@ impl Handle {
         };
         let (lines, change) = blocking(&self.shared.core.replica, look).await?;
         if dry_run || change.is_empty() {
-            return Ok(Applied { revision: seen, lines });
+            return Ok(ApplyOutcome { revision: seen, lines });
         }
         // The rows must still be as they were checked. Customers may keep changing others.
         let rebase = expect.is_none().then(Rebase::default);
@@ -59,7 +59,7 @@ impl Handle {
             Err(Error::Edit(refusals)) => {
                 Err(Error::Entangled { revision, why: refusals.into_iter().map(|refusal| refusal.what).collect() })
             }
-            made => made.map(|revision| Applied { revision, lines }),
+            made => made.map(|revision| ApplyOutcome { revision, lines }),
         }
     }
 }
@@ -73,12 +73,12 @@ fn back(replica: &Replica, view: &View, revision: Revision) -> Result<Change, Er
     put.retain(|row| now.get(&row.key()).as_ref() != Some(row));
     delete.retain(|key| now.get(key).is_some());
     let change = Change { put, delete };
-    let found = overtaken::since(replica, view, &change, revision)?;
+    let found = lost_updates::since(replica, view, &change, revision)?;
     if !found.is_empty() {
         return Err(alone(format!("its rows have changed since:\n{}", found.join("\n"))));
     }
     let change = now.with_profiles(change).map_err(Error::Refused)?;
-    if limits::length(&change) > limits::ENTRY {
+    if limits::length(&change) > limits::MAX_ENTRY_BYTES {
         return Err(alone("it has changed too many rows".to_owned()));
     }
     Ok(change)

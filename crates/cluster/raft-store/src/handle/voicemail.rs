@@ -1,7 +1,7 @@
 //! The handle's operations on the index of voicemail.
 
 use super::Handle;
-use crate::ask::Ask;
+use crate::leader_op::LeaderOp;
 use crate::{Error, client};
 use mailboxes::{Change, Index, Mailbox, Operation};
 use parking_lot::RwLockReadGuard;
@@ -30,6 +30,6 @@ impl Handle {
     /// [`Error::NoQuorum`], [`Error::Write`]: the change may still be applied, and can be repeated.
     pub async fn change_mailbox(&self, user: &str, since: u64, operation: Operation) -> Result<(), Error> {
         let change = Change { user: user.to_owned(), since, operation };
-        client::ask(&self.shared, Ask::Voicemail(Box::new(change)), None).await.map(drop)
+        client::ask(&self.shared, LeaderOp::Voicemail(Box::new(change)), None).await.map(drop)
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn read_entry(bytes: &[u8]) -> Result<Entry, String> {
 mod tests {
     use super::*;
     use crate::Storage;
-    use crate::piece::Joiner;
+    use crate::chunk::ChunkAssembler;
     use crate::store::{Engine, Family};
     use schema::Change;
     use std::fs;
@@ -91,7 +91,7 @@ mod tests {
                 .iter()
                 .find_map(|command| if let Command::Stage { body, .. } = command { Some(body) } else { None });
             assert_eq!((changes, commits), (3, 1), "{release}");
-            let mut joiner = Joiner::default();
+            let mut joiner = ChunkAssembler::default();
             let piece = joiner.take(staged.expect("a piece")).expect("readable").expect("whole");
             let piece: Change = serde_json::from_slice(&piece).expect("rows");
             assert_eq!(piece.put.len(), 40, "{release}");

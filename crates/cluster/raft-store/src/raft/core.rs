@@ -7,15 +7,15 @@
 mod tests;
 
 use super::inbox::Inbox;
-use super::log::{self, Log, Writing};
-use super::machine::{self, Machine};
+use super::log::{self, Log, WriterThread};
+use super::machine::{self, StateMachine};
 use super::network::Network;
-use super::times::ELECTION_MS;
-use super::{Id, Members, Raft, Types, Vote};
+use super::timeouts::ELECTION_MS;
+use super::{EntryId, Members, Raft, Types, Vote};
 use crate::Error;
 use crate::command::Command;
 use crate::outcome::Outcome;
-use crate::raft_types::HEARTBEAT;
+use crate::raft_types::HEARTBEAT_INTERVAL;
 use crate::replica::{self, Replica};
 use crate::store::Batch;
 use crate::{Leadership, RaftCall, Transport};
@@ -33,44 +33,44 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// The number of Raft log entries between compactions. `KEPT` is how many are kept for lagging nodes.
-const COMPACT_EVERY: u64 = 5000;
-const KEPT: u64 = 1000;
+/// The number of Raft log entries between compactions. `RETAINED_ENTRIES` is how many are kept for lagging nodes.
+const COMPACTION_ENTRIES: u64 = 5000;
+const RETAINED_ENTRIES: u64 = 1000;
 /// The growth of the Raft log, in bytes, that triggers an early compaction, as after an import. The next constant is
 /// the number of entries that such a compaction keeps.
-const HEAVY: usize = 64 << 20;
-const KEPT_OF_HEAVY: u64 = 64;
+const EARLY_COMPACTION_BYTES: usize = 64 << 20;
+const EARLY_RETAINED_ENTRIES: u64 = 64;
 /// A write pending this long means that the disk has stalled.
-const HANGS: Duration = Duration::from_secs(5);
+const DISK_STALL_TIMEOUT: Duration = Duration::from_secs(5);
 /// Timeout for a leadership transfer.
-const TRANSFER: Duration = Duration::from_millis(1500);
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// A running Raft instance.
-pub(crate) struct Running {
+pub(crate) struct RaftInstance {
     pub(crate) me: NodeId,
     raft: Raft,
     log: Log,
     inbox: Inbox,
-    writing: Mutex<Option<Writing>>,
+    writing: Mutex<Option<WriterThread>>,
     watching: JoinHandle<()>,
     /// The log entry that started a change of voters (joint consensus), if that change was still incomplete at the last
     /// check.
-    halved: Mutex<Option<Id>>,
+    halved: Mutex<Option<EntryId>>,
     /// The last term in which this node gave up leadership because its disk stalled.
     given_away: AtomicU64,
 }
 
 /// The dependencies of a Raft instance.
 #[derive(Clone)]
-pub(crate) struct Core {
+pub(crate) struct RaftContext {
     pub(crate) replica: Arc<Replica>,
     pub(crate) transport: Arc<dyn Transport>,
     pub(crate) leadership: watch::Sender<Leadership>,
 }
 
-impl Core {
+impl RaftContext {
     /// Starts Raft for a node that is, or is to be, a member.
-    pub(crate) fn start(&self, me: NodeId) -> BoxFuture<'_, Result<Running, Error>> {
+    pub(crate) fn start(&self, me: NodeId) -> BoxFuture<'_, Result<RaftInstance, Error>> {
         Box::pin(async move {
             let replica = Arc::clone(&self.replica);
             let (log, writing) = Log::open(Arc::clone(&replica.engine))?;
@@ -78,7 +78,7 @@ impl Core {
             let is_behind = log.is_behind(replica.summary().applied);
             let config = Arc::new(Config { enable_elect: !is_behind, ..config()? });
             let network = Network { me, replica: Arc::clone(&replica), transport: Arc::clone(&self.transport) };
-            let machine = Machine(Arc::clone(&replica));
+            let machine = StateMachine(Arc::clone(&replica));
             let raft = Raft::new(me, config, network.clone(), log.clone(), machine).await;
             let raft = raft.map_err(|fatal| Error::Write(fatal.to_string()))?;
             let (watched, leadership) = (raft.clone(), self.leadership.clone());
@@ -100,7 +100,7 @@ impl Core {
             let inbox = Inbox::new(replica, log.clone());
             let writing = Mutex::new(Some(writing));
             let (halved, given_away) = (Mutex::default(), AtomicU64::new(0));
-            Ok(Running { me, raft, log, inbox, writing, watching, halved, given_away })
+            Ok(RaftInstance { me, raft, log, inbox, writing, watching, halved, given_away })
         })
     }
 
@@ -123,7 +123,7 @@ impl Core {
     /// Writes the initial state that makes this node the leader of a single-node cluster.
     pub(crate) fn founding(&self, batch: &mut Batch, cluster: &Cluster, me: NodeId, mesh: &str) -> Result<(), Error> {
         let vote = Vote::new(1, me);
-        let id = Id::new(vote.leader_id, 1);
+        let id = EntryId::new(vote.leader_id, 1);
         let node = BTreeMap::from([(me, BasicNode::new(mesh))]);
         let membership = Membership::new(vec![BTreeSet::from([me])], node);
         let membership = membership.map_err(|error| Error::Fault(error.to_string()))?;
@@ -135,15 +135,15 @@ impl Core {
 fn config() -> Result<Config, Error> {
     let config = Config {
         cluster_name: "tandem".into(),
-        heartbeat_interval: HEARTBEAT.as_millis() as u64,
+        heartbeat_interval: HEARTBEAT_INTERVAL.as_millis() as u64,
         election_timeout_min: ELECTION_MS.0,
         election_timeout_max: ELECTION_MS.1,
         install_snapshot_timeout: 120_000,
         max_payload_entries: 256,
-        replication_lag_threshold: COMPACT_EVERY,
-        snapshot_policy: SnapshotPolicy::LogsSinceLast(COMPACT_EVERY),
-        max_in_snapshot_log_to_keep: KEPT,
-        purge_batch_size: KEPT / 4,
+        replication_lag_threshold: COMPACTION_ENTRIES,
+        snapshot_policy: SnapshotPolicy::LogsSinceLast(COMPACTION_ENTRIES),
+        max_in_snapshot_log_to_keep: RETAINED_ENTRIES,
+        purge_batch_size: RETAINED_ENTRIES / 4,
         enable_pre_vote: Some(true),
         // A resynchronising node has discarded its log and needs it again from the start.
         allow_log_reversion: Some(true),
@@ -154,12 +154,12 @@ fn config() -> Result<Config, Error> {
     config.validate().map_err(|error| Error::Fault(error.to_string()))
 }
 
-impl Running {
+impl RaftInstance {
     /// Runs the periodic checks of this Raft instance.
     pub(crate) fn look(self: &Arc<Self>) {
         self.inbox.look(&self.raft);
         self.complete_voters();
-        self.give_way(HANGS);
+        self.give_way(DISK_STALL_TIMEOUT);
     }
 
     /// Transfers Raft leadership if other nodes have stored log entries that this leader's disk has failed to write for
@@ -313,16 +313,16 @@ impl Running {
     /// Compacts the log if a few large entries have made it grow.
     pub(crate) fn compact(&self) -> BoxFuture<'_, Result<(), Error>> {
         Box::pin(async move {
-            if self.log.grown() < HEAVY {
+            if self.log.grown() < EARLY_COMPACTION_BYTES {
                 return Ok(());
             }
             let now = metrics_of(&self.raft);
-            let index = |id: Option<Id>| id.map_or(0, |id| id.index);
+            let index = |id: Option<EntryId>| id.map_or(0, |id| id.index);
             let (cut, applied) = (index(now.snapshot), index(now.last_applied));
             if cut < applied {
                 self.raft.trigger().snapshot().await.map_err(fatal_failure)?;
             }
-            let upto = cut.saturating_sub(KEPT_OF_HEAVY);
+            let upto = cut.saturating_sub(EARLY_RETAINED_ENTRIES);
             self.raft.trigger().purge_log(upto).await.map_err(fatal_failure)
         })
     }
@@ -346,7 +346,7 @@ impl Running {
             if self.raft.trigger().transfer_leader(target).await.is_err() {
                 return false;
             }
-            let wait = self.raft.wait(Some(TRANSFER));
+            let wait = self.raft.wait(Some(TRANSFER_TIMEOUT));
             let other = wait.metrics(|now| now.current_leader.is_some_and(|leader| leader != self.me), "another leads");
             let is_taken = other.await.is_ok();
             if !is_taken {
@@ -407,7 +407,7 @@ async fn watch_metrics(raft: &Raft, network: &Network, leadership: &watch::Sende
 fn describe(metrics: &RaftMetrics<Types>, network: &Network) -> Leadership {
     let members = &metrics.membership_config;
     let leader = metrics.current_leader.filter(|_| metrics.running_state.is_ok());
-    let index = |id: Option<Id>| id.map_or(0, |id| id.index);
+    let index = |id: Option<EntryId>| id.map_or(0, |id| id.index);
     let matched = metrics.replication.iter().flatten();
     Leadership {
         leader: leader.map(|leader| (leader, network.address_of(leader, members))),

@@ -1,14 +1,14 @@
 //! Raft's messages from other nodes.
 
 use super::log::Log;
-use super::machine::{Data, on_blocking};
-use super::messages::{self, Ballot, Piece, Progress};
-use super::times::{ELECTION_MS, NO_VOTE};
-use super::{Entry, Id, Raft, Types};
+use super::machine::{SnapshotSource, on_blocking};
+use super::messages::{self, Ballot, SnapshotChunk, SnapshotProgress};
+use super::timeouts::{ELECTION_MS, NO_VOTE_PERIOD};
+use super::{Entry, EntryId, Raft, Types};
 use crate::Error;
 use crate::RaftCall;
 use crate::replica::spool::{Spool, SpoolFile};
-use crate::replica::{Received, Replica, remove};
+use crate::replica::{ReceivedSnapshot, Replica, remove};
 use bytes::Bytes;
 use openraft::raft::{AppendEntriesRequest, TransferLeaderRequest};
 use openraft::{EntryPayload, Snapshot};
@@ -22,9 +22,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// After this long without a leader, a node that would otherwise abstain votes and stands for election.
-const LEADERLESS: Duration = Duration::from_secs(8);
+const LEADERLESS_TIMEOUT: Duration = Duration::from_secs(8);
 /// How much later than this node the other voters may have received the leader's last message.
-const SKEW: Duration = Duration::from_millis(20);
+const DELIVERY_SKEW: Duration = Duration::from_millis(20);
 
 /// Receives Raft messages, and buffers an incoming snapshot until it is complete.
 pub(super) struct Inbox {
@@ -35,26 +35,26 @@ pub(super) struct Inbox {
     led: Mutex<Instant>,
     /// Whether this node is known to be allowed to stand for election. Raft checks that only for its own timeouts.
     may_stand: AtomicBool,
-    incoming: Arc<Mutex<Option<Incoming>>>,
+    incoming: Arc<Mutex<Option<IncomingSnapshot>>>,
 }
 
-struct Incoming {
+struct IncomingSnapshot {
     from: NodeId,
     number: u64,
     at: u64,
     crc: crc32fast::Hasher,
-    to: Sink,
+    to: SnapshotSink,
 }
 
-enum Sink {
+enum SnapshotSink {
     File(Spool, SpoolFile),
     Bytes(Vec<u8>),
 }
 
 /// The result of receiving a snapshot chunk.
-enum Taken {
+enum ChunkOutcome {
     Next(u64),
-    Whole(Received),
+    Whole(ReceivedSnapshot),
 }
 
 impl Inbox {
@@ -73,7 +73,7 @@ impl Inbox {
     /// Allows this node to stand for election although its Raft log is incomplete, if there are other voters and there
     /// has been no leader for a long time. Without a leader, the node could never catch up.
     pub(super) fn look(&self, raft: &Raft) {
-        if self.led.lock().elapsed() >= LEADERLESS && raft.voter_ids().nth(1).is_some() {
+        if self.led.lock().elapsed() >= LEADERLESS_TIMEOUT && raft.voter_ids().nth(1).is_some() {
             self.allow_election(raft, true);
         }
     }
@@ -86,9 +86,9 @@ impl Inbox {
     /// See [`crate::Handle::campaign`].
     pub(super) async fn campaign(&self, raft: &Raft) {
         let led = *self.led.lock();
-        tokio::time::sleep_until(led + NO_VOTE + SKEW).await;
+        tokio::time::sleep_until(led + NO_VOTE_PERIOD + DELIVERY_SKEW).await;
         // Later, Raft may have started an election itself, which another would disturb.
-        let is_first = led.elapsed() < NO_VOTE + Duration::from_millis(ELECTION_MS.0);
+        let is_first = led.elapsed() < NO_VOTE_PERIOD + Duration::from_millis(ELECTION_MS.0);
         if is_first && !self.was_just_led() && self.may_stand.load(Ordering::Relaxed) {
             // If Raft has failed, the next request reports it.
             let _ = raft.trigger().elect(true).await;
@@ -97,7 +97,7 @@ impl Inbox {
 
     /// See [`crate::Handle::was_just_led`].
     pub(super) fn was_just_led(&self) -> bool {
-        self.led.lock().elapsed() < NO_VOTE
+        self.led.lock().elapsed() < NO_VOTE_PERIOD
     }
 
     pub(super) async fn take(&self, raft: &Raft, from: NodeId, call: RaftCall, body: Bytes) -> Result<Bytes, Error> {
@@ -133,7 +133,7 @@ impl Inbox {
             },
             RaftCall::Snapshot => {
                 self.allow_election(raft, false);
-                let piece: Piece = messages::read(body).map_err(garbled)?;
+                let piece: SnapshotChunk = messages::read(body).map_err(garbled)?;
                 if let Some(end) = piece.meta.last_log_id {
                     self.await_entries(raft, &[], self.log.end().0, end).await?;
                 }
@@ -155,8 +155,8 @@ impl Inbox {
         &self,
         raft: &Raft,
         entries: &[Entry],
-        last: Option<Id>,
-        committed: Id,
+        last: Option<EntryId>,
+        committed: EntryId,
     ) -> Result<(), Error> {
         let me = *raft.node_id();
         let is_alone = |entry: &Entry| match &entry.payload {
@@ -169,13 +169,13 @@ impl Inbox {
         self.log.await_entries(last, committed).await.map_err(|error| Error::Write(error.to_string()))
     }
 
-    /// Whether this node may vote in a Raft election now. A node that has just started must wait for [`NO_VOTE`],
+    /// Whether this node may vote in a Raft election now. A node that has just started must wait for [`NO_VOTE_PERIOD`],
     /// because before its restart it may have acknowledged a leader that relies on no other being elected in that time.
     /// A node that discarded its log to resynchronise must wait too, because it has forgotten what it acknowledged. It
     /// votes eventually, since it cannot resynchronise without a leader.
     fn may_vote(&self) -> bool {
-        let timeout = if self.replica.is_whole() { NO_VOTE } else { LEADERLESS };
-        self.began.elapsed() >= NO_VOTE && self.led.lock().elapsed() >= timeout.saturating_sub(NO_VOTE)
+        let timeout = if self.replica.is_whole() { NO_VOTE_PERIOD } else { LEADERLESS_TIMEOUT };
+        self.began.elapsed() >= NO_VOTE_PERIOD && self.led.lock().elapsed() >= timeout.saturating_sub(NO_VOTE_PERIOD)
     }
 
     /// Checks that this node's log is a prefix of the leader's. Raft never rechecks applied entries, so without this a
@@ -209,9 +209,9 @@ impl Inbox {
         }
     }
 
-    async fn snapshot(&self, raft: &Raft, from: NodeId, piece: Piece) -> Result<Progress, Error> {
+    async fn snapshot(&self, raft: &Raft, from: NodeId, piece: SnapshotChunk) -> Result<SnapshotProgress, Error> {
         let (incoming, replica) = (Arc::clone(&self.incoming), Arc::clone(&self.replica));
-        let Piece { vote, meta, number, offset, length, crc, data } = piece;
+        let SnapshotChunk { vote, meta, number, offset, length, crc, data } = piece;
         let job = move || {
             let mut incoming = incoming.lock();
             let taken = take_piece(&mut incoming, &replica, (from, number), offset, &data, (length, crc));
@@ -219,11 +219,11 @@ impl Inbox {
         };
         let taken = on_blocking(&self.replica, job).await.map_err(|error| Error::Write(error.to_string()))?;
         Ok(match taken {
-            Taken::Next(at) => Progress::From(at),
-            Taken::Whole(received) => {
-                let snapshot = Snapshot { meta, snapshot: Data::Received(received) };
+            ChunkOutcome::Next(at) => SnapshotProgress::From(at),
+            ChunkOutcome::Whole(received) => {
+                let snapshot = Snapshot { meta, snapshot: SnapshotSource::Received(received) };
                 let response = raft.install_full_snapshot(vote, snapshot).await;
-                Progress::Done(response.map_err(|fatal| Error::Write(fatal.to_string()))?)
+                SnapshotProgress::Done(response.map_err(|fatal| Error::Write(fatal.to_string()))?)
             }
         })
     }
@@ -237,59 +237,59 @@ fn is_complete<I: Ord>(last: Option<I>, before: Option<I>, newest: Option<I>, co
 
 /// Accepts a snapshot chunk if it is the next one; otherwise returns the offset to resume from.
 fn take_piece(
-    slot: &mut Option<Incoming>,
+    slot: &mut Option<IncomingSnapshot>,
     replica: &Replica,
     sending: (NodeId, u64),
     offset: u64,
     bytes: &[u8],
     (length, crc): (u64, u32),
-) -> io::Result<Taken> {
+) -> io::Result<ChunkOutcome> {
     if offset == 0 || slot.as_ref().is_none_or(|incoming| (incoming.from, incoming.number) != sending) {
         if let Some(given_up) = slot.take() {
             given_up.to.discard();
         }
-        *slot = Some(Incoming::begin(replica, sending)?);
+        *slot = Some(IncomingSnapshot::begin(replica, sending)?);
     }
     let Some(incoming) = slot.as_mut().filter(|incoming| incoming.at == offset) else {
-        return Ok(Taken::Next(slot.as_ref().map_or(0, |incoming| incoming.at)));
+        return Ok(ChunkOutcome::Next(slot.as_ref().map_or(0, |incoming| incoming.at)));
     };
     match &mut incoming.to {
-        Sink::File(_, file) => file.write_all(bytes)?,
-        Sink::Bytes(all) => all.extend_from_slice(bytes),
+        SnapshotSink::File(_, file) => file.write_all(bytes)?,
+        SnapshotSink::Bytes(all) => all.extend_from_slice(bytes),
     }
     incoming.crc.update(bytes);
     incoming.at += bytes.len() as u64;
     if incoming.at < length {
-        return Ok(Taken::Next(incoming.at));
+        return Ok(ChunkOutcome::Next(incoming.at));
     }
-    let Some(whole) = slot.take() else { return Ok(Taken::Next(0)) };
+    let Some(whole) = slot.take() else { return Ok(ChunkOutcome::Next(0)) };
     if whole.at != length || whole.crc.finalize() != crc {
         tracing::warn!(from = sending.0, "tables: received a corrupt Raft snapshot; requesting it again");
         whole.to.discard();
-        return Ok(Taken::Next(0));
+        return Ok(ChunkOutcome::Next(0));
     }
-    Ok(Taken::Whole(match whole.to {
-        Sink::File(spool, _) => Received::File(spool),
-        Sink::Bytes(bytes) => Received::Bytes(bytes),
+    Ok(ChunkOutcome::Whole(match whole.to {
+        SnapshotSink::File(spool, _) => ReceivedSnapshot::File(spool),
+        SnapshotSink::Bytes(bytes) => ReceivedSnapshot::Bytes(bytes),
     }))
 }
 
-impl Incoming {
+impl IncomingSnapshot {
     fn begin(replica: &Replica, (from, number): (NodeId, u64)) -> io::Result<Self> {
         let to = match replica.engine.snapshot_dir() {
-            None => Sink::Bytes(Vec::new()),
+            None => SnapshotSink::Bytes(Vec::new()),
             Some(dir) => {
                 std::fs::create_dir_all(&dir)?;
                 let path = dir.join(format!("from-{from}-{number}"));
                 let (spool, file) = Spool::create(path, replica.engine.keys().current().is_some())?;
-                Sink::File(spool, file)
+                SnapshotSink::File(spool, file)
             }
         };
         Ok(Self { from, number, at: 0, crc: crc32fast::Hasher::new(), to })
     }
 }
 
-impl Sink {
+impl SnapshotSink {
     /// Deletes the file of an incoming snapshot, to leave room for the next one.
     fn discard(self) {
         if let Self::File(spool, _) = self {
@@ -318,11 +318,11 @@ mod tests {
         let mut slot = None;
         for number in 1..=3 {
             let taken = take_piece(&mut slot, &replica, (2, number), 0, b"begun", (10, 0)).expect("there is room");
-            assert!(matches!(taken, Taken::Next(5)));
+            assert!(matches!(taken, ChunkOutcome::Next(5)));
         }
         assert_eq!(files(), 1);
         let taken = take_piece(&mut slot, &replica, (2, 3), 5, b"wrong", (10, 0)).expect("there is room");
-        assert!(matches!(taken, Taken::Next(0)));
+        assert!(matches!(taken, ChunkOutcome::Next(0)));
         assert_eq!(files(), 0);
     }
 

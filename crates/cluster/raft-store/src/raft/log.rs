@@ -2,8 +2,8 @@
 //! readable, and replication and the state machine read recent ones.
 
 use super::codec::{read_entry, write_entry};
-use super::writer::{self, Done, Job};
-use super::{Entry, Id, Types, Vote};
+use super::writer::{self, WriteCompletion, WriteJob};
+use super::{Entry, EntryId, Types, Vote};
 use crate::Error;
 use crate::store::{self, Batch, Engine, Family};
 use openraft::storage::{IOFlushed, LogState, RaftLogStorage};
@@ -24,11 +24,11 @@ const PURGED_KEY: &[u8] = b"purged";
 const AWAITED_KEY: &[u8] = b"awaited";
 
 /// Bytes of entries kept in memory, besides those that are not written yet.
-const CACHED: usize = 32 << 20;
+const CACHED_BYTES: usize = 32 << 20;
 /// The same in entries. Only a lagging node needs older ones, and a small entry takes several times its size in memory.
 const CACHED_ENTRIES: usize = 256;
 /// Maximum bytes per replication batch of several entries.
-const TOGETHER: usize = 192 << 10;
+const MAX_BATCH_BYTES: usize = 192 << 10;
 
 /// The Raft log. Clones share state.
 #[derive(Clone)]
@@ -36,16 +36,16 @@ pub(super) struct Log {
     engine: Arc<Engine>,
     tail: Arc<Mutex<Tail>>,
     /// The writer thread's queue; `None` for in-memory storage, which never blocks.
-    jobs: Option<mpsc::Sender<Job>>,
+    jobs: Option<mpsc::Sender<WriteJob>>,
 }
 
 #[derive(Default)]
 struct Tail {
     vote: Option<Vote>,
-    purged: Option<Id>,
-    last: Option<Id>,
+    purged: Option<EntryId>,
+    last: Option<EntryId>,
     /// The committed entry that this node's log must reach before it counts as complete; see [`Log::await_entries`].
-    awaited: Option<Id>,
+    awaited: Option<EntryId>,
     /// The newest entries with their sizes.
     entries: BTreeMap<u64, (Entry, usize)>,
     bytes: usize,
@@ -57,12 +57,12 @@ struct Tail {
 
 /// The log's writer thread, joined on drop. A thread still writing at process exit would hit RocksDB during its
 /// teardown.
-pub(super) struct Writing(Option<(mpsc::Sender<Job>, JoinHandle<()>)>);
+pub(super) struct WriterThread(Option<(mpsc::Sender<WriteJob>, JoinHandle<()>)>);
 
 impl Log {
     /// Loads the log state and starts the writer thread.
-    pub(super) fn open(engine: Arc<Engine>) -> Result<(Self, Writing), Error> {
-        let purged: Option<Id> = store::read(&engine, Family::Meta, PURGED_KEY)?;
+    pub(super) fn open(engine: Arc<Engine>) -> Result<(Self, WriterThread), Error> {
+        let purged: Option<EntryId> = store::read(&engine, Family::Meta, PURGED_KEY)?;
         let last = match engine.last(Family::Log)? {
             Some((_, value)) => Some(read_entry(&value).map_err(|what| broken(&engine, &what))?.log_id),
             None => purged,
@@ -71,11 +71,11 @@ impl Log {
         let awaited = store::read(&engine, Family::Meta, AWAITED_KEY)?;
         let tail = Arc::new(Mutex::new(Tail { vote, purged, last, awaited, ..Tail::default() }));
         if !engine.blocks() {
-            return Ok((Self { engine, tail, jobs: None }, Writing(None)));
+            return Ok((Self { engine, tail, jobs: None }, WriterThread(None)));
         }
         let thread = writer::start(Arc::downgrade(&engine));
         let (jobs, thread) = thread.map_err(|source| Error::file(engine.dir(), source))?;
-        Ok((Self { engine, tail, jobs: Some(jobs.clone()) }, Writing(Some((jobs, thread)))))
+        Ok((Self { engine, tail, jobs: Some(jobs.clone()) }, WriterThread(Some((jobs, thread)))))
     }
 
     /// Whether writes go through the writer thread.
@@ -89,14 +89,14 @@ impl Log {
     }
 
     /// The last log ID and the latest vote.
-    pub(super) fn end(&self) -> (Option<Id>, Option<Vote>) {
+    pub(super) fn end(&self) -> (Option<EntryId>, Option<Vote>) {
         let tail = self.tail.lock();
         (tail.last, tail.vote)
     }
 
     /// Whether the log entries recorded as expected by [`Self::await_entries`] are still missing. Applied entries count
     /// as present, since a snapshot is applied just before the log is reset.
-    pub(super) fn is_behind(&self, applied: Option<Id>) -> bool {
+    pub(super) fn is_behind(&self, applied: Option<EntryId>) -> bool {
         let tail = self.tail.lock();
         tail.last.max(applied) < tail.awaited
     }
@@ -104,7 +104,7 @@ impl Log {
     /// Records on disk that this node's Raft log is incomplete until it reaches the entry `committed`, so that the node
     /// still knows this after a restart. Does nothing if that is already recorded for a log that ends at `last`. The
     /// record never needs clearing, because the log eventually passes that entry.
-    pub(super) async fn await_entries(&self, last: Option<Id>, committed: Id) -> io::Result<()> {
+    pub(super) async fn await_entries(&self, last: Option<EntryId>, committed: EntryId) -> io::Result<()> {
         if last < self.tail.lock().awaited {
             return Ok(());
         }
@@ -129,9 +129,9 @@ impl Log {
             // Nothing is ever sent.
             let _ = hangs.recv();
         };
-        let done = Done::Flushed(IOFlushed::noop(), Box::new(hang));
+        let done = WriteCompletion::Flushed(IOFlushed::noop(), Box::new(hang));
         let jobs = self.jobs.as_ref().expect("a disk has a thread");
-        assert!(jobs.try_send(Job { batch: Batch::default(), sync: false, done }).is_ok(), "there is room");
+        assert!(jobs.try_send(WriteJob { batch: Batch::default(), sync: false, done }).is_ok(), "there is room");
         release
     }
 
@@ -144,7 +144,7 @@ impl Log {
     async fn write(&self, batch: Batch, sync: bool) -> io::Result<()> {
         let Some(jobs) = &self.jobs else { return self.engine.write(batch, sync).map_err(io::Error::other) };
         let (notify, written) = oneshot::channel();
-        jobs.send(Job { batch, sync, done: Done::Notify(notify) }).await.map_err(|_| stopped())?;
+        jobs.send(WriteJob { batch, sync, done: WriteCompletion::Notify(notify) }).await.map_err(|_| stopped())?;
         written.await.map_err(|_| stopped())?
     }
 
@@ -190,22 +190,22 @@ impl Log {
     }
 }
 
-impl Writing {
+impl WriterThread {
     /// Stops the log's writer thread after all queued writes. Blocks.
     pub(super) fn stop(mut self) {
         let Some((jobs, thread)) = self.0.take() else { return };
         // The thread may have ended already.
-        let _ = jobs.blocking_send(Job::stop());
+        let _ = jobs.blocking_send(WriteJob::stop());
         join(thread);
     }
 }
 
 /// Stops and joins the writer thread on drop, because a node that aborts or fails to start has no orderly shutdown.
 /// Pending writes take only milliseconds.
-impl Drop for Writing {
+impl Drop for WriterThread {
     fn drop(&mut self) {
         if let Some((jobs, thread)) = self.0.take()
-            && (jobs.try_send(Job::stop()).is_ok() || jobs.is_closed())
+            && (jobs.try_send(WriteJob::stop()).is_ok() || jobs.is_closed())
         {
             join(thread);
         }
@@ -231,7 +231,7 @@ impl Tail {
     /// Evicts old log entries from the in-memory cache if they are already on disk.
     fn trim(&mut self) {
         let unwritten = self.unwritten.iter().map(|(first, _)| *first).min().unwrap_or(u64::MAX);
-        while (self.bytes > CACHED || self.entries.len() > CACHED_ENTRIES)
+        while (self.bytes > CACHED_BYTES || self.entries.len() > CACHED_ENTRIES)
             && let Some(first) = self.entries.first_entry()
             && *first.key() < unwritten
         {
@@ -264,7 +264,7 @@ impl RaftLogReader<Types> for Log {
     }
 
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<Entry>, io::Error> {
-        self.read(start, end, TOGETHER).await
+        self.read(start, end, MAX_BATCH_BYTES).await
     }
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, io::Error> {
@@ -320,11 +320,11 @@ impl RaftLogStorage<Types> for Log {
         let noted = Box::new(move || {
             tail.lock().unwritten.pop_front();
         });
-        let job = Job { batch, sync: true, done: Done::Flushed(callback, noted) };
+        let job = WriteJob { batch, sync: true, done: WriteCompletion::Flushed(callback, noted) };
         jobs.send(job).await.map_err(|_| stopped())
     }
 
-    async fn truncate_after(&mut self, last_log_id: Option<Id>) -> Result<(), io::Error> {
+    async fn truncate_after(&mut self, last_log_id: Option<EntryId>) -> Result<(), io::Error> {
         let next = last_log_id.map_or(0, |id| id.index + 1);
         {
             let mut tail = self.tail.lock();
@@ -336,7 +336,7 @@ impl RaftLogStorage<Types> for Log {
         self.write(batch, true).await
     }
 
-    async fn purge(&mut self, log_id: Id) -> Result<(), io::Error> {
+    async fn purge(&mut self, log_id: EntryId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         batch.delete_range(Family::Log, key(0), key(log_id.index + 1));
         put_purged(&mut batch, log_id).map_err(io::Error::other)?;
@@ -354,7 +354,7 @@ impl RaftLogStorage<Types> for Log {
 }
 
 /// Initialises a log that starts after `id`, with the matching vote.
-pub(super) fn founding(batch: &mut Batch, id: Id, vote: &Vote) -> Result<(), Error> {
+pub(super) fn founding(batch: &mut Batch, id: EntryId, vote: &Vote) -> Result<(), Error> {
     put_purged(batch, id)?;
     batch.put(Family::Meta, VOTE_KEY, store::encode(vote)?);
     // Entries of the previous cluster are no longer expected.
@@ -368,7 +368,7 @@ pub(crate) fn forgetting(batch: &mut Batch) {
     batch.delete(Family::Meta, PURGED_KEY);
 }
 
-fn put_purged(batch: &mut Batch, id: Id) -> Result<(), Error> {
+fn put_purged(batch: &mut Batch, id: EntryId) -> Result<(), Error> {
     batch.put(Family::Meta, PURGED_KEY, store::encode(&id)?);
     Ok(())
 }
@@ -393,7 +393,7 @@ mod tests {
     #[test]
     fn only_the_newest_and_the_unwritten_entries_stay_in_memory() {
         let (mut tail, leader) = (Tail::default(), Vote::new(1, 1).leader_id);
-        let entry = |index| Entry { log_id: Id::new(leader, index), payload: openraft::EntryPayload::Blank };
+        let entry = |index| Entry { log_id: EntryId::new(leader, index), payload: openraft::EntryPayload::Blank };
         (1..=1_000).for_each(|index| tail.push(entry(index), 10));
         tail.unwritten.push_back((101, Instant::now()));
         tail.trim();

@@ -1,6 +1,6 @@
 //! Raft's messages and their conversion to and from `raft.proto`.
 
-use super::{Id, Types, Vote, codec};
+use super::{EntryId, Types, Vote, codec};
 use crate::Error;
 use bytes::Bytes;
 use openraft::SnapshotMeta;
@@ -23,7 +23,7 @@ pub(super) enum Ballot {
 
 /// A chunk of a snapshot.
 #[derive(Serialize, Deserialize)]
-pub(super) struct Piece {
+pub(super) struct SnapshotChunk {
     pub(super) vote: Vote,
     pub(super) meta: SnapshotMetaOf<Types>,
     /// The number that identifies the snapshot transfer.
@@ -36,9 +36,9 @@ pub(super) struct Piece {
     pub(super) data: Bytes,
 }
 
-/// The answer to a [`Piece`].
+/// The answer to a [`SnapshotChunk`].
 #[derive(Serialize, Deserialize)]
-pub(super) enum Progress {
+pub(super) enum SnapshotProgress {
     /// Continue sending from this offset.
     From(u64),
     /// The snapshot is installed, or the receiver knows a newer leader.
@@ -92,12 +92,12 @@ fn read_vote(vote: Option<RaftVote>) -> Result<Vote, String> {
     Ok(if committed { Vote::new_committed(term, node) } else { Vote::new(term, node) })
 }
 
-fn write_id(id: Id) -> RaftLogId {
+fn write_id(id: EntryId) -> RaftLogId {
     RaftLogId { term: id.leader_id.term, node: id.leader_id.node_id, index: id.index }
 }
 
-fn read_id(id: RaftLogId) -> Id {
-    Id::new(Vote::new(id.term, id.node).leader_id, id.index)
+fn read_id(id: RaftLogId) -> EntryId {
+    EntryId::new(Vote::new(id.term, id.node).leader_id, id.index)
 }
 
 impl Message for AppendEntriesRequest<Types> {
@@ -189,7 +189,7 @@ impl Message for VoteResponse<Types> {
     }
 }
 
-impl Message for Piece {
+impl Message for SnapshotChunk {
     type Wire = proto::SnapshotRequest;
 
     fn to_wire(&self) -> Result<Self::Wire, Error> {
@@ -217,7 +217,7 @@ impl Message for Piece {
     }
 }
 
-impl Message for Progress {
+impl Message for SnapshotProgress {
     type Wire = proto::SnapshotReply;
 
     fn to_wire(&self) -> Result<Self::Wire, Error> {
@@ -314,7 +314,7 @@ mod tests {
 
     #[test]
     fn messages_have_the_same_content_in_both_encodings() {
-        let id = |index| Id::new(Vote::new(3, 4).leader_id, index);
+        let id = |index| EntryId::new(Vote::new(3, 4).leader_id, index);
         for (vote, last_log_id) in [(Vote::new(1, 2), None), (Vote::new_committed(1, 2), Some(id(5)))] {
             let entries = vec![Entry { log_id: id(6), payload: EntryPayload::Blank }];
             check(AppendEntriesRequest::<Types> {
@@ -331,7 +331,7 @@ mod tests {
             check(Ballot::PreVote(VoteRequest { vote, last_log_id, leadership_transfer: false }));
             check(VoteResponse::<Types> { vote, last_log_id, vote_granted: !vote.committed });
             let meta = SnapshotMeta { last_log_id, last_membership: Members::default() };
-            check(Piece { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });
+            check(SnapshotChunk { vote, meta, number: 8, offset: 9, length: 10, crc: 11, data: "rows".into() });
             check::<TransferLeaderResponse<Types>>(Err(TransferLeaderError::VoteChanged {
                 expected: vote,
                 actual: Vote::new(8, 9),
@@ -340,8 +340,8 @@ mod tests {
                 expected: Some(id(9)),
                 actual: last_log_id,
             }));
-            check(Progress::From(0));
-            check(Progress::Done(SnapshotResponse::new(vote)));
+            check(SnapshotProgress::From(0));
+            check(SnapshotProgress::Done(SnapshotResponse::new(vote)));
         }
     }
 }

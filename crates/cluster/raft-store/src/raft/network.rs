@@ -1,9 +1,9 @@
 //! Raft's messages to one other node, through the [`Transport`].
 
-use super::machine::{Data, on_blocking};
-use super::messages::{self, Ballot, Message, Piece, Progress};
-use super::{Id, Types, Vote};
-use crate::replica::{Received, Replica, Taken, remove};
+use super::machine::{SnapshotSource, on_blocking};
+use super::messages::{self, Ballot, Message, SnapshotChunk, SnapshotProgress};
+use super::{EntryId, Types, Vote};
+use crate::replica::{OutgoingSnapshot, ReceivedSnapshot, Replica, remove};
 use crate::{RaftCall, Transport};
 use bytes::Bytes;
 use openraft::alias::SnapshotOf;
@@ -21,17 +21,17 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 /// Minimum RPC timeout: a round trip between distant sites plus a sync.
-const TIMEOUT: Duration = Duration::from_millis(600);
+const MIN_RPC_TIMEOUT: Duration = Duration::from_millis(600);
 /// Timeout for a snapshot chunk. The last chunk is acknowledged only after the snapshot is installed.
-const PIECE_TIMEOUT: Duration = Duration::from_secs(5);
+const CHUNK_TIMEOUT: Duration = Duration::from_secs(5);
 const INSTALL_TIMEOUT: Duration = Duration::from_secs(120);
 /// The time added to a Raft message's timeout for each of its bytes, assuming a link of 1 Mbit/s. Without it, a large
 /// log entry could time out on every attempt and block all later ones.
-const BYTE: Duration = Duration::from_micros(8);
+const TIMEOUT_PER_BYTE: Duration = Duration::from_micros(8);
 /// Snapshot chunk size in bytes.
-const PIECE: usize = 768 << 10;
+const SNAPSHOT_CHUNK_BYTES: usize = 768 << 10;
 /// How many times a snapshot chunk is retried before the transfer is abandoned.
-const TRIES: u32 = 20;
+const MAX_CHUNK_RETRIES: u32 = 20;
 
 /// The state shared by this node's Raft connections to all other nodes.
 #[derive(Clone)]
@@ -65,36 +65,45 @@ impl Link {
         known.unwrap_or_else(|| self.address.clone())
     }
 
-    async fn call<T: Message>(&self, call: RaftCall, message: impl Message, timeout: Duration) -> Result<T, Fault> {
+    async fn call<T: Message>(
+        &self,
+        call: RaftCall,
+        message: impl Message,
+        timeout: Duration,
+    ) -> Result<T, ExchangeError> {
         let encoding = call.encoding(self.network.transport.protocol(self.to));
-        let body = messages::write(&message, encoding).map_err(|error| Fault::Garbled(error.to_string()))?;
-        messages::read(self.exchange(call, body, timeout).await?).map_err(Fault::Garbled)
+        let body = messages::write(&message, encoding).map_err(|error| ExchangeError::Malformed(error.to_string()))?;
+        messages::read(self.exchange(call, body, timeout).await?).map_err(ExchangeError::Malformed)
     }
 
-    async fn exchange(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<Bytes, Fault> {
-        let timeout = timeout + BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
+    async fn exchange(&self, call: RaftCall, body: Bytes, timeout: Duration) -> Result<Bytes, ExchangeError> {
+        let timeout = timeout + TIMEOUT_PER_BYTE * u32::try_from(body.len()).unwrap_or(u32::MAX);
         let answer = self.network.transport.call(self.to, &self.address(), call, body, timeout);
         let answer = tokio::time::timeout(timeout, answer).await;
-        let bytes = answer.map_err(|_| Fault::Away(format!("node {} does not answer", self.to)))?;
-        bytes.map_err(|unreachable| Fault::Away(unreachable.0))
+        let bytes = answer.map_err(|_| ExchangeError::Unreachable(format!("node {} does not answer", self.to)))?;
+        bytes.map_err(|unreachable| ExchangeError::Unreachable(unreachable.0))
     }
 
-    async fn send_snapshot(&self, vote: Vote, taken: &mut Taken) -> Result<SnapshotResponse<Types>, Fault> {
-        static NUMBER: AtomicU64 = AtomicU64::new(1);
-        let number = NUMBER.fetch_add(1, Ordering::Relaxed);
-        let last_log_id: Option<Id> = taken.applied;
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        taken: &mut OutgoingSnapshot,
+    ) -> Result<SnapshotResponse<Types>, ExchangeError> {
+        static NEXT_TRANSFER_ID: AtomicU64 = AtomicU64::new(1);
+        let number = NEXT_TRANSFER_ID.fetch_add(1, Ordering::Relaxed);
+        let last_log_id: Option<EntryId> = taken.applied;
         let meta = SnapshotMeta { last_log_id, last_membership: taken.members.clone() };
         let (mut offset, mut failures) = (0, 0);
         loop {
-            let bytes = read_piece(taken, offset).map_err(|error| Fault::Garbled(error.to_string()))?;
+            let bytes = read_piece(taken, offset).map_err(|error| ExchangeError::Malformed(error.to_string()))?;
             let last = offset + bytes.len() as u64 == taken.length;
             let (length, crc) = (taken.length, taken.crc);
-            let piece = Piece { vote, meta: meta.clone(), number, offset, length, crc, data: bytes.into() };
-            let timeout = if last { INSTALL_TIMEOUT } else { PIECE_TIMEOUT };
+            let piece = SnapshotChunk { vote, meta: meta.clone(), number, offset, length, crc, data: bytes.into() };
+            let timeout = if last { INSTALL_TIMEOUT } else { CHUNK_TIMEOUT };
             match self.call(RaftCall::Snapshot, piece, timeout).await {
-                Ok(Progress::Done(response)) => return Ok(response),
-                Ok(Progress::From(next)) => (offset, failures) = (next.min(taken.length), 0),
-                Err(fault) if failures >= TRIES => return Err(fault),
+                Ok(SnapshotProgress::Done(response)) => return Ok(response),
+                Ok(SnapshotProgress::From(next)) => (offset, failures) = (next.min(taken.length), 0),
+                Err(fault) if failures >= MAX_CHUNK_RETRIES => return Err(fault),
                 Err(_) => {
                     failures += 1;
                     tokio::time::sleep(Duration::from_millis(200)).await;
@@ -104,14 +113,15 @@ impl Link {
     }
 }
 
-fn read_piece(taken: &mut Taken, offset: u64) -> std::io::Result<Vec<u8>> {
-    let length = usize::try_from(taken.length.saturating_sub(offset)).unwrap_or(PIECE).min(PIECE);
+fn read_piece(taken: &mut OutgoingSnapshot, offset: u64) -> std::io::Result<Vec<u8>> {
+    let length =
+        usize::try_from(taken.length.saturating_sub(offset)).unwrap_or(SNAPSHOT_CHUNK_BYTES).min(SNAPSHOT_CHUNK_BYTES);
     match &taken.body {
-        Received::Bytes(bytes) => {
+        ReceivedSnapshot::Bytes(bytes) => {
             let at = usize::try_from(offset).map_err(std::io::Error::other)?;
             Ok(bytes[at..at + length].to_vec())
         }
-        Received::File(spool) => {
+        ReceivedSnapshot::File(spool) => {
             let mut file = spool.open(offset)?;
             let mut piece = vec![0; length];
             file.read_exact(&mut piece)?;
@@ -121,38 +131,38 @@ fn read_piece(taken: &mut Taken, offset: u64) -> std::io::Result<Vec<u8>> {
 }
 
 /// Why an RPC failed.
-enum Fault {
-    Away(String),
-    Garbled(String),
+enum ExchangeError {
+    Unreachable(String),
+    Malformed(String),
 }
 
-impl From<Fault> for RPCError<Types> {
-    fn from(fault: Fault) -> Self {
+impl From<ExchangeError> for RPCError<Types> {
+    fn from(fault: ExchangeError) -> Self {
         match fault {
-            Fault::Away(what) => Self::Unreachable(Unreachable::from_string(what)),
-            Fault::Garbled(what) => Self::Network(NetworkError::from_string(what)),
+            ExchangeError::Unreachable(what) => Self::Unreachable(Unreachable::from_string(what)),
+            ExchangeError::Malformed(what) => Self::Network(NetworkError::from_string(what)),
         }
     }
 }
 
-impl From<Fault> for StreamingError<Types> {
-    fn from(fault: Fault) -> Self {
+impl From<ExchangeError> for StreamingError<Types> {
+    fn from(fault: ExchangeError) -> Self {
         match fault {
-            Fault::Away(what) => Self::Unreachable(Unreachable::from_string(what)),
-            Fault::Garbled(what) => Self::Network(NetworkError::from_string(what)),
+            ExchangeError::Unreachable(what) => Self::Unreachable(Unreachable::from_string(what)),
+            ExchangeError::Malformed(what) => Self::Network(NetworkError::from_string(what)),
         }
     }
 }
 
 impl RaftNetworkV2<Types> for Link {
-    type SnapshotData = Data;
+    type SnapshotData = SnapshotSource;
 
     async fn append_entries(
         &mut self,
         rpc: AppendEntriesRequest<Types>,
         option: RPCOption,
     ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
-        Ok(self.call(RaftCall::Append, rpc, option.hard_ttl().max(TIMEOUT)).await?)
+        Ok(self.call(RaftCall::Append, rpc, option.hard_ttl().max(MIN_RPC_TIMEOUT)).await?)
     }
 
     async fn vote(
@@ -174,7 +184,7 @@ impl RaftNetworkV2<Types> for Link {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        _: SnapshotOf<Types, Data>,
+        _: SnapshotOf<Types, SnapshotSource>,
         cancel: impl Future<Output = ReplicationClosed> + OptionalSend + 'static,
         _: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {
@@ -189,7 +199,7 @@ impl RaftNetworkV2<Types> for Link {
             closed = cancel => Err(StreamingError::Closed(closed)),
             sent = self.send_snapshot(vote, &mut taken) => sent.map_err(StreamingError::from),
         };
-        if let Received::File(spool) = &taken.body {
+        if let ReceivedSnapshot::File(spool) = &taken.body {
             remove(&spool.path);
         }
         result

@@ -11,29 +11,29 @@ use tokio::sync::{mpsc, oneshot};
 
 /// The most Raft log writes queued for the writer thread. This is only a safeguard, since Raft limits its own writes in
 /// flight.
-const WAITING: usize = 1024;
+const MAX_QUEUED_WRITES: usize = 1024;
 /// Maximum bytes per grouped write.
-const TOGETHER: usize = 16 << 20;
+const MAX_GROUP_BYTES: usize = 16 << 20;
 
 /// Batches larger than this are written at low priority.
-const LONG: usize = 32 << 10;
+const LOW_PRIORITY_BYTES: usize = 32 << 10;
 
 /// A write and its completion callback.
-pub(super) struct Job {
+pub(super) struct WriteJob {
     pub(super) batch: Batch,
     pub(super) sync: bool,
-    pub(super) done: Done,
+    pub(super) done: WriteCompletion,
 }
 
-impl Job {
+impl WriteJob {
     /// The job that stops the thread.
     pub(super) fn stop() -> Self {
-        Self { batch: Batch::default(), sync: false, done: Done::Stop }
+        Self { batch: Batch::default(), sync: false, done: WriteCompletion::Stop }
     }
 }
 
 /// How completion of a write is reported.
-pub(super) enum Done {
+pub(super) enum WriteCompletion {
     /// Through Raft's flush callback, for log entries.
     Flushed(IOFlushed<Types>, Box<dyn FnOnce() + Send>),
     /// By notifying a waiting caller.
@@ -44,26 +44,26 @@ pub(super) enum Done {
 
 /// Starts the thread, which ends on request or when all senders are dropped. It holds the engine only weakly: a
 /// detached thread could otherwise close the database after `main` returns, which RocksDB does not survive.
-pub(super) fn start(engine: Weak<Engine>) -> io::Result<(mpsc::Sender<Job>, JoinHandle<()>)> {
-    let (sender, jobs) = mpsc::channel(WAITING);
+pub(super) fn start(engine: Weak<Engine>) -> io::Result<(mpsc::Sender<WriteJob>, JoinHandle<()>)> {
+    let (sender, jobs) = mpsc::channel(MAX_QUEUED_WRITES);
     let thread = std::thread::Builder::new().name("tables-log".into()).spawn(move || run(&engine, jobs))?;
     Ok((sender, thread))
 }
 
-fn run(engine: &Weak<Engine>, mut jobs: mpsc::Receiver<Job>) {
+fn run(engine: &Weak<Engine>, mut jobs: mpsc::Receiver<WriteJob>) {
     while let Some(first) = jobs.blocking_recv() {
         let (mut batch, mut sync, mut waiting) = (Batch::default(), false, Vec::new());
         let mut next = Some(first);
         let mut stop = false;
         while let Some(job) = next {
             sync |= job.sync;
-            stop |= matches!(job.done, Done::Stop);
+            stop |= matches!(job.done, WriteCompletion::Stop);
             batch.append(job.batch);
             waiting.push(job.done);
-            next = if stop || batch.size() > TOGETHER { None } else { jobs.try_recv().ok() };
+            next = if stop || batch.size() > MAX_GROUP_BYTES { None } else { jobs.try_recv().ok() };
         }
         // Only chunks of large changes reach this size.
-        let _low = (batch.size() > LONG).then(LowPriority::begin);
+        let _low = (batch.size() > LOW_PRIORITY_BYTES).then(LowPriority::begin);
         let written = match engine.upgrade() {
             Some(engine) => engine.write(batch, sync).map_err(|error| error.to_string()),
             None => Err("the store is closed".to_owned()),
@@ -75,17 +75,17 @@ fn run(engine: &Weak<Engine>, mut jobs: mpsc::Receiver<Job>) {
     }
 }
 
-fn notify(done: Done, written: &Result<(), String>) {
+fn notify(done: WriteCompletion, written: &Result<(), String>) {
     let result = || written.clone().map_err(io::Error::other);
     match done {
-        Done::Flushed(callback, noted) => {
+        WriteCompletion::Flushed(callback, noted) => {
             noted();
             callback.io_completed(result());
         }
-        Done::Notify(who) => {
+        WriteCompletion::Notify(who) => {
             // The requester may have stopped along with Raft.
             let _ = who.send(result());
         }
-        Done::Stop => {}
+        WriteCompletion::Stop => {}
     }
 }

@@ -8,19 +8,19 @@ use std::cell::Cell;
 use std::time::Duration;
 
 /// The leader's heartbeat interval.
-pub(crate) const HEARTBEAT: Duration = Duration::from_millis(150);
+pub(crate) const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(150);
 /// Heartbeat timeout: a round trip between the most distant sites. If heartbeats time out, neither the leader nor any
 /// other node has a lease.
-const ANSWER: Duration = Duration::from_millis(450);
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_millis(450);
 
 thread_local! {
     /// Seed for the next RNG on this thread. A simulation is single-threaded.
-    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+    static RNG_SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 /// Derives all later RNGs on this thread from `seed`.
 pub(crate) fn seed(seed: u64) {
-    SEED.set(Some(seed));
+    RNG_SEED.set(Some(seed));
 }
 
 /// Tokio with a seedable RNG and a longer heartbeat timeout.
@@ -58,7 +58,7 @@ impl AsyncRuntime for Runtime {
 
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
         // openraft uses the heartbeat interval as the heartbeat timeout.
-        TokioRuntime::timeout(if duration == HEARTBEAT { ANSWER } else { duration }, future)
+        TokioRuntime::timeout(if duration == HEARTBEAT_INTERVAL { HEARTBEAT_TIMEOUT } else { duration }, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
@@ -70,9 +70,9 @@ impl AsyncRuntime for Runtime {
     }
 
     fn thread_rng() -> StdRng {
-        match SEED.get() {
+        match RNG_SEED.get() {
             Some(seed) => {
-                SEED.set(Some(seed.wrapping_add(0x9e37_79b9_7f4a_7c15)));
+                RNG_SEED.set(Some(seed.wrapping_add(0x9e37_79b9_7f4a_7c15)));
                 StdRng::seed_from_u64(seed)
             }
             None => StdRng::from_rng(&mut raft_rand::rng()),

@@ -1,28 +1,28 @@
 //! Applies log entries to the state.
 
-use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, State, imports, money};
+use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, ReplicaState, imports, money};
 use crate::Error;
 use crate::Revision;
-use crate::command::{ChangeEntry, Command, Made, RequestId, Rows};
-use crate::delta::{self, Between};
+use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry, RowLocation};
+use crate::delta::{self, ComputedDiff};
 use crate::history::RevisionInfo;
-use crate::outcome::{Answer, Outcome};
-use crate::raft_types::{Id, Members};
+use crate::outcome::{Outcome, RequestResult};
+use crate::raft_types::{EntryId, Members};
 use crate::store::{self, Batch, Family};
 use placement::ClusterChange;
-use routing::{Touched, View};
+use routing::{RebuildScope, View};
 use std::sync::Arc;
 
 /// The payload of a log entry.
 #[derive(Debug)]
-pub(crate) enum Load {
+pub(crate) enum LogPayload {
     /// A new leader's initial no-op entry.
     Blank,
     Command(Command),
     Members(Members),
 }
 
-impl Load {
+impl LogPayload {
     /// Whether a failover waits for this entry. It is then applied at normal priority, because the surviving nodes are
     /// busiest at that time.
     pub(crate) const fn is_urgent(&self) -> bool {
@@ -41,7 +41,7 @@ impl Load {
 struct Effects {
     batch: Batch,
     /// The rows touched, for updating the view's indexes.
-    touched: Touched,
+    touched: RebuildScope,
     made: Vec<RevisionInfo>,
     cluster: bool,
     members: bool,
@@ -51,7 +51,7 @@ struct Effects {
 
 impl Replica {
     /// Applies entries in order and returns one result each. On return, they are written and published.
-    pub(crate) fn apply(&self, entries: Vec<(Id, Load)>) -> Result<Vec<Answer>, Error> {
+    pub(crate) fn apply(&self, entries: Vec<(EntryId, LogPayload)>) -> Result<Vec<RequestResult>, Error> {
         let mut guard = self.state();
         let state = &mut *guard;
         let mut effects = Effects::default();
@@ -67,13 +67,13 @@ impl Replica {
             state.applied = Some(id);
             let revision = state.revision;
             answers.push(match load {
-                Load::Blank => Ok(Outcome::Nothing),
-                Load::Members(members) => {
+                LogPayload::Blank => Ok(Outcome::Nothing),
+                LogPayload::Members(members) => {
                     state.members = members;
                     effects.members = true;
                     Ok(Outcome::Nothing)
                 }
-                Load::Command(command) => self.command(state, &mut effects, command)?,
+                LogPayload::Command(command) => self.command(state, &mut effects, command)?,
             });
             if state.revision != revision {
                 self.prune_messaging(state, &mut effects.batch)?;
@@ -87,7 +87,7 @@ impl Replica {
 
     /// Writes the effects of applied Raft entries to the store without syncing. No sync is needed, because the entries
     /// themselves are already synced earlier in the same write-ahead log and can be applied again after a crash.
-    fn write(&self, state: &mut State, effects: &mut Effects) -> Result<(), Error> {
+    fn write(&self, state: &mut ReplicaState, effects: &mut Effects) -> Result<(), Error> {
         let batch = &mut effects.batch;
         batch.put(Family::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
         if effects.cluster {
@@ -104,7 +104,7 @@ impl Replica {
         self.engine.write(std::mem::take(batch), false)
     }
 
-    fn publish(&self, state: &State, effects: Effects) {
+    fn publish(&self, state: &ReplicaState, effects: Effects) {
         let has_new_rows = !effects.made.is_empty();
         if has_new_rows {
             let before = self.publisher.view();
@@ -123,7 +123,12 @@ impl Replica {
         }
     }
 
-    fn command(&self, state: &mut State, effects: &mut Effects, command: Command) -> Result<Answer, Error> {
+    fn command(
+        &self,
+        state: &mut ReplicaState,
+        effects: &mut Effects,
+        command: Command,
+    ) -> Result<RequestResult, Error> {
         match command {
             Command::Change(ChangeEntry { money: Some(change), .. }) => {
                 effects.money = true;
@@ -168,7 +173,7 @@ impl Replica {
                 receipts: None,
                 availability: None,
             }) => {
-                let rows = |Made { id, info, change }: Made| (id, info, Rows::Here(change));
+                let rows = |RevisionEntry { id, info, change }: RevisionEntry| (id, info, RowLocation::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }
             Command::Cluster { id, change } => cluster(state, effects, id, &change),
@@ -177,7 +182,7 @@ impl Replica {
                 Ok(if taken { Ok(Outcome::Nothing) } else { Err(Error::Busy) })
             }
             Command::CommitStaged { id, import, pieces, base, info } => {
-                commit(self, state, effects, base, vec![(id, info, Rows::Staged { import, pieces })])
+                commit(self, state, effects, base, vec![(id, info, RowLocation::Staged { import, pieces })])
             }
             Command::Discard { import } => {
                 state.imports.close(&mut effects.batch, import);
@@ -192,16 +197,16 @@ impl Replica {
 /// the stored reply.
 fn commit(
     replica: &Replica,
-    state: &mut State,
+    state: &mut ReplicaState,
     effects: &mut Effects,
     base: Revision,
-    revisions: Vec<(RequestId, RevisionInfo, Rows)>,
-) -> Result<Answer, Error> {
+    revisions: Vec<(RequestId, RevisionInfo, RowLocation)>,
+) -> Result<RequestResult, Error> {
     if state.revision != base || revisions.iter().any(|(id, ..)| state.answers.get(*id).is_some()) {
         return Ok(Err(Error::Moved { expected: base, found: state.revision }));
     }
     for (id, info, rows) in revisions {
-        if let Rows::Staged { import, pieces } = &rows {
+        if let RowLocation::Staged { import, pieces } = &rows {
             let there = state.imports.pieces(*import);
             if there != *pieces {
                 return Ok(Err(Error::Fault(format!("only {there} of {pieces} chunks are present"))));
@@ -214,24 +219,25 @@ fn commit(
 
 fn make(
     replica: &Replica,
-    state: &mut State,
+    state: &mut ReplicaState,
     effects: &mut Effects,
     id: RequestId,
     mut info: RevisionInfo,
-    rows: Rows,
+    rows: RowLocation,
 ) -> Result<(), Error> {
     let engine = &*replica.engine;
     let earlier = state.tables.clone();
     let (batch, touched, before) = (&mut effects.batch, &mut effects.touched, (state.rows, state.sum));
     (state.rows, state.sum) = match rows {
-        Rows::Here(change) => {
+        RowLocation::Here(change) => {
             let delta = delta::make(&mut state.tables, &change);
             store::put_revision(engine, batch, &mut info, before, &delta, touched)?
         }
-        Rows::Staged { import, pieces } => {
+        RowLocation::Staged { import, pieces } => {
             let heads = imports::heads(engine, import, pieces)?;
             let after = imports::filled(engine, import, pieces, &state.tables, &heads)?;
-            let held = store::put_revision(engine, batch, &mut info, before, &Between(&state.tables, &after), touched)?;
+            let held =
+                store::put_revision(engine, batch, &mut info, before, &ComputedDiff(&state.tables, &after), touched)?;
             state.tables = after;
             state.imports.close(batch, import);
             held
@@ -248,7 +254,12 @@ fn make(
     Ok(())
 }
 
-fn cluster(state: &mut State, effects: &mut Effects, id: RequestId, change: &ClusterChange) -> Result<Answer, Error> {
+fn cluster(
+    state: &mut ReplicaState,
+    effects: &mut Effects,
+    id: RequestId,
+    change: &ClusterChange,
+) -> Result<RequestResult, Error> {
     if let Some(outcome) = state.answers.get(id) {
         return Ok(Ok(outcome));
     }

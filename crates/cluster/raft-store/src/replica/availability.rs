@@ -7,10 +7,10 @@ use crate::store::{self, Batch, Engine, Family};
 use availability::{Change, Log, Span};
 
 /// The key prefix of spans, followed by subject, condition and start as JSON.
-const PREFIX: &[u8] = b"$u";
+const SPAN_PREFIX: &[u8] = b"$u";
 
 pub(super) fn load(engine: &Engine) -> Result<Log, Error> {
-    Ok(store::read_all::<Span>(engine, PREFIX)?.into_iter().map(|(_, span)| span).collect())
+    Ok(store::read_all::<Span>(engine, SPAN_PREFIX)?.into_iter().map(|(_, span)| span).collect())
 }
 
 impl Replica {
@@ -21,7 +21,7 @@ impl Replica {
     pub(super) fn change_availability(&self, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
         let mut log = self.availability.write();
         for span in log.apply(change) {
-            let key = [PREFIX, &store::encode(&(&span.subject, span.condition, span.since))?[..]].concat();
+            let key = [SPAN_PREFIX, &store::encode(&(&span.subject, span.condition, span.since))?[..]].concat();
             match log.get(&span) {
                 Some(span) => batch.put(Family::Cluster, key, store::encode(&span)?),
                 None => batch.delete(Family::Cluster, key),

@@ -7,7 +7,7 @@ use ledger::LedgerEntry;
 use ledger::credit::Day;
 use std::cmp::Reverse;
 
-const ENTRIES: &[u8] = b"$e";
+const ENTRY_PREFIX: &[u8] = b"$e";
 
 /// Adds an entry to the batch, replacing one with the same account, day and ID.
 pub(super) fn put(batch: &mut Batch, entry: &LedgerEntry) -> Result<(), Error> {
@@ -18,7 +18,7 @@ pub(super) fn put(batch: &mut Batch, entry: &LedgerEntry) -> Result<(), Error> {
 
 /// The lowest key of an account's entries of a day. Account names never contain NUL.
 fn first_key(account: &str, day: Day) -> Vec<u8> {
-    [ENTRIES, account.as_bytes(), b"\0", &u32::try_from(day.0).unwrap_or(0).to_be_bytes()[..]].concat()
+    [ENTRY_PREFIX, account.as_bytes(), b"\0", &u32::try_from(day.0).unwrap_or(0).to_be_bytes()[..]].concat()
 }
 
 /// Sorts entries, newest first, and keeps `limit` of them.
@@ -35,8 +35,8 @@ impl Replica {
         selects: impl Fn(&LedgerEntry) -> bool,
         limit: usize,
     ) -> Result<Vec<LedgerEntry>, Error> {
-        let start = from.map_or_else(|| ENTRIES.to_vec(), |(account, day)| first_key(account, day));
-        let prefix = &start[..from.map_or(ENTRIES.len(), |_| start.len() - size_of::<u32>())];
+        let start = from.map_or_else(|| ENTRY_PREFIX.to_vec(), |(account, day)| first_key(account, day));
+        let prefix = &start[..from.map_or(ENTRY_PREFIX.len(), |_| start.len() - size_of::<u32>())];
         let mut entries = Vec::new();
         self.engine.scan(Family::Cluster, &start, |key, value| {
             if !key.starts_with(prefix) {

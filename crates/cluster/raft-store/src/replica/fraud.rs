@@ -1,37 +1,43 @@
 //! Fraud incidents and account histories, stored next to the rows. They are in no revision, export or backup, so
 //! applying or rolling back the tables never lifts a block.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
-use fraud::{Change, Incident, Key, Store};
+use fraud::{Change, Incident, RecordKey, Store};
 use schema::Name;
 
 /// The key prefix of incidents in [`Family::Cluster`], followed by the ID in decimal digits.
-const INCIDENTS: &[u8] = b"$i";
+const INCIDENT_PREFIX: &[u8] = b"$i";
 /// The key prefix of histories in [`Family::Cluster`], followed by the account's name.
-const HISTORIES: &[u8] = b"$h";
+const HISTORY_PREFIX: &[u8] = b"$h";
 
 pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
     let incidents =
-        store::read_all::<Incident>(engine, INCIDENTS)?.into_iter().map(|(_, incident)| (incident.id, incident));
-    let histories = store::read_all(engine, HISTORIES)?.into_iter().map(|(name, history)| (Name::from(name), history));
+        store::read_all::<Incident>(engine, INCIDENT_PREFIX)?.into_iter().map(|(_, incident)| (incident.id, incident));
+    let histories =
+        store::read_all(engine, HISTORY_PREFIX)?.into_iter().map(|(name, history)| (Name::from(name), history));
     Ok(Store { incidents: incidents.collect(), histories: histories.collect() })
 }
 
 impl Replica {
     /// Applies a change of fraud control and adds its writes to the batch.
-    pub(super) fn change_fraud(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+    pub(super) fn change_fraud(
+        &self,
+        state: &mut ReplicaState,
+        batch: &mut Batch,
+        change: &Change,
+    ) -> Result<Outcome, Error> {
         let mut fraud = self.fraud.write();
         let (outcome, keys) = fraud.apply(change);
         for key in keys {
             let (key, value) = match key {
-                Key::Incident(id) => {
-                    ([INCIDENTS, id.to_string().as_bytes()].concat(), fraud.incidents.get(&id).map(store::encode))
+                RecordKey::Incident(id) => {
+                    ([INCIDENT_PREFIX, id.to_string().as_bytes()].concat(), fraud.incidents.get(&id).map(store::encode))
                 }
-                Key::History(name) => {
-                    ([HISTORIES, name.as_bytes()].concat(), fraud.histories.get(&name).map(store::encode))
+                RecordKey::History(name) => {
+                    ([HISTORY_PREFIX, name.as_bytes()].concat(), fraud.histories.get(&name).map(store::encode))
                 }
             };
             match value.transpose()? {

@@ -1,8 +1,8 @@
 //! Open imports, whose chunks are staged until committed or discarded.
 
 use crate::Error;
+use crate::chunk::ChunkAssembler;
 use crate::command::RequestId;
-use crate::piece::Joiner;
 use crate::priority::give_way;
 use crate::rate_block;
 use crate::store::{Batch, Engine, Family};
@@ -14,22 +14,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// Maximum concurrently open imports.
-const OPEN: usize = 8;
+const MAX_OPEN_IMPORTS: usize = 8;
 
 /// The open imports.
 #[derive(Debug, Default)]
 pub(crate) struct Imports {
-    open: BTreeMap<RequestId, Staging>,
+    open: BTreeMap<RequestId, OpenImport>,
 }
 
 /// One open import.
 #[derive(Debug, Default)]
-struct Staging {
+struct OpenImport {
     /// The numbers of the staged chunks. After a lost reply a chunk may arrive twice, even within one batch.
     numbers: BTreeSet<u32>,
 }
 
-impl Staging {
+impl OpenImport {
     /// Number of staged chunks.
     fn pieces(&self) -> u32 {
         u32::try_from(self.numbers.len()).unwrap_or(u32::MAX)
@@ -55,12 +55,12 @@ impl Imports {
 
     /// Number of staged chunks of an import.
     pub(super) fn pieces(&self, import: RequestId) -> u32 {
-        self.open.get(&import).map_or(0, Staging::pieces)
+        self.open.get(&import).map_or(0, OpenImport::pieces)
     }
 
     /// Stages a chunk. A duplicate is not counted again.
     pub(super) fn stage(&mut self, batch: &mut Batch, import: RequestId, piece: u32, body: &[u8]) -> bool {
-        if !self.open.contains_key(&import) && self.open.len() >= OPEN {
+        if !self.open.contains_key(&import) && self.open.len() >= MAX_OPEN_IMPORTS {
             return false;
         }
         self.open.entry(import).or_default().numbers.insert(piece);
@@ -81,7 +81,7 @@ impl Imports {
 /// must all be stored.
 pub(crate) fn heads(engine: &Engine, import: RequestId, pieces: u32) -> Result<Change, Error> {
     let mut heads = Change::default();
-    each::<Heads>(engine, import, pieces, may_have_heads, |piece, _| {
+    each::<ChunkHeaderRows>(engine, import, pieces, may_have_heads, |piece, _| {
         heads.delete.extend(piece.delete);
         heads
             .put
@@ -134,7 +134,7 @@ fn each<P: DeserializeOwned>(
     mut take: impl FnMut(P, &[u8]) -> Result<(), String>,
 ) -> Result<(), Error> {
     let broken = |what: String| engine.broken(format!("unreadable import chunk: {what}"));
-    let mut joiner = Joiner::default();
+    let mut joiner = ChunkAssembler::default();
     engine.scan(Family::Staged, &key(import, 0), |key, value| {
         if of_key(key).is_none_or(|(of, piece)| of != import || piece >= pieces) {
             return Ok(false);
@@ -153,15 +153,15 @@ fn each<P: DeserializeOwned>(
 
 /// A chunk of which only plan and deck header rows are parsed.
 #[derive(Deserialize)]
-struct Heads {
-    put: Vec<Head>,
+struct ChunkHeaderRows {
+    put: Vec<HeaderRow>,
     delete: Vec<RowKey>,
 }
 
 /// A [`Row`] that is parsed only if it is a plan or deck header.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Head {
+struct HeaderRow {
     deck: Option<Arc<Deck>>,
     plan: Option<Arc<PlanHead>>,
 }
@@ -186,7 +186,7 @@ mod tests {
     use crate::Storage;
 
     #[test]
-    fn a_piece_that_comes_twice_counts_once_in_one_batch_and_after_a_start() {
+    fn duplicate_chunk_counts_once_within_a_batch_and_after_a_restart() {
         let engine = Engine::open(&Storage::Memory).expect("memory");
         let (mut imports, mut batch) = (Imports::default(), Batch::default());
         let import = RequestId { process: 7, number: 1 };

@@ -1,31 +1,35 @@
 //! The console's logins and audit log, stored next to the rows. They are in no revision, export or backup file, so
 //! none of these can revive or reveal a login.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
-use crate::store::{self, Batch, Engine, Family, LOGINS};
-use access::logins::{Change, Key, Store};
+use crate::store::{self, Batch, Engine, Family, LOGIN_PREFIX};
+use access::logins::{LoginChange, LoginStore, RecordKey};
 
 /// The key prefix of the audit log in [`Family::Cluster`], followed by an entry's number in decimal digits.
-const AUDIT: &[u8] = b"$a";
+const AUDIT_PREFIX: &[u8] = b"$a";
 /// The key of the policy in [`Family::Cluster`].
-const POLICY: &[u8] = b"$g";
+const POLICY_KEY: &[u8] = b"$g";
 
-pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
-    let logins = store::read_all(engine, LOGINS)?.into_iter().collect();
+pub(super) fn load(engine: &Engine) -> Result<LoginStore, Error> {
+    let logins = store::read_all(engine, LOGIN_PREFIX)?.into_iter().collect();
     let number = |(number, entry): (String, _)| Some((number.parse().ok()?, entry));
-    let policy = store::read_all(engine, POLICY)?.pop().map(|(_, policy)| policy).unwrap_or_default();
-    Ok(Store { logins, policy, audit: store::read_all(engine, AUDIT)?.into_iter().filter_map(number).collect() })
+    let policy = store::read_all(engine, POLICY_KEY)?.pop().map(|(_, policy)| policy).unwrap_or_default();
+    Ok(LoginStore {
+        logins,
+        policy,
+        audit: store::read_all(engine, AUDIT_PREFIX)?.into_iter().filter_map(number).collect(),
+    })
 }
 
 impl Replica {
     /// Applies a change of the logins and adds its writes to the batch.
     pub(super) fn change_logins(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
-        change: &Change,
+        change: &LoginChange,
     ) -> Result<Outcome, Error> {
         let mut logins = self.logins.write();
         let (outcome, keys) = logins.apply(change, |account| state.tables.accounts().contains_key(account));
@@ -34,20 +38,22 @@ impl Replica {
     }
 
     /// Deletes the logins of the accounts that a revision has just deleted.
-    pub(super) fn delete_orphaned_logins(&self, state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+    pub(super) fn delete_orphaned_logins(&self, state: &mut ReplicaState, batch: &mut Batch) -> Result<(), Error> {
         let mut logins = self.logins.write();
         let keys = logins.delete_orphans(|account| state.tables.accounts().contains_key(account));
         write(&logins, &keys, state, batch)
     }
 }
 
-fn write(logins: &Store, keys: &[Key], state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+fn write(logins: &LoginStore, keys: &[RecordKey], state: &mut ReplicaState, batch: &mut Batch) -> Result<(), Error> {
     for key in keys {
         let (key, value) = match key {
-            Key::Login(name) => ([LOGINS, name.as_bytes()].concat(), logins.logins.get(name).map(store::encode)),
-            Key::Policy => (POLICY.to_vec(), Some(store::encode(&logins.policy))),
-            Key::Entry(number) => {
-                ([AUDIT, number.to_string().as_bytes()].concat(), logins.audit.get(number).map(store::encode))
+            RecordKey::Login(name) => {
+                ([LOGIN_PREFIX, name.as_bytes()].concat(), logins.logins.get(name).map(store::encode))
+            }
+            RecordKey::Policy => (POLICY_KEY.to_vec(), Some(store::encode(&logins.policy))),
+            RecordKey::Entry(number) => {
+                ([AUDIT_PREFIX, number.to_string().as_bytes()].concat(), logins.audit.get(number).map(store::encode))
             }
         };
         match value.transpose()? {

@@ -1,19 +1,26 @@
 //! The mail queue, stored next to the rows. It is in no backup, so a restored cluster sends nothing again.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
-use crate::store::{self, Batch, Engine, Family, MAIL};
+use crate::store::{self, Batch, Engine, Family, MAIL_PREFIX};
 use ledger::BillingRecord;
 use mail_queue::{Change, Content, Mail, Message, Queue};
 
 pub(super) fn load(engine: &Engine) -> Result<Queue, Error> {
-    Ok(Queue { mails: store::read_all::<Mail>(engine, MAIL)?.into_iter().map(|(_, mail)| (mail.id, mail)).collect() })
+    Ok(Queue {
+        mails: store::read_all::<Mail>(engine, MAIL_PREFIX)?.into_iter().map(|(_, mail)| (mail.id, mail)).collect(),
+    })
 }
 
 impl Replica {
     /// Applies a change of the mail queue and adds its writes to the batch.
-    pub(super) fn change_mail(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+    pub(super) fn change_mail(
+        &self,
+        state: &mut ReplicaState,
+        batch: &mut Batch,
+        change: &Change,
+    ) -> Result<Outcome, Error> {
         let mut queue = self.mail.write();
         let (outcome, changed) = queue.apply(change);
         write(&queue, &changed, state, batch)?;
@@ -23,7 +30,7 @@ impl Replica {
     /// Queues a new invoice or credit note in the log entry that issues it, so that no failure can separate the two.
     pub(super) fn mail_invoice(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
         record: &BillingRecord,
     ) -> Result<(), Error> {
@@ -42,9 +49,9 @@ impl Replica {
     }
 }
 
-fn write(queue: &Queue, ids: &[u64], state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+fn write(queue: &Queue, ids: &[u64], state: &mut ReplicaState, batch: &mut Batch) -> Result<(), Error> {
     for id in ids {
-        let key = [MAIL, id.to_string().as_bytes()].concat();
+        let key = [MAIL_PREFIX, id.to_string().as_bytes()].concat();
         match queue.mails.get(id) {
             Some(mail) => batch.put(Family::Cluster, key, store::encode(mail)?),
             None => batch.delete(Family::Cluster, key),

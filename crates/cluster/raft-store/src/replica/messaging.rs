@@ -1,15 +1,15 @@
 //! The messaging state, stored next to the rows.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
-use crate::store::{self, Batch, Engine, Family, MESSAGING};
-use messaging::{Change, Key, Notice, Store};
+use crate::store::{self, Batch, Engine, Family, MESSAGING_PREFIX};
+use messaging::{Change, Notice, RecordKey, Store};
 use parking_lot::RwLock;
 use tokio::sync::broadcast;
 
 /// How many notices a reader may be behind before it has to check all users.
-const NOTICES: usize = 1_024;
+const NOTICE_CAPACITY: usize = 1_024;
 
 #[derive(Debug)]
 pub(crate) struct Messaging {
@@ -19,13 +19,13 @@ pub(crate) struct Messaging {
 
 impl Messaging {
     pub(super) fn open(engine: &Engine) -> Result<Self, Error> {
-        Ok(Self { store: RwLock::new(load(engine)?), notices: broadcast::Sender::new(NOTICES) })
+        Ok(Self { store: RwLock::new(load(engine)?), notices: broadcast::Sender::new(NOTICE_CAPACITY) })
     }
 }
 
 pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
     let mut loaded = Store::default();
-    store::read_all(engine, MESSAGING)?.into_iter().for_each(|(_, record)| loaded.insert(record));
+    store::read_all(engine, MESSAGING_PREFIX)?.into_iter().for_each(|(_, record)| loaded.insert(record));
     Ok(loaded)
 }
 
@@ -39,7 +39,7 @@ impl Replica {
     /// Applies a change, and adds its writes and those of its charge to the batch.
     pub(super) fn change_messaging(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
         change: &Change,
     ) -> Result<Outcome, Error> {
@@ -57,14 +57,14 @@ impl Replica {
     }
 
     /// Deletes the texts of users that the tables no longer have.
-    pub(super) fn prune_messaging(&self, state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+    pub(super) fn prune_messaging(&self, state: &mut ReplicaState, batch: &mut Batch) -> Result<(), Error> {
         let keys = self.messaging.store.write().prune(&state.tables);
         self.write_messaging(state, batch, &keys)
     }
 
-    fn write_messaging(&self, state: &mut State, batch: &mut Batch, keys: &[Key]) -> Result<(), Error> {
+    fn write_messaging(&self, state: &mut ReplicaState, batch: &mut Batch, keys: &[RecordKey]) -> Result<(), Error> {
         for key in keys {
-            let bytes = [MESSAGING, key.to_string().as_bytes()].concat();
+            let bytes = [MESSAGING_PREFIX, key.to_string().as_bytes()].concat();
             match self.messaging.store.read().record(key) {
                 Some(record) => batch.put(Family::Cluster, bytes, store::encode(&record)?),
                 None => batch.delete(Family::Cluster, bytes),

@@ -3,34 +3,34 @@
 //! Each part has its own key, so a posting writes only what it changes. Payments are kept only on disk, since they may
 //! be numerous and are looked up by reference.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::command::{ChangeEntry, Command};
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
-use ledger::{ApplyContext, Change, Counter, Kept, Key, Ledger, Payment, Writes};
+use ledger::{ApplyContext, Change, Ledger, Payment, RecordCounter, StorageKey, StorageValue, StorageWrites};
 use parking_lot::{RwLock, RwLockReadGuard};
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 
 /// The key prefix of the ledger's data. It sorts before all other keys in [`Family::Cluster`].
-const PREFIX: &[u8] = b"$";
-/// The key of the [hash of the ledger's and API tokens' history](State::mark), with which members detect divergence.
-const MARK_KEY: &[u8] = b"$m";
+const LEDGER_PREFIX: &[u8] = b"$";
+/// The key of the [hash of the ledger's and API tokens' history](ReplicaState::mark), with which members detect divergence.
+const HISTORY_HASH_KEY: &[u8] = b"$m";
 /// Key prefixes of the ledger parts that are held in memory.
-const PARTS: [&[u8]; 6] = [b"$b", b"$c", b"$f", b"$o", b"$s", b"$w"];
-const PAYMENTS: &[u8] = b"$p";
+const IN_MEMORY_PREFIXES: [&[u8]; 6] = [b"$b", b"$c", b"$f", b"$o", b"$s", b"$w"];
+const PAYMENT_PREFIX: &[u8] = b"$p";
 
 /// The shared ledger and a counter of its changes.
 #[derive(Debug)]
-pub(crate) struct Money {
+pub(crate) struct SharedLedger {
     /// The in-memory ledger. It is updated as soon as a log entry is applied: a committed change counts even before it
     /// is on this disk.
     ledger: RwLock<Ledger>,
     changes: watch::Sender<u64>,
 }
 
-impl Money {
+impl SharedLedger {
     pub(super) fn load(engine: &Engine) -> Result<Self, Error> {
         Ok(Self { ledger: RwLock::new(read(engine)?), changes: watch::channel(0).0 })
     }
@@ -67,12 +67,12 @@ impl Money {
 
 fn read(engine: &Engine) -> Result<Ledger, Error> {
     let mut ledger = Ledger::default();
-    for part in PARTS {
+    for part in IN_MEMORY_PREFIXES {
         engine.scan(Family::Cluster, part, |key, value| {
             if !key.starts_with(part) {
                 return Ok(false);
             }
-            let kept: Kept = serde_json::from_slice(value)
+            let kept: StorageValue = serde_json::from_slice(value)
                 .map_err(|error| engine.broken(format!("the ledger at {}: {error}", String::from_utf8_lossy(key))))?;
             ledger.insert(kept);
             Ok(true)
@@ -83,15 +83,15 @@ fn read(engine: &Engine) -> Result<Ledger, Error> {
 
 /// Reads the hash that distinguishes ledger histories. It depends on every entry that changed the ledger.
 pub(super) fn read_mark(engine: &Engine) -> Result<u64, Error> {
-    Ok(store::read(engine, Family::Cluster, MARK_KEY)?.unwrap_or(0))
+    Ok(store::read(engine, Family::Cluster, HISTORY_HASH_KEY)?.unwrap_or(0))
 }
 
-impl State {
-    /// Mixes the log entry that is being applied into the [hash of the ledger's and API tokens' history](State::mark).
+impl ReplicaState {
+    /// Mixes the log entry that is being applied into the [hash of the ledger's and API tokens' history](ReplicaState::mark).
     pub(super) fn advance_mark(&mut self, batch: &mut Batch) -> Result<(), Error> {
         let entry = self.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32));
         self.mark = primitives::splitmix::mix(self.mark ^ entry);
-        batch.put(Family::Cluster, MARK_KEY, store::encode(&self.mark)?);
+        batch.put(Family::Cluster, HISTORY_HASH_KEY, store::encode(&self.mark)?);
         Ok(())
     }
 }
@@ -105,7 +105,7 @@ pub(super) fn looks_at_payments(command: &Command) -> bool {
 
 impl Replica {
     /// Applies a ledger change and adds its writes to the batch.
-    pub(super) fn enter(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
+    pub(super) fn enter(&self, state: &mut ReplicaState, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
         let payments: &[Payment] = match change {
             Change::Pay(payment) => std::slice::from_ref(payment),
             Change::Restore(payments) => payments,
@@ -119,7 +119,7 @@ impl Replica {
         }
         let mut ledger = self.money.ledger.write();
         let around = ApplyContext { tables: &state.tables, cluster: &state.cluster };
-        let (outcome, Writes { keys: changed, entries, records }) = ledger.apply(change, around, &known);
+        let (outcome, StorageWrites { keys: changed, entries, records }) = ledger.apply(change, around, &known);
         write(&ledger, &changed, batch)?;
         drop(ledger);
         entries.iter().try_for_each(|entry| super::entries::put(batch, entry))?;
@@ -127,7 +127,7 @@ impl Replica {
         if matches!(change, Change::Bill { .. }) {
             records.iter().try_for_each(|record| self.mail_invoice(state, batch, record))?;
         }
-        if outcome == ledger::Outcome::Done {
+        if outcome == ledger::ChangeOutcome::Done {
             for payment in payments.iter().filter(|payment| !known.iter().any(|known| known.is_of(payment))) {
                 batch.put(Family::Cluster, key_of(&payment.account, &payment.reference), store::encode(payment)?);
             }
@@ -141,7 +141,7 @@ impl Replica {
     /// Applies [`Ledger::post_entry`] and adds its writes to the batch.
     pub(super) fn post_entry(
         &self,
-        state: &State,
+        state: &ReplicaState,
         batch: &mut Batch,
         amount: ledger::credit::Money,
         entry: ledger::LedgerEntry,
@@ -159,7 +159,8 @@ impl Replica {
         after: Option<&Payment>,
         limit: usize,
     ) -> Result<Vec<Payment>, Error> {
-        let from = account.map_or_else(|| PAYMENTS.to_vec(), |account| [PAYMENTS, account.as_bytes(), b"\0"].concat());
+        let from = account
+            .map_or_else(|| PAYMENT_PREFIX.to_vec(), |account| [PAYMENT_PREFIX, account.as_bytes(), b"\0"].concat());
         let newest = |payments: &mut Vec<Payment>| {
             payments.sort_by(|a, b| (b.at, &b.reference).cmp(&(a.at, &a.reference)));
             payments.truncate(limit);
@@ -190,7 +191,7 @@ impl Replica {
     }
 }
 
-fn write(ledger: &Ledger, changed: &BTreeSet<Key>, batch: &mut Batch) -> Result<(), Error> {
+fn write(ledger: &Ledger, changed: &BTreeSet<StorageKey>, batch: &mut Batch) -> Result<(), Error> {
     for key in changed {
         match ledger.kept(key) {
             Some(kept) => batch.put(Family::Cluster, bytes_of(key), store::encode(&kept)?),
@@ -202,17 +203,17 @@ fn write(ledger: &Ledger, changed: &BTreeSet<Key>, batch: &mut Batch) -> Result<
 
 /// The key of a payment. Account names never contain NUL.
 fn key_of(account: &str, reference: &str) -> Vec<u8> {
-    [PAYMENTS, account.as_bytes(), b"\0", reference.as_bytes()].concat()
+    [PAYMENT_PREFIX, account.as_bytes(), b"\0", reference.as_bytes()].concat()
 }
 
-fn bytes_of(key: &Key) -> Vec<u8> {
+fn bytes_of(key: &StorageKey) -> Vec<u8> {
     match key {
-        Key::Book(account) => [PREFIX, b"b", account.as_bytes()].concat(),
-        Key::Counter(Counter::Account(account)) => [PREFIX, b"ca", account.as_bytes()].concat(),
-        Key::Counter(Counter::Series(series)) => [PREFIX, b"cs", series.as_bytes()].concat(),
-        Key::PostingOffset(outbox) => [PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
-        Key::Plan(account) => [PREFIX, b"f", account.as_bytes()].concat(),
-        Key::Settled => [PREFIX, b"s"].concat(),
-        Key::Warned(account) => [PREFIX, b"w", account.as_bytes()].concat(),
+        StorageKey::Book(account) => [LEDGER_PREFIX, b"b", account.as_bytes()].concat(),
+        StorageKey::Counter(RecordCounter::Account(account)) => [LEDGER_PREFIX, b"ca", account.as_bytes()].concat(),
+        StorageKey::Counter(RecordCounter::Series(series)) => [LEDGER_PREFIX, b"cs", series.as_bytes()].concat(),
+        StorageKey::PostingOffset(outbox) => [LEDGER_PREFIX, b"o", &outbox.to_be_bytes()[..]].concat(),
+        StorageKey::Plan(account) => [LEDGER_PREFIX, b"f", account.as_bytes()].concat(),
+        StorageKey::Settled => [LEDGER_PREFIX, b"s"].concat(),
+        StorageKey::Warned(account) => [LEDGER_PREFIX, b"w", account.as_bytes()].concat(),
     }
 }

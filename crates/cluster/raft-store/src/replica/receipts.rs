@@ -1,17 +1,17 @@
 //! The receipts of API requests, stored next to the rows. They are in no backup.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
-use access::receipts::{Change, Receipts};
+use access::receipts::{ReceiptChange, Receipts};
 
 /// The key prefix of receipts, followed by the number in decimal digits.
-const PREFIX: &[u8] = b"$k";
+const RECEIPT_PREFIX: &[u8] = b"$k";
 
 pub(super) fn load(engine: &Engine) -> Result<Receipts, Error> {
     let mut receipts = Receipts::default();
-    for (number, receipt) in store::read_all(engine, PREFIX)? {
+    for (number, receipt) in store::read_all(engine, RECEIPT_PREFIX)? {
         receipts.insert(number.parse().map_err(|_| engine.broken("a receipt has no number"))?, receipt);
     }
     Ok(receipts)
@@ -21,13 +21,13 @@ impl Replica {
     /// Applies a change of the receipts and adds its writes to the batch.
     pub(super) fn change_receipts(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
-        change: &Change,
+        change: &ReceiptChange,
     ) -> Result<Outcome, Error> {
         let mut receipts = self.receipts.write();
         for number in receipts.apply(change) {
-            let key = [PREFIX, number.to_string().as_bytes()].concat();
+            let key = [RECEIPT_PREFIX, number.to_string().as_bytes()].concat();
             match receipts.get(number) {
                 Some(receipt) => batch.put(Family::Cluster, key, store::encode(receipt)?),
                 None => batch.delete(Family::Cluster, key),

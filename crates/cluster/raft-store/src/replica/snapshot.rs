@@ -7,19 +7,20 @@
 use super::spool::Spool;
 use super::{APPLIED_KEY, MEMBERS_KEY, Replica};
 use crate::Error;
-use crate::raft_types::{Id, Members};
+use crate::raft_types::{EntryId, Members};
 use crate::store::{Batch, Family, HEAD_KEY};
 use std::io::{BufReader, BufWriter, Read, Write};
 use std::path::Path;
 
 /// The column families that a snapshot includes.
-const FAMILIES: [Family; 5] = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
+const SNAPSHOT_FAMILIES: [Family; 5] =
+    [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
 /// The maximum length of a valid record in a snapshot, in bytes.
-const LONGEST: u32 = 1 << 30;
+const MAX_RECORD_BYTES: u32 = 1 << 30;
 
 /// A completely received snapshot.
 #[derive(Debug)]
-pub(crate) enum Received {
+pub(crate) enum ReceivedSnapshot {
     /// The snapshot is in a file, which is removed once the snapshot is installed.
     File(Spool),
     /// In memory.
@@ -28,41 +29,41 @@ pub(crate) enum Received {
 
 /// A snapshot to send.
 #[derive(Debug)]
-pub(crate) struct Taken {
-    pub(crate) body: Received,
+pub(crate) struct OutgoingSnapshot {
+    pub(crate) body: ReceivedSnapshot,
     pub(crate) length: u64,
     pub(crate) crc: u32,
     /// The last Raft log entry that the snapshot includes.
-    pub(crate) applied: Option<Id>,
+    pub(crate) applied: Option<EntryId>,
     /// The Raft voters and learners at the snapshot's last log entry.
     pub(crate) members: Members,
 }
 
 impl Replica {
     /// Takes a snapshot: into a file under `dir`, or in memory. Blocks.
-    pub(crate) fn take_snapshot(&self, name: &str) -> Result<Taken, Error> {
+    pub(crate) fn take_snapshot(&self, name: &str) -> Result<OutgoingSnapshot, Error> {
         let Some(dir) = self.engine.snapshot_dir() else {
-            let mut summed = Summed::new(Vec::new());
+            let mut summed = ChecksumWriter::new(Vec::new());
             let (applied, members) = self.dump(&mut summed)?;
             let (length, crc) = (summed.length, summed.crc.clone().finalize());
-            return Ok(Taken { body: Received::Bytes(summed.to), length, crc, applied, members });
+            return Ok(OutgoingSnapshot { body: ReceivedSnapshot::Bytes(summed.to), length, crc, applied, members });
         };
         let path = dir.join(name);
         let refused = |source| Error::file(&path, source);
         std::fs::create_dir_all(&dir).map_err(refused)?;
         let (spool, file) = Spool::create(path.clone(), self.engine.keys().current().is_some()).map_err(refused)?;
-        let mut summed = Summed::new(BufWriter::new(file));
+        let mut summed = ChecksumWriter::new(BufWriter::new(file));
         let (applied, members) = self.dump(&mut summed)?;
         summed.to.flush().map_err(refused)?;
         let (length, crc) = (summed.length, summed.crc.clone().finalize());
-        Ok(Taken { body: Received::File(spool), length, crc, applied, members })
+        Ok(OutgoingSnapshot { body: ReceivedSnapshot::File(spool), length, crc, applied, members })
     }
 
-    fn dump(&self, to: &mut Summed<impl Write>) -> Result<(Option<Id>, Members), Error> {
+    fn dump(&self, to: &mut ChecksumWriter<impl Write>) -> Result<(Option<EntryId>, Members), Error> {
         let engine = &self.engine;
         let (mut applied, mut members) = (None, Members::default());
         let read = |error: serde_json::Error| engine.broken(format!("unreadable last applied entry: {error}"));
-        let mut families = FAMILIES.to_vec();
+        let mut families = SNAPSHOT_FAMILIES.to_vec();
         families.push(Family::Meta);
         // Hold the state lock, so that the snapshot never sees part of a multi-batch revision.
         engine.dump(&families, self.state(), |family, key, value| {
@@ -81,19 +82,19 @@ impl Replica {
     }
 
     /// Replaces the state with a snapshot in one batch, so a crash leaves either the old or the new state. Blocks.
-    pub(crate) fn install_snapshot(&self, received: Received) -> Result<(), Error> {
+    pub(crate) fn install_snapshot(&self, received: ReceivedSnapshot) -> Result<(), Error> {
         let mut batch = Batch::default();
-        FAMILIES.into_iter().for_each(|family| batch.delete_all(family));
+        SNAPSHOT_FAMILIES.into_iter().for_each(|family| batch.delete_all(family));
         match &received {
-            Received::Bytes(bytes) => self.read_records(&mut bytes.as_slice(), &mut batch)?,
-            Received::File(spool) => {
+            ReceivedSnapshot::Bytes(bytes) => self.read_records(&mut bytes.as_slice(), &mut batch)?,
+            ReceivedSnapshot::File(spool) => {
                 let file = spool.open(0).map_err(|source| Error::file(&spool.path, source))?;
                 self.read_records(&mut BufReader::with_capacity(1 << 20, file), &mut batch)?;
             }
         }
         self.engine.write(batch, true)?;
         self.reload()?;
-        if let Received::File(spool) = &received {
+        if let ReceivedSnapshot::File(spool) = &received {
             remove(&spool.path);
         }
         Ok(())
@@ -112,7 +113,7 @@ impl Replica {
             let length = |at: usize| u32::from_be_bytes([head[at], head[at + 1], head[at + 2], head[at + 3]]);
             let family = Family::of_code(head[0]).ok_or_else(|| broken(format!("family {}", head[0])))?;
             let mut part = |length: u32| {
-                let mut bytes = vec![0; length.min(LONGEST) as usize];
+                let mut bytes = vec![0; length.min(MAX_RECORD_BYTES) as usize];
                 from.read_exact(&mut bytes).map(|()| bytes).map_err(|error| broken(error.to_string()))
             };
             let (key, value) = (part(length(1))?, part(length(5))?);
@@ -128,7 +129,7 @@ pub(crate) fn remove(path: &Path) {
     }
 }
 
-fn record(to: &mut Summed<impl Write>, family: Family, key: &[u8], value: &[u8]) -> std::io::Result<()> {
+fn record(to: &mut ChecksumWriter<impl Write>, family: Family, key: &[u8], value: &[u8]) -> std::io::Result<()> {
     let length = |part: &[u8]| u32::try_from(part.len()).map(u32::to_be_bytes).map_err(std::io::Error::other);
     to.write_all(&[family as u8])?;
     to.write_all(&length(key)?)?;
@@ -138,19 +139,19 @@ fn record(to: &mut Summed<impl Write>, family: Family, key: &[u8], value: &[u8])
 }
 
 /// A writer that tracks the length and CRC of its output.
-struct Summed<W> {
+struct ChecksumWriter<W> {
     to: W,
     length: u64,
     crc: crc32fast::Hasher,
 }
 
-impl<W> Summed<W> {
+impl<W> ChecksumWriter<W> {
     fn new(to: W) -> Self {
         Self { to, length: 0, crc: crc32fast::Hasher::new() }
     }
 }
 
-impl<W: Write> Write for Summed<W> {
+impl<W: Write> Write for ChecksumWriter<W> {
     fn write(&mut self, bytes: &[u8]) -> std::io::Result<usize> {
         let written = self.to.write(bytes)?;
         self.length += written as u64;
@@ -168,7 +169,7 @@ mod tests {
     use super::*;
     use crate::command::{Command, RequestId};
     use crate::history::RevisionInfo;
-    use crate::replica::Load;
+    use crate::replica::LogPayload;
     use crate::store::Engine;
     use crate::{Options, Storage};
     use std::sync::Arc;
@@ -176,17 +177,17 @@ mod tests {
 
     /// The number of rows per revision, enough for several batches.
     const ROWS: u64 = 6_000;
-    const PIECES: u64 = 3;
+    const CHUNKS: u64 = 3;
     const REVISIONS: u64 = 4;
 
     /// The entries of an import that sets all rows to this revision's.
     fn import(revision: u64) -> Vec<Command> {
         let import = RequestId { process: 1, number: revision };
         let piece = |piece: u64| {
-            let number = |row: u64| 44_700_000_000 + piece * (ROWS / PIECES) + row;
+            let number = |row: u64| 44_700_000_000 + piece * (ROWS / CHUNKS) + row;
             let row =
                 |row| format!("{{\"Ported\":{{\"number\":\"+{}\",\"lrn\":\"+{}\"}}}}", number(row), 100 + revision);
-            let rows: Vec<String> = (0..ROWS / PIECES).map(row).collect();
+            let rows: Vec<String> = (0..ROWS / CHUNKS).map(row).collect();
             let body = format!("{{\"put\":[{}],\"delete\":[]}}", rows.join(",")).into();
             Command::Stage { import, piece: piece as u32, length: 0, body }
         };
@@ -205,8 +206,8 @@ mod tests {
             digest: None,
         };
         let id = RequestId { process: 2, number: revision };
-        let commit = Command::CommitStaged { id, import, pieces: PIECES as u32, base: revision - 1, info };
-        (0..PIECES).map(piece).chain([commit]).collect()
+        let commit = Command::CommitStaged { id, import, pieces: CHUNKS as u32, base: revision - 1, info };
+        (0..CHUNKS).map(piece).chain([commit]).collect()
     }
 
     #[test]
@@ -221,8 +222,8 @@ mod tests {
             scope.spawn(|| {
                 let entries = (1..=REVISIONS).flat_map(import);
                 for (index, command) in (1..).zip(entries) {
-                    let id = Id::new(leader, index);
-                    replica.apply(vec![(id, Load::Command(command))]).expect("it is applied");
+                    let id = EntryId::new(leader, index);
+                    replica.apply(vec![(id, LogPayload::Command(command))]).expect("it is applied");
                 }
                 done.store(true, Ordering::SeqCst);
             });

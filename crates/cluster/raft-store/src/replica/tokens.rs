@@ -1,20 +1,20 @@
 //! The API tokens, stored next to the rows. They are in no revision, export or backup file, so none of these can
 //! revive or reveal one.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::history::RevisionInfo;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
-use access::tokens::{Change, Stamp, Tokens};
+use access::tokens::{ChangeStamp, TokenChange, Tokens};
 
 /// The key prefix in [`Family::Cluster`], followed by a token's name.
-const PREFIX: &[u8] = b"$t";
+const TOKEN_PREFIX: &[u8] = b"$t";
 
 pub(super) fn load(engine: &Engine) -> Result<Tokens, Error> {
     let mut tokens = Tokens::default();
-    engine.scan(Family::Cluster, PREFIX, |key, value| {
-        if !key.starts_with(PREFIX) {
+    engine.scan(Family::Cluster, TOKEN_PREFIX, |key, value| {
+        if !key.starts_with(TOKEN_PREFIX) {
             return Ok(false);
         }
         tokens.insert(serde_json::from_slice(value).map_err(|error| engine.broken(format!("an API token: {error}")))?);
@@ -27,9 +27,9 @@ impl Replica {
     /// Applies a change of the tokens and adds its writes to the batch.
     pub(super) fn change_tokens(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
-        change: &Change,
+        change: &TokenChange,
     ) -> Result<Outcome, Error> {
         let mut tokens = self.tokens.write();
         let (outcome, changed) = tokens.apply(change, |account| state.tables.accounts().contains_key(account));
@@ -40,22 +40,22 @@ impl Replica {
     /// Revokes the tokens of the accounts that a revision has just deleted.
     pub(super) fn revoke_orphans(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
         info: &RevisionInfo,
     ) -> Result<(), Error> {
         if info.deleted == 0 {
             return Ok(());
         }
-        let (mut tokens, stamp) = (self.tokens.write(), Stamp { at: info.at, by: info.token.clone() });
+        let (mut tokens, stamp) = (self.tokens.write(), ChangeStamp { at: info.at, by: info.token.clone() });
         let changed = tokens.revoke_orphans(&stamp, |account| state.tables.accounts().contains_key(account));
         write(&tokens, &changed, state, batch)
     }
 }
 
-fn write(tokens: &Tokens, changed: &[String], state: &mut State, batch: &mut Batch) -> Result<(), Error> {
+fn write(tokens: &Tokens, changed: &[String], state: &mut ReplicaState, batch: &mut Batch) -> Result<(), Error> {
     for name in changed {
-        let key = [PREFIX, name.as_bytes()].concat();
+        let key = [TOKEN_PREFIX, name.as_bytes()].concat();
         let Some(token) = tokens.get(name) else {
             batch.delete(Family::Cluster, key);
             continue;

@@ -1,6 +1,6 @@
 //! The index of voicemail, stored next to the rows. A mailbox begins and ends in the log entry that changes its user.
 
-use super::{Replica, State};
+use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::store::{self, Batch, Engine, Family};
 use mail_queue::Content;
@@ -10,17 +10,22 @@ use schema::{Tables, User};
 use std::sync::Arc;
 
 /// The key prefix in [`Family::Cluster`], followed by a user's name.
-const PREFIX: &[u8] = b"$v";
+const MAILBOX_PREFIX: &[u8] = b"$v";
 /// The unsent mails of an account at which its messages are no longer mailed.
-const ACCOUNT_MAILS: usize = 1000;
+const MAX_ACCOUNT_MAILS: usize = 1000;
 
 pub(super) fn load(engine: &Engine, revision: u64) -> Result<Index, Error> {
-    Ok(Index { revision, mailboxes: store::read_all(engine, PREFIX)?.into_iter().collect() })
+    Ok(Index { revision, mailboxes: store::read_all(engine, MAILBOX_PREFIX)?.into_iter().collect() })
 }
 
 impl Replica {
     /// Applies a change of a mailbox. The same entry queues the mail of a new message, so no failure separates the two.
-    pub(super) fn change_mailbox(&self, state: &mut State, batch: &mut Batch, change: &Change) -> Result<(), Error> {
+    pub(super) fn change_mailbox(
+        &self,
+        state: &mut ReplicaState,
+        batch: &mut Batch,
+        change: &Change,
+    ) -> Result<(), Error> {
         let Change { user, since, operation } = change;
         let Some(mut mailbox) = self.mailbox(user).filter(|it| it.since == *since) else { return Ok(()) };
         let count = mailbox.messages.len();
@@ -39,7 +44,7 @@ impl Replica {
     /// Creates and deletes the mailboxes of the users that a revision has changed. Another account gets an empty one.
     pub(super) fn follow_mailbox_owners(
         &self,
-        state: &mut State,
+        state: &mut ReplicaState,
         batch: &mut Batch,
         before: &Tables,
         at: Wall,
@@ -65,7 +70,7 @@ impl Replica {
         let queue = self.mail.read();
         let open = || queue.mails.values().filter(|mail| mail.status.is_open());
         let has_room = open().count() < mail_queue::MAX_UNSENT / 2
-            && open().filter(|mail| mail.message.account == new.account).count() < ACCOUNT_MAILS;
+            && open().filter(|mail| mail.message.account == new.account).count() < MAX_ACCOUNT_MAILS;
         if !has_room {
             metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         }
@@ -77,8 +82,14 @@ impl Replica {
     }
 
     /// Replaces or deletes a mailbox, and withdraws the unsent mails of the messages that it loses.
-    fn put_mailbox(&self, state: &mut State, batch: &mut Batch, user: &str, new: Option<Mailbox>) -> Result<(), Error> {
-        let key = [PREFIX, user.as_bytes()].concat();
+    fn put_mailbox(
+        &self,
+        state: &mut ReplicaState,
+        batch: &mut Batch,
+        user: &str,
+        new: Option<Mailbox>,
+    ) -> Result<(), Error> {
+        let key = [MAILBOX_PREFIX, user.as_bytes()].concat();
         let old = if let Some(new) = &new {
             batch.put(Family::Cluster, key, store::encode(new)?);
             self.voicemail.write().mailboxes.insert(user.to_owned(), new.clone())

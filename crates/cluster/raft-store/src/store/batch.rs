@@ -46,10 +46,10 @@ impl Family {
 }
 
 /// The size of a write batch, in bytes, above which RocksDB is told to flush its memtables to disk immediately.
-pub(super) const LARGE: usize = 8 << 20;
+pub(super) const FLUSH_THRESHOLD_BYTES: usize = 8 << 20;
 
 /// Maximum overhead per batch operation, in bytes: type, column family, and key and value lengths.
-const HEADER: usize = 16;
+const OP_OVERHEAD_BYTES: usize = 16;
 
 #[derive(Clone)]
 pub(super) enum Op {
@@ -113,9 +113,9 @@ pub(super) fn handle(db: &DB, family: Family) -> &rocksdb::ColumnFamily {
 
 pub(super) fn rocks_batch(db: &DB, batch: Batch) -> WriteBatch {
     let mut written = WriteBatch::default();
-    if batch.size > LARGE {
+    if batch.size > FLUSH_THRESHOLD_BYTES {
         // Reserve capacity with a dummy put, to avoid copying on every doubling.
-        written.put(b"", vec![0; batch.size + batch.ops.len() * HEADER]);
+        written.put(b"", vec![0; batch.size + batch.ops.len() * OP_OVERHEAD_BYTES]);
         written.clear();
     }
     for op in batch.ops {

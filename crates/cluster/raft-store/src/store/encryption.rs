@@ -3,10 +3,10 @@
 //! Encryption is local to a node's disk. Nodes exchange plain values over their authenticated links, so they may have
 //! different keys, and a node of an older release can stay in the cluster.
 
-use super::batch::{Batch, Family, LARGE, Op};
-use super::{ENCRYPTED_FORMAT, Engine, FORMAT, FORMAT_KEY, LOGINS, MAIL, MESSAGING};
+use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family, Op};
+use super::{ENCRYPTED_FORMAT, Engine, FORMAT_KEY, FORMAT_VERSION, LOGIN_PREFIX, MAIL_PREFIX, MESSAGING_PREFIX};
 use crate::Error;
-use crate::keyring::{Keyring, Undecryptable};
+use crate::keyring::{DecryptError, Keyring};
 use memchr::memmem;
 use schema::{Kind, RowKey};
 use std::sync::LazyLock;
@@ -15,7 +15,7 @@ use std::sync::LazyLock;
 /// conversion, and absent if nothing is encrypted.
 const KEY_ID: &[u8] = b"encryption";
 /// The column families that hold secrets.
-const FAMILIES: [Family; 5] = [Family::Rows, Family::Changes, Family::Log, Family::Staged, Family::Cluster];
+const SECRET_FAMILIES: [Family; 5] = [Family::Rows, Family::Changes, Family::Log, Family::Staged, Family::Cluster];
 /// The JSON tags of the rows that may hold secrets. The variants of `Row` are named like those of `Kind`.
 static SECRET_TAGS: LazyLock<Vec<String>> =
     LazyLock::new(|| Kind::all().filter(|kind| kind.has_secrets()).map(|kind| format!("\"{kind:?}\":")).collect());
@@ -27,8 +27,8 @@ fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
         Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag.as_bytes()).is_some()),
         // These may be compressed, so they cannot be searched.
         Family::Log | Family::Staged => true,
-        Family::Cluster if key.starts_with(MESSAGING) => true,
-        Family::Cluster => key.starts_with(LOGINS) || (key.starts_with(MAIL) && has_body(value)),
+        Family::Cluster if key.starts_with(MESSAGING_PREFIX) => true,
+        Family::Cluster => key.starts_with(LOGIN_PREFIX) || (key.starts_with(MAIL_PREFIX) && has_body(value)),
         Family::History | Family::Meta => false,
     }
 }
@@ -58,8 +58,8 @@ impl Engine {
     /// Decrypts a stored value; `None` if it is not encrypted.
     pub(super) fn decrypt(&self, key: &[u8], value: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         self.keys().decrypt(key, value).map_err(|error| match error {
-            Undecryptable::UnknownKey(_) => Error::Database { dir: self.dir().to_owned(), what: error.to_string() },
-            Undecryptable::Altered => self.broken(error.to_string()),
+            DecryptError::UnknownKey(_) => Error::Database { dir: self.dir().to_owned(), what: error.to_string() },
+            DecryptError::Altered => self.broken(error.to_string()),
         })
     }
 
@@ -71,22 +71,22 @@ impl Engine {
             return Ok(());
         }
         // Change nothing unless the keyring can decrypt everything.
-        FAMILIES.into_iter().try_for_each(|family| self.scan(family, &[], |_, _| Ok(true)))?;
+        SECRET_FAMILIES.into_iter().try_for_each(|family| self.scan(family, &[], |_, _| Ok(true)))?;
         self.mark(Some(Vec::new()))?;
-        for family in FAMILIES {
+        for family in SECRET_FAMILIES {
             let mut batch = Batch::default();
             self.scan(family, &[], |key, value| {
                 if is_secret(family, key, value) {
                     batch.put(family, key, value.to_vec());
                 }
-                if batch.size() > LARGE {
+                if batch.size() > FLUSH_THRESHOLD_BYTES {
                     self.write(std::mem::take(&mut batch), false)?;
                 }
                 Ok(true)
             })?;
             self.write(batch, true)?;
         }
-        self.rewrite_files(&FAMILIES)?;
+        self.rewrite_files(&SECRET_FAMILIES)?;
         match self.keys().current() {
             Some(key) => tracing::info!(%key, "tables: encrypted the stored secrets with a new key"),
             None => tracing::warn!("tables: decrypted the stored secrets, because the key file begins with `none`"),
@@ -97,7 +97,7 @@ impl Engine {
     /// Records the store's key. Older releases refuse the format of an encrypted store instead of misreading it.
     fn mark(&self, key_id: Option<Vec<u8>>) -> Result<(), Error> {
         let mut batch = Batch::default();
-        let format = if key_id.is_some() { ENCRYPTED_FORMAT } else { FORMAT };
+        let format = if key_id.is_some() { ENCRYPTED_FORMAT } else { FORMAT_VERSION };
         batch.put(Family::Meta, FORMAT_KEY, format.to_string().into_bytes());
         match key_id {
             Some(id) => batch.put(Family::Meta, KEY_ID, id),

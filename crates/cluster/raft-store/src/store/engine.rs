@@ -2,10 +2,10 @@
 //!
 //! It does not interpret the data, except to [encrypt secrets](super::encryption) on disk. After a failed write, it rejects writes until reopened.
 
-use super::batch::{Batch, Family, LARGE, Op, handle, rocks_batch};
-use super::folder::Folder;
+use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family, Op, handle, rocks_batch};
+use super::folder::LockedDir;
 use super::memory_store::MemoryStore;
-use super::wal::Mark;
+use super::wal::WriteMarker;
 use crate::priority::give_way;
 use crate::{Error, Keyring, Storage};
 use parking_lot::{Mutex, RwLock};
@@ -17,37 +17,37 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A key and its value.
-type Pair = (Vec<u8>, Vec<u8>);
+type KeyValue = (Vec<u8>, Vec<u8>);
 
 /// A key and its new value; `None` deletes it.
-type Set = (Vec<u8>, Option<Vec<u8>>);
+type KeyUpdate = (Vec<u8>, Option<Vec<u8>>);
 
 /// A scan callback, which returns whether to continue.
-type Take<'t> = &'t mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
+type ScanCallback<'t> = &'t mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
 
 /// An open store, with exclusive use of its directory.
 pub(crate) struct Engine {
     dir: PathBuf,
-    kind: Kind,
+    kind: Backend,
     failed: AtomicBool,
     keys: Keyring,
     /// See [`crate::Options::batch_bytes`].
     pub(super) batch_bytes: usize,
 }
 
-enum Kind {
-    Disk(RwLock<Disk>),
+enum Backend {
+    Disk(RwLock<DiskStore>),
     Memory(MemoryStore),
 }
 
 /// A store in RocksDB. `folder` and `db` are `None` after closing; `db` is also `None` after a failed reopen.
 #[derive(Default)]
-struct Disk {
-    folder: Option<Folder>,
+struct DiskStore {
+    folder: Option<LockedDir>,
     db: Option<DB>,
     /// The marker appended to the last write, for checking the write-ahead log. It is locked during each write, which
     /// costs nothing because RocksDB serialises writes anyway.
-    mark: Mutex<Mark>,
+    mark: Mutex<WriteMarker>,
 }
 
 impl std::fmt::Debug for Engine {
@@ -66,9 +66,9 @@ impl Engine {
     /// Opens the store, creating it if needed, and converts it to the current key.
     pub(crate) fn open_with(storage: &Storage, keys: Keyring, batch_bytes: usize) -> Result<Self, Error> {
         let (dir, kind) = match storage {
-            Storage::Disk(dir) => (dir.clone(), Kind::Disk(RwLock::default())),
-            Storage::Memory => (PathBuf::from("memory"), Kind::Memory(MemoryStore::default())),
-            Storage::MemoryStore(memory) => (PathBuf::from("memory"), Kind::Memory(memory.clone())),
+            Storage::Disk(dir) => (dir.clone(), Backend::Disk(RwLock::default())),
+            Storage::Memory => (PathBuf::from("memory"), Backend::Memory(MemoryStore::default())),
+            Storage::MemoryStore(memory) => (PathBuf::from("memory"), Backend::Memory(memory.clone())),
         };
         let engine = Self { dir, kind, failed: AtomicBool::new(false), keys, batch_bytes };
         engine.reopen()?;
@@ -87,7 +87,7 @@ impl Engine {
 
     /// Rewrites all files of these column families and drops the write-ahead log, so that no overwritten value remains.
     pub(super) fn rewrite_files(&self, families: &[Family]) -> Result<(), Error> {
-        let Kind::Disk(disk) = &self.kind else { return Ok(()) };
+        let Backend::Disk(disk) = &self.kind else { return Ok(()) };
         let disk = disk.read();
         let db = disk.db.as_ref().ok_or_else(closed)?;
         let mut options = CompactOptions::default();
@@ -103,28 +103,28 @@ impl Engine {
 
     /// Whether operations may block.
     pub(crate) const fn blocks(&self) -> bool {
-        matches!(self.kind, Kind::Disk(_))
+        matches!(self.kind, Backend::Disk(_))
     }
 
     /// The directory for snapshots in transit; `None` for in-memory storage.
     pub(crate) fn snapshot_dir(&self) -> Option<PathBuf> {
-        self.blocks().then(|| self.dir.join(super::folder::SNAPSHOT))
+        self.blocks().then(|| self.dir.join(super::folder::SNAPSHOT_DIR))
     }
 
     /// Closes and reopens the store, keeping the directory lock.
     pub(crate) fn reopen(&self) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(memory) => memory.start()?,
-            Kind::Disk(disk) => {
+            Backend::Memory(memory) => memory.start()?,
+            Backend::Disk(disk) => {
                 let mut disk = disk.write();
                 self.failed.store(true, Ordering::SeqCst);
                 disk.db = None;
                 let folder = match disk.folder.take() {
                     Some(folder) => folder,
-                    None => Folder::lock(&self.dir)?,
+                    None => LockedDir::lock(&self.dir)?,
                 };
                 let db = disk.folder.insert(folder).open_db()?;
-                disk.mark = Mutex::new(Mark::new(&db));
+                disk.mark = Mutex::new(WriteMarker::new(&db));
                 disk.db = Some(db);
             }
         }
@@ -134,10 +134,10 @@ impl Engine {
 
     /// Releases the directory. Later operations fail until it is reopened.
     pub(crate) fn close(&self) {
-        if let Kind::Disk(disk) = &self.kind {
+        if let Backend::Disk(disk) = &self.kind {
             let mut disk = disk.write();
             self.failed.store(true, Ordering::SeqCst);
-            *disk = Disk::default();
+            *disk = DiskStore::default();
         }
     }
 
@@ -149,11 +149,11 @@ impl Engine {
     /// Writes a batch. With `sync` it is durable on return; otherwise after the next synced batch.
     pub(crate) fn write(&self, batch: Batch, sync: bool) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(memory) => memory.lock().write(batch, sync),
-            Kind::Disk(disk) => {
+            Backend::Memory(memory) => memory.lock().write(batch, sync),
+            Backend::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
-                let large = batch.size > LARGE;
+                let large = batch.size > FLUSH_THRESHOLD_BYTES;
                 let mut options = WriteOptions::default();
                 options.set_sync(sync);
                 let mut written = rocks_batch(db, batch.encrypted(&self.keys));
@@ -183,10 +183,10 @@ impl Engine {
     /// first, unsynced. Keys must be unique.
     pub(super) fn write_apart(&self, batch: Batch) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(memory) => memory.lock().write_apart(&batch),
-            Kind::Disk(disk) => {
+            Backend::Memory(memory) => memory.lock().write_apart(&batch),
+            Backend::Disk(disk) => {
                 let mut ranges = Batch::default();
-                let mut files: [Vec<Set>; Family::ALL.len()] = Default::default();
+                let mut files: [Vec<KeyUpdate>; Family::ALL.len()] = Default::default();
                 for op in batch.encrypted(&self.keys).ops {
                     match op {
                         Op::Put(family, key, value) => files[family as usize].push((key, Some(value))),
@@ -209,12 +209,12 @@ impl Engine {
         Ok(())
     }
 
-    fn take_in(&self, db: &DB, family: Family, mut content: Vec<Set>) -> Result<(), Error> {
+    fn take_in(&self, db: &DB, family: Family, mut content: Vec<KeyUpdate>) -> Result<(), Error> {
         if self.is_failed() {
             return Err(closed());
         }
         content.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
-        let dir = self.dir.join(super::folder::SNAPSHOT);
+        let dir = self.dir.join(super::folder::SNAPSHOT_DIR);
         let path = dir.join(format!("{}.sst", family.name()));
         let write = || {
             let options = super::folder::family_options(family.name());
@@ -241,8 +241,8 @@ impl Engine {
 
     pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
         match &self.kind {
-            Kind::Memory(memory) => Ok(memory.lock().family(family).get(key).cloned()),
-            Kind::Disk(disk) => {
+            Backend::Memory(memory) => Ok(memory.lock().family(family).get(key).cloned()),
+            Backend::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
                 let value = db.get_cf(handle(db, family), key).map_err(|error| self.broken(error.into_string()))?;
@@ -259,7 +259,7 @@ impl Engine {
         mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
     ) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(memory) => {
+            Backend::Memory(memory) => {
                 for (key, value) in memory.lock().family(family).range(from.to_vec()..) {
                     if !take(key, value)? {
                         break;
@@ -267,7 +267,7 @@ impl Engine {
                 }
                 Ok(())
             }
-            Kind::Disk(disk) => {
+            Backend::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
                 let mut cursor = db.raw_iterator_cf_opt(handle(db, family), careful());
@@ -277,13 +277,13 @@ impl Engine {
     }
 
     /// The last key of a family.
-    pub(crate) fn last(&self, family: Family) -> Result<Option<Pair>, Error> {
+    pub(crate) fn last(&self, family: Family) -> Result<Option<KeyValue>, Error> {
         match &self.kind {
-            Kind::Memory(memory) => {
+            Backend::Memory(memory) => {
                 let last = |(key, value): (&Vec<u8>, &Vec<u8>)| (key.clone(), value.clone());
                 Ok(memory.lock().family(family).last_key_value().map(last))
             }
-            Kind::Disk(disk) => {
+            Backend::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
                 let mut cursor = db.raw_iterator_cf_opt(handle(db, family), careful());
@@ -304,14 +304,14 @@ impl Engine {
         mut take: impl FnMut(Family, &[u8], &[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
         match &self.kind {
-            Kind::Memory(memory) => {
+            Backend::Memory(memory) => {
                 let content = memory.lock();
                 drop(at_rest);
                 families.iter().try_for_each(|family| {
                     content.family(*family).iter().try_for_each(|(key, value)| take(*family, key, value))
                 })
             }
-            Kind::Disk(disk) => {
+            Backend::Disk(disk) => {
                 let disk = disk.read();
                 let db = disk.db.as_ref().ok_or_else(closed)?;
                 let moment = db.snapshot();
@@ -329,7 +329,7 @@ impl Engine {
         &self,
         cursor: &mut rocksdb::DBRawIteratorWithThreadMode<'_, DB>,
         from: &[u8],
-        take: Take<'_>,
+        take: ScanCallback<'_>,
     ) -> Result<(), Error> {
         cursor.seek(from);
         while let Some((key, value)) = cursor.item() {
@@ -383,7 +383,7 @@ mod tests {
     fn a_large_batch_writes_what_was_put_and_no_more() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
-        let Kind::Disk(disk) = &engine.kind else { panic!("it is on disk") };
+        let Backend::Disk(disk) = &engine.kind else { panic!("it is on disk") };
         let disk = disk.read();
         let db = disk.db.as_ref().expect("it is open");
         let value = vec![7; 1 << 20];
@@ -391,7 +391,7 @@ mod tests {
         for key in 0..10u8 {
             batch.put(Family::Rows, [key], value.clone());
         }
-        assert!(batch.size() > LARGE);
+        assert!(batch.size() > FLUSH_THRESHOLD_BYTES);
         let written = rocks_batch(db, batch);
         assert_eq!(written.len(), 10);
         db.write(written).expect("a write");
@@ -402,7 +402,7 @@ mod tests {
     fn overwritten_state_stays_in_one_file() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
-        let Kind::Disk(disk) = &engine.kind else { panic!("it is on disk") };
+        let Backend::Disk(disk) = &engine.kind else { panic!("it is on disk") };
         let disk = disk.read();
         let db = disk.db.as_ref().expect("it is open");
         let family = handle(db, Family::Cluster);
@@ -438,7 +438,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_apart_lies_over_what_was_before_and_under_what_comes_later() {
+    fn ingested_batch_overrides_earlier_writes_but_not_later_ones() {
         let folder = tempfile::tempdir().expect("a folder");
         for engine in engines(folder.path()) {
             let mut early = Batch::default();
@@ -475,7 +475,7 @@ mod tests {
     }
 
     #[test]
-    fn who_looked_before_does_not_see_what_is_written_apart() {
+    fn earlier_snapshot_does_not_see_an_ingested_batch() {
         let folder = tempfile::tempdir().expect("a folder");
         for engine in engines(folder.path()) {
             let mut early = Batch::default();

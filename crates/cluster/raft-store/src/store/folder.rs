@@ -4,7 +4,7 @@
 //! when complete, so an interrupted start leaves nothing half-created.
 
 use super::batch::{Family, rocks_batch};
-use super::{ENCRYPTED_FORMAT, FORMAT, FORMAT_KEY, first_content, wal};
+use super::{ENCRYPTED_FORMAT, FORMAT_KEY, FORMAT_VERSION, first_content, wal};
 use crate::Error;
 use crate::priority::lower_rocksdb;
 use rocksdb::{ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, LogLevel, Options, WriteOptions};
@@ -15,28 +15,28 @@ use store_memory::Store;
 
 /// The storage format of releases before Raft. It has the same rows but lacks Raft's column families, and is migrated
 /// in place.
-const ALONE: u32 = 1;
+const PRE_RAFT_FORMAT: u32 = 1;
 
-const LOCK: &str = "lock";
-const DATABASE: &str = "db";
-const UNFINISHED: &str = "new";
+const LOCK_FILE: &str = "lock";
+const DATABASE_DIR: &str = "db";
+const UNFINISHED_DIR: &str = "new";
 /// The subdirectory for snapshots in transit and files to ingest. Leftovers from a crash can be deleted.
-pub(super) const SNAPSHOT: &str = "snapshot";
+pub(super) const SNAPSHOT_DIR: &str = "snapshot";
 
 /// A directory that is locked until this is dropped.
 #[derive(Debug)]
-pub(crate) struct Folder {
+pub(crate) struct LockedDir {
     pub(super) dir: PathBuf,
     _lock: File,
 }
 
-impl Folder {
+impl LockedDir {
     /// Creates the directory if needed and locks it.
     pub(super) fn lock(dir: &Path) -> Result<Self, Error> {
         // The rows contain partners' secrets, so other users must not read them.
         DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(|error| file_error(dir, error))?;
         refuse_foreign(dir)?;
-        let path = dir.join(LOCK);
+        let path = dir.join(LOCK_FILE);
         let lock = File::options().create(true).truncate(false).write(true).open(&path);
         let lock = lock.map_err(|error| file_error(&path, error))?;
         match lock.try_lock() {
@@ -48,7 +48,7 @@ impl Folder {
 
     /// Opens the database, creating it if needed.
     pub(super) fn open_db(&self) -> Result<DB, Error> {
-        let path = self.dir.join(DATABASE);
+        let path = self.dir.join(DATABASE_DIR);
         if !path.try_exists().map_err(|error| file_error(&path, error))? {
             self.create(&path)?;
         }
@@ -59,9 +59,9 @@ impl Folder {
         let lacks = |name: &&str| !families.iter().any(|found| found == name);
         let missing: Vec<&str> = Family::ALL.map(Family::name).into_iter().filter(lacks).collect();
         let mut options = options();
-        if missing == ADDED {
+        if missing == RAFT_FAMILIES {
             options.create_missing_column_families(true);
-            families.extend(ADDED.map(str::to_owned));
+            families.extend(RAFT_FAMILIES.map(str::to_owned));
         } else if let Some(missing) = missing.first() {
             return Err(self.broken(format!("there is no column family `{missing}`")));
         }
@@ -70,7 +70,7 @@ impl Folder {
         let db = db.map_err(|error| self.not_opened(error))?;
         lower_rocksdb();
         self.check_format(&db)?;
-        let snapshots = self.dir.join(SNAPSHOT);
+        let snapshots = self.dir.join(SNAPSHOT_DIR);
         if snapshots.exists() {
             fs::remove_dir_all(&snapshots).map_err(|error| file_error(&snapshots, error))?;
         }
@@ -92,7 +92,7 @@ impl Folder {
     }
 
     fn create(&self, path: &Path) -> Result<(), Error> {
-        let unfinished = self.dir.join(UNFINISHED);
+        let unfinished = self.dir.join(UNFINISHED_DIR);
         if unfinished.exists() {
             fs::remove_dir_all(&unfinished).map_err(|error| file_error(&unfinished, error))?;
         }
@@ -118,13 +118,13 @@ impl Folder {
         let bytes = db.get_cf(meta, FORMAT_KEY).map_err(|error| self.broken(error.into_string()))?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         match text.and_then(|text| text.parse::<u32>().ok()) {
-            Some(FORMAT | ENCRYPTED_FORMAT) => Ok(()),
-            Some(ALONE) => {
-                tracing::info!(dir = %self.dir.display(), "tables: migrated the store to format {FORMAT}");
-                let migrated = db.put_cf_opt(meta, FORMAT_KEY, FORMAT.to_string(), &synced());
+            Some(FORMAT_VERSION | ENCRYPTED_FORMAT) => Ok(()),
+            Some(PRE_RAFT_FORMAT) => {
+                tracing::info!(dir = %self.dir.display(), "tables: migrated the store to format {FORMAT_VERSION}");
+                let migrated = db.put_cf_opt(meta, FORMAT_KEY, FORMAT_VERSION.to_string(), &synced());
                 migrated.map_err(|error| Error::Write(error.into_string()))
             }
-            Some(found) if found > FORMAT => {
+            Some(found) if found > FORMAT_VERSION => {
                 Err(Error::Newer { dir: self.dir.clone(), found, known: ENCRYPTED_FORMAT })
             }
             Some(_) | None => Err(self.broken("its format is not readable")),
@@ -133,7 +133,7 @@ impl Folder {
 }
 
 /// The column families that storage format 1 does not have.
-const ADDED: [&str; 3] = [Family::Log.name(), Family::Cluster.name(), Family::Staged.name()];
+const RAFT_FAMILIES: [&str; 3] = [Family::Log.name(), Family::Cluster.name(), Family::Staged.name()];
 
 fn synced() -> WriteOptions {
     let mut options = WriteOptions::default();
@@ -145,7 +145,7 @@ fn synced() -> WriteOptions {
 fn refuse_foreign(dir: &Path) -> Result<(), Error> {
     for entry in fs::read_dir(dir).map_err(|error| file_error(dir, error))? {
         let name = entry.map_err(|error| file_error(dir, error))?.file_name();
-        if ![LOCK, DATABASE, UNFINISHED, SNAPSHOT].iter().any(|known| name == *known) {
+        if ![LOCK_FILE, DATABASE_DIR, UNFINISHED_DIR, SNAPSHOT_DIR].iter().any(|known| name == *known) {
             return Err(Error::Foreign { dir: dir.to_path_buf(), found: name.to_string_lossy().into_owned() });
         }
     }

@@ -6,22 +6,22 @@ use super::engine::Engine;
 use super::{HEAD_KEY, Head, revision};
 use crate::Error;
 use crate::Revision;
-use crate::content::Sum;
 use crate::history::RevisionInfo;
+use crate::tables_digest::RowsDigest;
 use schema::{Kind, Row, RowKey, Tables};
 use std::collections::VecDeque;
 
 /// The loaded contents of a store.
 #[derive(Debug)]
-pub(crate) struct Loaded {
+pub(crate) struct LoadedStore {
     pub(crate) revision: Revision,
     pub(crate) rows: u64,
-    pub(crate) sum: Sum,
+    pub(crate) sum: RowsDigest,
     pub(crate) tables: Tables,
     pub(crate) history: VecDeque<RevisionInfo>,
 }
 
-pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
+pub(crate) fn load(engine: &Engine) -> Result<LoadedStore, Error> {
     revision::undo(engine)?;
     let stored = engine.get(Family::Meta, HEAD_KEY)?;
     let head: Head = stored
@@ -41,7 +41,7 @@ pub(crate) fn load(engine: &Engine) -> Result<Loaded, Error> {
         // A release without digests may have written it.
         newest.digest = newest.digest.or(Some(sum.0));
     }
-    Ok(Loaded { revision: head.revision, rows: found, sum, tables, history })
+    Ok(LoadedStore { revision: head.revision, rows: found, sum, tables, history })
 }
 
 /// How many rows the tables have.
@@ -52,8 +52,8 @@ pub(crate) fn count(tables: &Tables) -> u64 {
 /// Reads all rows from disk. Returns the tables, the number of rows read, and the tables' digest, which is computed
 /// only if it is not `known`. The caller can use the count to detect rows whose plan or deck is missing, which would
 /// otherwise be dropped silently.
-fn rows(engine: &Engine, known: Option<Sum>) -> Result<(Tables, u64, Sum), Error> {
-    let (mut tables, mut found, mut sum) = (Tables::default(), 0, Sum::default());
+fn rows(engine: &Engine, known: Option<RowsDigest>) -> Result<(Tables, u64, RowsDigest), Error> {
+    let (mut tables, mut found, mut sum) = (Tables::default(), 0, RowsDigest::default());
     engine.scan(Family::Rows, &[], |key, value| {
         let named =
             RowKey::of_bytes(key).ok_or_else(|| engine.broken(format!("a row has the invalid key {key:02x?}")))?;

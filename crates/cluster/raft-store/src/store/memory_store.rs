@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 /// A node's simulated disk, which persists while the node is down. Clones share it; only one node at a time may use it.
 #[derive(Clone, Default)]
-pub struct MemoryStore(Arc<Mutex<Content>>);
+pub struct MemoryStore(Arc<Mutex<MemoryContent>>);
 
 #[derive(Default)]
-pub(super) struct Content {
+pub(super) struct MemoryContent {
     now: Maps,
     /// The state at the last sync.
     synced: Maps,
@@ -41,15 +41,15 @@ impl MemoryStore {
     #[must_use]
     pub fn image(&self) -> Self {
         let synced = self.lock().synced.clone();
-        Self(Arc::new(Mutex::new(Content { now: synced.clone(), synced, unsynced: Vec::new() })))
+        Self(Arc::new(Mutex::new(MemoryContent { now: synced.clone(), synced, unsynced: Vec::new() })))
     }
 
-    pub(super) fn lock(&self) -> MutexGuard<'_, Content> {
+    pub(super) fn lock(&self) -> MutexGuard<'_, MemoryContent> {
         self.0.lock()
     }
 }
 
-impl Content {
+impl MemoryContent {
     pub(super) fn write(&mut self, batch: Batch, sync: bool) {
         self.now.apply(batch.clone());
         self.unsynced.push(batch);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_synced_is_gone_with_the_machine_and_all_before_a_sync_is_there() {
+    fn crash_loses_exactly_the_unsynced_writes() {
         let memory = MemoryStore::default();
         let engine = Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
         put(&engine, "early", false);
@@ -130,7 +130,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_apart_outlives_the_machine_and_what_was_written_before_it_does_not() {
+    fn ingested_batch_survives_a_crash_but_earlier_unsynced_writes_do_not() {
         let memory = MemoryStore::default();
         let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
         let engine = open();

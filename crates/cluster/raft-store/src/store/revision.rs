@@ -4,15 +4,15 @@
 //! the store is opened in between, the rows are rolled back unseen, and the log reapplies the revision.
 
 use super::batch::{Batch, Family};
+use super::change_log::{self, ChangeDirection, ChangeWriter};
 use super::engine::Engine;
-use super::ledger::{self, ChangeDirection, Writer};
 use super::{PENDING_KEY, delete_row, encode, encode_into, put_head, read};
 use crate::Error;
 use crate::Revision;
-use crate::content::Sum;
-use crate::delta::{Counts, Difference};
+use crate::delta::{Difference, RowCounts};
 use crate::history::RevisionInfo;
-use routing::Touched;
+use crate::tables_digest::RowsDigest;
+use routing::RebuildScope;
 use schema::RowDiff;
 
 /// Writes the changed rows of a revision, and returns the tables' new row count and digest. Most rows of a large
@@ -21,12 +21,12 @@ pub(crate) fn put_revision(
     engine: &Engine,
     batch: &mut Batch,
     info: &mut RevisionInfo,
-    (rows, mut sum): (u64, Sum),
+    (rows, mut sum): (u64, RowsDigest),
     difference: &dyn Difference,
-    touched: &mut Touched,
-) -> Result<(u64, Sum), Error> {
+    touched: &mut RebuildScope,
+) -> Result<(u64, RowsDigest), Error> {
     let json = &mut Vec::new();
-    let mut back = Writer::new(engine, info.revision, ChangeDirection::Back);
+    let mut back = ChangeWriter::new(engine, info.revision, ChangeDirection::Back);
     difference.back(&mut |step| match step {
         RowDiff::Added(row) | RowDiff::Changed(row) => {
             sum.take(row);
@@ -34,12 +34,12 @@ pub(crate) fn put_revision(
         }
         RowDiff::Gone(key, _) => back.delete(encode_into(json, key)?),
     })?;
-    let mut counts = Counts::default();
-    let mut there = Writer::new(engine, info.revision, ChangeDirection::There);
+    let mut counts = RowCounts::default();
+    let mut there = ChangeWriter::new(engine, info.revision, ChangeDirection::There);
     let back = Some(back.finish()?);
     // Earlier writes in the batch must not land after this revision's rows.
     let may_go = batch.is_empty();
-    let mut ahead = Ahead { engine, revision: info.revision, may_go, back, rows: Batch::default() };
+    let mut ahead = RevisionBuffer { engine, revision: info.revision, may_go, back, rows: Batch::default() };
     difference.there(&mut |step| {
         counts.add(step);
         match step {
@@ -67,7 +67,7 @@ pub(crate) fn put_revision(
 }
 
 /// Buffers a revision's rows, and writes them ahead of the commit if there are many.
-struct Ahead<'e> {
+struct RevisionBuffer<'e> {
     engine: &'e Engine,
     revision: Revision,
     /// Whether rows may be written ahead of the batch that commits the revision.
@@ -78,7 +78,7 @@ struct Ahead<'e> {
     rows: Batch,
 }
 
-impl Ahead<'_> {
+impl RevisionBuffer<'_> {
     fn write_much(&mut self) -> Result<(), Error> {
         if !self.may_go || self.rows.size() < self.engine.batch_bytes {
             return Ok(());
@@ -115,7 +115,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     );
     let mut batch = Batch::default();
     let mut number = 0;
-    while let Some(piece) = ledger::piece(engine, revision, ChangeDirection::Back, number)? {
+    while let Some(piece) = change_log::piece(engine, revision, ChangeDirection::Back, number)? {
         number += 1;
         piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
         for row in &piece.put {
@@ -131,7 +131,7 @@ pub(super) fn undo(engine: &Engine) -> Result<(), Error> {
     }
     [ChangeDirection::There, ChangeDirection::Back]
         .into_iter()
-        .for_each(|way| ledger::forget(&mut batch, revision, way));
+        .for_each(|way| change_log::forget(&mut batch, revision, way));
     batch.delete(Family::Meta, PENDING_KEY);
     engine.write(batch, true)
 }

@@ -15,22 +15,22 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 /// The key in [`Family::Meta`] of the marker that each write carries for checking the write-ahead log.
-const KEY: &[u8] = b"mark";
-/// The size of a write's marker (`Mark`): three 8-byte numbers.
-const LENGTH: usize = 24;
+const MARKER_KEY: &[u8] = b"mark";
+/// The size of a write's marker (`WriteMarker`): three 8-byte numbers.
+const MARKER_BYTES: usize = 24;
 /// The WAL block size. No fragment crosses a block boundary.
-const BLOCK: usize = 32 << 10;
+const BLOCK_BYTES: usize = 32 << 10;
 /// Size of a fragment header: checksum, length and type.
-const HEAD: usize = 7;
+const FRAGMENT_HEADER_BYTES: usize = 7;
 /// RocksDB's mask for stored checksums.
-const MASK: u32 = 0xa282_ead8;
+const CRC_MASK: u32 = 0xa282_ead8;
 
 /// CRC-32C, 16 bytes at a time, since startup waits while up to 64 MB of WAL is checked.
 static CASTAGNOLI: Crc<u32, Table<16>> = Crc::<u32, Table<16>>::new(&CRC_32_ISCSI);
 
 /// The marker appended to every write, with which holes in the write-ahead log are found after a crash.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Mark {
+pub(super) struct WriteMarker {
     /// A number that identifies the time the database was opened. It increases with each opening.
     generation: u64,
     number: u64,
@@ -38,7 +38,7 @@ pub(super) struct Mark {
     synced: u64,
 }
 
-impl Mark {
+impl WriteMarker {
     /// Creates the initial write marker for a database that was just opened. Its previous write-ahead log has been
     /// flushed to SST files by then.
     pub(super) fn new(db: &DB) -> Self {
@@ -49,7 +49,7 @@ impl Mark {
     pub(super) fn put(&mut self, db: &DB, batch: &mut WriteBatch) {
         self.number += 1;
         let numbers = [self.generation, self.number, self.synced].map(u64::to_be_bytes);
-        batch.put_cf(handle(db, Family::Meta), KEY, numbers.concat());
+        batch.put_cf(handle(db, Family::Meta), MARKER_KEY, numbers.concat());
     }
 
     /// Records that all writes so far are durable.
@@ -60,8 +60,8 @@ impl Mark {
     /// Parses the mark at the end of a write batch. RocksDB encodes a type, a one-byte column family, and
     /// length-prefixed key and value.
     fn of(changes: &[u8]) -> Option<Self> {
-        let (rest, value) = changes.split_last_chunk::<LENGTH>()?;
-        rest.strip_suffix(&[LENGTH as u8])?.strip_suffix(KEY)?.strip_suffix(&[KEY.len() as u8])?;
+        let (rest, value) = changes.split_last_chunk::<MARKER_BYTES>()?;
+        rest.strip_suffix(&[MARKER_BYTES as u8])?.strip_suffix(MARKER_KEY)?.strip_suffix(&[MARKER_KEY.len() as u8])?;
         let (numbers, _) = value.as_chunks::<8>();
         let [generation, number, synced] = <[[u8; 8]; 3]>::try_from(numbers).ok()?.map(u64::from_be_bytes);
         Some(Self { generation, number, synced })
@@ -70,9 +70,9 @@ impl Mark {
 
 /// An item read from a WAL file.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Found {
+enum WalItem {
     /// A whole record that ends at this byte, with its mark if it has one.
-    Record(usize, Option<Mark>),
+    Record(usize, Option<WriteMarker>),
     /// Unreadable data.
     Damage,
     /// A record type that this version does not know.
@@ -80,9 +80,9 @@ enum Found {
 }
 
 /// The point at which to truncate the log.
-struct End {
+struct TruncationPoint {
     /// The last intact write; number 0 means none.
-    last: Mark,
+    last: WriteMarker,
     file: usize,
     byte: usize,
     /// Whether the data after the last intact write is something other than the next write in sequence.
@@ -98,20 +98,20 @@ struct End {
 /// A file cannot be read or truncated.
 pub(super) fn repair(database: &Path) -> io::Result<Option<String>> {
     let files = files(database)?;
-    let mut end = End { last: Mark::default(), file: 0, byte: 0, is_broken: false };
+    let mut end = TruncationPoint { last: WriteMarker::default(), file: 0, byte: 0, is_broken: false };
     for (file, path) in files.iter().enumerate() {
         let mut is_first = true;
         for found in read(&fs::read(path)?) {
             match found {
-                Found::Unknown | Found::Record(_, None) => return Ok(None),
-                Found::Damage => end.is_broken = true,
-                Found::Record(byte, Some(mark)) => {
+                WalItem::Unknown | WalItem::Record(_, None) => return Ok(None),
+                WalItem::Damage => end.is_broken = true,
+                WalItem::Record(byte, Some(mark)) => {
                     let is_next = mark.generation == end.last.generation && mark.number == end.last.number + 1;
                     // A file may start at any number, since RocksDB deletes files once they are flushed. After damage
                     // it must belong to a later opening, which already found the end of the log.
                     let begins = is_first && (!end.is_broken || mark.number == 1);
                     if begins || is_next && !end.is_broken {
-                        (end, is_first) = (End { last: mark, file, byte, is_broken: false }, false);
+                        (end, is_first) = (TruncationPoint { last: mark, file, byte, is_broken: false }, false);
                         continue;
                     }
                     end.is_broken = true;
@@ -136,7 +136,7 @@ pub(super) fn repair(database: &Path) -> io::Result<Option<String>> {
     Ok(None)
 }
 
-impl End {
+impl TruncationPoint {
     fn cut(&self, files: &[PathBuf]) -> io::Result<()> {
         let mut lost = 0;
         for (path, keeps) in files[self.file..].iter().zip([self.byte].into_iter().chain(std::iter::repeat(0))) {
@@ -166,47 +166,47 @@ fn files(database: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Reads the records of a WAL file. After damage, reading resumes at the next block.
-fn read(bytes: &[u8]) -> Vec<Found> {
+fn read(bytes: &[u8]) -> Vec<WalItem> {
     let (mut found, mut begun, mut at) = (Vec::new(), None::<Vec<u8>>, 0);
     while at < bytes.len() {
-        let block = &bytes[at..bytes.len().min(at - at % BLOCK + BLOCK)];
-        if block.len() < HEAD {
+        let block = &bytes[at..bytes.len().min(at - at % BLOCK_BYTES + BLOCK_BYTES)];
+        if block.len() < FRAGMENT_HEADER_BYTES {
             // A block remainder too short for a header is zero padding. Anywhere else, the file ends within a header.
-            if (at + block.len()).is_multiple_of(BLOCK) {
+            if (at + block.len()).is_multiple_of(BLOCK_BYTES) {
                 at += block.len();
                 continue;
             }
-            found.push(Found::Damage);
+            found.push(WalItem::Damage);
             break;
         }
         let Some((kind, content)) = piece(block) else {
             (begun, at) = (None, at + block.len());
-            found.push(Found::Damage);
+            found.push(WalItem::Damage);
             continue;
         };
-        at += HEAD + content.len();
+        at += FRAGMENT_HEADER_BYTES + content.len();
         let is_first = matches!(kind, 1 | 2);
         if is_first != begun.is_none() {
-            found.push(Found::Damage);
+            found.push(WalItem::Damage);
         }
         match (kind, begun.take()) {
-            (1, _) => found.push(Found::Record(at, Mark::of(content))),
+            (1, _) => found.push(WalItem::Record(at, WriteMarker::of(content))),
             (2, _) => begun = Some(content.to_vec()),
             (3 | 4, Some(mut record)) => {
                 record.extend_from_slice(content);
                 if kind == 3 {
                     begun = Some(record);
                 } else {
-                    found.push(Found::Record(at, Mark::of(&record)));
+                    found.push(WalItem::Record(at, WriteMarker::of(&record)));
                 }
             }
             // The rest of a record whose first fragment is lost.
             (3 | 4, None) => {}
-            _ => found.push(Found::Unknown),
+            _ => found.push(WalItem::Unknown),
         }
     }
     if begun.is_some() {
-        found.push(Found::Damage);
+        found.push(WalItem::Damage);
     }
     found
 }
@@ -218,7 +218,7 @@ fn piece(block: &[u8]) -> Option<(u8, &[u8])> {
     // The checksum covers the type too. Zeros are not a fragment, even though their length is valid.
     let kind = *rest.first().filter(|kind| **kind != 0)?;
     let summed = rest.get(..=usize::from(u16::from_le_bytes(*length)))?;
-    let masked = CASTAGNOLI.checksum(summed).rotate_right(15).wrapping_add(MASK);
+    let masked = CASTAGNOLI.checksum(summed).rotate_right(15).wrapping_add(CRC_MASK);
     (masked == u32::from_le_bytes(*sum)).then(|| (kind, &summed[1..]))
 }
 
@@ -230,10 +230,10 @@ mod tests {
     use std::path::Path;
     use std::time::{Duration, Instant};
 
-    const PAGE: usize = 4096;
+    const PAGE_BYTES: usize = 4096;
     /// The number of synced writes, which unsynced ones follow.
-    const SYNCED: usize = 6;
-    const ALL: usize = 16;
+    const SYNCED_WRITES: usize = 6;
+    const TOTAL_WRITES: usize = 16;
 
     fn log(dir: &Path) -> std::path::PathBuf {
         let files = super::files(&dir.join("db")).expect("a folder");
@@ -266,28 +266,28 @@ mod tests {
         let engine = Engine::open(&Storage::Disk(dir.clone())).expect("opens");
         // Where each write ends.
         let mut ends = Vec::new();
-        for number in 0..ALL {
+        for number in 0..TOTAL_WRITES {
             let mut batch = Batch::default();
             batch.put(Family::Staged, [number as u8], vec![7; 3_000 + 7_001 * (number % 4)]);
-            engine.write(batch, number < SYNCED).expect("a write");
+            engine.write(batch, number < SYNCED_WRITES).expect("a write");
             ends.push(fs::metadata(log(&dir)).expect("there").len() as usize);
         }
         let whole = fs::read(log(&dir)).expect("readable");
-        for (round, at) in (0..whole.len()).step_by(PAGE).enumerate() {
+        for (round, at) in (0..whole.len()).step_by(PAGE_BYTES).enumerate() {
             let damaged = folder.path().join(round.to_string());
             copy(&dir, &damaged);
             let mut bytes = whole.clone();
-            let end = bytes.len().min(at + PAGE);
+            let end = bytes.len().min(at + PAGE_BYTES);
             bytes[at..end].fill(0);
             fs::write(log(&damaged), bytes).expect("written");
             let left = ends.iter().filter(|end| **end <= at).count();
             match writes(&damaged) {
-                Ok(found) => assert!(found == left && left >= SYNCED, "{found} of {left} before byte {at}"),
-                Err(error) => assert!(left < SYNCED && matches!(error, Error::Broken { .. }), "{left}: {error}"),
+                Ok(found) => assert!(found == left && left >= SYNCED_WRITES, "{found} of {left} before byte {at}"),
+                Err(error) => assert!(left < SYNCED_WRITES && matches!(error, Error::Broken { .. }), "{left}: {error}"),
             }
         }
         drop(engine);
-        assert_eq!(writes(&dir).expect("opens"), ALL);
+        assert_eq!(writes(&dir).expect("opens"), TOTAL_WRITES);
     }
 
     #[test]
@@ -315,7 +315,7 @@ mod tests {
         write(&engine, number, 10);
         drop(engine);
         let first = files().iter().flat_map(|file| super::read(&fs::read(file).expect("readable"))).next();
-        assert!(matches!(first, Some(super::Found::Record(_, Some(mark))) if mark.number > 1), "{first:?}");
+        assert!(matches!(first, Some(super::WalItem::Record(_, Some(mark))) if mark.number > 1), "{first:?}");
         assert_eq!(writes(folder.path()).expect("opens"), usize::from(number) + 1);
     }
 
@@ -330,9 +330,9 @@ mod tests {
             engine.write(batch, false).expect("a write");
         }
         let found = super::read(&fs::read(log(folder.path())).expect("readable"));
-        let number = |found: &super::Found| match found {
-            super::Found::Record(_, mark) => mark.map(|mark| mark.number),
-            super::Found::Damage | super::Found::Unknown => None,
+        let number = |found: &super::WalItem| match found {
+            super::WalItem::Record(_, mark) => mark.map(|mark| mark.number),
+            super::WalItem::Damage | super::WalItem::Unknown => None,
         };
         assert!(found.iter().map(number).eq((1..=67).map(Some)), "{found:?}");
     }

@@ -1,14 +1,14 @@
 //! The effects of a change, including after a restart.
 
 use crate::fixture::{EVERY_KIND, Fixture, account, document};
-use raft_store::{Apply, Error, Options, Proposal, Signature};
+use raft_store::{ApplyOptions, Authorship, Error, Options, Proposal};
 
 #[tokio::test]
 async fn a_restart_keeps_every_row_and_the_whole_history() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
-    let by = Signature { who: "ops".into(), token: String::new(), comment: "first".into() };
-    let apply = Apply { by: by.clone(), ..Apply::default() };
+    let by = Authorship { who: "ops".into(), token: String::new(), comment: "first".into() };
+    let apply = ApplyOptions { by: by.clone(), ..ApplyOptions::default() };
     let applied = fixture.handle.apply(document(EVERY_KIND), apply).await.unwrap();
     assert_eq!(applied.revision, 1);
     fixture.apply(&account("other")).await.unwrap();
@@ -27,7 +27,7 @@ async fn a_restart_keeps_every_row_and_the_whole_history() {
 async fn a_dry_run_reports_the_difference_and_changes_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
-    let dry = Apply { dry_run: true, ..Apply::default() };
+    let dry = ApplyOptions { dry_run: true, ..ApplyOptions::default() };
     let applied = fixture.handle.apply(document(EVERY_KIND), dry).await.unwrap();
     assert_eq!(applied.revision, 0);
     assert!(applied.lines.iter().any(|line| line.starts_with("+ trunk alpha")), "{:?}", applied.lines);
@@ -45,7 +45,7 @@ async fn a_change_that_changes_nothing_makes_no_revision() {
 }
 
 #[tokio::test]
-async fn a_listed_plan_becomes_what_is_listed_and_other_rows_stay() {
+async fn listed_plan_is_replaced_and_other_rows_stay() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     fixture.apply(EVERY_KIND).await.unwrap();
@@ -105,7 +105,7 @@ async fn only_the_newest_revisions_are_kept() {
     assert_eq!(revisions(&fixture), [4, 5, 6]);
     let fixture = fixture.reopen(dir.path()).await;
     assert_eq!(revisions(&fixture), [4, 5, 6]);
-    let by = Signature::default();
+    let by = Authorship::default();
     let error = fixture.handle.rollback(2, by.clone(), false).await.unwrap_err();
     assert!(matches!(error, Error::NoRevision { asked: 2, oldest: 3, newest: 6 }), "{error}");
     fixture.handle.rollback(3, by, false).await.unwrap();
@@ -113,7 +113,7 @@ async fn only_the_newest_revisions_are_kept() {
 }
 
 #[tokio::test]
-async fn the_past_can_be_shown() {
+async fn past_revisions_can_be_read() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     fixture.apply(EVERY_KIND).await.unwrap();
@@ -131,7 +131,7 @@ async fn a_proposal_for_another_revision_is_refused() {
     fixture.apply(EVERY_KIND).await.unwrap();
     let error = fixture.handle.propose(Proposal { expect: Some(0), ..Proposal::default() }).await.unwrap_err();
     assert!(matches!(error, Error::Moved { expected: 0, found: 1 }));
-    let late = Apply { expect: Some(7), ..Apply::default() };
+    let late = ApplyOptions { expect: Some(7), ..ApplyOptions::default() };
     let error = fixture.handle.apply(document(""), late).await.unwrap_err();
     assert!(matches!(error, Error::Moved { expected: 7, found: 1 }));
 }
@@ -147,7 +147,7 @@ async fn past_diffs_stay_the_same_after_their_deck_is_deleted() {
         diffs.push(fixture.apply(&deck(rate)).await.unwrap().lines);
     }
     assert_eq!(fixture.handle.show(2).await.unwrap(), diffs[1]);
-    diffs.push(fixture.handle.rollback(0, Signature::default(), false).await.unwrap().lines);
+    diffs.push(fixture.handle.rollback(0, Authorship::default(), false).await.unwrap().lines);
     for (revision, lines) in (1..).zip(diffs) {
         assert_eq!(fixture.handle.show(revision).await.unwrap(), lines);
     }

@@ -5,7 +5,7 @@
 use crate::fixture::{account, document};
 use crate::fleet::{Fleet, until};
 use placement::{ClusterChange, Outcome};
-use raft_store::{Apply, Error, NO_VOTE, RaftCall, Signature};
+use raft_store::{ApplyOptions, Authorship, Error, NO_VOTE_PERIOD, RaftCall};
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -19,7 +19,7 @@ async fn a_change_on_any_node_is_on_all() {
         assert!(fleet.node(id).has(&name), "who asked sees it at once");
         until("all have it", || fleet.up().all(|node| node.has(&name))).await;
     }
-    fleet.node(2).handle.rollback(1, Signature::default(), false).await.unwrap();
+    fleet.node(2).handle.rollback(1, Authorship::default(), false).await.unwrap();
     assert_eq!(fleet.agree().await.accounts().len(), 1);
 }
 
@@ -28,9 +28,10 @@ async fn every_node_reports_errors_in_the_authors_terms() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
     let bob = "[[user]]\nname = \"bob\"\naccount = \"nobody\"\npassword = \"x\"\n";
-    let error = follower.handle.apply(crate::fixture::document(bob), raft_store::Apply::default()).await.unwrap_err();
+    let error =
+        follower.handle.apply(crate::fixture::document(bob), raft_store::ApplyOptions::default()).await.unwrap_err();
     assert!(error.to_string().starts_with("tables.toml:3: "), "{error}");
-    let error = follower.handle.rollback(9, Signature::default(), false).await.unwrap_err();
+    let error = follower.handle.rollback(9, Authorship::default(), false).await.unwrap_err();
     assert!(matches!(error, Error::NoRevision { asked: 9, .. }), "{error}");
     let late = raft_store::Proposal { expect: Some(4), ..raft_store::Proposal::default() };
     let error = follower.handle.propose(late).await.unwrap_err();
@@ -81,7 +82,7 @@ async fn a_minority_refuses_changes_in_time_and_serves_what_it_has() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn asking_again_never_does_it_twice() {
+async fn retried_request_is_executed_once() {
     let fleet = Fleet::new(3, false).await;
     let follower = fleet.follower().await;
     for (round, lost) in [1, 3].into_iter().enumerate() {
@@ -110,7 +111,7 @@ async fn changes_go_on_through_changing_leaders_and_each_is_made_once() {
                 for number in 0..40 {
                     let name = format!("w{worker}x{number}");
                     let text = crate::fixture::document(&crate::fixture::account(&name));
-                    if handle.apply(text, raft_store::Apply::default()).await.is_ok() {
+                    if handle.apply(text, raft_store::ApplyOptions::default()).await.is_ok() {
                         made.push(name);
                     }
                 }
@@ -147,7 +148,7 @@ async fn a_planned_stop_of_the_leader_costs_no_election() {
     fleet.agree().await;
     let leader = fleet.leader().await.id;
     // Nodes that have just started refuse to vote, also for the leader's successor.
-    tokio::time::sleep(NO_VOTE).await;
+    tokio::time::sleep(NO_VOTE_PERIOD).await;
     let began = Instant::now();
     fleet.stop(leader).await;
     let other = fleet.up().next().unwrap();
@@ -185,7 +186,8 @@ async fn a_large_change_travels_in_parts_and_is_one_revision() {
     let follower = fleet.follower().await;
     fleet.net.lose_answers(follower.id, RaftCall::Forward, 1);
     let text: String = (0..12_000).map(|number| crate::fixture::account(&format!("a{number}"))).collect();
-    let applied = follower.handle.apply(crate::fixture::document(&text), raft_store::Apply::default()).await.unwrap();
+    let applied =
+        follower.handle.apply(crate::fixture::document(&text), raft_store::ApplyOptions::default()).await.unwrap();
     assert_eq!((applied.revision, applied.lines.len()), (1, 10_001));
     assert_eq!(applied.lines.last().map(String::as_str), Some("and 2000 more"));
     assert_eq!(fleet.agree().await.accounts().len(), 12_000);
@@ -210,8 +212,8 @@ async fn a_change_is_seen_everywhere_within_a_second_between_far_sites() {
 /// Both ask Raft for its metrics, while Raft writes them after each question whether it leads. The runtime is judged from outside:
 /// if its threads wait for each other, no clock of its own runs any more.
 #[test]
-fn asking_a_leader_for_its_quorum_never_makes_it_wait_for_itself() {
-    const QUESTIONS: usize = 200_000;
+fn quorum_check_never_deadlocks_the_leader() {
+    const QUORUM_CHECKS: usize = 200_000;
     let (done, is_done) = std::sync::mpsc::sync_channel(1);
     std::thread::spawn(move || {
         let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build().unwrap();
@@ -219,7 +221,7 @@ fn asking_a_leader_for_its_quorum_never_makes_it_wait_for_itself() {
             let fleet = Fleet::new(1, false).await;
             let (asking, leading) = (fleet.node(1).handle.clone(), fleet.node(1).handle.clone());
             let ages = tokio::spawn(async move {
-                for _ in 0..QUESTIONS {
+                for _ in 0..QUORUM_CHECKS {
                     assert!(asking.quorum_age().is_some());
                     tokio::task::yield_now().await;
                 }
@@ -248,7 +250,7 @@ async fn a_row_longer_than_a_message_reaches_every_node_and_stops_nothing() {
     // In no order, as people have them: hardly to be packed.
     (0..NUMBERS).for_each(|at| numbers += &format!("\"{}\",", 10_u64.pow(13) + at * 7_368_787 % 10_u64.pow(13)));
     let screen = document(&format!("[[screen]]\nname = \"spam\"\nblock_caller = [{numbers}]\n"));
-    let applied = asker.handle.apply(screen, Apply::default()).await.unwrap();
+    let applied = asker.handle.apply(screen, ApplyOptions::default()).await.unwrap();
     assert_eq!((applied.revision, &applied.lines[..]), (1, &["+ screen spam".to_owned()][..]));
     assert_eq!(asker.add("next").await.unwrap(), 2);
     until("all have both", || fleet.up().all(|node| node.handle.revision() == 2)).await;
@@ -258,24 +260,29 @@ async fn a_row_longer_than_a_message_reaches_every_node_and_stops_nothing() {
 
 /// Given up on its way it would be sent again for ever, and nothing behind it be committed.
 #[tokio::test(start_paused = true)]
-async fn a_long_entry_passes_a_thin_line() {
+async fn large_entry_replicates_over_a_slow_link() {
     let fleet = Fleet::new(3, false).await;
     // 1.6 Mbit/s.
     fleet.net.thin(Duration::from_micros(5));
     let numbers: String = (0..14_000_u64).map(|at| format!("\"{}\",", 10_u64.pow(13) + at * 7_368_787)).collect();
     let screen = document(&format!("[[screen]]\nname = \"spam\"\nblock_caller = [{numbers}]\n"));
     let leader = fleet.leader().await;
-    let applied = tokio::time::timeout(Duration::from_secs(20), leader.handle.apply(screen, Apply::default())).await;
+    let applied =
+        tokio::time::timeout(Duration::from_secs(20), leader.handle.apply(screen, ApplyOptions::default())).await;
     assert_eq!(applied.expect("a quorum has it in time").unwrap().revision, 1);
     until("all have it", || fleet.up().all(|node| node.handle.revision() == 1)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_text_in_place_of_a_comment_is_refused_and_the_next_change_made() {
+async fn oversized_comment_is_rejected_and_the_next_change_succeeds() {
     let fleet = Fleet::new(3, false).await;
     for node in fleet.up() {
-        let by = Signature { who: "portal".into(), token: String::new(), comment: "+ line\n".repeat(800_000) };
-        let error = node.handle.apply(document(&account("a")), Apply { by, ..Apply::default() }).await.unwrap_err();
+        let by = Authorship { who: "portal".into(), token: String::new(), comment: "+ line\n".repeat(800_000) };
+        let error = node
+            .handle
+            .apply(document(&account("a")), ApplyOptions { by, ..ApplyOptions::default() })
+            .await
+            .unwrap_err();
         assert!(error.to_string().starts_with("`comment` has 5600000 bytes"), "{error}");
     }
     assert_eq!(fleet.node(2).add("b").await.unwrap(), 1);
@@ -307,7 +314,7 @@ async fn the_last_node_keeps_all_data_once_the_others_are_declared_lost() {
 
 /// A heartbeat is due every 150 ms; its answer takes longer to come.
 #[tokio::test(start_paused = true)]
-async fn a_leader_leads_on_between_the_farthest_sites() {
+async fn leadership_is_stable_between_the_most_distant_sites() {
     let fleet = Fleet::new(3, false).await;
     fleet.net.slow(Duration::from_millis(180));
     tokio::time::sleep(Duration::from_secs(1)).await;

@@ -1,14 +1,14 @@
 //! A process that is killed, and a disk that takes no more. The victim is this test binary, started again.
 
 use crate::fixture::{Fixture, account};
-use crate::fleet::{Fleet, Scratch};
+use crate::fleet::{Fleet, ScratchDir};
 use raft_store::{Error, Options};
 use std::io::{BufRead, BufReader};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const FOLDER: &str = "TABLES_TEST_FOLDER";
+const DIR_ENV_VAR: &str = "TABLES_TEST_FOLDER";
 
 /// Starts a victim under a shell that may set limits first.
 fn victim(name: &str, dir: &Path, before: &str) -> Child {
@@ -17,7 +17,7 @@ fn victim(name: &str, dir: &Path, before: &str) -> Child {
     Command::new("sh")
         .args(["-c", &script])
         .arg(test)
-        .env(FOLDER, dir)
+        .env(DIR_ENV_VAR, dir)
         .stdout(Stdio::piped())
         .stderr(Stdio::null())
         .spawn()
@@ -25,7 +25,7 @@ fn victim(name: &str, dir: &Path, before: &str) -> Child {
 }
 
 fn folder() -> Option<std::path::PathBuf> {
-    std::env::var_os(FOLDER).map(Into::into)
+    std::env::var_os(DIR_ENV_VAR).map(Into::into)
 }
 
 /// Sets the limit of the size of a file of this process.
@@ -96,7 +96,7 @@ async fn replicates_for_ever() {
 /// All three at once, in the middle of what they do: there is no harder way to lose a node.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_replicated_revision_outlives_a_kill_of_all_nodes() {
-    let dir = Scratch::new();
+    let dir = ScratchDir::new();
     // Found the cluster without faults, because the test is about changes that a cluster has acknowledged.
     let fleet = Fleet::at(dir.path(), 3).await;
     for id in 1..=3 {
@@ -136,9 +136,9 @@ async fn every_replicated_revision_outlives_a_kill_of_all_nodes() {
 }
 
 /// Rows of an import of which most are written ahead of their revision: fewer would go with it.
-const MANY: u64 = 2_000;
+const IMPORT_ROWS: u64 = 2_000;
 
-/// Opens a store that writes [`MANY`] rows as several files.
+/// Opens a store that writes [`IMPORT_ROWS`] rows as several files.
 async fn with_small_batches(dir: &Path) -> Fixture {
     Fixture::with(Options { batch_bytes: 12 << 10, ..Options::new(dir) }).await.unwrap()
 }
@@ -151,7 +151,7 @@ fn lrn(revision: u64) -> schema::RoutingNumber {
 fn many(revision: u64) -> impl Iterator<Item = Vec<schema::Row>> + Send {
     let number = |row: u64| format!("+{}", 44_700_000_000 + row).parse().unwrap();
     let row = move |row| schema::Row::Ported(schema::Ported { number: number(row), lrn: lrn(revision) });
-    (0..MANY / 1000).map(move |piece| (piece * 1000..(piece + 1) * 1000).map(row).collect())
+    (0..IMPORT_ROWS / 1000).map(move |piece| (piece * 1000..(piece + 1) * 1000).map(row).collect())
 }
 
 #[tokio::test]
@@ -161,12 +161,12 @@ async fn imports_for_ever() {
     let fixture = with_small_batches(&dir).await;
     loop {
         let next = fixture.handle.revision() + 1;
-        let report = |progress: raft_store::Progress| {
+        let report = |progress: raft_store::ImportProgress| {
             if progress.committing {
                 println!("\ncommitting {next}");
             }
         };
-        let revision = fixture.handle.import(many(next), raft_store::Import::default(), report).await.unwrap();
+        let revision = fixture.handle.import(many(next), raft_store::ImportOptions::default(), report).await.unwrap();
         println!("\nacknowledged {revision}");
     }
 }
@@ -215,10 +215,10 @@ async fn an_import_that_is_killed_is_there_whole_or_not_at_all() {
         let fixture = with_small_batches(dir.path()).await;
         let (revision, rows) = (fixture.handle.revision(), fixture.rows());
         assert!(revision == acknowledged || revision == acknowledged + 1, "{revision} of {acknowledged}");
-        assert_eq!(rows.ported().len() as u64, MANY);
+        assert_eq!(rows.ported().len() as u64, IMPORT_ROWS);
         assert!(rows.ported().iter().all(|row| row.lrn == lrn(revision)), "all are of revision {revision}");
         // And were of the one before when it was made: no row was there ahead of it.
-        assert_eq!(fixture.handle.show(revision).await.unwrap().len() as u64, MANY);
+        assert_eq!(fixture.handle.show(revision).await.unwrap().len() as u64, IMPORT_ROWS);
         acknowledged = revision;
         fixture.close().await;
     }
@@ -277,7 +277,7 @@ async fn meets_a_disk_that_takes_nothing() {
 }
 
 #[tokio::test]
-async fn nothing_is_published_that_the_disk_did_not_take() {
+async fn change_is_not_published_if_its_disk_write_fails() {
     let dir = tempfile::tempdir().unwrap();
     let child = victim("meets_a_disk_that_takes_nothing", dir.path(), "trap '' XFSZ;");
     let output = child.wait_with_output().unwrap();

@@ -176,7 +176,7 @@ async fn a_folder_from_before_raft_is_migrated_in_place() {
     let fixture = Fixture::open(dir.path()).await.unwrap();
     assert_eq!((fixture.handle.revision(), fixture.rows()), (2, rows.clone()));
     fixture.apply(&account("third")).await.unwrap();
-    fixture.handle.rollback(2, raft_store::Signature::default(), false).await.unwrap();
+    fixture.handle.rollback(2, raft_store::Authorship::default(), false).await.unwrap();
     assert_eq!(fixture.reopen(dir.path()).await.rows(), rows);
 }
 

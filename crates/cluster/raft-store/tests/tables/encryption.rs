@@ -3,8 +3,8 @@
 use crate::fixture::{EVERY_KIND, Fixture, open};
 use raft_store::{Error, Keyring, Options};
 
-const A: &str = "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE=";
-const B: &str = "YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI=";
+const KEY_A: &str = "YWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWFhYWE=";
+const KEY_B: &str = "YmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmJiYmI=";
 
 #[tokio::test]
 async fn rows_and_history_survive_each_change_of_key_and_a_missing_key_changes_nothing() {
@@ -15,9 +15,13 @@ async fn rows_and_history_survive_each_change_of_key_and_a_missing_key_changes_n
     fixture.apply(EVERY_KIND).await.unwrap();
     let (rows, history) = (fixture.rows(), fixture.handle.show(1).await.unwrap());
     fixture.close().await;
-    for (keys, lacking) in
-        [(&[A][..], Some(B)), (&[B, A], Some(A)), (&[B], Some("none")), (&["none", B], None), (&["none"], None)]
-    {
+    for (keys, lacking) in [
+        (&[KEY_A][..], Some(KEY_B)),
+        (&[KEY_B, KEY_A], Some(KEY_A)),
+        (&[KEY_B], Some("none")),
+        (&["none", KEY_B], None),
+        (&["none"], None),
+    ] {
         let fixture = Fixture::with(with(keys)).await.unwrap();
         assert!(fixture.rows() == rows && fixture.handle.show(1).await.unwrap() == history, "{keys:?}");
         fixture.close().await;

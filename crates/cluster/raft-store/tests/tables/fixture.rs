@@ -1,14 +1,14 @@
 //! A running service and the shortest way to ask it for things.
 
 use ractor::{Actor, ActorRef};
-use raft_store::{Alone, Applied, Apply, Error, Handle, Message, Options, Tables};
+use raft_store::{ApplyOptions, ApplyOutcome, Error, Handle, Message, Options, StandaloneTransport, Tables};
 use schema::{Document, Kind, Row, Tables as Rows};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The timeout for a reopened directory to apply its log.
-const AGAIN: Duration = Duration::from_secs(60);
+const REOPEN_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Tables with at least one row of every kind.
 pub(crate) const EVERY_KIND: &str = r#"
@@ -238,7 +238,7 @@ impl Fixture {
         // than the request timeout.
         let began = Instant::now();
         while let Err(error) = handle.read_index().await {
-            if !matches!(error, Error::NoQuorum { .. }) || began.elapsed() > AGAIN {
+            if !matches!(error, Error::NoQuorum { .. }) || began.elapsed() > REOPEN_TIMEOUT {
                 return Err(error);
             }
         }
@@ -256,12 +256,12 @@ impl Fixture {
         Self::open(dir).await.expect("it opens again")
     }
 
-    pub(crate) async fn apply(&self, text: &str) -> Result<Applied, Error> {
-        self.handle.apply(document(text), Apply::default()).await
+    pub(crate) async fn apply(&self, text: &str) -> Result<ApplyOutcome, Error> {
+        self.handle.apply(document(text), ApplyOptions::default()).await
     }
 
-    pub(crate) async fn prune(&self, text: &str) -> Result<Applied, Error> {
-        self.handle.apply(document(text), Apply { prune: true, ..Apply::default() }).await
+    pub(crate) async fn prune(&self, text: &str) -> Result<ApplyOutcome, Error> {
+        self.handle.apply(document(text), ApplyOptions { prune: true, ..ApplyOptions::default() }).await
     }
 
     pub(crate) fn rows(&self) -> Rows {
@@ -271,7 +271,7 @@ impl Fixture {
 
 /// Opens the tables of a node that stands alone.
 pub(crate) fn open(options: &Options) -> Result<(Tables, Handle), Error> {
-    Tables::open(options, Arc::new(Alone))
+    Tables::open(options, Arc::new(StandaloneTransport))
 }
 
 pub(crate) fn document(text: &str) -> Document {

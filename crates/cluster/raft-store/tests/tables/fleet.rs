@@ -3,11 +3,11 @@
 use crate::fixture::{account, document};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use placement::{ClusterChange, Member, NodeId, Outcome, PROTOCOL};
+use placement::{ClusterChange, Member, NodeId, Outcome, PROTOCOL_VERSION};
 use ractor::{Actor, ActorRef};
 use raft_store::{
-    Answering, Apply, Error, Handle, Identity, Message, Options, RaftCall, Revision, Storage, Tables, Transport,
-    Unreachable, member,
+    ApplyOptions, Error, Handle, Identity, Message, Options, RaftCall, ReplyFuture, Revision, Storage, Tables,
+    Transport, UnreachableError, member,
 };
 use schema::Tables as Rows;
 use std::collections::{BTreeSet, HashMap, HashSet};
@@ -41,22 +41,22 @@ struct Plug {
 }
 
 /// Bytes of a message at most, as between real nodes.
-const MESSAGE: usize = 4 << 20;
+const MAX_MESSAGE_BYTES: usize = 4 << 20;
 
 impl Transport for Plug {
     /// Node 2 is of an older release.
     fn protocol(&self, to: NodeId) -> u32 {
-        if to == 2 { 13 } else { PROTOCOL }
+        if to == 2 { 13 } else { PROTOCOL_VERSION }
     }
 
-    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> Answering {
+    fn call(&self, to: NodeId, address: &str, call: RaftCall, body: Bytes, timeout: Duration) -> ReplyFuture {
         let (net, me, address) = (self.net.clone(), *self.me.lock(), address.to_owned());
         Box::pin(async move {
-            let away = || Unreachable(format!("node {to} at {address} is away"));
+            let away = || UnreachableError(format!("node {to} at {address} is away"));
             let half = *net.0.round_trip.lock() / 2;
             let found = net.0.nodes.lock().get(&address).cloned();
             let Some((there, handle)) = found else { return Err(away()) };
-            if net.is_cut(me, there) || body.len() > MESSAGE {
+            if net.is_cut(me, there) || body.len() > MAX_MESSAGE_BYTES {
                 // As a network does: nothing comes back.
                 tokio::time::sleep(timeout.min(Duration::from_millis(300))).await;
                 return Err(away());
@@ -65,9 +65,9 @@ impl Transport for Plug {
             if call == RaftCall::Append {
                 net.0.entries.fetch_add(body.len(), Ordering::Relaxed);
             }
-            let answer = handle.serve(me, call, body).await.map_err(|error| Unreachable(error.to_string()));
+            let answer = handle.serve(me, call, body).await.map_err(|error| UnreachableError(error.to_string()));
             tokio::time::sleep(half).await;
-            let answer = answer.and_then(|bytes| if bytes.len() > MESSAGE { Err(away()) } else { Ok(bytes) });
+            let answer = answer.and_then(|bytes| if bytes.len() > MAX_MESSAGE_BYTES { Err(away()) } else { Ok(bytes) });
             if net.is_cut(there, me) || net.loses(me, call) { Err(away()) } else { answer }
         })
     }
@@ -130,9 +130,9 @@ pub(crate) struct Node {
 }
 
 /// A directory that is removed while nodes may still write to it, because they run until the test has ended.
-pub(crate) struct Scratch(PathBuf);
+pub(crate) struct ScratchDir(PathBuf);
 
-impl Scratch {
+impl ScratchDir {
     pub(crate) fn new() -> Self {
         Self(tempfile::tempdir().unwrap().keep())
     }
@@ -142,7 +142,7 @@ impl Scratch {
     }
 }
 
-impl Drop for Scratch {
+impl Drop for ScratchDir {
     fn drop(&mut self) {
         for _ in 0..1000 {
             let removed = std::fs::remove_dir_all(&self.0);
@@ -160,7 +160,7 @@ pub(crate) struct Fleet {
     pub(crate) nodes: Vec<Option<Node>>,
     base: PathBuf,
     /// Removed with the fleet.
-    _temporary: Option<Scratch>,
+    _temporary: Option<ScratchDir>,
     disk: bool,
     /// The protocol version that its nodes report.
     protocol: u32,
@@ -173,14 +173,14 @@ fn address(number: usize) -> String {
 impl Fleet {
     /// So many voters.
     pub(crate) async fn new(voters: usize, disk: bool) -> Self {
-        let temporary = Scratch::new();
+        let temporary = ScratchDir::new();
         let base = temporary.0.clone();
         Self { _temporary: Some(temporary), disk, ..Self::empty(base) }.grow(voters).await
     }
 
     /// The same, of a release that speaks this.
     pub(crate) async fn speaking(protocol: u32, voters: usize) -> Self {
-        let temporary = Scratch::new();
+        let temporary = ScratchDir::new();
         let base = temporary.0.clone();
         Self { _temporary: Some(temporary), disk: false, protocol, ..Self::empty(base) }.grow(voters).await
     }
@@ -199,7 +199,7 @@ impl Fleet {
     }
 
     fn empty(base: PathBuf) -> Self {
-        Self { net: Net::default(), nodes: Vec::new(), base, _temporary: None, disk: true, protocol: PROTOCOL }
+        Self { net: Net::default(), nodes: Vec::new(), base, _temporary: None, disk: true, protocol: PROTOCOL_VERSION }
     }
 
     async fn grow(self, voters: usize) -> Self {
@@ -327,7 +327,7 @@ impl Fleet {
 
 impl Node {
     pub(crate) async fn add(&self, name: &str) -> Result<Revision, Error> {
-        Ok(self.handle.apply(document(&account(name)), Apply::default()).await?.revision)
+        Ok(self.handle.apply(document(&account(name)), ApplyOptions::default()).await?.revision)
     }
 
     pub(crate) fn has(&self, name: &str) -> bool {

@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 /// The timeout for all nodes to have the same tables.
-const AGREED: Duration = Duration::from_secs(30);
+const CONVERGENCE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// An image of a node that is down.
 fn image(fleet: &Fleet, number: NodeId) -> PathBuf {
@@ -48,7 +48,7 @@ async fn all_hold_the_same(fleet: &Fleet) {
         let state = |node: &Node| {
             (node.id, node.handle.is_whole(), node.handle.content(), node.handle.leadership().borrow().clone())
         };
-        assert!(began.elapsed() < AGREED, "they differ: {:#?}", fleet.up().map(state).collect::<Vec<_>>());
+        assert!(began.elapsed() < CONVERGENCE_TIMEOUT, "they differ: {:#?}", fleet.up().map(state).collect::<Vec<_>>());
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     fleet.agree().await;
@@ -58,7 +58,7 @@ async fn all_hold_the_same(fleet: &Fleet) {
 async fn add(fleet: &Fleet, name: &str) {
     let began = Instant::now();
     while let Err(error) = fleet.leader().await.add(name).await {
-        assert!(began.elapsed() < AGREED, "{name}: {error}");
+        assert!(began.elapsed() < CONVERGENCE_TIMEOUT, "{name}: {error}");
     }
 }
 
@@ -152,7 +152,7 @@ async fn a_diverged_node_resynchronises_its_tables_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_thrown_its_tables_away_makes_no_cluster_of_nothing() {
+async fn node_that_discarded_its_tables_does_not_found_an_empty_cluster() {
     let mut fleet = Fleet::new(3, true).await;
     fleet.node(1).add("early").await.unwrap();
     all_hold_the_same(&fleet).await;

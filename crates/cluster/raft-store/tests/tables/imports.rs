@@ -2,8 +2,10 @@
 
 use crate::fixture::{account, document};
 use crate::fleet::{Fleet, size_of, until};
-use raft_store::{Apply, Error, Import, PACKED, Progress, Proposal, RaftCall, Rebase, Signature};
-use schema::resource::Code;
+use raft_store::{
+    ApplyOptions, Authorship, COMPRESSION_PROTOCOL, Error, ImportOptions, ImportProgress, Proposal, RaftCall, Rebase,
+};
+use schema::resource::EditErrorCode;
 use schema::{Row, RowKey};
 use std::time::{Duration, Instant};
 
@@ -31,8 +33,8 @@ fn rates(count: u32, price: &str) -> impl Iterator<Item = Vec<Row>> + Send {
     })
 }
 
-fn by() -> Signature {
-    Signature { who: "import".into(), token: String::new(), comment: "list".into() }
+fn by() -> Authorship {
+    Authorship { who: "import".into(), token: String::new(), comment: "list".into() }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -41,10 +43,10 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     let importer = fleet.follower().await;
     let rows = std::iter::once(vec![deck()]).chain(rates(30_000, "0.0100"));
     let mut seen = Vec::new();
-    let import = Import { by: by(), ..Import::default() };
+    let import = ImportOptions { by: by(), ..ImportOptions::default() };
     let revision = importer
         .handle
-        .import(rows, import, |progress: Progress| {
+        .import(rows, import, |progress: ImportProgress| {
             assert_eq!(importer.handle.revision(), 0, "nothing is seen before it is whole");
             seen.push(progress);
         })
@@ -59,7 +61,12 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     assert_eq!(count(&fleet), 30_000);
 
     // The deck becomes what is imported; its head stays.
-    let import = Import { replace: vec![RowKey::Deck("buy".into())], by: by(), expect: Some(1), ..Import::default() };
+    let import = ImportOptions {
+        replace: vec![RowKey::Deck("buy".into())],
+        by: by(),
+        expect: Some(1),
+        ..ImportOptions::default()
+    };
     let revision = fleet.node(2).handle.import(rates(4_000, "0.0200"), import.clone(), |_| ()).await.unwrap();
     assert_eq!(revision, 2);
     fleet.agree().await;
@@ -69,7 +76,7 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
     let error = fleet.node(3).handle.import(rates(10, "0.0300"), import, |_| ()).await.unwrap_err();
     assert!(matches!(error, Error::Moved { expected: 1, found: 2 }), "{error}");
 
-    fleet.node(3).handle.rollback(1, Signature::default(), false).await.unwrap();
+    fleet.node(3).handle.rollback(1, Authorship::default(), false).await.unwrap();
     fleet.agree().await;
     assert_eq!(count(&fleet), 30_000);
     fleet.stop(2).await;
@@ -79,20 +86,20 @@ async fn an_import_is_one_revision_and_can_be_rolled_back() {
 
 /// An encoding that one member's release cannot read is sent to no member.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn pieces_are_packed_where_every_member_reads_them() {
+async fn chunks_are_compressed_if_every_member_supports_it() {
     let mut sent = Vec::new();
-    for protocol in [PACKED - 1, PACKED] {
+    for protocol in [COMPRESSION_PROTOCOL - 1, COMPRESSION_PROTOCOL] {
         let fleet = Fleet::speaking(protocol, 2).await;
-        let import = || Import { by: by(), ..Import::default() };
+        let import = || ImportOptions { by: by(), ..ImportOptions::default() };
         let rows = std::iter::once(vec![deck()]).chain(rates(6_000, "0.0100"));
         let before = fleet.net.entries();
         fleet.node(2).handle.import(rows, import(), |_| ()).await.unwrap();
         fleet.agree().await;
         sent.push(fleet.net.entries() - before);
         // The same applies to chunks that the leader stages itself.
-        fleet.node(1).handle.rollback(0, Signature::default(), false).await.unwrap();
+        fleet.node(1).handle.rollback(0, Authorship::default(), false).await.unwrap();
         let before = fleet.net.entries();
-        fleet.node(1).handle.rollback(1, Signature::default(), false).await.unwrap();
+        fleet.node(1).handle.rollback(1, Authorship::default(), false).await.unwrap();
         let count = fleet.agree().await.decks()["buy"].rates().count();
         assert_eq!(count, 6_000);
         sent.push(fleet.net.entries() - before);
@@ -109,17 +116,17 @@ async fn the_summary_of_a_large_change_always_fits_into_a_message() {
     let fleet = Fleet::new(3, true).await;
     let asker = fleet.follower().await;
     let rows = std::iter::once(vec![deck()]).chain(rates(RATES, "0.0100"));
-    asker.handle.import(rows, Import::default(), |_| ()).await.unwrap();
+    asker.handle.import(rows, ImportOptions::default(), |_| ()).await.unwrap();
     let (net, id) = (fleet.net.clone(), asker.id);
-    let last = move |progress: Progress| {
+    let last = move |progress: ImportProgress| {
         if progress.committing {
             net.lose_answers(id, RaftCall::Forward, 1);
         }
     };
-    let revision = asker.handle.import(rates(RATES, "0.0200"), Import::default(), last).await.unwrap();
+    let revision = asker.handle.import(rates(RATES, "0.0200"), ImportOptions::default(), last).await.unwrap();
     assert_eq!(revision, 2);
     fleet.net.lose_answers(id, RaftCall::Forward, 1);
-    let applied = asker.handle.rollback(1, Signature::default(), false).await.unwrap();
+    let applied = asker.handle.rollback(1, Authorship::default(), false).await.unwrap();
     assert_eq!((applied.revision, applied.lines.len()), (3, 10_001));
     let last = applied.lines.last().map(String::as_str);
     assert_eq!(last, Some(format!("and {} more", RATES - 10_000).as_str()));
@@ -128,18 +135,18 @@ async fn the_summary_of_a_large_change_always_fits_into_a_message() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_import_that_cannot_be_is_refused_whole_and_leaves_nothing_behind() {
+async fn invalid_import_is_rejected_whole_and_leaves_nothing_behind() {
     let fleet = Fleet::new(3, false).await;
     let user =
         "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n[[user]]\nname = \"u\"\naccount = \"a\"\npassword = \"x\"\n";
     let rows: Vec<Row> = document(user).rows().filter(|row| matches!(row, Row::User(_))).cloned().collect();
     for _ in 0..12 {
-        let error = fleet.node(2).handle.import(std::iter::once(rows.clone()), Import::default(), |_| ()).await;
+        let error = fleet.node(2).handle.import(std::iter::once(rows.clone()), ImportOptions::default(), |_| ()).await;
         assert!(matches!(error, Err(Error::Refused(_))), "{error:?}");
     }
     assert_eq!(fleet.node(1).handle.revision(), 0);
     // More would be open than may be if those had stayed.
-    fleet.node(2).handle.import(std::iter::once(vec![deck()]), Import::default(), |_| ()).await.unwrap();
+    fleet.node(2).handle.import(std::iter::once(vec![deck()]), ImportOptions::default(), |_| ()).await.unwrap();
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -151,7 +158,7 @@ async fn an_import_outlives_its_leader() {
     let (net, mut parted) = (fleet.net.clone(), false);
     let rows = std::iter::once(vec![deck()]).chain(rates(30_000, "0.0100"));
     let revision = importer
-        .import(rows, Import::default(), |progress| {
+        .import(rows, ImportOptions::default(), |progress| {
             if progress.staged > 0 && !parted {
                 parted = true;
                 net.part(&[leader], &others);
@@ -176,7 +183,7 @@ async fn figure_a_million_rates_on_three_nodes() {
     let mut staged = None;
     let revision = importer
         .handle
-        .import(rows, Import::default(), |progress| {
+        .import(rows, ImportOptions::default(), |progress| {
             if progress.committing {
                 staged = Some(began.elapsed());
             }
@@ -202,7 +209,7 @@ async fn rows_of_every_kind_may_be_imported_in_any_order() {
     let mut expected = schema::Tables::default();
     expected.apply_unchecked(&schema::Change { put: rows.clone(), delete: Vec::new() });
     rows.reverse();
-    fleet.node(2).handle.import(rows.into_iter().map(|row| vec![row]), Import::default(), |_| ()).await.unwrap();
+    fleet.node(2).handle.import(rows.into_iter().map(|row| vec![row]), ImportOptions::default(), |_| ()).await.unwrap();
     assert_eq!(fleet.agree().await, expected);
 }
 
@@ -210,24 +217,25 @@ async fn rows_of_every_kind_may_be_imported_in_any_order() {
 async fn import_conflicts_only_with_changes_to_its_own_rows() {
     let fleet = Fleet::new(3, true).await;
     let tables = &fleet.follower().await.handle;
-    let apply = async |text: &str| tables.apply(document(text), Apply::default()).await.unwrap().revision;
+    let apply = async |text: &str| tables.apply(document(text), ApplyOptions::default()).await.unwrap().revision;
     let key = || vec![RowKey::Deck("buy".into())];
     let rebase = || Some(Rebase { depends_on: key(), ..Rebase::default() });
     let import = async |seen, replace| {
-        let import = Import { replace, by: by(), expect: Some(seen), rebase: rebase(), ..Import::default() };
+        let import =
+            ImportOptions { replace, by: by(), expect: Some(seen), rebase: rebase(), ..ImportOptions::default() };
         tables.import(rates(3, "0.01"), import, |_| ()).await
     };
     let rate = |prefix: &str| format!("{DECK}rate = [{{ prefix = \"{prefix}\", rate = \"0.5\" }}]\n");
     let is_conflict =
-        |result: Result<u64, Error>| matches!(result, Err(Error::Edit(why)) if why[0].code == Code::Stale);
+        |result: Result<u64, Error>| matches!(result, Err(Error::Edit(why)) if why[0].code == EditErrorCode::Stale);
 
     let seen = apply(DECK).await;
     apply(&(account("other") + &rate("49"))).await;
     assert!(is_conflict(import(seen, key()).await), "a replacement would delete the new rate");
-    let derived = Import {
+    let derived = ImportOptions {
         expect: Some(seen),
         rebase: Some(Rebase { sources: key(), ..Rebase::default() }),
-        ..Import::default()
+        ..ImportOptions::default()
     };
     assert!(is_conflict(tables.import(rates(3, "0.01"), derived, |_| ()).await), "its source has a new rate");
     let seen = import(seen, Vec::new()).await.unwrap();
@@ -250,11 +258,11 @@ async fn import_conflicts_only_with_changes_to_its_own_rows() {
     let seen = apply(&user("other")).await;
     apply(&user("another")).await;
     let did = document("[[number]]\nnumber = \"+442079460000\"\naccount = \"other\"\nto = \"user:u\"\n");
-    let owned = Rebase { permits: Some(schema::resource::Permits::default()), ..Rebase::default() };
-    let options = Import { expect: Some(seen), rebase: Some(owned), ..Import::default() };
+    let owned = Rebase { permits: Some(schema::resource::EditPermissions::default()), ..Rebase::default() };
+    let options = ImportOptions { expect: Some(seen), rebase: Some(owned), ..ImportOptions::default() };
     let refused = tables.import(std::iter::once(did.rows().cloned().collect()), options, |_| ()).await;
     assert!(
-        matches!(&refused, Err(Error::Edit(why)) if why[0].code == Code::Foreign),
+        matches!(&refused, Err(Error::Edit(why)) if why[0].code == EditErrorCode::Foreign),
         "the DID would ring another account's user: {refused:?}"
     );
     fleet.agree().await;
@@ -264,14 +272,15 @@ async fn import_conflicts_only_with_changes_to_its_own_rows() {
 async fn import_deletes_single_rows_and_is_validated_against_the_latest_tables() {
     let fleet = Fleet::new(3, true).await;
     let tables = &fleet.follower().await.handle;
-    let apply = async |text: &str| tables.apply(document(text), Apply::default()).await.unwrap().revision;
-    let since = |seen| Import { expect: Some(seen), rebase: Some(Rebase::default()), ..Import::default() };
+    let apply = async |text: &str| tables.apply(document(text), ApplyOptions::default()).await.unwrap().revision;
+    let since =
+        |seen| ImportOptions { expect: Some(seen), rebase: Some(Rebase::default()), ..ImportOptions::default() };
     let owner = "[[account]]\nname = 'a'\ncurrency = 'EUR'\ndomain = 'a.example'\n";
     apply(&format!("{DECK}{owner}")).await;
-    let seen = tables.import(rates(2, "0.01"), Import::default(), |_| ()).await.unwrap();
-    tables.import(rates(3, "0.01"), Import::default(), |_| ()).await.unwrap();
+    let seen = tables.import(rates(2, "0.01"), ImportOptions::default(), |_| ()).await.unwrap();
+    tables.import(rates(3, "0.01"), ImportOptions::default(), |_| ()).await.unwrap();
     let delete = rates(2, "0.01").flatten().skip(1).map(|row| row.key()).collect();
-    let seen = tables.import(rates(1, "0.02"), Import { delete, ..since(seen) }, |_| ()).await.unwrap();
+    let seen = tables.import(rates(1, "0.02"), ImportOptions { delete, ..since(seen) }, |_| ()).await.unwrap();
     let left: Vec<_> = fleet.agree().await.decks()["buy"].prices().map(|price| price.rate.to_string()).collect();
     assert_eq!(left, ["0.02", "0.01"], "the rate that was added meanwhile stays");
 

@@ -3,12 +3,12 @@
 use crate::fixture::{Fixture, account};
 use crate::fleet::{Fleet, Node, until};
 use placement::{ClusterChange, Member, NodeId, Outcome};
-use raft_store::{Apply, Error, Identity, NO_VOTE, Options, RaftCall, Storage, member};
+use raft_store::{ApplyOptions, Error, Identity, NO_VOTE_PERIOD, Options, RaftCall, Storage, member};
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_founder_brings_its_rows_and_its_past_along() {
+async fn founder_keeps_its_rows_and_history() {
     let mut fleet = Fleet::new(1, true).await;
     for number in 0..5 {
         fleet.node(1).add(&format!("a{number}")).await.unwrap();
@@ -26,12 +26,12 @@ async fn a_fresh_node_gets_a_snapshot_while_writes_go_on() {
         let mut fleet = Fleet::new(1, disk).await;
         let many: String = (0..2000).map(|number| account(&format!("many{number}"))).collect();
         let document = crate::fixture::document(&many);
-        fleet.node(1).handle.apply(document, raft_store::Apply::default()).await.unwrap();
+        fleet.node(1).handle.apply(document, raft_store::ApplyOptions::default()).await.unwrap();
         let handle = fleet.node(1).handle.clone();
         let writer = tokio::spawn(async move {
             for number in 0..100 {
                 let text = crate::fixture::document(&account(&format!("w{number}")));
-                handle.apply(text, raft_store::Apply::default()).await.unwrap();
+                handle.apply(text, raft_store::ApplyOptions::default()).await.unwrap();
             }
         });
         let id = fleet.add().await;
@@ -159,7 +159,7 @@ async fn figure_a_node_alone_takes_changes_within_a_second_of_its_start() {
 
 /// A member that does not know a column would store the row without it, and stay so after its own upgrade.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() {
+async fn new_column_and_member_of_an_older_release_exclude_each_other() {
     let line = |digest: &str| {
         let text = format!("[[user]]\nname = \"a\"\npassword = \"p\"\ndigest = \"{digest}\"\n");
         crate::fixture::document(&text)
@@ -168,17 +168,17 @@ async fn a_new_column_and_a_member_of_an_older_release_are_not_there_together() 
     let former = 3;
     let older = Fleet::speaking(former, 2).await;
     for node in older.up() {
-        let error = node.handle.apply(line("SHA-256"), Apply::default()).await.unwrap_err().to_string();
+        let error = node.handle.apply(line("SHA-256"), ApplyOptions::default()).await.unwrap_err().to_string();
         assert!(error.contains("`digest` is not supported by the older release on n1, n2"), "{error}");
     }
-    assert_eq!(older.node(2).handle.apply(line("MD5"), Apply::default()).await.unwrap().revision, 1);
+    assert_eq!(older.node(2).handle.apply(line("MD5"), ApplyOptions::default()).await.unwrap().revision, 1);
 
     let fleet = Fleet::new(2, false).await;
-    fleet.node(2).handle.apply(line("SHA-256"), Apply::default()).await.unwrap();
+    fleet.node(2).handle.apply(line("SHA-256"), ApplyOptions::default()).await.unwrap();
     let joiner = Member { protocol: former, ..member("n3", "a", "node-3:1") };
     let refused = fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner.clone())).await.unwrap_err();
     assert!(refused.to_string().contains("`digest` is not supported by the older release on n3"), "{refused}");
-    fleet.node(2).handle.apply(line("MD5"), Apply::default()).await.unwrap();
+    fleet.node(2).handle.apply(line("MD5"), ApplyOptions::default()).await.unwrap();
     fleet.node(2).handle.change_cluster(ClusterChange::Join(joiner)).await.unwrap();
 }
 
@@ -199,11 +199,11 @@ async fn a_node_that_has_just_started_grants_no_vote() {
         fleet.start(1).await;
         let votes = may_vote(&fleet).await;
         // On a busy machine it may be asked too late.
-        if began.elapsed() < NO_VOTE {
+        if began.elapsed() < NO_VOTE_PERIOD {
             assert!(!votes);
             break;
         }
     }
-    tokio::time::sleep(NO_VOTE).await;
+    tokio::time::sleep(NO_VOTE_PERIOD).await;
     assert!(may_vote(&fleet).await, "it votes again");
 }

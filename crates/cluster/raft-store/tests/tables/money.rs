@@ -2,9 +2,9 @@
 
 use crate::fixture::{Fixture, document};
 use crate::fleet::{Fleet, Node, until};
-use ledger::credit::{Book, Money};
-use ledger::{Booking, Change, Charge, Outcome, Payment};
-use raft_store::{Apply, Error, RaftCall};
+use ledger::credit::{AccountBook, Money};
+use ledger::{CdrPosting, Change, ChangeOutcome, Charge, Payment};
+use raft_store::{ApplyOptions, Error, RaftCall};
 
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"250.00\"\n";
 
@@ -22,11 +22,11 @@ fn payment(reference: &str, units: i64) -> Payment {
 }
 
 fn balance(node: &Node) -> String {
-    node.handle.books().book("acme").map(Book::balance).map_or_else(String::new, |balance| balance.to_string())
+    node.handle.books().book("acme").map(AccountBook::balance).map_or_else(String::new, |balance| balance.to_string())
 }
 
 async fn apply(node: &Node, text: &str) {
-    node.handle.apply(document(text), Apply::default()).await.expect("applied");
+    node.handle.apply(document(text), ApplyOptions::default()).await.expect("applied");
     node.handle.open_accounts().await.expect("opened");
 }
 
@@ -37,15 +37,15 @@ async fn a_payment_counts_once_over_lost_answers_and_restarts() {
     let follower = fleet.follower().await;
     fleet.net.lose_answers(follower.id, RaftCall::Forward, 2);
     let paid = follower.handle.pay(payment("SEPA 1", 100)).await.expect("booked");
-    assert_eq!(paid, Outcome::Done, "whoever asked again has not paid twice");
+    assert_eq!(paid, ChangeOutcome::Done, "whoever asked again has not paid twice");
     assert_eq!(balance(follower), "350.000000", "who asked sees it at once");
     until("all have it", || fleet.up().all(|node| balance(node) == "350.000000")).await;
     let again = fleet.node(1).handle.pay(payment("SEPA 1", 100)).await.expect("answered");
-    assert!(matches!(again, Outcome::Known(known) if known.who == "anna"));
+    assert!(matches!(again, ChangeOutcome::Known(known) if known.who == "anna"));
     // Neither does the same file refill it, nor a way back.
     fleet.node(2).handle.pay(payment("SEPA 2", 7)).await.expect("booked");
     apply(fleet.node(3), ACME).await;
-    fleet.node(3).handle.rollback(0, raft_store::Signature::default(), false).await.expect("back");
+    fleet.node(3).handle.rollback(0, raft_store::Authorship::default(), false).await.expect("back");
     apply(fleet.node(3), ACME).await;
     for number in 1..=3 {
         fleet.stop(number).await;
@@ -65,7 +65,7 @@ async fn a_node_that_comes_later_has_the_ledger_and_all_can_compare_it() {
     let mut fleet = Fleet::new(1, false).await;
     apply(fleet.node(1), ACME).await;
     let charge = Charge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(1) };
-    let booking = |after, until| Booking {
+    let booking = |after, until| CdrPosting {
         node: 1,
         outbox: 9,
         after,
@@ -77,28 +77,28 @@ async fn a_node_that_comes_later_has_the_ledger_and_all_can_compare_it() {
     for at in 0..20 {
         let after = (at > 0).then_some(at);
         let change = Change::Book(booking(after, at + 1));
-        assert_eq!(fleet.node(1).handle.change_ledger(change).await.expect("booked"), Outcome::Done);
+        assert_eq!(fleet.node(1).handle.change_ledger(change).await.expect("booked"), ChangeOutcome::Done);
     }
     let late = fleet.node(1).handle.change_ledger(Change::Book(booking(Some(3), 30))).await.expect("answered");
-    assert_eq!(late, Outcome::Elsewhere(Some(20)));
+    assert_eq!(late, ChangeOutcome::Elsewhere(Some(20)));
     let newcomer = fleet.add().await;
     until("it has the ledger", || balance(fleet.node(newcomer)) == "249.999980").await;
     assert_eq!(fleet.node(newcomer).handle.ledger().place(9), Some(20));
     let [one, other] = [1, newcomer].map(|node| fleet.node(node).handle.content());
     assert_eq!(fleet.node(1).handle.is_same(&other), Some(true));
-    let lacking = raft_store::Content { cluster: one.cluster.wrapping_add(1), ..one };
+    let lacking = raft_store::TablesDigest { cluster: one.cluster.wrapping_add(1), ..one };
     assert_eq!(fleet.node(1).handle.is_same(&lacking), Some(false));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_backup_leaves_out_who_has_never_paid_in_advance() {
+async fn backup_omits_the_balances_of_accounts_that_never_prepaid() {
     let fleet = Fleet::new(1, false).await;
     let handle = &fleet.node(1).handle;
     apply(fleet.node(1), &ACME.replace("balance = \"250.00\"\n", "")).await;
     let charges = vec![Charge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(7) }];
     let booking =
-        Booking { node: 1, outbox: 9, after: None, until: 1, charges, usage: Vec::new(), settled: Vec::new() };
-    assert_eq!(handle.change_ledger(Change::Book(booking)).await.expect("booked"), Outcome::Done);
+        CdrPosting { node: 1, outbox: 9, after: None, until: 1, charges, usage: Vec::new(), settled: Vec::new() };
+    assert_eq!(handle.change_ledger(Change::Book(booking)).await.expect("booked"), ChangeOutcome::Done);
     assert_eq!(balance(fleet.node(1)), "-0.000007");
     // A correction of it would hold its calls to money elsewhere, and end them.
     assert!(handle.statement().await.expect("readable").accounts.is_empty());
@@ -107,7 +107,7 @@ async fn a_backup_leaves_out_who_has_never_paid_in_advance() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn as_many_accounts_as_there_are_are_opened_at_once() {
+async fn any_number_of_accounts_is_opened_at_once() {
     let fleet = Fleet::new(1, false).await;
     let prepaid = |at: usize| crate::fixture::account(&format!("a{at}")) + "billing = \"prepaid\"\nbalance = \"1\"\n";
     apply(fleet.node(1), &(0..2_100).map(prepaid).collect::<String>()).await;
@@ -116,9 +116,9 @@ async fn as_many_accounts_as_there_are_are_opened_at_once() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_is_written_while_a_member_would_lack_it() {
+async fn ledger_is_not_written_while_a_member_does_not_support_it() {
     let fleet = Fleet::speaking(5, 2).await;
-    fleet.node(1).handle.apply(document(ACME), Apply::default()).await.expect("applied");
+    fleet.node(1).handle.apply(document(ACME), ApplyOptions::default()).await.expect("applied");
     for node in fleet.up() {
         let refused = node.handle.pay(payment("SEPA 1", 1)).await.expect_err("it waits for both");
         assert!(matches!(&refused, Error::Older(why) if why.contains("n1, n2")), "{refused}");
@@ -137,9 +137,9 @@ async fn a_node_alone_keeps_accounts_once_it_is_upgraded() {
     let older = Fixture::with(speaking(5)).await.expect("opens");
     assert!(older.handle.keeps_ledger().is_err());
     older.close().await;
-    let fixture = Fixture::with(speaking(placement::PROTOCOL)).await.expect("opens again");
+    let fixture = Fixture::with(speaking(placement::PROTOCOL_VERSION)).await.expect("opens again");
     until("it is known as what it is", || fixture.handle.keeps_ledger().is_ok()).await;
     fixture.apply(ACME).await.expect("applied");
-    assert_eq!(fixture.handle.pay(payment("SEPA 1", 1)).await.expect("booked"), Outcome::Done);
+    assert_eq!(fixture.handle.pay(payment("SEPA 1", 1)).await.expect("booked"), ChangeOutcome::Done);
     fixture.close().await;
 }

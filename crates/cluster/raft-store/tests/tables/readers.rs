@@ -94,7 +94,7 @@ fn longest_look(handle: &Handle, change: impl FnOnce() + Send) -> Duration {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "measures latency"]
-async fn figure_no_look_waits_for_a_change_in_a_plan_of_100_000_prefixes() {
+async fn figure_no_read_waits_for_a_change_in_a_plan_of_100_000_prefixes() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     fixture.apply(&plan(100_000, "alpha")).await.unwrap();

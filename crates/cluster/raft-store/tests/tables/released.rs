@@ -1,7 +1,7 @@
 //! The table stores of earlier releases, as their nodes left them when killed. `released` has one directory per
 //! protocol version.
 
-use crate::fleet::{Fleet, Scratch, until};
+use crate::fleet::{Fleet, ScratchDir, until};
 use std::fs;
 use std::path::Path;
 
@@ -21,7 +21,7 @@ fn copy(release: &str, to: &Path) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_tables_of_each_release_open_whole_and_go_to_new_nodes() {
     for release in ["protocol-3", "protocol-4"] {
-        let base = Scratch::new();
+        let base = ScratchDir::new();
         copy(release, &base.path().join("tables1"));
         let mut fleet = Fleet::at(base.path(), 1).await;
         fleet.is_at(1, ADDRESS);

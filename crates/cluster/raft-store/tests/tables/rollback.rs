@@ -1,7 +1,7 @@
 //! Back to an earlier state, for every kind of row and every kind of change.
 
 use crate::fixture::{EVERY_KIND, Fixture, account, altered, document};
-use raft_store::{Apply, Error, Proposal, Signature};
+use raft_store::{ApplyOptions, Authorship, Error, Proposal};
 use schema::{Change, Kind, Row, RowKey, Tables};
 
 async fn propose(fixture: &Fixture, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
@@ -10,7 +10,7 @@ async fn propose(fixture: &Fixture, put: Vec<Row>, delete: Vec<RowKey>) -> u64 {
 }
 
 async fn back_to(fixture: &Fixture, revision: u64, expected: &Tables) {
-    let applied = fixture.handle.rollback(revision, Signature::default(), false).await.unwrap();
+    let applied = fixture.handle.rollback(revision, Authorship::default(), false).await.unwrap();
     assert_eq!(&fixture.rows(), expected);
     assert!(!applied.lines.is_empty());
     assert_eq!(fixture.handle.history().last().unwrap().rollback_to, Some(revision));
@@ -68,14 +68,14 @@ async fn a_rollback_of_tables_that_have_moved_on_is_refused() {
     // Another operator makes a change while the prompt is on the screen.
     let now = propose(&fixture, vec![], vec![fixture.rows().rows().last().unwrap().key()]).await;
     for dry_run in [true, false] {
-        let error = fixture.handle.rollback_from(Some(seen), 1, Signature::default(), dry_run).await.unwrap_err();
+        let error = fixture.handle.rollback_from(Some(seen), 1, Authorship::default(), dry_run).await.unwrap_err();
         assert!(
             matches!(error, raft_store::Error::Moved { expected, found } if (expected, found) == (seen, now)),
             "{error}"
         );
     }
     assert_eq!(fixture.handle.revision(), now);
-    fixture.handle.rollback_from(Some(now), 1, Signature::default(), false).await.unwrap();
+    fixture.handle.rollback_from(Some(now), 1, Authorship::default(), false).await.unwrap();
 }
 
 #[tokio::test]
@@ -83,22 +83,22 @@ async fn a_dry_rollback_only_reports_the_difference() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     fixture.apply(EVERY_KIND).await.unwrap();
-    let applied = fixture.handle.rollback(0, Signature::default(), true).await.unwrap();
+    let applied = fixture.handle.rollback(0, Authorship::default(), true).await.unwrap();
     assert_eq!(applied.revision, 1);
     assert!(applied.lines.iter().any(|line| line.starts_with("- trunk alpha")));
     assert!(!fixture.rows().is_empty());
 }
 
 #[tokio::test]
-async fn one_revision_is_taken_back_and_what_came_after_it_stays() {
+async fn undoing_one_revision_keeps_later_ones() {
     let dir = tempfile::tempdir().unwrap();
     let fixture = Fixture::open(dir.path()).await.unwrap();
     let tables = &fixture.handle;
-    let apply = |text: String| tables.apply(document(&text), Apply::default());
+    let apply = |text: String| tables.apply(document(&text), ApplyOptions::default());
     apply(format!("{}{}", account("a"), account("b"))).await.unwrap();
     apply(account("a").replace("EUR", "USD")).await.unwrap();
     apply(account("c")).await.unwrap();
-    let undo = |revision: u64, dry_run: bool| tables.undo(revision, None, Signature::default(), dry_run);
+    let undo = |revision: u64, dry_run: bool| tables.undo(revision, None, Authorship::default(), dry_run);
     let currency = || tables.view().tables().accounts()["a"].currency.to_string();
     assert_eq!((undo(2, true).await.unwrap().revision, currency()), (3, "USD".to_owned()), "it was only asked");
     let undone = undo(2, false).await.unwrap();
@@ -112,7 +112,7 @@ async fn one_revision_is_taken_back_and_what_came_after_it_stays() {
         "{error}"
     );
     assert!(matches!(undo(9, true).await, Err(Error::NoRevision { asked: 9, .. })));
-    let moved = tables.undo(3, Some(3), Signature::default(), false).await;
+    let moved = tables.undo(3, Some(3), Authorship::default(), false).await;
     assert!(matches!(moved, Err(Error::Moved { expected: 3, found: 4 })), "{moved:?}");
     undo(3, false).await.unwrap();
     assert!(!tables.view().tables().accounts().contains_key("c"));

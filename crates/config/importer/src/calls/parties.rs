@@ -2,7 +2,7 @@
 
 use crate::columns::Column;
 use crate::file_errors::excerpt;
-use crate::values::{Read, problem};
+use crate::values::{CellResult, problem};
 use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
@@ -13,7 +13,7 @@ const MAX_NAME_CHARS: usize = 200;
 
 /// The further fields.
 #[rustfmt::skip]
-pub(super) const COLUMNS: [Column; 3] = [
+pub(super) const PARTY_COLUMNS: [Column; 3] = [
     Column::needed("account", &[
         "customer", "client", "customeracc", "customeraccid", "customeraccount", "accountname", "accountnumber",
         "accountcode", "username",
@@ -23,7 +23,7 @@ pub(super) const COLUMNS: [Column; 3] = [
 ];
 
 /// Further headers of a partner's fields, as YETI, ASTPP and MagnusBilling write them.
-const SPELLINGS: [(&str, &[&str]); 6] = [
+const HEADER_ALIASES: [(&str, &[&str]); 6] = [
     ("called", &["dstprefixin", "calledstation"]),
     ("caller", &["srcprefixin"]),
     ("start", &["timestart"]),
@@ -47,25 +47,25 @@ pub struct CallParties {
     pub has_plus: [bool; 2],
 }
 
-/// A partner's fields, followed by [`COLUMNS`]. It leaks their headers, so it is called once.
+/// A partner's fields, followed by [`PARTY_COLUMNS`]. It leaks their headers, so it is called once.
 pub(super) fn with_parties(of_partner: &[Column]) -> Vec<Column> {
-    let is_taken = |header: &&str| COLUMNS.iter().any(|it| it.name == *header || it.spellings.contains(header));
+    let is_taken = |header: &&str| PARTY_COLUMNS.iter().any(|it| it.name == *header || it.spellings.contains(header));
     let respelt = |column: &Column| {
-        let more = SPELLINGS.iter().filter(|(name, _)| *name == column.name).flat_map(|(_, headers)| *headers);
+        let more = HEADER_ALIASES.iter().filter(|(name, _)| *name == column.name).flat_map(|(_, headers)| *headers);
         let mut column = *column;
         column.spellings =
             Vec::from_iter(column.spellings.iter().chain(more).copied().filter(|it| !is_taken(it))).leak();
         column
     };
-    of_partner.iter().map(respelt).chain(COLUMNS).collect()
+    of_partner.iter().map(respelt).chain(PARTY_COLUMNS).collect()
 }
 
 /// Stores each name once.
 #[derive(Default)]
-pub(super) struct Names(FxHashSet<Arc<str>>);
+pub(super) struct NameInterner(FxHashSet<Arc<str>>);
 
-impl Names {
-    pub(super) fn shared(&mut self, name: &str) -> Read<Arc<str>> {
+impl NameInterner {
+    pub(super) fn shared(&mut self, name: &str) -> CellResult<Arc<str>> {
         if let Some(known) = self.0.get(name) {
             return Ok(Arc::clone(known));
         }

@@ -1,17 +1,17 @@
 //! Checks that the prefixes of a row are in one country, and in the one that its destination names.
 
-use super::spellings::{DESTINATION, PREFIX};
+use super::fields::{DESTINATION, PREFIX};
 use crate::cells::Cells;
 use crate::file_errors::{FileErrors, begin};
 use crate::preview::Answer;
 use crate::spelling::words;
 use schema::country::code_of;
-use schema::import_options::{Profile, Status, quoted};
+use schema::import_options::{ImportOptions, PrefixStatus, quoted};
 use schema::{Country, Prefix};
 use std::sync::LazyLock;
 
 /// Names that sheets use besides a country's own.
-const ALIASES: [(&str, &str); 7] = [
+const COUNTRY_ALIASES: [(&str, &str); 7] = [
     ("GB", "uk"),
     ("GB", "great britain"),
     ("US", "usa"),
@@ -45,8 +45,8 @@ const GLOBAL_CODES: [&str; 5] = ["800", "808", "870", "881", "882"];
 const COMMON_WORDS: [&str; 10] =
     ["and", "the", "of", "island", "islands", "republic", "saint", "new", "north", "south"];
 
-static NAMES: LazyLock<Vec<(Country, Vec<String>)>> = LazyLock::new(|| {
-    let aliases = ALIASES.iter().filter_map(|(code, name)| Some((code.parse().ok()?, *name)));
+static COUNTRY_NAMES: LazyLock<Vec<(Country, Vec<String>)>> = LazyLock::new(|| {
+    let aliases = COUNTRY_ALIASES.iter().filter_map(|(code, name)| Some((code.parse().ok()?, *name)));
     let all = Country::all().map(|country| (country, country.name())).chain(aliases);
     all.map(|(country, name)| (country, words(name).collect())).collect()
 });
@@ -60,11 +60,17 @@ pub(super) struct CountryCheck {
 
 impl CountryCheck {
     /// Reports a doubtful row, unless the operator has confirmed it.
-    pub(super) fn row(&mut self, cells: &Cells<'_>, codes: &[Prefix], profile: &Profile, errors: &mut FileErrors) {
+    pub(super) fn row(
+        &mut self,
+        cells: &Cells<'_>,
+        codes: &[Prefix],
+        profile: &ImportOptions,
+        errors: &mut FileErrors,
+    ) {
         let name = cells.text(DESTINATION);
         let Some((code, what)) = self.misnamed(name, codes).or_else(|| scattered(codes)) else { return };
         let subject = format!("{} +{}", begin(name), calling_code(code));
-        if profile.exact_remark(&subject) != Some(Status::Open) {
+        if profile.exact_remark(&subject) != Some(PrefixStatus::Open) {
             let answer = format!("{}=open", subject.trim());
             cells.wrong(
                 PREFIX,
@@ -107,8 +113,8 @@ fn is_within(prefix: Prefix, ranges: &[&str]) -> bool {
 /// The country with which a name begins, if nothing in the name fits the prefix.
 fn other_country(name: &str, prefix: Prefix) -> Option<Country> {
     let name: Vec<String> = words(name).collect();
-    let (named, _) = NAMES.iter().filter(|(_, own)| name.starts_with(own)).max_by_key(|(_, own)| own.len())?;
-    let of_prefix = NAMES.iter().filter(|(country, _)| is_within(prefix, &[country.code()]));
+    let (named, _) = COUNTRY_NAMES.iter().filter(|(_, own)| name.starts_with(own)).max_by_key(|(_, own)| own.len())?;
+    let of_prefix = COUNTRY_NAMES.iter().filter(|(country, _)| is_within(prefix, &[country.code()]));
     let fits = of_prefix.flat_map(|(_, own)| own).any(|word| name.contains(word) && !COMMON_WORDS.contains(&&**word))
         || is_within(prefix, &GLOBAL_CODES)
         || FOREIGN_RANGES.iter().any(|(country, ranges)| *country == named.as_str() && is_within(prefix, ranges));

@@ -1,16 +1,16 @@
 //! Finds amounts, billing increments and dates in free text.
 
-use super::vocabulary::Concern;
+use super::vocabulary::PricingAspect;
 use crate::DateOrder;
-use crate::dates::{Dates, midnight, month};
+use crate::dates::{DateParser, midnight, month};
 use crate::spelling::words;
 use primitives::clock::Wall;
 
 /// The numbers of seconds that commonly occur in billing increments.
-pub(super) const USUAL_SECONDS: [u32; 15] = [0, 1, 5, 6, 10, 12, 15, 18, 20, 30, 45, 60, 90, 120, 180];
+pub(super) const COMMON_INCREMENT_SECONDS: [u32; 15] = [0, 1, 5, 6, 10, 12, 15, 18, 20, 30, 45, 60, 90, 120, 180];
 
 /// Month names. `dates::month` matches only three letters, so it would accept `market` and `decrease`.
-const MONTHS: &str = "\
+const MONTH_NAMES: &str = "\
      jan january feb february mar march apr april may jun june jul july aug august sep sept september oct october \
      nov november dec december januar februar marz mai juni juli oktober dezember janvier fevrier mars avril juin \
      juillet aout septembre octobre novembre decembre enero febrero marzo abril mayo junio julio agosto septiembre \
@@ -18,14 +18,14 @@ const MONTHS: &str = "\
 
 /// The amounts, billing increments and dates found in a text.
 #[derive(Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct TextFigures {
     has_amount: bool,
     has_increment: bool,
     /// Each date in both readings of day and month; `None` if it has no year.
     pub(super) dates: Vec<Option<[Wall; 2]>>,
 }
 
-impl Figures {
+impl TextFigures {
     /// Finds the amounts, billing increments and dates in a text that are written without words.
     pub(super) fn numeric(text: &str) -> Self {
         let mut figures = Self::default();
@@ -77,14 +77,14 @@ impl Figures {
     /// Classifies a run of digits and separators as an amount, a billing increment or a date, and records it.
     fn add_run(&mut self, run: &str) {
         let groups: Vec<&str> = run.split(|sign: char| !sign.is_ascii_digit()).collect();
-        let is_usual = |group: &&str| group.parse().is_ok_and(|seconds| USUAL_SECONDS.contains(&seconds));
+        let is_usual = |group: &&str| group.parse().is_ok_and(|seconds| COMMON_INCREMENT_SECONDS.contains(&seconds));
         let is_year = |group: &str| group.len() == 4 && group.starts_with("20");
         let is_date = match groups[..] {
             [one] => one.len() == 8 && one.starts_with("20"),
             [first, _, last] => !run.contains([':', '+', ',']) && (first.len() == 4 || matches!(last.len(), 2 | 4)),
             _ => false,
         };
-        if is_date && let Ok(date) = Dates::default().read(0, run) {
+        if is_date && let Ok(date) = DateParser::default().read(0, run) {
             let [first, second] = [DateOrder::DayFirst, DateOrder::MonthFirst].map(|order| date.begin(order, None));
             return self.dates.push(first.zip(second).map(<[Wall; 2]>::from));
         }
@@ -101,13 +101,13 @@ impl Figures {
     }
 
     /// The pricing terms that the amounts and increments found may affect.
-    pub(super) fn concerns(&self) -> impl Iterator<Item = Concern> {
-        [self.has_increment.then_some(Concern::Increment), self.has_amount.then_some(Concern::Price)]
+    pub(super) fn concerns(&self) -> impl Iterator<Item = PricingAspect> {
+        [self.has_increment.then_some(PricingAspect::Increment), self.has_amount.then_some(PricingAspect::Price)]
             .into_iter()
             .flatten()
     }
 }
 
 pub(super) fn is_month(word: &str) -> bool {
-    MONTHS.split(' ').any(|month| month == word)
+    MONTH_NAMES.split(' ').any(|month| month == word)
 }

@@ -1,10 +1,10 @@
 //! Interprets a rate sheet's header beyond its field names: units, time zones, and the column with destination names.
 
-use super::spellings::{CONNECT_FEE, RATE};
-use super::vocabulary::{Concern, LOCAL_MONEY, OTHER_UNITS, PRICE_UNITS, ZONES};
+use super::fields::{CONNECT_FEE, RATE};
+use super::vocabulary::{LOCAL_CURRENCY_WORDS, PRICE_UNITS, PricingAspect, TIME_ZONE_WORDS, UNSUPPORTED_UNITS};
 use crate::columns::Layout;
 use crate::currency;
-use crate::money::Unit;
+use crate::money::PriceUnit;
 use crate::phrase::header_words;
 use crate::spelling::{plain, words};
 
@@ -23,7 +23,7 @@ pub(super) fn other_unit(column: usize, header: &str) -> Option<(&'static str, &
     if is_money && header.contains('%') {
         return Some(("the values are percentages", "convert them to amounts"));
     }
-    if !is_money && Unit::of_header(header) != Unit::default() {
+    if !is_money && PriceUnit::of_header(header) != PriceUnit::default() {
         let hint = "a deck has no minimum charge; skip the column with --ignore-column, or correct the header";
         return Some(("the values are amounts of money, not seconds", hint));
     }
@@ -71,10 +71,10 @@ fn is_understood(column: usize, header: &str) -> bool {
         // `Rate 2` and `Rate 2027` are names, `Rate 30s` and `Rate 3 min` are not.
         let is_label = at + 1 == tokens.len() && matches!(word.parse::<u16>(), Ok(1..=9 | 2000..=2099));
         let is_suspect = word.starts_with(|sign: char| sign.is_ascii_digit()) && !is_label
-            || OTHER_UNITS.has(&word)
-            || at > 0 && (LOCAL_MONEY.has(&word) || currency::named(token).is_some())
+            || UNSUPPORTED_UNITS.has(&word)
+            || at > 0 && (LOCAL_CURRENCY_WORDS.has(&word) || currency::named(token).is_some())
             || token.contains(is_currency_sign) && currency::mentioned(token).is_empty()
-            || Concern::of(std::slice::from_ref(&word)).any(|concern| concern == Concern::Currency);
+            || PricingAspect::of(std::slice::from_ref(&word)).any(|concern| concern == PricingAspect::Currency);
         let is_known = is_basis || is_currency || PRICE_UNITS.has(&word);
         if !is_known && (is_unit || is_suspect) {
             return false;
@@ -90,26 +90,26 @@ const fn is_currency_sign(sign: char) -> bool {
 
 /// The time zone that the header of a date column names.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Zone {
+pub(super) enum HeaderTimeZone {
     Unnamed,
     Utc,
     Other,
 }
 
-pub(super) fn zone(header: &str) -> Zone {
+pub(super) fn zone(header: &str) -> HeaderTimeZone {
     let words = header_words(header);
     let has = |wanted: &[&str]| words.iter().any(|word| wanted.contains(&word.as_str()));
     match () {
-        () if ZONES.has_any(&words) || has(&["est", "local"]) => Zone::Other,
-        () if !has(&["utc", "gmt"]) => Zone::Unnamed,
-        () if header.contains(|sign: char| matches!(sign, '1'..='9')) => Zone::Other,
-        () => Zone::Utc,
+        () if TIME_ZONE_WORDS.has_any(&words) || has(&["est", "local"]) => HeaderTimeZone::Other,
+        () if !has(&["utc", "gmt"]) => HeaderTimeZone::Unnamed,
+        () if header.contains(|sign: char| matches!(sign, '1'..='9')) => HeaderTimeZone::Other,
+        () => HeaderTimeZone::Utc,
     }
 }
 
 /// The unmapped column that names the destination of each row; the most specific one if there are several.
 pub(super) fn names_destinations(layout: &Layout) -> Option<usize> {
-    const NAMES: [&str; 22] = [
+    const DESTINATION_HEADERS: [&str; 22] = [
         "destinationname",
         "destinations",
         "destname",
@@ -134,5 +134,5 @@ pub(super) fn names_destinations(layout: &Layout) -> Option<usize> {
         "region",
     ];
     let is = |place: usize, name: &str| words(&layout.headers[place]).collect::<String>() == name;
-    NAMES.iter().find_map(|name| layout.unmapped.iter().copied().find(|place| is(*place, name)))
+    DESTINATION_HEADERS.iter().find_map(|name| layout.unmapped.iter().copied().find(|place| is(*place, name)))
 }

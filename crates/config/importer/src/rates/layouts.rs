@@ -3,17 +3,17 @@
 //! A layout supplies the options that the operator has not given. They are not stored with the deck.
 
 use crate::columns::MAX_COLUMNS;
-use crate::opening::header_candidates;
+use crate::header_search::header_candidates;
 use crate::record::Record;
 use crate::spelling::plain;
 use crate::values::flag;
 use crate::values::whole;
-use schema::import_options::{Profile, Status};
+use schema::import_options::{ImportOptions, PrefixStatus};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
-const FILES: [&str; 6] = [
+const LAYOUT_FILES: [&str; 6] = [
     include_str!("../../layouts/astpp.toml"),
     include_str!("../../layouts/magnusbilling.toml"),
     include_str!("../../layouts/portabilling.toml"),
@@ -22,8 +22,8 @@ const FILES: [&str; 6] = [
     include_str!("../../layouts/yeti.toml"),
 ];
 
-static LAYOUTS: LazyLock<[KnownLayout; FILES.len()]> =
-    LazyLock::new(|| FILES.map(|text| toml::from_str(text).expect("the shipped layouts are valid")));
+static KNOWN_LAYOUTS: LazyLock<[KnownLayout; LAYOUT_FILES.len()]> =
+    LazyLock::new(|| LAYOUT_FILES.map(|text| toml::from_str(text).expect("the shipped layouts are valid")));
 
 /// How one switch or carrier writes its rate sheets.
 #[derive(Debug, Deserialize)]
@@ -69,17 +69,17 @@ fn by_header<'m, T>(map: &'m BTreeMap<String, T>, header: &str) -> Option<&'m T>
 
 impl KnownLayout {
     /// Finds the layout of the table that begins in `head`, and completes `profile` with its options.
-    pub(super) fn recognise(head: &[u8], profile: &mut Profile) -> Option<&'static Self> {
+    pub(super) fn recognise(head: &[u8], profile: &mut ImportOptions) -> Option<&'static Self> {
         header_candidates(head).find_map(|line| {
             let stems: Vec<String> = line.written().take(MAX_COLUMNS).map(stem).collect();
             let is_present = |wanted: &String| wanted.split('|').any(|header| stems.contains(&stem(header)));
-            let layout = LAYOUTS.iter().find(|layout| layout.headers.iter().all(is_present))?;
+            let layout = KNOWN_LAYOUTS.iter().find(|layout| layout.headers.iter().all(is_present))?;
             layout.complete(&line, profile);
             Some(layout)
         })
     }
 
-    fn complete(&self, line: &Record, profile: &mut Profile) {
+    fn complete(&self, line: &Record, profile: &mut ImportOptions) {
         let mapped: Vec<String> = profile.columns.iter().filter_map(|(_, field)| field.clone()).collect();
         for header in line.written().take(MAX_COLUMNS) {
             if let Some(field) = by_header(&self.fields, header).filter(|field| !mapped.contains(field)) {
@@ -103,14 +103,14 @@ impl KnownLayout {
 
 impl ColumnRule {
     /// The status that a cell gives to its row. `previous` is the last accepted cell above it.
-    pub(super) fn status(&self, text: &str, previous: Option<&str>) -> Option<Status> {
+    pub(super) fn status(&self, text: &str, previous: Option<&str>) -> Option<PrefixStatus> {
         let is = |value: &String| {
             value.eq_ignore_ascii_case(&whole(text)) || flag(text).is_some_and(|it| flag(value) == Some(it))
         };
         if self.open.iter().any(is) || self.open.is_empty() && previous.is_none_or(|previous| previous == text) {
-            return Some(Status::Open);
+            return Some(PrefixStatus::Open);
         }
-        self.deleted.iter().any(is).then_some(Status::Deleted)
+        self.deleted.iter().any(is).then_some(PrefixStatus::Deleted)
     }
 }
 
@@ -120,10 +120,10 @@ mod tests {
 
     #[test]
     fn every_layout_has_a_source_and_valid_options() {
-        for layout in &*LAYOUTS {
+        for layout in &*KNOWN_LAYOUTS {
             assert!(layout.source.contains("https://"), "{}", layout.name);
             for (option, values) in &layout.options {
-                values.iter().for_each(|value| assert_eq!(Profile::default().set(option, value), Ok(())));
+                values.iter().for_each(|value| assert_eq!(ImportOptions::default().set(option, value), Ok(())));
             }
         }
     }

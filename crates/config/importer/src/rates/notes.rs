@@ -3,9 +3,12 @@
 //! Names and titles are accepted. A number, a pricing term, or any sentence or `label: value` line that is not plain
 //! boilerplate stops the import until the operator supplies the matching option or ignores the note.
 
-use super::figures::{Figures, is_month};
+use super::figures::{TextFigures, is_month};
 use super::proposal::{is_skippable, stated_increment};
-use super::vocabulary::{BOILERPLATE, CHANGES, COLOURS, Concern, LOCAL_MONEY, SENTENCE, START};
+use super::vocabulary::{
+    BOILERPLATE_WORDS, CHANGE_REMARKS, COLOUR_WORDS, LOCAL_CURRENCY_WORDS, PricingAspect, SENTENCE_WORDS,
+    START_DATE_WORDS,
+};
 use crate::DateOrder;
 use crate::currency;
 use crate::file_errors::{FileErrors, excerpt};
@@ -14,13 +17,13 @@ use crate::sheet::Note;
 use crate::spelling::{plain, words};
 use primitives::clock::{DAY_MS, Wall};
 use schema::error::SourceLine;
-use schema::import_options::{Profile, normalized, quoted};
+use schema::import_options::{ImportOptions, normalized, quoted};
 
 /// The most notes reported at a time. The others appear once these are resolved.
-const MAX_REPORTED: usize = 10;
+const MAX_REPORTED_NOTES: usize = 10;
 
 /// The most notes kept for checking at the end of the file.
-const MAX_WAITING: usize = 1_000;
+const MAX_DEFERRED_NOTES: usize = 1_000;
 
 /// A line with more words than this is a sentence.
 const MAX_TITLE_WORDS: usize = 8;
@@ -40,7 +43,7 @@ pub(super) struct PricingNote {
 
 /// The effective dates given by the options and by the rows.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Dating {
+pub(super) struct EffectiveDates {
     pub(super) now: Wall,
     /// The value of `--from`.
     pub(super) from: Option<Wall>,
@@ -49,18 +52,18 @@ pub(super) struct Dating {
 
 /// The state of the review of a rate sheet's notes: its titles, footnotes and other text outside the rows.
 #[derive(Debug, Default)]
-pub(super) struct Notes {
+pub(super) struct NoteReview {
     reported: usize,
     /// Notes that concern only the effective date, which the rows may also specify. Each has its dates, and whether it
     /// mentions a start.
-    dated: Vec<(PricingNote, bool, Figures)>,
+    dated: Vec<(PricingNote, bool, TextFigures)>,
     /// The first note for each currency that is named.
     pub(super) currencies: Vec<(&'static str, PricingNote)>,
 }
 
-impl Notes {
-    pub(super) fn review(&mut self, note: &Note<'_>, profile: &Profile, errors: &mut FileErrors) {
-        if self.reported >= MAX_REPORTED || profile.ignores(note.text, note.sheet) {
+impl NoteReview {
+    pub(super) fn review(&mut self, note: &Note<'_>, profile: &ImportOptions, errors: &mut FileErrors) {
+        if self.reported >= MAX_REPORTED_NOTES || profile.ignores(note.text, note.sheet) {
             return;
         }
         let text = without_noise(note.text);
@@ -68,24 +71,26 @@ impl Notes {
             return;
         }
         let words: Vec<String> = words(&text).collect();
-        let (figures, currencies) = (Figures::of_note(&text, &words), currency::mentioned(&text));
+        let (figures, currencies) = (TextFigures::of_note(&text, &words), currency::mentioned(&text));
         let has = |word: &str| words.iter().any(|known| known == word);
-        let is_answered = |concern: &Concern| match concern {
-            Concern::StartDate => true,
-            Concern::TimeZone => profile.timezone.is_some(),
+        let is_answered = |concern: &PricingAspect| match concern {
+            PricingAspect::StartDate => true,
+            PricingAspect::TimeZone => profile.timezone.is_some(),
             // The word is only the label of a recognised currency.
-            Concern::Currency => {
+            PricingAspect::Currency => {
                 !currencies.is_empty() && !["cent", "cents", "ct", "pence", "exchange"].into_iter().any(has)
             }
-            Concern::Blocking | Concern::Origin | Concern::Increment => false,
-            Concern::Price | Concern::EndDate | Concern::Unknown => false,
+            PricingAspect::Blocking | PricingAspect::Origin | PricingAspect::Increment => false,
+            PricingAspect::Price | PricingAspect::EndDate | PricingAspect::Unknown => false,
         };
-        let concern =
-            Concern::of(&words).chain(figures.concerns()).chain(phrases(&text, &words)).find(|one| !is_answered(one));
-        let is_explained = !currencies.is_empty() || !figures.dates.is_empty() || START.has_any(&words);
+        let concern = PricingAspect::of(&words)
+            .chain(figures.concerns())
+            .chain(phrases(&text, &words))
+            .find(|one| !is_answered(one));
+        let is_explained = !currencies.is_empty() || !figures.dates.is_empty() || START_DATE_WORDS.has_any(&words);
         let is_label = (note.is_pair || text.trim_end_matches(':').contains(':')) && !is_explained;
-        let is_unknown = || is_label && !BOILERPLATE.has_any(&words) || is_unknown_sentence(&text, &words);
-        if let Some(concern) = concern.or_else(|| is_unknown().then_some(Concern::Unknown)) {
+        let is_unknown = || is_label && !BOILERPLATE_WORDS.has_any(&words) || is_unknown_sentence(&text, &words);
+        if let Some(concern) = concern.or_else(|| is_unknown().then_some(PricingAspect::Unknown)) {
             return self.report(&PricingNote::of(note), concern, None, errors);
         }
         for currency in currencies {
@@ -94,74 +99,76 @@ impl Notes {
             }
         }
         let is_immediate = figures.dates.is_empty() && (has("immediately") || has("immediate"));
-        let names_start = START.has_any(&words) && !is_immediate || has("from") && !figures.dates.is_empty();
+        let names_start = START_DATE_WORDS.has_any(&words) && !is_immediate || has("from") && !figures.dates.is_empty();
         if names_start || !figures.dates.is_empty() {
-            if self.dated.len() == MAX_WAITING {
-                return self.report(&PricingNote::of(note), Concern::Unknown, None, errors);
+            if self.dated.len() == MAX_DEFERRED_NOTES {
+                return self.report(&PricingNote::of(note), PricingAspect::Unknown, None, errors);
             }
             self.dated.push((PricingNote::of(note), names_start, figures));
         }
     }
 
     /// Reports dates in the sheet's notes that match neither the rows' effective dates nor `--from`.
-    pub(super) fn finish(&mut self, dating: Dating, errors: &mut FileErrors) {
+    pub(super) fn finish(&mut self, dating: EffectiveDates, errors: &mut FileErrors) {
         let is_past = |date: &[Wall; 2]| date.iter().all(|at| *at <= dating.now);
         // A day's tolerance allows for a time of day and a time zone.
         let is_from =
             |date: &[Wall; 2]| dating.from.is_some_and(|from| date.iter().any(|at| at.0.abs_diff(from.0) < DAY_MS));
-        for (doubt, names_start, Figures { dates, .. }) in std::mem::take(&mut self.dated) {
+        for (doubt, names_start, TextFigures { dates, .. }) in std::mem::take(&mut self.dated) {
             let is_issue_date = !names_start && dates.iter().all(|date| date.as_ref().is_some_and(is_past));
             let is_given = dating.from.is_some() && dates.iter().flatten().all(|date| is_past(date) || is_from(date));
             // Two future dates are a period of validity, or apply to different rows.
             let is_single = dates.iter().flatten().filter(|date| !is_past(date)).count() <= 1;
             if !(is_issue_date || is_given || dating.are_all_rows_dated && is_single) {
                 let date = dates.iter().flatten().next_back().filter(|[first, second]| first == second);
-                self.report(&doubt, Concern::StartDate, date.map(|[date, _]| *date), errors);
+                self.report(&doubt, PricingAspect::StartDate, date.map(|[date, _]| *date), errors);
             }
         }
     }
 
-    fn report(&mut self, doubt: &PricingNote, concern: Concern, date: Option<Wall>, errors: &mut FileErrors) {
+    fn report(&mut self, doubt: &PricingNote, concern: PricingAspect, date: Option<Wall>, errors: &mut FileErrors) {
         self.reported += 1;
-        if self.reported > MAX_REPORTED {
+        if self.reported > MAX_REPORTED_NOTES {
             return;
         }
         let ignore = &doubt.ignore;
-        let label = Some(&*doubt.label).filter(|label| label.len() > 2 && concern == Concern::StartDate);
+        let label = Some(&*doubt.label).filter(|label| label.len() > 2 && concern == PricingAspect::StartDate);
         let mut answers = Vec::from_iter(label.map(|label| Answer::new("from_note", label)));
-        if concern == Concern::StartDate {
+        if concern == PricingAspect::StartDate {
             answers.extend(date.map(|date| Answer::new("from", schema::time::show_short(date))));
             if let Some(first) = answers.first_mut() {
-                first.is_proposed = date.is_some() && START.has_any(&words(&doubt.text).collect::<Vec<_>>());
+                first.is_proposed = date.is_some() && START_DATE_WORDS.has_any(&words(&doubt.text).collect::<Vec<_>>());
             }
             answers.push(Answer::input("from", "", "DATE"));
         }
-        if concern == Concern::TimeZone {
+        if concern == PricingAspect::TimeZone {
             answers.push(Answer::input("timezone", "", "ZONE"));
         }
-        let increment = stated_increment(&doubt.text).filter(|_| concern == Concern::Increment);
+        let increment = stated_increment(&doubt.text).filter(|_| concern == PricingAspect::Increment);
         answers.extend(increment.map(|both| Answer::new("increment", both).proposed()));
-        if concern == Concern::Increment {
+        if concern == PricingAspect::Increment {
             answers.push(Answer::input("increment", "", "INITIAL/NEXT"));
             answers.push(Answer::input("prefix_increment", "", "PREFIX=INITIAL/NEXT"));
         }
         let hint = match concern {
-            Concern::StartDate => {
+            PricingAspect::StartDate => {
                 let date = date.map_or_else(|| "DATE".to_owned(), schema::time::show_short);
                 let label = label.map(|label| format!(", read it from such a note with --from-note{}", quoted(label)));
                 let label = label.unwrap_or_default();
                 format!("give the effective date with --from {date}{label}, or skip the note with {ignore}")
             }
-            Concern::TimeZone => format!("give the time zone with --timezone ZONE, or skip the note with {ignore}"),
-            Concern::Increment => {
+            PricingAspect::TimeZone => {
+                format!("give the time zone with --timezone ZONE, or skip the note with {ignore}")
+            }
+            PricingAspect::Increment => {
                 format!("give the increments with --increment or --prefix-increment, then skip the note with {ignore}")
             }
-            Concern::Blocking
-            | Concern::Origin
-            | Concern::Currency
-            | Concern::Price
-            | Concern::EndDate
-            | Concern::Unknown => {
+            PricingAspect::Blocking
+            | PricingAspect::Origin
+            | PricingAspect::Currency
+            | PricingAspect::Price
+            | PricingAspect::EndDate
+            | PricingAspect::Unknown => {
                 format!("make sure that the rows reflect it, then skip the note with {ignore}")
             }
         };
@@ -191,16 +198,16 @@ impl PricingNote {
 }
 
 /// Reads the effective date from the note that `--from-note` names; `None` for other notes.
-pub(super) fn effective_date(note: &Note<'_>, profile: &Profile, errors: &mut FileErrors) -> Option<Wall> {
+pub(super) fn effective_date(note: &Note<'_>, profile: &ImportOptions, errors: &mut FileErrors) -> Option<Wall> {
     let text = normalized(note.text);
     let (_, rest) = text.split_once(profile.from_note.as_deref()?)?;
-    let dates = Figures::of_note(rest, &words(rest).collect::<Vec<_>>()).dates;
+    let dates = TextFigures::of_note(rest, &words(rest).collect::<Vec<_>>()).dates;
     let is_time = |token: &str| {
         let is_set = |digits: &str| digits.bytes().any(|byte| matches!(byte, b'1'..=b'9'));
         let token = token.rsplit_once('t').map_or(token, |(_, time)| time);
         token.starts_with(|sign: char| sign.is_ascii_digit()) && token.contains(':') && is_set(token)
     };
-    // `Figures` reads a bare month or year as its first day.
+    // `TextFigures` reads a bare month or year as its first day.
     let has_day = rest.split(|sign: char| !sign.is_ascii_digit()).any(|run| matches!(run.len(), 1 | 2 | 8));
     let is_plain = has_day && !rest.split(' ').any(is_time);
     let (hint, answers) = match (&dates[..], profile.dates) {
@@ -253,7 +260,7 @@ fn is_company(text: &str) -> bool {
 }
 
 /// Detects pricing terms that consist of neighbouring words: `per call`, `x 100`, `5 EUR`, `GMT+1`.
-fn phrases(text: &str, words: &[String]) -> Option<Concern> {
+fn phrases(text: &str, words: &[String]) -> Option<PricingAspect> {
     let is_number = |word: &str| word.len() < 4 && word.parse::<u32>().is_ok();
     let is_price = |pair: &[String]| {
         let is_other_unit = ["per", "pro", "par", "por"].contains(&&*pair[0]) && !pair[1].starts_with("min");
@@ -264,17 +271,18 @@ fn phrases(text: &str, words: &[String]) -> Option<Concern> {
         text.as_bytes().windows(2).any(|pair| pair[0] == b'$' && pair[1].is_ascii_digit()) || text.contains('¢');
     // A note may give the country code that the rows omit.
     if matches!(words, [country, code, number] if country == "country" && code == "code" && is_number(number)) {
-        return Some(Concern::Unknown);
+        return Some(PricingAspect::Unknown);
     }
-    if words.windows(2).any(|pair| pair[0] == "in" && LOCAL_MONEY.has(&pair[1])) && currency::mentioned(text).is_empty()
+    if words.windows(2).any(|pair| pair[0] == "in" && LOCAL_CURRENCY_WORDS.has(&pair[1]))
+        && currency::mentioned(text).is_empty()
     {
-        return Some(Concern::Currency);
+        return Some(PricingAspect::Currency);
     }
     if has_symbol || is_legend(text) || words.windows(2).any(is_price) {
-        return Some(Concern::Price);
+        return Some(PricingAspect::Price);
     }
     if words.len() == 2 && words[1] == "60" {
-        return Some(Concern::Increment);
+        return Some(PricingAspect::Increment);
     }
     let compact = text.replace(' ', "");
     let has_offset = ["GMT+", "GMT-", "UTC+", "UTC-"].iter().any(|zone| {
@@ -283,7 +291,7 @@ fn phrases(text: &str, words: &[String]) -> Option<Concern> {
             .is_some_and(|(_, offset)| offset.trim_start_matches('0').starts_with(|sign: char| sign.is_ascii_digit()))
     });
     (has_offset || text.split(|sign: char| !sign.is_alphabetic()).any(|word| word == "EST"))
-        .then_some(Concern::TimeZone)
+        .then_some(PricingAspect::TimeZone)
 }
 
 /// Whether a line explains a colour or a mark, which the rows do not show: `Red: premium`, `Piros = tiltott`. A mark for
@@ -292,9 +300,9 @@ fn is_legend(text: &str) -> bool {
     let text = text.trim_matches(['=', ' ']);
     let Some((mark, meaning)) = text.split_once('=').or_else(|| text.split_once(':')) else { return false };
     let [mark, meaning] = [mark, meaning].map(|part| words(part).collect::<Vec<_>>());
-    let is_known_label = BOILERPLATE.has_any(&mark) || Concern::of(&mark).next().is_some();
-    let is_harmless = meaning.is_empty() || CHANGES.has_any(&meaning);
-    (COLOURS.has_any(&mark) || text.contains('=') && !is_known_label) && !is_harmless
+    let is_known_label = BOILERPLATE_WORDS.has_any(&mark) || PricingAspect::of(&mark).next().is_some();
+    let is_harmless = meaning.is_empty() || CHANGE_REMARKS.has_any(&meaning);
+    (COLOUR_WORDS.has_any(&mark) || text.contains('=') && !is_known_label) && !is_harmless
 }
 
 /// Whether a line is a sentence that has other words than boilerplate, dates, currencies and proper names.
@@ -303,7 +311,7 @@ fn is_unknown_sentence(text: &str, words: &[String]) -> bool {
     let count = words.iter().filter(|word| !is_figure(word)).count();
     // `No. 118` is not a negation.
     let is_marker = |(at, word): (usize, &String)| {
-        SENTENCE.has(word) && !(word == "no" && words.get(at + 1).is_some_and(|next| is_figure(next)))
+        SENTENCE_WORDS.has(word) && !(word == "no" && words.get(at + 1).is_some_and(|next| is_figure(next)))
     };
     let tokens = || text.split(|sign: char| !sign.is_alphanumeric()).filter(|token| !token.is_empty());
     let lower = tokens().filter(|token| token.starts_with(char::is_lowercase)).count();
@@ -318,9 +326,9 @@ fn is_unknown_sentence(text: &str, words: &[String]) -> bool {
         let word = plain(token);
         let is_name =
             at > 0 && lower > 0 && token.starts_with(char::is_uppercase) && token.contains(char::is_lowercase);
-        is_name || is_figure(&word) || BOILERPLATE.has(&word) || is_month(&word) || currency::of_word(token).is_some()
+        is_name || is_figure(&word) || BOILERPLATE_WORDS.has(&word) || is_month(&word) || currency::of_word(token).is_some()
             // Any remaining pricing term is already covered by an option.
-            || Concern::of(std::slice::from_ref(&word)).next().is_some()
+            || PricingAspect::of(std::slice::from_ref(&word)).next().is_some()
     };
     is_sentence && !tokens().enumerate().all(is_known)
 }

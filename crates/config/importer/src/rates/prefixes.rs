@@ -1,21 +1,21 @@
 //! The prefixes of a row, which may be spread over columns for the country, the area and the whole code.
 
-use super::spellings::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
-use super::vocabulary::NETWORKS;
-use crate::cells::{AlreadyReported, Cells};
-use crate::codes::{Codes, codes, codes_with};
+use super::fields::{AREA, AREA_CODE, COUNTRY_CODE, NPANXX, PREFIX};
+use super::vocabulary::NETWORK_WORDS;
+use crate::cells::{Cells, ReportedError};
 use crate::columns::Layout;
 use crate::file_errors::FileErrors;
+use crate::prefix_cell::{CellPrefixes, codes, codes_with};
 use crate::preview::Answer;
 use crate::spelling::words;
-use crate::values::Read;
+use crate::values::CellResult;
 use schema::country::{code_of, trunk_prefix_of};
 use schema::digits::Prefix;
-use schema::import_options::{Dash, Profile};
+use schema::import_options::{DashMeaning, ImportOptions};
 
 /// The format of the prefix column.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Holds {
+enum PrefixFormat {
     /// The header does not specify the format.
     #[default]
     Either,
@@ -31,21 +31,21 @@ enum Holds {
 
 /// Reads the prefix columns.
 #[derive(Debug, Default)]
-pub(super) struct Prefixes {
-    holds: Holds,
+pub(super) struct PrefixReader {
+    holds: PrefixFormat,
     /// The country code from the rows above, for sheets that write it once for several rows.
     country: String,
-    dash: Option<Dash>,
+    dash: Option<DashMeaning>,
     /// The destination of all rows of a file without a prefix column.
     given: Option<Prefix>,
     /// Set while all prefixes read so far could be North American NPA-NXX codes without the country code 1.
-    nanp: Option<NanpSuspicion>,
+    nanp: Option<NanpDetector>,
 }
 
 /// Detects a US deck written without the country code. One code such as `201200` may be in New Jersey or Egypt, but a
 /// whole file of such codes is NPA-NXX.
 #[derive(Debug, Default)]
-struct NanpSuspicion {
+struct NanpDetector {
     rows: usize,
     /// The country of the first code, if read as international.
     country: Option<Prefix>,
@@ -59,38 +59,38 @@ struct NanpSuspicion {
     answers: Vec<Answer>,
 }
 
-impl Prefixes {
-    pub(super) fn of(layout: &Layout, profile: &Profile) -> Self {
+impl PrefixReader {
+    pub(super) fn of(layout: &Layout, profile: &ImportOptions) -> Self {
         let Some(place) = layout.place(PREFIX) else { return Self { given: profile.prefix, ..Self::default() } };
         let header = words(&layout.headers[place]).collect::<String>();
         let has_parts = [COUNTRY_CODE, AREA_CODE].iter().all(|column| layout.place(*column).is_some());
         let holds = match layout.origin(PREFIX) {
-            origin if origin == NPANXX || header.starts_with("npa") => Holds::Exchange,
-            _ if profile.country_prefix.is_some() && layout.place(COUNTRY_CODE).is_none() => Holds::National,
-            AREA_CODE => Holds::Area,
-            _ if has_parts || header.starts_with("full") || layout.is_explicit(PREFIX) => Holds::Whole,
-            _ => Holds::Either,
+            origin if origin == NPANXX || header.starts_with("npa") => PrefixFormat::Exchange,
+            _ if profile.country_prefix.is_some() && layout.place(COUNTRY_CODE).is_none() => PrefixFormat::National,
+            AREA_CODE => PrefixFormat::Area,
+            _ if has_parts || header.starts_with("full") || layout.is_explicit(PREFIX) => PrefixFormat::Whole,
+            _ => PrefixFormat::Either,
         };
         let is_us = |header: &String| {
             words(header).any(|word| matches!(&*word, "lata" | "ocn" | "state" | "center" | "ratecenter"))
         };
-        let nanp = (!matches!(holds, Holds::Exchange | Holds::National)
+        let nanp = (!matches!(holds, PrefixFormat::Exchange | PrefixFormat::National)
             && !layout.is_explicit(PREFIX)
             && layout.place(COUNTRY_CODE).is_none())
         .then(|| {
             let (national, whole) = (layout.map_option(place, "npanxx"), layout.map_option(place, "prefix"));
-            NanpSuspicion {
+            NanpDetector {
                 has_us_column: layout.headers.iter().any(is_us),
                 column: (layout.line, place, layout.headers[place].clone()),
                 hint: format!("if they are, use {national}; if they start with their country code, use {whole}"),
                 answers: vec![layout.map_answer(place, "npanxx"), layout.map_answer(place, "prefix")],
-                ..NanpSuspicion::default()
+                ..NanpDetector::default()
             }
         });
         let country = match holds {
-            Holds::Exchange => "1".into(),
-            Holds::National => profile.country_prefix.map(|code| code.to_string()).unwrap_or_default(),
-            Holds::Either | Holds::Whole | Holds::Area => String::new(),
+            PrefixFormat::Exchange => "1".into(),
+            PrefixFormat::National => profile.country_prefix.map(|code| code.to_string()).unwrap_or_default(),
+            PrefixFormat::Either | PrefixFormat::Whole | PrefixFormat::Area => String::new(),
         };
         Self { holds, country, dash: profile.dash, given: None, nanp }
     }
@@ -107,9 +107,9 @@ impl Prefixes {
     }
 
     /// The country codes of a row. A single one also applies to the rows below.
-    fn countries(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Codes, AlreadyReported> {
+    fn countries(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<CellPrefixes, ReportedError> {
         if !cells.text(COUNTRY_CODE).contains(|sign: char| sign.is_ascii_digit()) {
-            return Ok(Codes::new());
+            return Ok(CellPrefixes::new());
         }
         let found = cells.need(COUNTRY_CODE, errors, |text| codes(text, ""))?;
         // With several country codes, the comma makes any appended area code an error.
@@ -123,33 +123,37 @@ impl Prefixes {
         cells: &Cells<'_>,
         name: &str,
         errors: &mut FileErrors,
-    ) -> Result<Codes, AlreadyReported> {
+    ) -> Result<CellPrefixes, ReportedError> {
         if let Some(prefix) = self.given {
-            return Ok(Codes::from_elem(prefix, 1));
+            return Ok(CellPrefixes::from_elem(prefix, 1));
         }
         let countries = self.countries(cells, errors)?;
         if cells.text(PREFIX).is_empty() && !countries.is_empty() {
             return Ok(countries);
         }
         let (holds, layout) = (self.holds, cells.layout);
-        let before = if holds == Holds::Whole { "" } else { self.country.as_str() };
+        let before = if holds == PrefixFormat::Whole { "" } else { self.country.as_str() };
         let found = cells.need(PREFIX, errors, |text| match holds {
             // No NPA begins with 1, so that is the country code.
-            Holds::Exchange if text.len() < 11 && text.starts_with('1') => codes(&text.replace(['-', ' '], ""), ""),
+            PrefixFormat::Exchange if text.len() < 11 && text.starts_with('1') => {
+                codes(&text.replace(['-', ' '], ""), "")
+            }
             // `202-555` is an NPA and its NXX, never a range.
-            Holds::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
-            Holds::National => national(text, before, self.dash),
-            Holds::Exchange | Holds::Either | Holds::Whole | Holds::Area => codes_with(text, before, self.dash),
+            PrefixFormat::Exchange if text.len() < 11 => codes(&text.replace(['-', ' '], ""), before),
+            PrefixFormat::National => national(text, before, self.dash),
+            PrefixFormat::Exchange | PrefixFormat::Either | PrefixFormat::Whole | PrefixFormat::Area => {
+                codes_with(text, before, self.dash)
+            }
         })?;
         let begins = |code: &Prefix| countries.iter().any(|country| country.begins(*code));
-        if holds == Holds::Whole && !countries.is_empty() && !found.iter().all(begins) {
+        if holds == PrefixFormat::Whole && !countries.is_empty() && !found.iter().all(begins) {
             let hint = "correct one of them, or map the column to `area_code` with --column";
             cells.wrong(PREFIX, errors, "the prefix does not start with the country code of its row", hint);
             errors.offer(layout.place(PREFIX).map(|place| layout.map_answer(place, "area_code")));
-            return Err(AlreadyReported);
+            return Err(ReportedError);
         }
         let twice = [before, before].concat();
-        if holds == Holds::Either
+        if holds == PrefixFormat::Either
             && !twice.is_empty()
             && found.iter().any(|code| code.to_string().starts_with(twice.as_str()))
         {
@@ -163,7 +167,7 @@ impl Prefixes {
             if codes(cells.text(PREFIX), "").is_ok_and(|whole| whole == countries) {
                 errors.propose(0);
             }
-            return Err(AlreadyReported);
+            return Err(ReportedError);
         }
         if self.nanp.as_mut().is_some_and(|nanp| !nanp.add(cells.text(PREFIX), name, &found)) {
             self.nanp = None;
@@ -172,17 +176,24 @@ impl Prefixes {
     }
 
     /// Appends the area codes of a row, if it has a separate column for them.
-    fn with_area(&self, found: Codes, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<Codes, AlreadyReported> {
+    fn with_area(
+        &self,
+        found: CellPrefixes,
+        cells: &Cells<'_>,
+        errors: &mut FileErrors,
+    ) -> Result<CellPrefixes, ReportedError> {
         let is_code =
             |text: &str| text.contains(|sign: char| sign.is_ascii_digit()) && !text.contains(char::is_alphabetic);
         // Next to a whole code and a country code, the area code only repeats part of it.
-        let is_repeated = self.holds == Holds::Whole
+        let is_repeated = self.holds == PrefixFormat::Whole
             && (cells.layout.place(COUNTRY_CODE).is_some() || !cells.layout.is_explicit(PREFIX));
         let Some(area) = [AREA_CODE, AREA].into_iter().find(|area| !is_repeated && is_code(cells.text(*area))) else {
             return Ok(found);
         };
         if let [first] = found[..]
-            && (first.len() <= 3 || self.holds == Holds::Exchange && first.len() == 4 || cells.layout.is_explicit(area))
+            && (first.len() <= 3
+                || self.holds == PrefixFormat::Exchange && first.len() == 4
+                || cells.layout.is_explicit(area))
         {
             let first = first.to_string();
             return cells.need(area, errors, |text| codes_with(text, &first, self.dash));
@@ -192,7 +203,7 @@ impl Prefixes {
         let hint = format!("append it with {append}, or skip it with {ignore}");
         cells.wrong(area, errors, "the area code may follow the prefix of its row or be part of it already", &hint);
         errors.offer([cells.layout.map_answer(place, "area_code"), cells.layout.ignore_answer(place)]);
-        Err(AlreadyReported)
+        Err(ReportedError)
     }
 
     /// Reports a file whose codes look like NPA-NXX.
@@ -212,7 +223,7 @@ impl Prefixes {
 }
 
 /// Parses national prefixes, with or without their trunk prefix. One that starts with `+` or `00` is international.
-fn national(text: &str, country: &str, dash: Option<Dash>) -> Read<Codes> {
+fn national(text: &str, country: &str, dash: Option<DashMeaning>) -> CellResult<CellPrefixes> {
     if text.starts_with('+') || text.starts_with("00") {
         return codes_with(text, "", dash);
     }
@@ -225,11 +236,11 @@ fn national(text: &str, country: &str, dash: Option<Dash>) -> Read<Codes> {
     Ok(codes_with(text, country, dash)?.into_iter().map(without_trunk).collect())
 }
 
-impl NanpSuspicion {
+impl NanpDetector {
     /// Returns whether the file can still be a US deck after this row.
     fn add(&mut self, text: &str, name: &str, codes: &[Prefix]) -> bool {
         // `+`, `00` and `011` announce a country code, and US decks do not price mobile networks separately.
-        if text.starts_with(['+', '0']) || words(name).any(|word| NETWORKS.has(&word)) {
+        if text.starts_with(['+', '0']) || words(name).any(|word| NETWORK_WORDS.has(&word)) {
             return false;
         }
         for code in codes {

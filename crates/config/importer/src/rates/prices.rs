@@ -1,12 +1,12 @@
 //! The price columns of a rate sheet. With several, each has its own qualifier, and a row becomes several rates.
 
-use super::spellings::{FIRST_RATE, RATE};
+use super::fields::{FIRST_RATE, RATE};
 use crate::columns::Layout;
 use crate::file_errors::FileErrors;
-use crate::money::Unit;
+use crate::money::PriceUnit;
 use crate::phrase::header_words;
 use crate::spelling::plain;
-use schema::import_options::{Profile, normalized};
+use schema::import_options::{ImportOptions, normalized};
 use schema::qualifier::{Conditions, Jurisdiction, Qualifier};
 
 /// A column of rates.
@@ -15,7 +15,7 @@ pub(super) struct PriceColumn {
     pub(super) place: usize,
     pub(super) qualifier: Qualifier,
     /// The unit that the header names.
-    pub(super) unit: Unit,
+    pub(super) unit: PriceUnit,
 }
 
 /// The jurisdiction that a header or a cell names.
@@ -33,7 +33,7 @@ pub(super) fn jurisdiction(text: &str) -> Option<Jurisdiction> {
 }
 
 /// Finds the price columns, and reports those whose meaning is unclear.
-pub(super) fn price_columns(layout: &Layout, profile: &Profile, errors: &mut FileErrors) -> Vec<PriceColumn> {
+pub(super) fn price_columns(layout: &Layout, profile: &ImportOptions, errors: &mut FileErrors) -> Vec<PriceColumn> {
     let column = |place: usize| {
         let header = &layout.headers[place];
         let is_meant = |key: &str| key.parse() == Ok(place + 1) || normalized(key) == normalized(header);
@@ -41,7 +41,7 @@ pub(super) fn price_columns(layout: &Layout, profile: &Profile, errors: &mut Fil
         let by_word = || header_words(header).iter().find_map(|word| jurisdiction(word));
         let jurisdiction = jurisdiction(header).or_else(by_word).filter(|_| !layout.is_mapped(place));
         let named = || Qualifier::new(Conditions { jurisdiction, ..Conditions::default() }).ok();
-        PriceColumn { place, qualifier: given.or_else(named).unwrap_or_default(), unit: Unit::of_header(header) }
+        PriceColumn { place, qualifier: given.or_else(named).unwrap_or_default(), unit: PriceUnit::of_header(header) }
     };
     let columns: Vec<PriceColumn> = layout.places(RATE).map(column).collect();
     let has = |wanted| columns.iter().any(|column| column.qualifier.conditions().jurisdiction == wanted);

@@ -1,30 +1,30 @@
 //! The qualifier of a row of a rate sheet, from its columns for origin, jurisdiction and time band.
 
+use super::fields::{BAND, BAND_HOURS, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
 use super::prices::jurisdiction;
-use super::spellings::{BAND, BAND_HOURS, JURISDICTION, ORIGIN, ORIGIN_PREFIXES, SURCHARGE};
-use crate::cells::{AlreadyReported, Cells};
+use crate::cells::{Cells, ReportedError};
 use crate::columns::Layout;
 use crate::file_errors::{FileErrors, begin};
 use crate::preview::Answer;
 use crate::values::flag;
-use crate::values::{Read, problem, question};
+use crate::values::{CellResult, problem, question};
 use crate::zones::{caller_prefixes, name_of};
 use schema::digits::Prefix;
-use schema::import_options::{Profile, normalized, quoted};
+use schema::import_options::{ImportOptions, normalized, quoted};
 use schema::qualifier::{Conditions, INVALID_ORIGIN, Qualifier};
 use schema::tables::Tables;
 use schema::{Name, Zone};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
-const COLUMNS: [usize; 6] = [ORIGIN, ORIGIN_PREFIXES, JURISDICTION, BAND, BAND_HOURS, SURCHARGE];
+const QUALIFIER_FIELDS: [usize; 6] = [ORIGIN, ORIGIN_PREFIXES, JURISDICTION, BAND, BAND_HOURS, SURCHARGE];
 
 /// The most combinations of cells whose qualifier is cached.
-const MAX_CACHED: usize = 1_024;
+const MAX_CACHED_QUALIFIERS: usize = 1_024;
 
 /// Reads the qualifier columns.
 #[derive(Debug, Default)]
-pub(super) struct Qualifiers {
+pub(super) struct QualifierReader {
     known_zones: BTreeSet<Name>,
     known_bands: BTreeSet<Name>,
     /// A band for each normalized text of hours.
@@ -36,7 +36,7 @@ pub(super) struct Qualifiers {
 
 /// Whether a file has any qualifier column.
 pub(super) fn has_columns(layout: &Layout) -> bool {
-    COLUMNS.into_iter().any(|column| layout.place(column).is_some())
+    QUALIFIER_FIELDS.into_iter().any(|column| layout.place(column).is_some())
 }
 
 /// The start of the names of the zones that a deck's sheets define by listing caller prefixes.
@@ -46,7 +46,7 @@ pub(super) fn listed_zone_start(deck: &str) -> String {
 }
 
 /// The qualifier of a price, from those of its column and its row. The column's conditions take precedence.
-pub(super) fn combined(column: Qualifier, row: Qualifier) -> Read<Qualifier> {
+pub(super) fn combined(column: Qualifier, row: Qualifier) -> CellResult<Qualifier> {
     if column.is_none() || row.is_none() {
         return Ok(if column.is_none() { row } else { column });
     }
@@ -59,7 +59,7 @@ pub(super) fn combined(column: Qualifier, row: Qualifier) -> Read<Qualifier> {
     })
 }
 
-pub(super) fn qualifier(conditions: Conditions<'_>) -> Read<Qualifier> {
+pub(super) fn qualifier(conditions: Conditions<'_>) -> CellResult<Qualifier> {
     Qualifier::new(conditions).or_else(|error| problem("the conditions of the rate are not valid", error))
 }
 
@@ -68,7 +68,7 @@ fn is_unrestricted(text: &str) -> bool {
     ["all", "any", "default", "*"].iter().any(|word| word.eq_ignore_ascii_case(text))
 }
 
-impl Qualifiers {
+impl QualifierReader {
     pub(super) fn know(&mut self, tables: &Tables) {
         self.known_zones = tables.zones().keys().cloned().chain([INVALID_ORIGIN.into()]).collect();
         self.known_bands = tables.bands().keys().cloned().collect();
@@ -80,11 +80,11 @@ impl Qualifiers {
     pub(super) fn read(
         &mut self,
         cells: &Cells<'_>,
-        (deck, profile): (&str, &Profile),
+        (deck, profile): (&str, &ImportOptions),
         country: Option<Prefix>,
         errors: &mut FileErrors,
-    ) -> Result<Qualifier, AlreadyReported> {
-        let texts = COLUMNS.map(|column| cells.text(column));
+    ) -> Result<Qualifier, ReportedError> {
+        let texts = QUALIFIER_FIELDS.map(|column| cells.text(column));
         if texts.iter().all(|text| text.is_empty()) {
             return Ok(Qualifier::NONE);
         }
@@ -130,9 +130,9 @@ impl Qualifiers {
         let found = qualifier(Conditions { origin, jurisdiction, band, surcharge: surcharge.unwrap_or_default() });
         let found = found.map_err(|error| {
             errors.line(cells.line(), error.what, error.hint);
-            AlreadyReported
+            ReportedError
         })?;
-        if self.cache.len() < MAX_CACHED {
+        if self.cache.len() < MAX_CACHED_QUALIFIERS {
             self.cache.insert(key, found);
         }
         Ok(found)
@@ -143,9 +143,9 @@ impl Qualifiers {
         &self,
         column: usize,
         label: &str,
-        (deck, profile): (&str, &Profile),
+        (deck, profile): (&str, &ImportOptions),
         layout: &Layout,
-    ) -> Read<Option<Name>> {
+    ) -> CellResult<Option<Name>> {
         let (option, input, given, known) = match column {
             ORIGIN | ORIGIN_PREFIXES => ("origin", "ZONE", &profile.origins, &self.known_zones),
             _ => ("band", "BAND", &profile.bands, &self.known_bands),
@@ -175,7 +175,7 @@ impl Qualifiers {
     }
 
     /// The zone for a cell of caller prefixes. Its name depends only on them, so later sheets find it again.
-    fn listed_zone(&mut self, deck: &str, text: &str) -> Read<Option<Name>> {
+    fn listed_zone(&mut self, deck: &str, text: &str) -> CellResult<Option<Name>> {
         if is_unrestricted(text) {
             return Ok(None);
         }
@@ -183,8 +183,8 @@ impl Qualifiers {
         let hash = prefixes.iter().fold(0, |hash, prefix| primitives::splitmix::mix(hash ^ prefix.word()));
         let name: Name = format!("{}{:012x}", listed_zone_start(deck), hash >> 16).into();
         let new = self.zones.keys().filter(|name| !self.known_zones.contains(*name)).count();
-        if !self.zones.contains_key(&name) && self.known_zones.len() + new > Zone::MOST {
-            return problem(format!("there would be more than {} zones", Zone::MOST), "delete unused zones");
+        if !self.zones.contains_key(&name) && self.known_zones.len() + new > Zone::MAX_ZONES {
+            return problem(format!("there would be more than {} zones", Zone::MAX_ZONES), "delete unused zones");
         }
         self.zones.entry(name.clone()).or_insert_with(|| Zone { name: name.clone(), prefixes }.into());
         Ok(Some(name))
@@ -192,7 +192,7 @@ impl Qualifiers {
 }
 
 /// The error for a cell that suggests that its column holds something else.
-fn unclear<T>(layout: &Layout, column: usize, text: &str, wanted: &str, likely: &[&str]) -> Read<T> {
+fn unclear<T>(layout: &Layout, column: usize, text: &str, wanted: &str, likely: &[&str]) -> CellResult<T> {
     let place = layout.place(column).unwrap_or(0);
     let (map, ignore) = (layout.map_option(place, "FIELD"), layout.ignore_option(place));
     let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };

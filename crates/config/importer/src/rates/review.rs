@@ -1,11 +1,12 @@
 //! Reviews the unmapped columns of a rate sheet. Each stops the import unless its header and all its cells are plainly
 //! descriptive.
 
-use super::figures::{Figures, USUAL_SECONDS, is_month};
-use super::spellings::{ORIGIN, ORIGIN_PREFIXES, UNUSED};
+use super::fields::{ORIGIN, ORIGIN_PREFIXES, UNUSED};
+use super::figures::{COMMON_INCREMENT_SECONDS, TextFigures, is_month};
 use super::vocabulary::{
-    CATEGORIES, CHANGES, Concern, DATE_HEADERS, EXTRAS, FILLER, IDENTIFIERS, NAMES, NETWORKS, PLACES, PRICE_HEADERS,
-    PRICING_WORDS, SENTENCE, SUPERSEDED,
+    ADJUSTMENT_HEADERS, CATEGORY_HEADERS, CHANGE_REMARKS, DATE_HEADERS, DESTINATION_WORDS, FILLER_WORDS,
+    IDENTIFIER_HEADERS, NAME_HEADERS, NETWORK_WORDS, OLD_PRICE_WORDS, PRICE_HEADERS, PricingAspect, SENTENCE_WORDS,
+    STRONG_PRICING_WORDS,
 };
 use crate::cells::{Cells, is_nothing, is_struck};
 use crate::columns::Layout;
@@ -19,7 +20,7 @@ use crate::values::whole;
 
 /// The kind of content that a column's header indicates.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Kind {
+pub(super) enum ContentKind {
     /// Labels that may be numbers: `ID`, `LATA`, `MCC`.
     Identifier,
     /// Names of places and operators.
@@ -33,37 +34,42 @@ pub(super) enum Kind {
     /// An unrecognised header, so the cells decide.
     Unknown,
     /// A term that may affect pricing.
-    Other(Concern),
+    Other(PricingAspect),
 }
 
 /// The state of the check that a rate sheet's unmapped columns do not affect pricing.
 #[derive(Debug, Default)]
-pub(super) struct Review {
-    columns: Vec<Watched>,
+pub(super) struct ColumnReview {
+    columns: Vec<UnmappedColumn>,
 }
 
 #[derive(Debug)]
-struct Watched {
+struct UnmappedColumn {
     place: usize,
-    kind: Kind,
+    kind: ContentKind,
     /// The field that the column is read as, if any.
     field: Option<&'static str>,
     /// The last accepted value, cached because most rows repeat it.
     last: String,
 }
 
-impl Review {
+impl ColumnReview {
     pub(super) fn of(layout: &Layout) -> Self {
         let watched = |&place: &usize| {
-            Some(Watched { place, kind: Kind::of(&layout.headers[place])?, field: None, last: String::new() })
+            Some(UnmappedColumn {
+                place,
+                kind: ContentKind::of(&layout.headers[place])?,
+                field: None,
+                last: String::new(),
+            })
         };
-        let unused = |place| Watched { place, kind: Kind::Unused, field: None, last: String::new() };
+        let unused = |place| UnmappedColumn { place, kind: ContentKind::Unused, field: None, last: String::new() };
         Self { columns: layout.unmapped.iter().filter_map(watched).chain(layout.places(UNUSED).map(unused)).collect() }
     }
 
     /// Adds a column of names to those checked for pricing terms, although it is imported as `field`.
-    pub(super) fn watch(&mut self, place: usize, kind: Kind, field: &'static str) {
-        self.columns.push(Watched { place, kind, field: Some(field), last: String::new() });
+    pub(super) fn watch(&mut self, place: usize, kind: ContentKind, field: &'static str) {
+        self.columns.push(UnmappedColumn { place, kind, field: Some(field), last: String::new() });
     }
 
     /// Reports each column once, at its first doubtful cell. `name` is the row's destination.
@@ -84,42 +90,42 @@ impl Review {
     }
 }
 
-impl Watched {
+impl UnmappedColumn {
     /// Whether a doubtful cell is an extra charge of zero, or a name that repeats what an origin column says.
-    fn is_harmless(&self, layout: &Layout, text: &str, concern: Concern) -> bool {
+    fn is_harmless(&self, layout: &Layout, text: &str, concern: PricingAspect) -> bool {
         match self.field {
-            Some(_) => concern == Concern::Origin && layout.lacks(&[ORIGIN, ORIGIN_PREFIXES]).len() < 2,
-            None => is_zero(text) && EXTRAS.has_any(&header_words(&layout.headers[self.place])),
+            Some(_) => concern == PricingAspect::Origin && layout.lacks(&[ORIGIN, ORIGIN_PREFIXES]).len() < 2,
+            None => is_zero(text) && ADJUSTMENT_HEADERS.has_any(&header_words(&layout.headers[self.place])),
         }
     }
 
-    fn report(&self, cells: &Cells<'_>, text: &str, concern: Concern, errors: &mut FileErrors) {
+    fn report(&self, cells: &Cells<'_>, text: &str, concern: PricingAspect, errors: &mut FileErrors) {
         let (layout, place) = (cells.layout, self.place);
         let (map, ignore) = (layout.map_option(place, self.field.unwrap_or("FIELD")), layout.ignore_option(place));
         let is_amount = text.starts_with("0.") || text.starts_with("0,");
         let header = plain(&layout.headers[place]);
-        let is_seconds = whole(text).parse().is_ok_and(|seconds| USUAL_SECONDS.contains(&seconds))
+        let is_seconds = whole(text).parse().is_ok_and(|seconds| COMMON_INCREMENT_SECONDS.contains(&seconds))
             && !["fee", "charge", "rate", "price", "cost", "peak"].iter().any(|word| header.contains(word));
         let is_next = ["inc", "next", "sub", "add"].iter().any(|start| header.starts_with(start));
         let likely: &[&str] = match concern {
-            Concern::Price | Concern::Increment | Concern::Unknown if is_seconds && is_next => {
+            PricingAspect::Price | PricingAspect::Increment | PricingAspect::Unknown if is_seconds && is_next => {
                 &["next", "initial", "increment"]
             }
-            Concern::Price | Concern::Unknown if is_seconds => &["initial", "next"],
-            Concern::Blocking => &["closed", "open", "deleted", "status"],
-            Concern::Increment => &["increment", "initial", "next"],
-            Concern::Currency => &["currency"],
-            Concern::Price => match header {
+            PricingAspect::Price | PricingAspect::Unknown if is_seconds => &["initial", "next"],
+            PricingAspect::Blocking => &["closed", "open", "deleted", "status"],
+            PricingAspect::Increment => &["increment", "initial", "next"],
+            PricingAspect::Currency => &["currency"],
+            PricingAspect::Price => match header {
                 header if header.contains("offpeak") => &["rate:band=off-peak", "rate"],
                 header if header.contains("peak") => &["rate:band=peak", "rate"],
                 header if header.contains("weekend") => &["rate:band=weekend", "rate"],
                 header if header.contains("surcharge") => &["rate:surcharge", "connect_fee"],
                 _ => &["connect_fee", "first_rate", "rate"],
             },
-            Concern::Origin if is_amount => &["rate:origin=ZONE", "rate:origin=invalid"],
-            Concern::Origin => &["origin", "origin_prefixes", "jurisdiction"],
-            Concern::StartDate | Concern::EndDate | Concern::TimeZone => &["from", "from_time", "to"],
-            Concern::Unknown => &[],
+            PricingAspect::Origin if is_amount => &["rate:origin=ZONE", "rate:origin=invalid"],
+            PricingAspect::Origin => &["origin", "origin_prefixes", "jurisdiction"],
+            PricingAspect::StartDate | PricingAspect::EndDate | PricingAspect::TimeZone => &["from", "from_time", "to"],
+            PricingAspect::Unknown => &[],
         };
         let fields = if likely.is_empty() { String::new() } else { format!(" ({})", likely.join(", ")) };
         let (what, hint) = match self.field {
@@ -134,13 +140,13 @@ impl Watched {
         };
         errors.cell(cells.line(), place, &layout.headers[place], what, hint);
         errors.offer(self.field.map_or_else(|| layout.answers(place, likely), |field| layout.answers(place, &[field])));
-        if self.field.is_some() && matches!(concern, Concern::Unknown | Concern::StartDate) {
+        if self.field.is_some() && matches!(concern, PricingAspect::Unknown | PricingAspect::StartDate) {
             errors.propose(0);
         }
     }
 }
 
-impl Kind {
+impl ContentKind {
     /// Classifies a header. `None` for a column of previous prices, which needs no review.
     fn of(header: &str) -> Option<Self> {
         let words = header_words(header);
@@ -150,59 +156,63 @@ impl Kind {
         if ["asr", "acd"].iter().any(|name| words.concat().strip_prefix(name).is_some_and(is_unit)) {
             return Some(Self::Statistic);
         }
-        if let Some(concern) = Concern::of(&words).next() {
+        if let Some(concern) = PricingAspect::of(&words).next() {
             return Some(Self::Other(concern));
         }
         // Accept numbers only under an unambiguous header: `Zone` is a label, but `Zone Factor` is not.
         let is_label = |word: &String| {
-            [&IDENTIFIERS, &NAMES, &CATEGORIES, &FILLER].iter().any(|list| list.has(word))
+            [&IDENTIFIER_HEADERS, &NAME_HEADERS, &CATEGORY_HEADERS, &FILLER_WORDS].iter().any(|list| list.has(word))
                 || word == "number"
                 || word.parse::<u8>().is_ok()
         };
-        let is_identifier = IDENTIFIERS.has_any(&words) && words.iter().all(is_label);
+        let is_identifier = IDENTIFIER_HEADERS.has_any(&words) && words.iter().all(is_label);
         Some(match () {
-            () if has(&["source"]) => Self::Other(Concern::Origin),
-            () if DATE_HEADERS.has_any(&words) => Self::Other(Concern::StartDate),
-            () if is_price && SUPERSEDED.has_any(&words) => return None,
+            () if has(&["source"]) => Self::Other(PricingAspect::Origin),
+            () if DATE_HEADERS.has_any(&words) => Self::Other(PricingAspect::StartDate),
+            () if is_price && OLD_PRICE_WORDS.has_any(&words) => return None,
             () if has(&["change", "status", "action", "indicator"]) => Self::Unknown,
             // `Rate Center`, `Tariff Name` and `Call Type` are not prices.
-            () if is_price && !has(&["center", "centre", "name", "id", "type", "plan"]) => Self::Other(Concern::Price),
-            () if has(&["active", "flag"]) => Self::Other(Concern::Blocking),
+            () if is_price && !has(&["center", "centre", "name", "id", "type", "plan"]) => {
+                Self::Other(PricingAspect::Price)
+            }
+            () if has(&["active", "flag"]) => Self::Other(PricingAspect::Blocking),
             () if is_identifier || matches!(header, "#" | "№" | "N°" | "S/N") => Self::Identifier,
-            () if CATEGORIES.has_any(&words) => Self::Category,
-            () if NAMES.has_any(&words) || IDENTIFIERS.has_any(&words) => Self::Name,
+            () if CATEGORY_HEADERS.has_any(&words) => Self::Category,
+            () if NAME_HEADERS.has_any(&words) || IDENTIFIER_HEADERS.has_any(&words) => Self::Name,
             () => Self::Unknown,
         })
     }
 
     /// The aspect of pricing, if any, that a cell in this kind of column may affect.
-    fn concern(self, text: &str, name: &str) -> Option<Concern> {
+    fn concern(self, text: &str, name: &str) -> Option<PricingAspect> {
         let text = &*whole(text);
         if is_nothing(text) || self == Self::Identifier && text.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
         let words: Vec<String> = words(text).collect();
-        let by_words = || Concern::of(&words).next();
+        let by_words = || PricingAspect::of(&words).next();
         match self {
             Self::Unknown if is_change(&words) || describes(text, name) => None,
-            Self::Unknown => by_figures(text).or_else(by_words).or(Some(Concern::Unknown)),
+            Self::Unknown => by_figures(text).or_else(by_words).or(Some(PricingAspect::Unknown)),
             Self::Other(concern) => Some(concern),
-            Self::Unused | Self::Category | Self::Name if is_deletion_mark(text) => Some(Concern::Blocking),
+            Self::Unused | Self::Category | Self::Name if is_deletion_mark(text) => Some(PricingAspect::Blocking),
             Self::Unused if is_zero(text) || flag(text) == Some(false) => None,
             Self::Unused if text.contains(char::is_alphabetic) => Self::Name.concern(text, name),
-            Self::Unused => by_figures(text).or(Some(Concern::Unknown)),
+            Self::Unused => by_figures(text).or(Some(PricingAspect::Unknown)),
             Self::Statistic => text
                 .contains(|sign: char| !matches!(sign, '0'..='9' | '.' | ',' | ':' | '%' | ' '))
-                .then_some(Concern::Unknown),
-            _ if is_struck(text) => Some(Concern::Blocking),
+                .then_some(PricingAspect::Unknown),
+            _ if is_struck(text) => Some(PricingAspect::Blocking),
             // `NO` is Norway.
-            _ if flag(text).is_some() && text != "NO" => Some(Concern::Blocking),
-            _ if PRICING_WORDS.has_any(&words) => by_words().or(Some(Concern::Blocking)),
+            _ if flag(text).is_some() && text != "NO" => Some(PricingAspect::Blocking),
+            _ if STRONG_PRICING_WORDS.has_any(&words) => by_words().or(Some(PricingAspect::Blocking)),
             // A short code may match a keyword by chance.
             Self::Identifier => by_figures(text).or_else(|| by_words().filter(|_| text.len() > 3)),
             // An operator may be called `3`; other numbers are codes, amounts or seconds.
-            _ if text != "3" && !text.contains(char::is_alphabetic) => by_figures(text).or(Some(Concern::Unknown)),
-            _ if words.iter().any(|word| word == "per") => Some(Concern::Price),
+            _ if text != "3" && !text.contains(char::is_alphabetic) => {
+                by_figures(text).or(Some(PricingAspect::Unknown))
+            }
+            _ if words.iter().any(|word| word == "per") => Some(PricingAspect::Price),
             // A place name may match a pricing term, which is harmless unless it is next to a number.
             Self::Name if !text.contains(|sign: char| sign.is_ascii_digit()) => by_figures(text),
             Self::Name | Self::Category => by_figures(text).or_else(by_words),
@@ -210,14 +220,14 @@ impl Kind {
     }
 }
 
-fn by_figures(text: &str) -> Option<Concern> {
-    let figures = Figures::numeric(text);
+fn by_figures(text: &str) -> Option<PricingAspect> {
+    let figures = TextFigures::numeric(text);
     let is_code = || text.len() == 3 && currency::of_word(text).is_some();
     let is_currency = || ["$", "€", "£", "USD", "GBP"].iter().any(|sign| text.contains(sign)) || is_code();
     let is_date = !figures.dates.is_empty()
         || text.contains(|sign: char| sign.is_ascii_digit()) && words(text).any(|word| is_month(&word));
-    let concern = figures.concerns().next().or(is_date.then_some(Concern::StartDate));
-    concern.or_else(|| is_currency().then_some(Concern::Currency))
+    let concern = figures.concerns().next().or(is_date.then_some(PricingAspect::StartDate));
+    concern.or_else(|| is_currency().then_some(PricingAspect::Currency))
 }
 
 /// Whether a cell is a common abbreviation for a deleted or blocked row.
@@ -229,27 +239,28 @@ pub(super) fn is_deletion_mark(text: &str) -> bool {
 pub(super) fn is_change(words: &[String]) -> bool {
     let rest = match words {
         [not, change, rest @ ..] if matches!(&**not, "no" | "not") && change.starts_with("change") => rest,
-        _ if CHANGES.has_any(words) => words,
+        _ if CHANGE_REMARKS.has_any(words) => words,
         _ => return false,
     };
-    rest.iter().all(|word| CHANGES.has(word) || FILLER.has(word))
+    rest.iter().all(|word| CHANGE_REMARKS.has(word) || FILLER_WORDS.has(word))
 }
 
 /// Whether free text only describes a destination: it names a kind of network or place or repeats part of `name`, and
 /// its other words are proper names.
 pub(super) fn describes(text: &str, name: &str) -> bool {
     let (all, name): (Vec<String>, Vec<String>) = (words(text).collect(), words(name).collect());
-    let is_place = |word: &String| NETWORKS.has(word) || PLACES.has(word) || word.len() > 1 && name.contains(word);
+    let is_place =
+        |word: &String| NETWORK_WORDS.has(word) || DESTINATION_WORDS.has(word) || word.len() > 1 && name.contains(word);
     let is_harmless = |token: &str| {
         let word = plain(token);
         // A participle is a status, even with a capital: `Mobile Paused`.
         let is_proper_name = token.starts_with(char::is_uppercase) && !word.ends_with("ed") && !word.ends_with("ing");
-        word.is_empty() || is_place(&word) || FILLER.has(&word) || is_proper_name
+        word.is_empty() || is_place(&word) || FILLER_WORDS.has(&word) || is_proper_name
     };
     all.iter().any(is_place)
         && !is_struck(text)
         && text.split(|sign: char| !sign.is_alphanumeric()).all(is_harmless)
-        && !SENTENCE.has_any(&all)
-        && Concern::of(&all).next().is_none()
+        && !SENTENCE_WORDS.has_any(&all)
+        && PricingAspect::of(&all).next().is_none()
         && currency::mentioned(text).is_empty()
 }

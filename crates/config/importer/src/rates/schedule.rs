@@ -10,7 +10,7 @@ use schema::tables::{Rates as Body, Tables};
 use schema::time::show_short;
 
 /// The most rates listed in one warning.
-const NAMED: usize = 3;
+const MAX_LISTED_RATES: usize = 3;
 
 /// A time later than any date.
 pub(super) const END_OF_TIME: Wall = Wall(u64::MAX >> 1);
@@ -29,7 +29,7 @@ fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String
         let from = price.from.map_or_else(String::new, |from| format!(" from {}", show_short(from)));
         format!("{}{qualifier} {rate}{from}", price.prefix)
     };
-    let named: Vec<String> = prices.by_ref().take(NAMED).map(describe).collect();
+    let named: Vec<String> = prices.by_ref().take(MAX_LISTED_RATES).map(describe).collect();
     let rest = prices.count();
     let more = if rest > 0 { ", …" } else { "" };
     (!named.is_empty()).then(|| format!("{what}: {} ({}{more})", named.len() + rest, named.join(", ")))
@@ -38,7 +38,7 @@ fn listing(what: &str, mut prices: impl Iterator<Item = Price>) -> Option<String
 impl RateList {
     /// Copies the fields that the file has no column for from the deck's existing rates.
     pub(super) fn fill_silent(&mut self, there: &Body) {
-        let super::Silent { connect_fee, steps, grace, short_call_fee, destination } = self.silent;
+        let super::MissingColumns { connect_fee, steps, grace, short_call_fee, destination } = self.silent;
         if there.is_empty() && !steps {
             return;
         }
@@ -255,8 +255,8 @@ impl RateList {
         }
         if !dropped.is_empty() {
             let when = list_begin.map_or_else(|| "now".to_owned(), |begin| format!("on {}", show_short(begin)));
-            let named = dropped.iter().take(NAMED).map(ToString::to_string).collect::<Vec<_>>().join(", ");
-            let more = if dropped.len() > NAMED { ", …" } else { "" };
+            let named = dropped.iter().take(MAX_LISTED_RATES).map(ToString::to_string).collect::<Vec<_>>().join(", ");
+            let more = if dropped.len() > MAX_LISTED_RATES { ", …" } else { "" };
             let what = format!("prefixes that are not in the file and end {when}");
             self.report.warnings.push(format!("{what}: {} ({named}{more})", dropped.len()));
         }

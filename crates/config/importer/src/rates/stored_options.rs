@@ -1,17 +1,17 @@
 //! Checks that the stored options of a deck still describe the columns and notes that they were given for.
 
-use super::figures::Figures;
-use super::spellings::{CONNECT_FEE, COUNTRY_CODE, FIRST_RATE, FROM, FROM_TIME, PREFIX, RATE, SHORT_CALL_FEE, TO};
+use super::fields::{CONNECT_FEE, COUNTRY_CODE, FIRST_RATE, FROM, FROM_TIME, PREFIX, RATE, SHORT_CALL_FEE, TO};
+use super::figures::TextFigures;
 use crate::columns::Layout;
 use crate::file_errors::{FileErrors, begin};
-use crate::money::Unit;
+use crate::money::PriceUnit;
 use crate::preview::Answer;
 use crate::sheet::Note;
-use schema::import_options::{Profile, normalized, quoted};
+use schema::import_options::{ImportOptions, normalized, quoted};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The options that say how to read the cells of some fields.
-const ABOUT_FIELDS: [(&str, &[usize]); 6] = [
+const FIELD_FORMAT_OPTIONS: [(&str, &[usize]); 6] = [
     ("rate_unit", &[RATE, FIRST_RATE]),
     ("fee_unit", &[CONNECT_FEE, SHORT_CALL_FEE]),
     ("timezone", &[FROM, FROM_TIME, TO]),
@@ -21,24 +21,24 @@ const ABOUT_FIELDS: [(&str, &[usize]); 6] = [
 ];
 
 /// The options with which the operator may have restated an ignored note.
-const ABOUT_NOTES: [&str; 5] = ["rate_unit", "fee_unit", "increment", "prefix_increment", "timezone"];
+const NOTE_OPTIONS: [&str; 5] = ["rate_unit", "fee_unit", "increment", "prefix_increment", "timezone"];
 
 /// The most notes that are stored in place of one text of `ignore_note`.
-const MAX_PINNED: usize = 32;
+const MAX_PINNED_NOTES: usize = 32;
 
 fn flag(option: &str) -> String {
     format!("--{}", option.replace('_', "-"))
 }
 
 /// Asks again for each stored option whose column is new, is renamed, or names another unit.
-pub(super) fn check_columns(layout: &Layout, profile: &Profile, errors: &mut FileErrors) {
-    for (option, fields) in ABOUT_FIELDS {
+pub(super) fn check_columns(layout: &Layout, profile: &ImportOptions, errors: &mut FileErrors) {
+    for (option, fields) in FIELD_FORMAT_OPTIONS {
         let Some(value) = profile.recalled(option).next() else { continue };
         let is_unit = option.ends_with("_unit");
         let is_stale = |place: &usize| {
             // A profile that was written without headers has never been confirmed for this one.
-            let unit = Unit::of_header(&layout.headers[*place]);
-            let contradicts = is_unit && unit != Unit::default() && unit.is_cents != value.starts_with("cents");
+            let unit = PriceUnit::of_header(&layout.headers[*place]);
+            let contradicts = is_unit && unit != PriceUnit::default() && unit.is_cents != value.starts_with("cents");
             profile.new_columns.contains(place) || profile.is_for_any_layout && contradicts
         };
         let Some(place) = fields.iter().flat_map(|field| layout.places(*field)).find(is_stale) else { continue };
@@ -56,20 +56,23 @@ pub(super) fn check_columns(layout: &Layout, profile: &Profile, errors: &mut Fil
 pub(super) struct IgnoredNotes(BTreeMap<String, BTreeSet<String>>);
 
 impl IgnoredNotes {
-    pub(super) fn add(&mut self, note: &Note<'_>, profile: &Profile) {
+    pub(super) fn add(&mut self, note: &Note<'_>, profile: &ImportOptions) {
         for text in profile.ignoring(note.text, note.sheet) {
             let pinned = self.0.entry(text.clone()).or_default();
             let is_whole_sheet = note.sheet.is_some_and(|sheet| normalized(sheet) == *text);
-            if !is_whole_sheet && pinned.len() < MAX_PINNED && Figures::numeric(note.text).concerns().next().is_some() {
+            if !is_whole_sheet
+                && pinned.len() < MAX_PINNED_NOTES
+                && TextFigures::numeric(note.text).concerns().next().is_some()
+            {
                 pinned.insert(note.text.split_whitespace().collect::<Vec<_>>().join(" "));
             }
         }
     }
 
     /// Stops the import if a note is gone that a stored option may have restated.
-    pub(super) fn finish(&self, profile: &Profile, errors: &mut FileErrors) {
+    pub(super) fn finish(&self, profile: &ImportOptions, errors: &mut FileErrors) {
         let gone = profile.recalled("ignore_note").find(|text| !self.0.contains_key(&normalized(text)));
-        let option = ABOUT_NOTES.into_iter().find(|option| profile.recalled(option).next().is_some());
+        let option = NOTE_OPTIONS.into_iter().find(|option| profile.recalled(option).next().is_some());
         if let Some((note, option)) =
             gone.zip(option).filter(|_| profile.layout.is_none() && !profile.is_for_any_layout)
         {
@@ -86,7 +89,7 @@ impl IgnoredNotes {
     }
 
     /// Stores notes with figures in full, so that they are reviewed again when a figure changes, and drops unused texts.
-    pub(super) fn amend(&self, profile: &mut Profile) {
+    pub(super) fn amend(&self, profile: &mut ImportOptions) {
         profile.restate_notes(|text| match self.0.get(&normalized(text)) {
             None => Vec::new(),
             Some(pinned) if pinned.is_empty() => vec![text.to_owned()],

@@ -1,15 +1,15 @@
 //! Sorts the lines below a header into rows, notes and totals.
 
-use super::{Form, Note};
+use super::{ImportFormat, Note};
 use crate::cells::Cells;
 use crate::columns::{Layout, Schema};
 use crate::file_errors::FileErrors;
 use crate::record::Record;
 use crate::spelling::words;
-use schema::import_options::Profile;
+use schema::import_options::ImportOptions;
 
 /// Whether a line begins with the words of a `skip_line` option.
-pub(super) fn is_left_out(profile: &Profile, line: impl Fn() -> String) -> bool {
+pub(super) fn is_left_out(profile: &ImportOptions, line: impl Fn() -> String) -> bool {
     let Some(line) = (!profile.skipped_lines.is_empty()).then(line) else { return false };
     profile.skipped_lines.iter().any(|start| {
         let mut line = words(&line);
@@ -18,7 +18,7 @@ pub(super) fn is_left_out(profile: &Profile, line: impl Fn() -> String) -> bool 
 }
 
 /// Passes a CSV record to the import format. Returns whether it is a data row rather than a heading or note.
-pub(super) fn take<F: Form>(
+pub(super) fn take<F: ImportFormat>(
     form: &mut F,
     schema: &Schema,
     layout: &mut Layout,
@@ -33,7 +33,7 @@ pub(super) fn take<F: Form>(
     is_row
 }
 
-fn take_line<F: Form>(
+fn take_line<F: ImportFormat>(
     form: &mut F,
     schema: &Schema,
     layout: &mut Layout,
@@ -79,7 +79,7 @@ fn take_line<F: Form>(
 }
 
 /// Words that label a line of sums.
-const TOTALS: [&str; 16] = [
+const TOTAL_LABELS: [&str; 16] = [
     "total",
     "totals",
     "subtotal",
@@ -98,8 +98,8 @@ const TOTALS: [&str; 16] = [
     "итого",
 ];
 
-/// Words that may accompany those of `TOTALS` in a line of sums.
-const COUNTED: [&str; 12] =
+/// Words that may accompany those of `TOTAL_LABELS` in a line of sums.
+const TOTAL_LABEL_EXTRAS: [&str; 12] =
     ["grand", "sub", "of", "all", "number", "rows", "lines", "records", "codes", "prefixes", "rates", "destinations"];
 
 /// Whether a line sums up others: `Total,28283,1.2156`.
@@ -113,8 +113,9 @@ fn is_total(schema: &Schema, cells: &Cells<'_>) -> bool {
 
 /// Whether a cell labels a line of sums.
 pub(crate) fn is_total_label(label: &str) -> bool {
-    let mut rest = words(label).filter(|word| !COUNTED.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
-    rest.peek().is_some() && rest.all(|word| TOTALS.contains(&&*word))
+    let mut rest =
+        words(label).filter(|word| !TOTAL_LABEL_EXTRAS.contains(&&**word) && word.parse::<u64>().is_err()).peekable();
+    rest.peek().is_some() && rest.all(|word| TOTAL_LABELS.contains(&&*word))
 }
 
 /// Whether text has at least seven digits outside dates and times, as `202-555-0101 (IRS)` has.
@@ -129,7 +130,7 @@ fn has_phone_number(text: &str) -> bool {
 }
 
 /// Whether a line is a heading or a note.
-fn is_note<F: Form>(cells: &Cells<'_>) -> bool {
+fn is_note<F: ImportFormat>(cells: &Cells<'_>) -> bool {
     let mut written = cells.record.written();
     if let (Some(only), None) = (written.next(), written.next())
         && only.chars().any(char::is_alphabetic)

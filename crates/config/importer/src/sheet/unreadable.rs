@@ -3,20 +3,20 @@
 use super::shown;
 use crate::columns::Schema;
 use crate::file_errors::{FileErrors, begin};
-use crate::opening::Closed;
+use crate::header_search::HeaderError;
 use crate::preview::{Answer, Preview};
-use crate::record::{Broken, Record};
+use crate::record::{CsvSyntaxError, Record};
 use crate::stored;
 
-pub(super) fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Preview, errors: &mut FileErrors) {
+pub(super) fn report_closed(closed: &HeaderError, schema: &Schema, preview: &mut Preview, errors: &mut FileErrors) {
     match closed {
-        Closed::Empty => errors.fatal(1, "the file is empty", "check that it is the right file"),
-        Closed::Unclear(line) => {
+        HeaderError::Empty => errors.fatal(1, "the file is empty", "check that it is the right file"),
+        HeaderError::Unclear(line) => {
             let hint = "separate all columns of the header with the same one of comma, semicolon and tab";
             errors.fatal(*line, "the column separator is ambiguous", hint);
         }
-        Closed::Nameless(table) => {
-            let Some(first) = table.first() else { return report_closed(&Closed::Empty, schema, preview, errors) };
+        HeaderError::Nameless(table) => {
+            let Some(first) = table.first() else { return report_closed(&HeaderError::Empty, schema, preview, errors) };
             let is_header = first.written().all(|text| text.contains(char::is_alphabetic));
             let numbers = Record::empty(first.len(), first.line);
             let headers = stored::headers(if is_header { first } else { &numbers });
@@ -30,16 +30,18 @@ pub(super) fn report_closed(closed: &Closed, schema: &Schema, preview: &mut Prev
             errors.offer(headers.iter().take(30).map(|header| Answer::new("column", format!("{header}={example}"))));
             preview.columns = headers.into_iter().map(|header| (header, None)).collect();
         }
-        Closed::Broken(broken, line) => report_broken(*broken, *line, errors),
+        HeaderError::Broken(broken, line) => report_broken(*broken, *line, errors),
     }
 }
 
-pub(super) fn report_broken(broken: Broken, line: u32, errors: &mut FileErrors) {
+pub(super) fn report_broken(broken: CsvSyntaxError, line: u32, errors: &mut FileErrors) {
     match broken {
-        Broken::AfterQuote => {
+        CsvSyntaxError::AfterQuote => {
             errors.fatal(line, "text follows a closing quote", "double each quote inside a quoted field")
         }
-        Broken::OpenQuote => errors.fatal(line, "the file ends inside a quoted field", "close the quote"),
-        Broken::Long => errors.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed"),
+        CsvSyntaxError::OpenQuote => errors.fatal(line, "the file ends inside a quoted field", "close the quote"),
+        CsvSyntaxError::Long => {
+            errors.fatal(line, "a line is longer than 64 KiB", "look for a quote that is not closed")
+        }
     }
 }

@@ -6,10 +6,10 @@ use schema::Kind;
 use schema::column::{Column as Declared, Section};
 use std::sync::LazyLock;
 
-pub(super) const KINDS: [Kind; 5] = [Kind::Deck, Kind::Plan, Kind::Account, Kind::Trunk, Kind::Route];
+pub(super) const IMPORTABLE_KINDS: [Kind; 5] = [Kind::Deck, Kind::Plan, Kind::Account, Kind::Trunk, Kind::Route];
 
 /// Common headers for some keys.
-const SYNONYMS: [(Kind, &str, &[&str]); 11] = [
+const HEADER_ALIASES: [(Kind, &str, &[&str]); 11] = [
     (Kind::Account, "balance", &["openingbalance"]),
     (Kind::Account, "vendor_balance", &["openingvendorbalance"]),
     (Kind::Account, "invoice.name", &["company", "companyname", "legalname"]),
@@ -23,10 +23,11 @@ const SYNONYMS: [(Kind, &str, &[&str]); 11] = [
     (Kind::Route, "trunks", &["trunk"]),
 ];
 
-static TABLES: LazyLock<[TableKeys; KINDS.len()]> = LazyLock::new(|| KINDS.map(TableKeys::declared));
+static TABLE_KEYS: LazyLock<[TableKeys; IMPORTABLE_KINDS.len()]> =
+    LazyLock::new(|| IMPORTABLE_KINDS.map(TableKeys::declared));
 
 /// A key that a column can hold.
-pub(super) struct Key {
+pub(super) struct ColumnKey {
     /// Its dotted path, such as `ingress.from`.
     pub(super) path: &'static str,
     pub(super) declared: &'static Declared,
@@ -36,27 +37,27 @@ pub(super) struct Key {
 
 /// The keys of a table, and the importer's field for each at the same index.
 pub(super) struct TableKeys {
-    pub(super) keys: Vec<Key>,
+    pub(super) keys: Vec<ColumnKey>,
     pub(super) columns: Vec<Column>,
 }
 
 impl TableKeys {
     pub(super) fn of(kind: Kind) -> Option<&'static Self> {
-        KINDS.iter().position(|known| *known == kind).map(|at| &TABLES[at])
+        IMPORTABLE_KINDS.iter().position(|known| *known == kind).map(|at| &TABLE_KEYS[at])
     }
 
     fn declared(kind: Kind) -> Self {
         let parent = kind.parent().and_then(|it| Some((it.as_str(), it.section().column("name")?)));
-        let mut keys = Vec::from_iter(parent.map(|(path, declared)| Key { path, declared, is_of_items: false }));
+        let mut keys = Vec::from_iter(parent.map(|(path, declared)| ColumnKey { path, declared, is_of_items: false }));
         add_keys(kind.section(), "", &mut keys);
         keys.retain(|key| kind.child().is_none_or(|child| key.path != child.as_str()));
-        let column = |key: &Key| {
+        let column = |key: &ColumnKey| {
             let is_unique = keys.iter().filter(|other| other.declared.key == key.declared.key).count() == 1;
             let mut spellings = Vec::from_iter((is_unique && key.path.contains('.')).then(|| plain(key.declared.key)));
             if key.path == "name" {
                 spellings.extend([kind.to_string(), format!("{kind}name")]);
             }
-            let synonyms = SYNONYMS.iter().filter(|it| (it.0, it.1) == (kind, key.path)).flat_map(|it| it.2);
+            let synonyms = HEADER_ALIASES.iter().filter(|it| (it.0, it.1) == (kind, key.path)).flat_map(|it| it.2);
             let spellings = Vec::from_iter(spellings.into_iter().map(|it| &*it.leak()).chain(synonyms.copied())).leak();
             let identifies = matches!((kind, key.path), (_, "name") | (Kind::Route, "plan" | "prefix"));
             if identifies { Column::needed(key.path, spellings) } else { Column::optional(key.path, spellings) }
@@ -72,12 +73,12 @@ impl TableKeys {
     }
 }
 
-fn add_keys(section: &'static Section, above: &str, keys: &mut Vec<Key>) {
+fn add_keys(section: &'static Section, above: &str, keys: &mut Vec<ColumnKey>) {
     let item = section.short_form();
     for declared in section.columns.iter().filter(|column| Some(column.key) != item) {
         let path = &*format!("{above}{}", declared.key).leak();
         if declared.is_list || declared.nested().is_none() {
-            keys.push(Key { path, declared, is_of_items: item.is_some() });
+            keys.push(ColumnKey { path, declared, is_of_items: item.is_some() });
         }
         if let Some(inner) = declared.nested().filter(|inner| !declared.is_list || inner.short_form().is_some()) {
             add_keys(inner, &format!("{path}."), keys);

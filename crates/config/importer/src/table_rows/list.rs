@@ -1,9 +1,9 @@
 //! Turns the lines of a file into a change of the tables, through the same edits as the API's.
 
 use crate::currency;
-use crate::list::{List, Report, Sample, Summary};
+use crate::list::{ImportList, Report, Sample, Summary};
 use rust_decimal::Decimal;
-use schema::resource::{Action, Edit, Edits, Permits};
+use schema::resource::{Edit, EditAction, EditPermissions, Edits};
 use schema::{Change, Error, Kind, Row, RowKey, SourceLine, Tables};
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -17,7 +17,7 @@ const MAX_REPEATED_EDITS: usize = 20_000;
 
 /// The values that a file has for one row.
 #[derive(Clone)]
-pub(super) struct WrittenRow {
+pub(super) struct ParsedRow {
     /// Its first line.
     pub(super) line: u32,
     pub(super) fields: Value,
@@ -26,10 +26,10 @@ pub(super) struct WrittenRow {
 }
 
 /// The rows of a file, before they are compared with the tables.
-pub struct WrittenRows {
+pub struct ParsedRows {
     pub(super) kind: Kind,
     pub(super) file: Arc<Path>,
-    pub(super) rows: BTreeMap<RowKey, WrittenRow>,
+    pub(super) rows: BTreeMap<RowKey, ParsedRow>,
     pub(super) report: Report,
 }
 
@@ -42,18 +42,18 @@ pub struct RowList {
     report: Report,
 }
 
-impl WrittenRows {
+impl ParsedRows {
     /// Completes the rows from the tables, and validates the result.
     ///
     /// # Errors
     /// Returns up to a hundred invalid rows, each with its line.
-    pub fn resolve(mut self, tables: &Tables, permits: Permits) -> Result<RowList, Vec<Error>> {
+    pub fn resolve(mut self, tables: &Tables, permits: EditPermissions) -> Result<RowList, Vec<Error>> {
         self.check_new_accounts(tables)?;
         let mut rows = Vec::from_iter(&self.rows);
         rows.sort_by_key(|(_, row)| row.line);
         let edits = rows.iter().map(|(key, row)| self.edit(tables, key, row)).collect();
         let (mut edits, mut errors) = (Edits { edits, permits, ..Edits::default() }, Vec::new());
-        let added = edits.edits.iter().filter(|edit| matches!(edit.action, Action::Create { .. })).count();
+        let added = edits.edits.iter().filter(|edit| matches!(edit.action, EditAction::Create { .. })).count();
         let edited = loop {
             let refusals = match edits.apply(tables) {
                 Ok(edited) if errors.is_empty() => break edited,
@@ -110,8 +110,8 @@ impl WrittenRows {
         Error::Written { place: SourceLine { file: self.file.clone(), line }, what, hint }
     }
 
-    fn edit(&self, tables: &Tables, key: &RowKey, row: &WrittenRow) -> Edit {
-        let action = Action::Create { kind: self.kind, parent: key.parent().cloned(), row: row.fields.clone() };
+    fn edit(&self, tables: &Tables, key: &RowKey, row: &ParsedRow) -> Edit {
+        let action = EditAction::Create { kind: self.kind, parent: key.parent().cloned(), row: row.fields.clone() };
         let create = Edit { action, if_match: None };
         let existing = if row.fields["hours"].is_null() {
             tables.get(key).map(|_| key.clone())
@@ -119,7 +119,7 @@ impl WrittenRows {
             // The tables may spell a route's hours differently.
             Edits { edits: vec![create.clone()], ..Edits::default() }.shown(tables).pop().flatten().map(|it| it.key)
         };
-        existing.map_or(create, |key| Edit { action: Action::Patch(key, row.fields.clone()), if_match: None })
+        existing.map_or(create, |key| Edit { action: EditAction::Patch(key, row.fields.clone()), if_match: None })
     }
 
     /// Checks the amounts of accounts, and returns the totals of their new opening balances.
@@ -190,7 +190,7 @@ impl RowList {
     }
 }
 
-impl List for RowList {
+impl ImportList for RowList {
     fn rows(&self) -> impl Iterator<Item = Row> + '_ {
         self.change.put.iter().cloned()
     }

@@ -1,13 +1,13 @@
 //! Converts a cell to the JSON value of its declared column.
 
 use crate::cells::is_nothing;
-use crate::codes::is_shortened;
-use crate::dates::Dates;
-use crate::money::{Money, Unit, may_part_thousands, money};
-use crate::values::{Read, flag, on_one_line, problem, whole};
+use crate::dates::DateParser;
+use crate::money::{PriceCell, PriceUnit, may_part_thousands, money};
+use crate::prefix_cell::is_shortened;
+use crate::values::{CellResult, flag, on_one_line, problem, whole};
 use rust_decimal::Decimal;
-use schema::column::{Column, Type};
-use schema::import_options::{DateOrder, DecimalSign, Profile};
+use schema::column::{Column, JsonType};
+use schema::import_options::{DateOrder, DecimalSign, ImportOptions};
 use serde_json::{Value, json};
 
 /// Whether a cell leaves its key as it is.
@@ -35,7 +35,7 @@ pub(super) struct CellReader {
 }
 
 impl CellReader {
-    pub(super) fn new(profile: &Profile) -> Self {
+    pub(super) fn new(profile: &ImportOptions) -> Self {
         Self { dates: profile.dates, decimal: profile.decimal, ..Self::default() }
     }
 
@@ -43,7 +43,7 @@ impl CellReader {
         self.grouped.as_ref().filter(|_| self.decimal.is_none() && !self.has_decimal_point)
     }
 
-    pub(super) fn read(&mut self, column: &Column, header: &str, text: &str) -> Read<Value> {
+    pub(super) fn read(&mut self, column: &Column, header: &str, text: &str) -> CellResult<Value> {
         if text.contains('\u{fffd}') {
             return problem("the cell is not valid UTF-8", "save the file as UTF-8");
         }
@@ -64,31 +64,33 @@ impl CellReader {
             .collect()
     }
 
-    fn item(&mut self, column: &Column, header: &str, text: &str) -> Read<Value> {
+    fn item(&mut self, column: &Column, header: &str, text: &str) -> CellResult<Value> {
         let is_not = |what: &str, hint: &str| problem(format!("{text:?} is not {what}"), hint);
         match (column.kind(), column.value.format) {
-            (Type::Boolean, _) => flag(text).map_or_else(|| is_not("a flag", "write yes or no"), |it| Ok(it.into())),
-            (Type::Integer, _) => match whole(text).parse::<u64>() {
+            (JsonType::Boolean, _) => {
+                flag(text).map_or_else(|| is_not("a flag", "write yes or no"), |it| Ok(it.into()))
+            }
+            (JsonType::Integer, _) => match whole(text).parse::<u64>() {
                 Ok(number) if !may_part_thousands(&text.replace(',', "."), Some(DecimalSign::Comma)) => {
                     Ok(number.into())
                 }
                 Ok(_) | Err(_) => is_not("a whole number", "write only digits"),
             },
-            (Type::Object(section), _) => match section.short_form() {
+            (JsonType::Object(section), _) => match section.short_form() {
                 Some(key) => Ok(json!({ key: text })),
                 None => problem("the cell is not a list of tables", "write it as JSON: [{\"KEY\": \"VALUE\"}]"),
             },
-            (Type::Text, _) if column.value.is_sensitive => Ok(text.into()),
-            (Type::Text, Some("decimal")) if !text.ends_with('%') => self.amount(header, text),
-            (Type::Text, Some("decimal")) if column.key.ends_with("percent") => {
+            (JsonType::Text, _) if column.value.is_sensitive => Ok(text.into()),
+            (JsonType::Text, Some("decimal")) if !text.ends_with('%') => self.amount(header, text),
+            (JsonType::Text, Some("decimal")) if column.key.ends_with("percent") => {
                 self.amount("", text.trim_end_matches(['%', ' ']))
             }
-            (Type::Text, Some("date")) => self.date(text),
-            (Type::Text, Some("iso-4217" | "iso-3166-alpha-2")) => Ok(text.to_uppercase().into()),
-            (Type::Text, _) if is_shortened(text) && text.contains('+') => {
+            (JsonType::Text, Some("date")) => self.date(text),
+            (JsonType::Text, Some("iso-4217" | "iso-3166-alpha-2")) => Ok(text.to_uppercase().into()),
+            (JsonType::Text, _) if is_shortened(text) && text.contains('+') => {
                 problem(format!("{text:?} has lost digits in a spreadsheet"), "format the column as text")
             }
-            (Type::Text, _) => {
+            (JsonType::Text, _) => {
                 let keyword =
                     column.value.keywords.iter().find(|word| word.eq_ignore_ascii_case(&text.replace(' ', "_")));
                 Ok(keyword.map_or_else(|| on_one_line(text).into(), |word| (*word).into()))
@@ -97,7 +99,7 @@ impl CellReader {
     }
 
     /// Reads an amount that may be negative: `-5.00`, `$-5.00`, `5.00-` or `(5.00)`.
-    fn amount(&mut self, header: &str, text: &str) -> Read<Value> {
+    fn amount(&mut self, header: &str, text: &str) -> CellResult<Value> {
         let unsigned = match text.split_once(['-', '−', '–']) {
             Some((before, after)) if [before, after].iter().any(|it| !it.contains(char::is_numeric)) => {
                 Some([before, after].concat())
@@ -105,7 +107,7 @@ impl CellReader {
             _ => text.strip_prefix('(').and_then(|rest| rest.strip_suffix(')')).map(str::to_owned),
         };
         let digits = unsigned.as_deref().filter(|it| !it.is_empty()).unwrap_or(text).trim();
-        let Money::Amount(amount, unit) = money(digits, self.decimal)? else {
+        let PriceCell::Amount(amount, unit) = money(digits, self.decimal)? else {
             return problem(format!("{text:?} is not an amount"), "write a number, or leave the cell empty");
         };
         if may_part_thousands(digits.trim_matches(|sign: char| !sign.is_ascii_digit()), Some(DecimalSign::Comma)) {
@@ -113,14 +115,14 @@ impl CellReader {
         } else {
             self.has_decimal_point |= digits.rfind('.') > digits.rfind(',');
         }
-        let of_header = Unit::of_header(header);
+        let of_header = PriceUnit::of_header(header);
         self.currencies.extend(unit.currency.or(of_header.currency));
         let amount = if unit.is_cents || of_header.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
         Ok(if unsigned.is_some() { Decimal::ZERO - amount } else { amount }.normalize().to_string().into())
     }
 
-    fn date(&self, text: &str) -> Read<Value> {
-        let stamp = Dates::new(self.dates).read(0, text)?;
+    fn date(&self, text: &str) -> CellResult<Value> {
+        let stamp = DateParser::new(self.dates).read(0, text)?;
         match stamp.begin(DateOrder::DayFirst, None).filter(|_| !stamp.is_ambiguous()) {
             Some(day) => Ok(schema::time::show_short(day).into()),
             None => problem(

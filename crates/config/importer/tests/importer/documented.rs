@@ -1,18 +1,18 @@
 //! The manual lists the columns that the importer knows.
 
-use importer::{Deleted, RateOptions, Rates};
+use importer::{DeletionPolicy, RateOptions, Rates};
 use std::collections::BTreeSet;
 use std::path::Path;
 
 #[test]
-fn the_page_on_rates_has_every_column_of_a_price_list() {
+fn manual_lists_every_rate_sheet_column() {
     let options = RateOptions {
         deck: "d".into(),
         from: None,
         replace: false,
         dates: None,
         decimal: None,
-        deleted: Deleted::Closed,
+        deleted: DeletionPolicy::Closed,
         now: primitives::clock::Wall(0),
     };
     let mut file = Rates::new(Path::new("rates.csv"), options);

@@ -1,7 +1,7 @@
 //! CSV imports: accepted formats, errors and their messages, and the resulting table changes.
 
 use crate::tables_of;
-use importer::{DecimalSign, Deleted, List, RateList, RateOptions, Rates, date};
+use importer::{DecimalSign, DeletionPolicy, ImportList, RateList, RateOptions, Rates, date};
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use schema::{Kind, Tables};
@@ -10,7 +10,7 @@ use std::path::Path;
 const DECKS: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"\n";
 
 fn options() -> RateOptions {
-    let (deck, deleted, now) = ("buy".into(), Deleted::Closed, Wall(0));
+    let (deck, deleted, now) = ("buy".into(), DeletionPolicy::Closed, Wall(0));
     RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now }
 }
 
@@ -55,7 +55,7 @@ fn shown(list: &RateList) -> Vec<String> {
 }
 
 #[test]
-fn our_own_header_in_any_order() {
+fn native_headers_are_accepted_in_any_order() {
     let text = "to,rate,prefix,initial,next,from,connect_fee\n\
                 2027-01-01T00:00:00Z,0.0100,44,60,1,2026-01-01,0.05\n\
                 ,1.5,1,,,,\n";
@@ -78,7 +78,7 @@ fn foreign_headers_are_understood() {
 }
 
 #[test]
-fn rows_without_a_begin_take_the_one_that_was_asked_for() {
+fn undated_rows_take_the_requested_effective_date() {
     let from = date("2026-03-01");
     let text = "prefix,rate,from\n44,1,\n45,1,2026-01-01\n";
     let list = rates_with(text, RateOptions { from, ..options() }).expect("a good file");
@@ -88,7 +88,7 @@ fn rows_without_a_begin_take_the_one_that_was_asked_for() {
 }
 
 #[test]
-fn what_has_two_meanings_is_an_error() {
+fn ambiguous_input_is_an_error() {
     for (text, expected) in [
         (
             "prefix,code,rate\n44,44,1\n",
@@ -159,7 +159,7 @@ fn the_decimal_sign_can_be_specified() {
 }
 
 #[test]
-fn cells_that_mean_nothing_are_errors_each_with_its_place() {
+fn invalid_cells_are_reported_with_their_location() {
     let text = "prefix,rate,connect_fee,initial,next\n\
                 44,€y,-1,-5,0\n\
                 \"4\nx4\",1.2.3,1_000,90000,x\n\
@@ -173,7 +173,7 @@ fn cells_that_mean_nothing_are_errors_each_with_its_place() {
 }
 
 #[test]
-fn a_file_that_cannot_be_read_on_reports_why() {
+fn unreadable_file_is_reported_with_the_reason() {
     for (text, expected) in [
         ("", "r.csv:1: the file is empty; check that it is the right file"),
         (
@@ -248,7 +248,7 @@ fn the_report_names_columns_and_skipped_lines() {
 }
 
 #[test]
-fn a_closed_code_is_not_sold_at_the_price_of_a_shorter_one() {
+fn blocked_prefix_does_not_fall_back_to_a_shorter_one() {
     for text in [
         "Code,Rate,Status\n218,0.2,Open\n21894,0.1,BLOCKED\n",
         "Code,Rate,Comments\n218,0.2,\n21894,0.1,Blocked until further notice\n",
@@ -290,12 +290,12 @@ fn destinations_keep_the_names_that_their_sender_gives_them() {
 }
 
 #[test]
-fn a_code_that_is_marked_as_deleted_is_closed_or_taken_out() {
+fn prefix_marked_as_deleted_is_blocked_or_removed() {
     let rate = |prefix: u32| format!("[[deck.rate]]\nprefix = \"{prefix}\"\nrate = \"0.01\"\n");
     let tables = tables_of(&format!("{DECKS}{}{}", rate(44), rate(447)));
     let now = date("2026-02-15").expect("a day");
     let text = "Code,Rate,Status,From\n447,,Deleted,2026-03-01\n448,0.03,Delete,2026-03-01\n";
-    let price = |deleted: Deleted, day: &str| {
+    let price = |deleted: DeletionPolicy, day: &str| {
         let mut list = rates_with(text, RateOptions { deleted, now, ..options() }).expect("a good file");
         list.complete(&tables);
         let mut after = tables.clone();
@@ -304,22 +304,22 @@ fn a_code_that_is_marked_as_deleted_is_closed_or_taken_out() {
         let shown = price.map(|price| if price.closed { "closed".to_owned() } else { price.prefix.to_string() });
         (shown.expect("a price"), list.report().notes.join("; "))
     };
-    for deleted in [Deleted::Closed, Deleted::Removed] {
+    for deleted in [DeletionPolicy::Closed, DeletionPolicy::Removed] {
         assert_eq!(price(deleted, "2026-02-28").0, "447", "it holds until then");
     }
-    let (closed, note) = price(Deleted::Closed, "2026-03-01");
+    let (closed, note) = price(DeletionPolicy::Closed, "2026-03-01");
     assert!(closed == "closed" && note.contains("--deleted removed"), "{note}");
-    let (shorter, note) = price(Deleted::Removed, "2026-03-01");
+    let (shorter, note) = price(DeletionPolicy::Removed, "2026-03-01");
     assert_eq!(shorter, "44");
     assert!(note.contains("fall back to a shorter prefix: 2 (first on line 2)"), "{note}");
-    let options = RateOptions { deleted: Deleted::Removed, now, ..options() };
+    let options = RateOptions { deleted: DeletionPolicy::Removed, now, ..options() };
     let mut list = rates_with("Code,Rate,Status\n447,0.01,Deleted\n447,0.05,\n", options).expect("a good file");
     list.complete(&tables);
     assert_eq!(shown(&list), ["447 0.01 0 1/1 - 20499", "447 0.05 0 1/1 20499 -"], "its new price stands there, too");
 }
 
 #[test]
-fn the_prices_of_today_stay_until_those_of_a_whole_new_list_begin() {
+fn current_rates_stay_until_a_replacement_list_takes_effect() {
     let rate = |prefix: u32, from: &str| {
         format!("[[deck.rate]]\nprefix = \"{prefix}\"\nrate = \"0.01\"\nfrom = \"{from}T00:00:00Z\"\n")
     };
@@ -357,7 +357,7 @@ fn the_prices_of_today_stay_until_those_of_a_whole_new_list_begin() {
 }
 
 #[test]
-fn a_price_that_may_be_another_one_is_refused() {
+fn ambiguous_price_is_rejected() {
     for (text, begin) in [
         ("Code,Rate\n43,0.01\n44,\n", "r.csv:3, column 2 `Rate`: the cell is empty"),
         ("Code,Rate\n-,0.01\n", "r.csv:2, column 1 `Code`: the prefix has no digits"),
@@ -380,7 +380,7 @@ fn a_price_that_may_be_another_one_is_refused() {
 }
 
 #[test]
-fn a_list_that_is_not_meant_for_a_deck_is_refused_and_completed_by_what_is_there() {
+fn rate_list_is_checked_against_its_deck_and_completed_from_it() {
     let rate = "[[deck.rate]]\nprefix = \"44\"\nrate = \"0.01\"\nconnect_fee = \"0.05\"\ninitial = 60\nnext = 60\n";
     let tables = tables_of(&format!("{DECKS}{rate}"));
     let mut list = rates("Code,Rate\n44,0.02\n45,0.03\n");
@@ -402,7 +402,7 @@ fn a_list_that_is_not_meant_for_a_deck_is_refused_and_completed_by_what_is_there
 }
 
 #[test]
-fn a_hundred_errors_are_enough() {
+fn at_most_a_hundred_errors_are_reported() {
     let mut reader = Rates::new(Path::new("r.csv"), options());
     reader.feed(b"prefix,rate\n");
     while !reader.has_failed() {
@@ -442,7 +442,7 @@ fn a_list_becomes_a_change_and_reports_what_it_changes() {
 }
 
 #[test]
-fn rates_of_a_deck_that_is_not_there_are_refused() {
+fn rates_of_an_unknown_deck_are_rejected() {
     let errors = rates("prefix,rate\n44,1\n").change(&Tables::default()).expect_err("no deck");
     assert_eq!(
         errors[0].to_string(),
@@ -451,7 +451,7 @@ fn rates_of_a_deck_that_is_not_there_are_refused() {
 }
 
 #[test]
-fn a_list_travels_as_blocks_and_as_rows() {
+fn list_is_transferred_as_blocks_and_as_rows() {
     let mut text = "prefix,rate,from\n".to_owned();
     for at in 0..10_000 {
         text += &format!("{},0.{at:04},2026-01-01\n", 100_000 - at);
@@ -471,7 +471,7 @@ proptest! {
     #[test]
     fn arbitrary_files_never_panic(
         header in prop::sample::select(vec!["prefix,rate,from,to\n", "code;price;increment;connect fee\n", "", "\u{feff}a\tb\n"]),
-        pieces in prop::collection::vec(prop::sample::select(PIECES.to_vec()), 0..40),
+        pieces in prop::collection::vec(prop::sample::select(CSV_FRAGMENTS.to_vec()), 0..40),
         bytes in prop::collection::vec(any::<u8>(), 0..40),
     ) {
         let mut file = header.as_bytes().to_vec();
@@ -486,7 +486,7 @@ proptest! {
     }
 }
 
-const PIECES: [&str; 17] = [
+const CSV_FRAGMENTS: [&str; 17] = [
     "44",
     "447",
     "0.01",

@@ -2,9 +2,9 @@
 
 use crate::rate_sheets::Options;
 use crate::{read, tables_of};
-use importer::{Deleted, List, Preview, Profile, RateOptions, Rates, Reading, Zones, date};
+use importer::{DeletionPolicy, ImportList, ImportOptions, Preview, RateOptions, Rates, ReadOptions, Zones, date};
 use schema::resource::Audience;
-use schema::{Deck, Row, RowKey, Scope, Tables};
+use schema::{ApplyScope, Deck, Row, RowKey, Tables};
 use std::path::Path;
 
 const DECK: &str = "[[deck]]\nname = \"buy\"\ncurrency = \"EUR\"\n";
@@ -25,16 +25,16 @@ impl Carrier {
 
     /// Imports a sheet and stores its profile. Returns the deck's rates, or the errors.
     fn import(&mut self, text: &str, options: Options<'_>) -> Result<String, String> {
-        let mut profile = Profile::default();
+        let mut profile = ImportOptions::default();
         for (option, value) in options.iter().filter(|(option, _)| *option != "replace") {
             profile.set(option, value).map_err(|error| error.to_string())?;
         }
         let head = Deck::clone(&self.tables.decks()["buy"].head);
         let stored = head.import.clone().unwrap_or_default();
         let (replace, now) = (options.contains(&("replace", "")), date("2027-01-15").expect("a day"));
-        let (deck, deleted) = (head.name.clone(), Deleted::Closed);
+        let (deck, deleted) = (head.name.clone(), DeletionPolicy::Closed);
         let rates = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted, now };
-        let reading = Reading { profile, stored: stored.clone(), ..Reading::default() };
+        let reading = ReadOptions { profile, stored: stored.clone(), ..ReadOptions::default() };
         let mut reader = Rates::new(Path::new("r.csv"), rates).with(reading).with_tables(&self.tables);
         reader.feed(text.as_bytes());
         let (list, preview) = reader.finish_with_preview();
@@ -72,12 +72,12 @@ impl Carrier {
     }
 
     fn apply(&mut self, toml: &str) {
-        let change = self.tables.plan_change(&read(toml).expect("it reads"), Scope::Merge).expect("it is valid");
+        let change = self.tables.plan_change(&read(toml).expect("it reads"), ApplyScope::Merge).expect("it is valid");
         self.tables.apply(&change).expect("it applies");
     }
 }
 
-const WEEK: &str =
+const WEEKLY_SHEET: &str =
     "Dial,Gold,Restricted,Promo,Start\n31,0.01,no,0.5,2027-02-01 10:00\n316,0.05,yes,0.5,2027-02-01 10:00\n";
 const ANSWERS: Options<'_> = &[
     ("column", "Dial=prefix"),
@@ -91,7 +91,7 @@ const ANSWERS: Options<'_> = &[
 
 fn answered() -> Carrier {
     let mut carrier = Carrier::new();
-    carrier.import(WEEK, ANSWERS).expect("every question is answered");
+    carrier.import(WEEKLY_SHEET, ANSWERS).expect("every question is answered");
     carrier
 }
 
@@ -120,7 +120,7 @@ fn a_changed_layout_is_named_and_stops_the_import_if_a_mapped_column_is_gone() {
     answered().import(shorter, &[]).expect_err("the prefixes may be blocked in another way now");
     let mut carrier = answered();
     carrier.import(shorter, &[("layout", "changed")]).expect("confirmed");
-    for text in [shorter, WEEK] {
+    for text in [shorter, WEEKLY_SHEET] {
         carrier.import(text, &[]).expect("both layouts are known");
         assert_eq!(carrier.warnings, "");
     }
@@ -165,13 +165,13 @@ fn profiles_are_exported_kept_by_apply_and_hidden_from_customers() {
 fn following_the_answers_of_the_preview_leads_to_an_import() {
     let (mut carrier, mut options) = (Carrier::new(), Vec::new());
     for wanted in ["Dial=prefix", "Gold=rate", "Restricted=closed", "Promo", "Start=from", "UTC"] {
-        carrier.import(WEEK, &options).expect_err("a question is open");
+        carrier.import(WEEKLY_SHEET, &options).expect_err("a question is open");
         assert_eq!(carrier.preview.rows[1][..3], ["316", "0.05", "yes"]);
         let mut answers = carrier.preview.questions.iter().flat_map(|question| &question.answers);
         options.push((answers.find(|answer| answer.value == wanted).expect(wanted).option, wanted));
     }
     assert_eq!(carrier.preview.questions.len(), 1, "both rows lack the time zone, which is one question");
-    carrier.import(WEEK, &options).expect("every question is answered");
+    carrier.import(WEEKLY_SHEET, &options).expect("every question is answered");
     assert_eq!(carrier.preview.columns[2..4], [("Restricted".to_owned(), Some("closed")), ("Promo".to_owned(), None)]);
 }
 

@@ -1,9 +1,9 @@
 //! Files of served numbers, ported numbers and lines.
 
 use crate::tables_of;
-use importer::{Dno, List, NumberList, NumberOptions, Numbers, Ported, PortedList, UserOptions, Users};
+use importer::{Dno, ImportList, NumberList, NumberOptions, Numbers, Ported, PortedList, UserOptions, Users};
 use primitives::secret::{Algorithm, Ha1};
-use schema::{REALM, Row, Tables};
+use schema::{DEFAULT_REALM, Row, Tables};
 use std::path::Path;
 
 #[test]
@@ -76,7 +76,7 @@ fn did_block_is_imported_and_outlasts_a_file_without_the_column() {
 }
 
 #[test]
-fn served_numbers_are_imported() {
+fn dids_are_imported() {
     let read = |text: &str| {
         let mut reader = Numbers::new(Path::new("n.csv"), NumberOptions::default());
         reader.feed(text.as_bytes());
@@ -192,7 +192,7 @@ fn imported_users_keep_the_fields_that_the_file_omits() {
     assert!(
         alice.ha1 == old && alice.channels == 3 && alice.extension.as_ref().is_some_and(|one| one.as_str() == "101")
     );
-    assert_eq!((&bob.ha1, bob.account.as_deref()), (&Ha1::of_password("bob", REALM, "s3cret"), Some("acme")));
+    assert_eq!((&bob.ha1, bob.account.as_deref()), (&Ha1::of_password("bob", DEFAULT_REALM, "s3cret"), Some("acme")));
     let strict = tables_of("[[user]]\nname = \"alice\"\npassword = \"old\"\ndigest = \"SHA-256\"\n");
     for text in ["name,password\nalice,new\n", "name,channels\nalice,2\n"] {
         let mut list = read(text, UserOptions::default()).expect("a good file");

@@ -11,7 +11,7 @@ mod rate_sheets;
 mod table_rows;
 mod workbooks;
 
-use schema::{Document, Error, Scope, Tables};
+use schema::{ApplyScope, Document, Error, Tables};
 
 /// Parses one file named `t.toml`.
 pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
@@ -21,7 +21,7 @@ pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
 /// The tables that a valid document declares.
 pub(crate) fn tables_of(text: &str) -> Tables {
     let mut tables = Tables::default();
-    let change = tables.plan_change(&read(text).expect("valid TOML"), Scope::Declare).expect("valid tables");
+    let change = tables.plan_change(&read(text).expect("valid TOML"), ApplyScope::Declare).expect("valid tables");
     tables.apply(&change).expect("a planned change applies");
     tables
 }

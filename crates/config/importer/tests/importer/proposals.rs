@@ -1,18 +1,19 @@
 //! Sheets that need no options, sheets that need only the proposed ones, and questions that are left to the operator.
 
 use crate::rate_sheets::import;
-use importer::{Deleted, Profile, RateOptions, Rates, Reading, date};
+use importer::{DeletionPolicy, ImportOptions, RateOptions, Rates, ReadOptions, date};
 use std::path::Path;
 
 /// Imports a sheet with every answer that its previews propose.
 fn accepted(text: &str) -> Result<String, String> {
     let mut answers: Vec<(&str, String)> = Vec::new();
     for _ in 0..6 {
-        let (mut profile, now) = (Profile::default(), date("2027-01-15").expect("a day"));
+        let (mut profile, now) = (ImportOptions::default(), date("2027-01-15").expect("a day"));
         answers.iter().for_each(|(option, value)| profile.set(option, value).expect("a valid answer"));
-        let (deck, deleted) = ("buy".into(), Deleted::Closed);
+        let (deck, deleted) = ("buy".into(), DeletionPolicy::Closed);
         let options = RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now };
-        let mut reader = Rates::new(Path::new("r.csv"), options).with(Reading { profile, ..Reading::default() });
+        let mut reader =
+            Rates::new(Path::new("r.csv"), options).with(ReadOptions { profile, ..ReadOptions::default() });
         reader.feed(text.as_bytes());
         let offered = reader.finish_with_preview().1.questions.into_iter().flat_map(|question| question.answers);
         answers.extend(offered.filter(|answer| answer.is_proposed).map(|answer| (answer.option, answer.value)));

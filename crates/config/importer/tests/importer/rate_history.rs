@@ -2,7 +2,7 @@
 
 use crate::rate_sheets::read;
 use crate::tables_of;
-use importer::{Deleted, List, RateOptions, Rates, Summary};
+use importer::{DeletionPolicy, ImportList, RateOptions, Rates, Summary};
 use primitives::clock::Wall;
 use proptest::prelude::*;
 use schema::Tables;
@@ -18,7 +18,7 @@ fn day(number: u64) -> Wall {
 
 /// Imports rows of prefix, rate and date as a node does, and keeps ended rates for 100 days.
 fn import(tables: &mut Tables, today: u64, rows: &str, replace: bool) -> Option<Summary> {
-    let (deck, deleted, now) = ("buy".into(), Deleted::Closed, day(today));
+    let (deck, deleted, now) = ("buy".into(), DeletionPolicy::Closed, day(today));
     let options = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted, now };
     let mut reader = Rates::new(Path::new("r.csv"), options);
     reader.feed(format!("prefix,rate,from\n{rows}").as_bytes());

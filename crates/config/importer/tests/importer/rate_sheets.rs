@@ -2,7 +2,7 @@
 //! it, and sheets that only describe their destinations pass. Then successive sheets of one carrier.
 
 use crate::tables_of;
-use importer::{Deleted, List, Profile, RateList, RateOptions, Rates, Reading, date};
+use importer::{DeletionPolicy, ImportList, ImportOptions, RateList, RateOptions, Rates, ReadOptions, date};
 use schema::Tables;
 use std::path::Path;
 
@@ -13,20 +13,20 @@ pub(crate) type Options<'o> = &'o [(&'o str, &'o str)];
 
 /// Reads a file on 2027-01-15 and completes it against the tables. Errors are joined by line ends.
 pub(crate) fn read(tables: &Tables, file: &str, bytes: &[u8], options: Options<'_>) -> Result<RateList, String> {
-    let (mut profile, mut sheet) = (Profile::default(), None);
-    let (deck, deleted, now) = ("buy".into(), Deleted::Closed, date("2027-01-15").expect("a day"));
+    let (mut profile, mut sheet) = (ImportOptions::default(), None);
+    let (deck, deleted, now) = ("buy".into(), DeletionPolicy::Closed, date("2027-01-15").expect("a day"));
     let mut rates = RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now };
     for (option, value) in options {
         match *option {
             "from" => rates.from = profile.date(value),
             "replace" => rates.replace = true,
-            "deleted" => rates.deleted = Deleted::of_word(value).expect("a word"),
+            "deleted" => rates.deleted = DeletionPolicy::of_word(value).expect("a word"),
             "sheet" => sheet = Some((*value).to_owned()),
             _ => profile.set(option, value).map_err(|error| error.to_string())?,
         }
     }
     let text = |errors: Vec<schema::Error>| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
-    let mut reader = Rates::new(Path::new(file), rates).with(Reading { sheet, profile, ..Reading::default() });
+    let mut reader = Rates::new(Path::new(file), rates).with(ReadOptions { sheet, profile, ..ReadOptions::default() });
     bytes.chunks(1000).for_each(|piece| reader.feed(piece));
     let mut list = reader.finish().map_err(text)?;
     list.check(tables).map_err(text)?;
@@ -47,7 +47,7 @@ pub(crate) fn import(text: &str, options: Options<'_>) -> Result<String, String>
     import_file("r.csv", text.as_bytes(), options)
 }
 
-const PLAIN: &str = "351 0.02 0 1/1; 3519 0.07 0 1/1";
+const EXPECTED_RATES: &str = "351 0.02 0 1/1; 3519 0.07 0 1/1";
 
 /// Two rows with one more column.
 fn with_column(header: &str, [first, second]: [&str; 2]) -> String {
@@ -121,7 +121,7 @@ fn a_column_that_may_affect_money_stops_the_import_until_it_is_ignored() {
         let error = import(&text, &[]).err().unwrap_or_default();
         let names_options = [format!("--column \"{key}=FIELD\""), format!("--ignore-column \"{key}\"")];
         if !names_options.iter().all(|option| error.contains(option))
-            || import(&text, &[("ignore_column", key)]).as_deref() != Ok(PLAIN)
+            || import(&text, &[("ignore_column", key)]).as_deref() != Ok(EXPECTED_RATES)
         {
             wrong.push(format!("{header} {cells:?}: {error}"));
         }
@@ -158,7 +158,7 @@ fn descriptive_columns_pass() {
         ("Minimum charge", ["0", "0.00"]),
     ] {
         let read = import(&with_column(header, cells), &[]);
-        if read.as_deref() != Ok(PLAIN) {
+        if read.as_deref() != Ok(EXPECTED_RATES) {
             wrong.push(format!("{header}: {read:?}"));
         }
     }
@@ -182,14 +182,14 @@ fn a_mapped_column_is_read_as_its_field() {
             "351 0.02 0 1/1 2027-03-01; 3519 0.07 0 1/1 2027-03-01T14:00:00Z",
         ),
         ("Sunset", ["", "2027-03-31 23:59:59"], "to", "351 0.02 0 1/1; 3519 0.07 0 1/1 2027-04-01"),
-        ("Cur", ["EUR", "€"], "currency", PLAIN),
+        ("Cur", ["EUR", "€"], "currency", EXPECTED_RATES),
     ] {
         let mapping = format!("{}={field}", header.to_lowercase());
         assert_eq!(import(&with_column(header, cells), &[("column", &mapping)]).as_deref(), Ok(expected), "{header}");
     }
     let by_number = [("column", "2=prefix"), ("column", "3=rate"), ("column", "1=destination"), ("column", "4=status")];
     let rows = "Portugal;351;0,02;Open\nPortugal mobile;3519;0,07;\n";
-    assert_eq!(import(rows, &by_number).as_deref(), Ok(PLAIN), "a file without a header");
+    assert_eq!(import(rows, &by_number).as_deref(), Ok(EXPECTED_RATES), "a file without a header");
     let parts = [("column", "NPA=npanxx"), ("column", "NXX=area_code")];
     assert_eq!(import("NPA,NXX,Rate\n305,440,0.004\n", &parts).as_deref(), Ok("1305440 0.004 0 1/1"));
 }
@@ -220,7 +220,7 @@ fn an_amount_of_money_is_never_read_as_an_increment() {
         let text = with_column(header, ["3", "6"]);
         let error = import(&text, &[]).expect_err(header);
         assert!(error.contains("amounts of money, not seconds"), "{header}: {error}");
-        assert_eq!(import(&text, &[("ignore_column", header)]).as_deref(), Ok(PLAIN));
+        assert_eq!(import(&text, &[("ignore_column", header)]).as_deref(), Ok(EXPECTED_RATES));
     }
 }
 
@@ -289,7 +289,7 @@ fn an_unknown_remark_stops_the_import_until_it_has_a_meaning() {
         let text = with_column("Remarks", ["No change", remark]);
         let error = import(&text, &[]).expect_err(remark);
         assert!(error.starts_with("r.csv:3, column 4 `Remarks`") && error.contains("--remark"), "{error}");
-        assert_eq!(import(&text, &[("remark", &format!("{remark}=open"))]).as_deref(), Ok(PLAIN));
+        assert_eq!(import(&text, &[("remark", &format!("{remark}=open"))]).as_deref(), Ok(EXPECTED_RATES));
         assert_eq!(
             import(&text, &[("remark", &format!("{remark}=closed"))]).as_deref(),
             Ok("351 0.02 0 1/1; 3519 blocked")
@@ -344,7 +344,9 @@ fn a_note_that_may_affect_money_stops_the_import_wherever_it_is() {
     ] {
         for text in with_note(note) {
             let error = import(&text, &[]).err().unwrap_or_default();
-            if !error.contains("--ignore-note") || import(&text, &[("ignore_note", note)]).as_deref() != Ok(PLAIN) {
+            if !error.contains("--ignore-note")
+                || import(&text, &[("ignore_note", note)]).as_deref() != Ok(EXPECTED_RATES)
+            {
                 wrong.push(format!("{text:?}: {error}"));
             }
         }
@@ -373,7 +375,7 @@ fn titles_headings_and_boilerplate_pass() {
     ] {
         for text in with_note(note) {
             let read = import(&text, &[]);
-            if read.as_deref() != Ok(PLAIN) {
+            if read.as_deref() != Ok(EXPECTED_RATES) {
                 wrong.push(format!("{text:?}: {read:?}"));
             }
         }
@@ -419,7 +421,7 @@ fn blanks_sums_and_codes_that_can_mean_two_things_are_not_guessed() {
     }
     for total in ["Total,3870,0.09", "Grand total:,3870,0.09", "Average,1935,0.045"] {
         let text = format!("Destination,Code,Rate\nPortugal,351,0.02\nPortugal mobile,3519,0.07\n{total}\n");
-        assert_eq!(import(&text, &[]).as_deref(), Ok(PLAIN));
+        assert_eq!(import(&text, &[]).as_deref(), Ok(EXPECTED_RATES));
     }
     assert_eq!(import("Name,Code,Rate\nTotal Wireless,1305,1\n", &[]).as_deref(), Ok("1305 1 0 1/1"));
 }

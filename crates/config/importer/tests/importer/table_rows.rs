@@ -1,8 +1,8 @@
 //! Files of accounts, trunks and routes give the same tables as their TOML.
 
 use crate::tables_of;
-use importer::{List, RowList, TableRows};
-use schema::resource::Permits;
+use importer::{ImportList, RowList, TableRows};
+use schema::resource::EditPermissions;
 use schema::{Kind, Tables};
 
 const FILES: [&str; 5] = [
@@ -42,7 +42,7 @@ vendor_balance = '-35.6'
 fn read(tables: &Tables, kind: Kind, text: &str) -> Result<RowList, String> {
     let mut reader = TableRows::new("f.csv".as_ref(), kind).expect("it has an import");
     reader.feed(text.as_bytes());
-    let list = reader.finish().and_then(|rows| rows.resolve(tables, Permits::default()));
+    let list = reader.finish().and_then(|rows| rows.resolve(tables, EditPermissions::default()));
     list.map_err(|errors| errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n"))
 }
 
@@ -61,7 +61,7 @@ fn files_give_the_same_tables_as_toml_and_a_repeated_import_changes_nothing() {
 }
 
 #[test]
-fn doubts_and_mistakes_are_named_with_their_line() {
+fn ambiguities_and_errors_are_reported_with_their_line() {
     for (file, error) in [
         ("name,Credit limt\nacme,5\n", "--column \"Credit limt=credit_limit\""),
         ("name,balance\nacme,5\n", "f.csv:2: account acme already has the opening `balance` -1234.5"),

@@ -1,7 +1,7 @@
 //! Workbooks of Excel and LibreOffice, written here as those programs do: a title and two price lists, each on a sheet of its own.
 
 use crate::rate_sheets::import_file;
-use importer::{Deleted, List as _, RateOptions, Rates, Reading, UserOptions, Users};
+use importer::{DeletionPolicy, ImportList as _, RateOptions, Rates, ReadOptions, UserOptions, Users};
 use primitives::clock::Wall;
 use schema::Tables;
 use std::io::{Cursor, Write as _};
@@ -62,23 +62,26 @@ fn xlsx(sheets: &[Sheet]) -> Vec<u8> {
 }
 
 fn xlsx_parts(sheets: &[Sheet]) -> Vec<(String, String)> {
-    const OFFICE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
-    const MAIN: &str = "http://schemas.openxmlformats.org/spreadsheetml/2006/main";
-    const PACKAGE: &str = "http://schemas.openxmlformats.org/package/2006";
+    const OFFICE_NAMESPACE: &str = "http://schemas.openxmlformats.org/officeDocument/2006/relationships";
+    const MAIN_NAMESPACE: &str = "http://schemas.openxmlformats.org/spreadsheetml/2006/main";
+    const PACKAGE_NAMESPACE: &str = "http://schemas.openxmlformats.org/package/2006";
     let link = |id: usize, kind: &str, target: &str| {
-        format!("<Relationship Id=\"r{id}\" Type=\"{OFFICE}/{kind}\" Target=\"{target}\"/>")
+        format!("<Relationship Id=\"r{id}\" Type=\"{OFFICE_NAMESPACE}/{kind}\" Target=\"{target}\"/>")
     };
-    let links = |links: String| format!("<Relationships xmlns=\"{PACKAGE}/relationships\">{links}</Relationships>");
+    let links =
+        |links: String| format!("<Relationships xmlns=\"{PACKAGE_NAMESPACE}/relationships\">{links}</Relationships>");
     let tab = |(id, (name, _)): (usize, &Sheet)| format!("<sheet name=\"{name}\" sheetId=\"{id}\" r:id=\"r{id}\"/>");
     let numbered = || (1..).zip(sheets);
     let tabs: String = numbered().map(tab).collect();
     let targets = numbered().map(|(id, _)| link(id, "worksheet", &format!("worksheets/sheet{id}.xml"))).collect();
     let mut files = vec![
-        ("[Content_Types].xml".to_owned(), format!("<Types xmlns=\"{PACKAGE}/content-types\"></Types>")),
+        ("[Content_Types].xml".to_owned(), format!("<Types xmlns=\"{PACKAGE_NAMESPACE}/content-types\"></Types>")),
         ("_rels/.rels".to_owned(), links(link(1, "officeDocument", "xl/workbook.xml"))),
         (
             "xl/workbook.xml".to_owned(),
-            format!("<workbook xmlns=\"{MAIN}\" xmlns:r=\"{OFFICE}\"><sheets>{tabs}</sheets></workbook>"),
+            format!(
+                "<workbook xmlns=\"{MAIN_NAMESPACE}\" xmlns:r=\"{OFFICE_NAMESPACE}\"><sheets>{tabs}</sheets></workbook>"
+            ),
         ),
         ("xl/_rels/workbook.xml.rels".to_owned(), links(targets)),
     ];
@@ -107,7 +110,7 @@ fn xlsx_parts(sheets: &[Sheet]) -> Vec<(String, String)> {
         };
         let rows: String = (1..).zip(rows.iter()).map(row).collect();
         let text = format!(
-            "<worksheet xmlns=\"{MAIN}\"><sheetData>{rows}</sheetData><mergeCells>{ranges}</mergeCells></worksheet>"
+            "<worksheet xmlns=\"{MAIN_NAMESPACE}\"><sheetData>{rows}</sheetData><mergeCells>{ranges}</mergeCells></worksheet>"
         );
         files.push((format!("xl/worksheets/sheet{id}.xml"), text));
     }
@@ -121,7 +124,7 @@ fn ods(sheets: &[Sheet]) -> Vec<u8> {
 
 /// The same, with a page footer.
 fn ods_with(sheets: &[Sheet], footer: &str) -> Vec<u8> {
-    const NAMES: &str = "urn:oasis:names:tc:opendocument:xmlns";
+    const ODF_NAMESPACE: &str = "urn:oasis:names:tc:opendocument:xmlns";
     let cell = |cell: &&str| {
         let (text, style) = styled(cell);
         let (name, _, shown) = style.checked_sub(1).map_or(("plain", "", "N"), |at| STYLES[at]);
@@ -141,14 +144,17 @@ fn ods_with(sheets: &[Sheet], footer: &str) -> Vec<u8> {
     };
     let tables: String = sheets.iter().map(table).collect();
     let content = format!(
-        "<office:document-content xmlns:office=\"{NAMES}:office:1.0\" xmlns:table=\"{NAMES}:table:1.0\" \
-         xmlns:text=\"{NAMES}:text:1.0\"><style:style style:name=\"struck\">\
+        "<office:document-content xmlns:office=\"{ODF_NAMESPACE}:office:1.0\" xmlns:table=\"{ODF_NAMESPACE}:table:1.0\" \
+         xmlns:text=\"{ODF_NAMESPACE}:text:1.0\"><style:style style:name=\"struck\">\
          <style:text-properties style:text-line-through-style=\"solid\"/></style:style><office:body><office:spreadsheet>{tables}</office:spreadsheet></office:body>\
          </office:document-content>"
     );
     zipped(&[
         ("mimetype".to_owned(), "application/vnd.oasis.opendocument.spreadsheet".to_owned()),
-        ("META-INF/manifest.xml".to_owned(), format!("<m:manifest xmlns:m=\"{NAMES}:manifest:1.0\"></m:manifest>")),
+        (
+            "META-INF/manifest.xml".to_owned(),
+            format!("<m:manifest xmlns:m=\"{ODF_NAMESPACE}:manifest:1.0\"></m:manifest>"),
+        ),
         ("content.xml".to_owned(), content),
         ("styles.xml".to_owned(), format!("<style:footer><text:p>{footer}</text:p></style:footer>")),
     ])
@@ -227,10 +233,10 @@ fn files(sheets: &[Sheet]) -> [(&'static str, Vec<u8>); 3] {
 
 /// Prices with their codes and destinations, or all mistakes.
 fn read(file: &str, bytes: &[u8], sheet: Option<&str>) -> Result<Vec<String>, Vec<String>> {
-    let (deck, deleted, now) = ("d".into(), Deleted::Closed, Wall(0));
+    let (deck, deleted, now) = ("d".into(), DeletionPolicy::Closed, Wall(0));
     let options = RateOptions { deck, from: None, replace: false, dates: None, decimal: None, deleted, now };
-    let mut reader =
-        Rates::new(Path::new(file), options).with(Reading { sheet: sheet.map(str::to_owned), ..Reading::default() });
+    let mut reader = Rates::new(Path::new(file), options)
+        .with(ReadOptions { sheet: sheet.map(str::to_owned), ..ReadOptions::default() });
     bytes.chunks(1000).for_each(|piece| reader.feed(piece));
     match reader.finish() {
         Ok(list) => {
@@ -250,7 +256,7 @@ fn the_sheet_with_prices_is_found_beside_a_title() {
 }
 
 #[test]
-fn of_several_sheets_with_prices_one_is_named() {
+fn one_of_several_rate_sheets_must_be_selected() {
     for (file, bytes) in files(&[COVER, STANDARD, PREMIUM]) {
         let messages = read(file, &bytes, None).expect_err(file);
         let several = "several sheets have a table to import: `Standard`, `Premium`; choose one with --sheet NAME";
@@ -269,7 +275,7 @@ fn of_several_sheets_with_prices_one_is_named() {
 
 #[test]
 fn cells_mean_what_their_format_shows() {
-    const SHOWN: Sheet = (
+    const FORMATTED_SHEET: Sheet = (
         "Rates",
         &[
             &["Country code", "Area code", "Rate", "Billing"],
@@ -278,14 +284,16 @@ fn cells_mean_what_their_format_shows() {
         ],
     );
     const POUNDS: Sheet = ("Rates", &[&["Code", "Rate"], &["44", "0.01|pounds"]]);
-    const STRUCK: Sheet = ("Rates", &[&["Code", "Rate"], &["44", "0.01"], &["447|struck", "0.02|struck"]]);
+    const STRIKETHROUGH_SHEET: Sheet = ("Rates", &[&["Code", "Rate"], &["44", "0.01"], &["447|struck", "0.02|struck"]]);
     const FORMULA: Sheet = ("Rates", &[&["Code", "Rate", "Setup fee"], &["44", "0.01", "=B2*2"]]);
-    for (file, bytes) in files(&[SHOWN]) {
+    for (file, bytes) in files(&[FORMATTED_SHEET]) {
         assert_eq!(import_file(file, &bytes, &[]).as_deref(), Ok("3906 0.015 0 60/1; 3955 0.02 0 60/1"), "{file}");
     }
-    for (sheet, error, formats) in
-        [(POUNDS, "the file is in GBP", 3), (STRUCK, "struck through", 3), (FORMULA, "no stored result", 2)]
-    {
+    for (sheet, error, formats) in [
+        (POUNDS, "the file is in GBP", 3),
+        (STRIKETHROUGH_SHEET, "struck through", 3),
+        (FORMULA, "no stored result", 2),
+    ] {
         for (file, bytes) in &files(&[sheet])[..formats] {
             let messages = import_file(file, bytes, &[]).expect_err(file);
             assert!(messages.contains(error), "{file}: {messages}");
@@ -388,8 +396,8 @@ fn a_join_keeps_every_column_of_both_sheets() {
 
 #[test]
 fn errors_are_reported_by_sheet_row_and_column() {
-    const WRONG: Sheet = ("March", &[&["Prices"], &["Code", "Rate"], &["233", "free"], &["44", "0.01"]]);
-    for (file, bytes) in files(&[COVER, WRONG]) {
+    const INVALID_SHEET: Sheet = ("March", &[&["Prices"], &["Code", "Rate"], &["233", "free"], &["44", "0.01"]]);
+    for (file, bytes) in files(&[COVER, INVALID_SHEET]) {
         let messages = read(file, &bytes, None).expect_err(file).concat();
         assert!(
             messages.starts_with(&format!("{file} (March):3, column 2 `Rate`: \"free\" is not a price")),

@@ -72,7 +72,7 @@ fn parts(prices: &[Price]) -> Vec<([u8; 16], [u8; 16])> {
 
 proptest! {
     #[test]
-    fn rates_come_back_as_they_were(prices in prop::collection::vec(price(), 0..60), cut in any::<prop::sample::Index>()) {
+    fn rates_survive_a_round_trip(prices in prop::collection::vec(price(), 0..60), cut in any::<prop::sample::Index>()) {
         let prices = in_order(prices);
         let bytes = encode_rates(&prices);
         let back = decode_rates(&bytes).expect("what was packed");
@@ -83,7 +83,7 @@ proptest! {
     }
 
     #[test]
-    fn ported_numbers_come_back_as_they_were(rows in ported(), cut in any::<prop::sample::Index>()) {
+    fn ported_numbers_survive_a_round_trip(rows in ported(), cut in any::<prop::sample::Index>()) {
         let bytes = encode_ported(&rows);
         prop_assert_eq!(decode_ported(&bytes), Ok(rows));
         prop_assert!(decode_ported(&bytes[..cut.index(bytes.len())]).is_err());
@@ -103,7 +103,7 @@ proptest! {
     #[test]
     fn arbitrary_bytes_never_panic(bytes in prop::collection::vec(any::<u8>(), 0..200), count in 0..9u8) {
         let _ = (decode_rates(&bytes), decode_ported(&bytes));
-        for head in [[RATES, VERSION], [RATES, NAMED], [PORTED, VERSION]] {
+        for head in [[RATES_TAG, VERSION_BASE], [RATES_TAG, VERSION_NAMED], [PORTED_TAG, VERSION_BASE]] {
             let dressed = [&head[..], &[count], &bytes[..]].concat();
             if let Ok(rates) = decode_rates(&dressed) {
                 prop_assert_eq!(decode_rates(&encode_rates(&rates)), Ok(rates));
@@ -116,16 +116,16 @@ proptest! {
 }
 
 fn plain(prefix: &str) -> Price {
-    Price { prefix: prefix.parse().expect("digits"), ..ORIGIN }
+    Price { prefix: prefix.parse().expect("digits"), ..DELTA_BASELINE }
 }
 
 #[test]
 fn another_kind_or_version_is_refused_by_name() {
     let mut bytes = encode_rates(&[plain("44")]);
-    assert_eq!(decode_ported(&bytes), Err(BadBlock::Kind(b'E')));
-    assert_eq!(decode_rates(b""), Err(BadBlock::Damaged("it is truncated")));
+    assert_eq!(decode_ported(&bytes), Err(BlockError::Kind(b'E')));
+    assert_eq!(decode_rates(b""), Err(BlockError::Damaged("it is truncated")));
     bytes[1] = 5;
-    assert_eq!(decode_rates(&bytes), Err(BadBlock::Version(5)));
+    assert_eq!(decode_rates(&bytes), Err(BlockError::Version(5)));
     assert_eq!(
         decode_rates(&bytes).unwrap_err().to_string(),
         "the block has version 5, and this program reads up to version 4"
@@ -138,12 +138,12 @@ fn rows_that_do_not_ascend_are_refused() {
     let mut bytes = encode_rates(&[plain("44")]);
     bytes[2] = 2;
     bytes.extend([0x22, 0]);
-    assert_eq!(decode_rates(&bytes), Err(BadBlock::Damaged("its rates are not sorted by prefix")));
+    assert_eq!(decode_rates(&bytes), Err(BlockError::Damaged("its rates are not sorted by prefix")));
 }
 
 /// The stored format of a version 1 block never changes.
 #[test]
-fn the_form_of_version_1_stays() {
+fn version_1_encoding_is_stable() {
     let day = Some(Wall(1_767_225_600_000));
     let first = Price { rate: Decimal::new(100, 4), initial: 60, next: 60, from: day, ..plain("44") };
     let second = Price { prefix: "447".parse::<Prefix>().expect("digits"), rate: Decimal::new(250, 4), ..first };

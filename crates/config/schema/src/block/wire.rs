@@ -1,16 +1,16 @@
 //! The primitives of a block: bytes, varints, digits and amounts. No input can cause a panic.
 
-use super::BadBlock;
+use super::BlockError;
 use crate::digits::Prefix;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 
 /// Writes a block.
-pub(super) struct Writer {
+pub(super) struct BlockWriter {
     bytes: Vec<u8>,
 }
 
-impl Writer {
+impl BlockWriter {
     pub(super) fn begin(kind: u8, version: u8, rows: usize) -> Self {
         let mut writer = Self { bytes: Vec::with_capacity(16 + 12 * rows) };
         writer.byte(kind);
@@ -62,67 +62,67 @@ impl Writer {
 }
 
 /// Reads a block.
-pub(super) struct Reader<'b> {
+pub(super) struct BlockReader<'b> {
     bytes: &'b [u8],
 }
 
-type Read<T> = Result<T, BadBlock>;
+type BlockResult<T> = Result<T, BlockError>;
 
-const SHORT: BadBlock = BadBlock::Damaged("it is truncated");
-const WIDE: BadBlock = BadBlock::Damaged("a number in it is too large");
+const TRUNCATED_ERROR: BlockError = BlockError::Damaged("it is truncated");
+const OVERFLOW_ERROR: BlockError = BlockError::Damaged("a number in it is too large");
 
-impl<'b> Reader<'b> {
+impl<'b> BlockReader<'b> {
     /// Reads the header and returns the reader with the row count.
-    pub(super) fn begin(bytes: &'b [u8], kind: u8, version: u8, most: usize) -> Read<(Self, usize)> {
+    pub(super) fn begin(bytes: &'b [u8], kind: u8, version: u8, most: usize) -> BlockResult<(Self, usize)> {
         let mut reader = Self { bytes };
         match (reader.byte()?, reader.byte()?) {
-            (found, _) if found != kind => Err(BadBlock::Kind(found)),
-            (_, found) if found != version => Err(BadBlock::Version(found)),
+            (found, _) if found != kind => Err(BlockError::Kind(found)),
+            (_, found) if found != version => Err(BlockError::Version(found)),
             _ => match usize::try_from(reader.varint()?) {
                 Ok(rows) if rows <= most => Ok((reader, rows)),
-                Ok(_) | Err(_) => Err(BadBlock::Damaged("it claims more rows than a block has")),
+                Ok(_) | Err(_) => Err(BlockError::Damaged("it claims more rows than a block has")),
             },
         }
     }
 
-    pub(super) const fn end(&self) -> Read<()> {
-        if self.bytes.is_empty() { Ok(()) } else { Err(BadBlock::Damaged("it has data after its last row")) }
+    pub(super) const fn end(&self) -> BlockResult<()> {
+        if self.bytes.is_empty() { Ok(()) } else { Err(BlockError::Damaged("it has data after its last row")) }
     }
 
-    pub(super) fn byte(&mut self) -> Read<u8> {
-        let (first, rest) = self.bytes.split_first().ok_or(SHORT)?;
+    pub(super) fn byte(&mut self) -> BlockResult<u8> {
+        let (first, rest) = self.bytes.split_first().ok_or(TRUNCATED_ERROR)?;
         self.bytes = rest;
         Ok(*first)
     }
 
-    pub(super) fn varint(&mut self) -> Read<u64> {
+    pub(super) fn varint(&mut self) -> BlockResult<u64> {
         let mut number = 0;
         for shift in (0..64).step_by(7) {
             let byte = self.byte()?;
             if shift == 63 && byte > 1 {
-                return Err(WIDE);
+                return Err(OVERFLOW_ERROR);
             }
             number |= u64::from(byte & 127) << shift;
             if byte < 128 {
                 return Ok(number);
             }
         }
-        Err(WIDE)
+        Err(OVERFLOW_ERROR)
     }
 
-    pub(super) fn digits(&mut self, before: Prefix) -> Read<Prefix> {
-        Prefix::of_word(self.packed(before)?.word()).ok_or(BadBlock::Damaged("it holds invalid digits"))
+    pub(super) fn digits(&mut self, before: Prefix) -> BlockResult<Prefix> {
+        Prefix::of_word(self.packed(before)?.word()).ok_or(BlockError::Damaged("it holds invalid digits"))
     }
 
     /// Reads digits that the caller must validate.
-    pub(super) fn packed(&mut self, before: Prefix) -> Read<Prefix> {
+    pub(super) fn packed(&mut self, before: Prefix) -> BlockResult<Prefix> {
         let lengths = self.byte()?;
         let (kept, length) = (usize::from(lengths >> 4), usize::from(lengths & 15));
         if kept > length || kept > before.len() {
-            return Err(BadBlock::Damaged("a prefix shares more digits than the previous one has"));
+            return Err(BlockError::Damaged("a prefix shares more digits than the previous one has"));
         }
         let mut rest: u64 = 0;
-        let (taken, bytes) = self.bytes.split_at_checked((length - kept).div_ceil(2)).ok_or(SHORT)?;
+        let (taken, bytes) = self.bytes.split_at_checked((length - kept).div_ceil(2)).ok_or(TRUNCATED_ERROR)?;
         self.bytes = bytes;
         for (at, byte) in taken.iter().enumerate() {
             rest |= u64::from(*byte) << (56 - 8 * at);
@@ -131,11 +131,11 @@ impl<'b> Reader<'b> {
         Ok(Prefix::of_packed(word))
     }
 
-    pub(super) fn money(&mut self) -> Read<Decimal> {
+    pub(super) fn money(&mut self) -> BlockResult<Decimal> {
         let form = self.byte()?;
         let (scale, negative) = (u32::from(form & 31), form & 32 != 0);
         if form > 63 || scale > Decimal::MAX_SCALE {
-            return Err(BadBlock::Damaged("an amount has an unknown encoding"));
+            return Err(BlockError::Damaged("an amount has an unknown encoding"));
         }
         let coefficient = self.coefficient()?;
         let part = |shift: u32| (coefficient >> shift) as u32;
@@ -143,32 +143,32 @@ impl<'b> Reader<'b> {
     }
 
     /// Reads the coefficient of a decimal amount, a varint of at most 96 bits (fourteen bytes).
-    fn coefficient(&mut self) -> Read<u128> {
+    fn coefficient(&mut self) -> BlockResult<u128> {
         let mut number = 0;
         for shift in (0..98).step_by(7) {
             let byte = self.byte()?;
             number |= u128::from(byte & 127) << shift;
             if byte < 128 {
-                return if number >> 96 == 0 { Ok(number) } else { Err(WIDE) };
+                return if number >> 96 == 0 { Ok(number) } else { Err(OVERFLOW_ERROR) };
             }
         }
-        Err(WIDE)
+        Err(OVERFLOW_ERROR)
     }
 
-    pub(super) fn text(&mut self) -> Read<&'b str> {
-        let length = usize::try_from(self.varint()?).map_err(|_| SHORT)?;
-        let (text, rest) = self.bytes.split_at_checked(length).ok_or(SHORT)?;
+    pub(super) fn text(&mut self) -> BlockResult<&'b str> {
+        let length = usize::try_from(self.varint()?).map_err(|_| TRUNCATED_ERROR)?;
+        let (text, rest) = self.bytes.split_at_checked(length).ok_or(TRUNCATED_ERROR)?;
         self.bytes = rest;
-        std::str::from_utf8(text).map_err(|_| BadBlock::Damaged("a name is not valid UTF-8"))
+        std::str::from_utf8(text).map_err(|_| BlockError::Damaged("a name is not valid UTF-8"))
     }
 
-    pub(super) fn seconds(&mut self) -> Read<u32> {
-        u32::try_from(self.varint()?).map_err(|_| WIDE)
+    pub(super) fn seconds(&mut self) -> BlockResult<u32> {
+        u32::try_from(self.varint()?).map_err(|_| OVERFLOW_ERROR)
     }
 
     /// Reads an optional time, stored as its value plus one with zero for `None`. The maximum value is not
     /// representable, but is not a valid date either.
-    pub(super) fn moment(&mut self) -> Read<Option<Wall>> {
+    pub(super) fn moment(&mut self) -> BlockResult<Option<Wall>> {
         Ok(self.varint()?.checked_sub(1).map(Wall))
     }
 }

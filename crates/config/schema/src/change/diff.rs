@@ -4,7 +4,7 @@ use super::Change;
 use crate::digits::Prefix;
 use crate::row::{Row, RowKey};
 use crate::rows::Name;
-use crate::tables::{DeckRows, Opening, PlanRows, Rates, Table, Tables};
+use crate::tables::{DeckRows, IndexedTable, PlanRows, Rates, RouteVariant, Tables};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -32,7 +32,7 @@ impl RowDiff {
 }
 
 /// A callback that receives the differing rows one by one.
-type Take<'t> = &'t mut dyn FnMut(RowDiff);
+type DiffSink<'t> = &'t mut dyn FnMut(RowDiff);
 
 impl Tables {
     /// The change from these tables to `after`. Data shared by pointer is skipped, so an untouched plan of a million
@@ -50,7 +50,7 @@ impl Tables {
     /// Like [`Tables::diff`], but streams the rows, so that a change of millions is never held in memory. The head of a
     /// plan or deck comes before its routes or rates; otherwise the steps are independent.
     pub fn steps(&self, after: &Self, mut take: impl FnMut(RowDiff)) {
-        let take: Take<'_> = &mut take;
+        let take: DiffSink<'_> = &mut take;
         diff_table(self.accounts(), after.accounts(), take, Row::Account, RowKey::Account);
         diff_decks(self, after, take);
         diff_plans(self, after, take);
@@ -78,12 +78,12 @@ impl Tables {
 }
 
 /// A new value, or the key of a deleted one.
-type New<'m, K, V> = Result<(&'m K, &'m V), &'m K>;
+type ChangedEntry<'m, K, V> = Result<(&'m K, &'m V), &'m K>;
 
 fn step<K: Clone, V>(
-    take: Take<'_>,
+    take: DiffSink<'_>,
     was: Option<&Arc<V>>,
-    new: New<'_, K, Arc<V>>,
+    new: ChangedEntry<'_, K, Arc<V>>,
     row: fn(Arc<V>) -> Row,
     key: fn(K) -> RowKey,
 ) {
@@ -97,7 +97,7 @@ fn step<K: Clone, V>(
 pub(crate) fn diff_named<V: PartialEq>(
     before: &BTreeMap<Name, Arc<V>>,
     after: &BTreeMap<Name, Arc<V>>,
-    take: Take<'_>,
+    take: DiffSink<'_>,
     row: fn(Arc<V>) -> Row,
     key: fn(Name) -> RowKey,
 ) {
@@ -105,9 +105,9 @@ pub(crate) fn diff_named<V: PartialEq>(
 }
 
 fn diff_table<K: Ord + Clone, V: PartialEq>(
-    before: &Table<K, V>,
-    after: &Table<K, V>,
-    take: Take<'_>,
+    before: &IndexedTable<K, V>,
+    after: &IndexedTable<K, V>,
+    take: DiffSink<'_>,
     row: fn(Arc<V>) -> Row,
     key: fn(K) -> RowKey,
 ) {
@@ -122,7 +122,7 @@ const fn put(was_there: bool, row: Row) -> RowDiff {
 fn walk<'m, K: Ord, V: PartialEq>(
     before: &'m BTreeMap<K, V>,
     after: &'m BTreeMap<K, V>,
-    mut differs: impl FnMut(Option<&'m V>, New<'m, K, V>),
+    mut differs: impl FnMut(Option<&'m V>, ChangedEntry<'m, K, V>),
 ) {
     if std::ptr::eq(before, after) {
         return;
@@ -149,7 +149,7 @@ fn walk<'m, K: Ord, V: PartialEq>(
     }
 }
 
-fn diff_decks(before: &Tables, after: &Tables, take: Take<'_>) {
+fn diff_decks(before: &Tables, after: &Tables, take: DiffSink<'_>) {
     walk_bodies(before.decks(), after.decks(), |was: Option<&Arc<DeckRows>>, new| match new {
         Err(name) => take(RowDiff::Gone(RowKey::Deck(name.clone()), was.map_or(0, |was| was.len() as u64))),
         Ok((name, deck)) => {
@@ -166,7 +166,7 @@ fn diff_decks(before: &Tables, after: &Tables, take: Take<'_>) {
     });
 }
 
-fn diff_plans(before: &Tables, after: &Tables, take: Take<'_>) {
+fn diff_plans(before: &Tables, after: &Tables, take: DiffSink<'_>) {
     walk_bodies(before.plans(), after.plans(), |was: Option<&Arc<PlanRows>>, new| match new {
         Err(name) => take(RowDiff::Gone(RowKey::Plan(name.clone()), was.map_or(0, |was| was.iter().count() as u64))),
         Ok((_, plan)) => {
@@ -190,7 +190,7 @@ fn diff_plans(before: &Tables, after: &Tables, take: Take<'_>) {
 fn walk_bodies<'m, V: PartialEq>(
     before: &'m BTreeMap<Name, Arc<V>>,
     after: &'m BTreeMap<Name, Arc<V>>,
-    mut differs: impl FnMut(Option<&'m Arc<V>>, New<'m, Name, Arc<V>>),
+    mut differs: impl FnMut(Option<&'m Arc<V>>, ChangedEntry<'m, Name, Arc<V>>),
 ) {
     for (name, new) in after {
         let old = before.get(name);
@@ -203,8 +203,14 @@ fn walk_bodies<'m, V: PartialEq>(
     }
 }
 
-fn diff_openings(was: Option<&Arc<[Opening]>>, prefix: Prefix, openings: &[Opening], plan: &PlanRows, take: Take<'_>) {
-    let was: &[Opening] = was.map_or(&[], |was| was);
+fn diff_openings(
+    was: Option<&Arc<[RouteVariant]>>,
+    prefix: Prefix,
+    openings: &[RouteVariant],
+    plan: &PlanRows,
+    take: DiffSink<'_>,
+) {
+    let was: &[RouteVariant] = was.map_or(&[], |was| was);
     for opening in openings.iter().filter(|opening| !was.contains(opening)) {
         let was_there = was.iter().any(|was| was.variant() == opening.variant());
         if let Some(route) = plan.route(prefix, opening.variant()) {

@@ -1,13 +1,13 @@
 //! Formats a change as human-readable lines, with secrets masked.
 
 use super::Change;
-use crate::column::output::Entry;
-use crate::export::{Section, sections};
+use crate::column::output::OutputEntry;
+use crate::export::{ExportSection, sections};
 use crate::row::{Row, RowKey};
 use crate::tables::Tables;
 
 /// The most bytes shown of one value.
-const SHOWN: usize = 4000;
+const MAX_SHOWN_BYTES: usize = 4000;
 
 impl Change {
     /// One line per row: `+ trunk acme-pbx`, `~ trunk alpha: channels 30 -> 40`, `- number +44…`. Secrets are masked.
@@ -65,7 +65,7 @@ fn put_line(before: &Tables, row: &Row) -> String {
 }
 
 /// Lists each key that differs, as in `channels 30 -> 40`.
-fn differences(was: &[Section], now: &[Section]) -> Vec<String> {
+fn differences(was: &[ExportSection], now: &[ExportSection]) -> Vec<String> {
     let mut names: Vec<&'static str> = now.iter().map(|section| section.name).collect();
     names.extend(was.iter().map(|section| section.name).filter(|name| !now.iter().any(|now| now.name == *name)));
     let mut lines = Vec::new();
@@ -80,7 +80,8 @@ fn differences(was: &[Section], now: &[Section]) -> Vec<String> {
                 let path = if name.is_empty() { key.to_owned() } else { format!("{name}.{key}") };
                 // Compare before shortening: long values may differ only in the part that is not shown.
                 let is_secret = was.map(|entry| &entry.masked) == now.map(|entry| &entry.masked);
-                let show = |entry: Option<&Entry>| entry.map_or("(none)".into(), |entry| shortened(&entry.masked));
+                let show =
+                    |entry: Option<&OutputEntry>| entry.map_or("(none)".into(), |entry| shortened(&entry.masked));
                 let (was, now) = (show(was), show(now));
                 lines.push(if is_secret {
                     format!("{path} (secret) changed")
@@ -95,13 +96,13 @@ fn differences(was: &[Section], now: &[Section]) -> Vec<String> {
 
 /// Truncates a value for display, because a blocklist may have a million numbers.
 fn shortened(value: &str) -> String {
-    if value.len() <= SHOWN {
+    if value.len() <= MAX_SHOWN_BYTES {
         return value.to_owned();
     }
-    let begin = &value[..value.floor_char_boundary(SHOWN)];
+    let begin = &value[..value.floor_char_boundary(MAX_SHOWN_BYTES)];
     format!("{begin}… ({} bytes)", value.len())
 }
 
-fn find<'s>(sections: &'s [Section], name: &str) -> Option<&'s Section> {
+fn find<'s>(sections: &'s [ExportSection], name: &str) -> Option<&'s ExportSection> {
     sections.iter().find(|section| section.name == name)
 }

@@ -1,17 +1,17 @@
 //! The declaration of one field of a row: its column, its default, and how it is read and exported.
 
-use super::fields::Fields;
-use super::output::Output;
-use super::{Column, CustomerAccess, Exported, Right, Type, ValueType};
+use super::fields::FieldReader;
+use super::output::RowOutput;
+use super::{Column, CustomerAccess, CustomerRight, ExportPolicy, JsonType, ValueType};
 
 /// A type that a field can have.
-pub(crate) trait Stored: Clone + PartialEq + Send + Sync + 'static {}
+pub(crate) trait FieldValue: Clone + PartialEq + Send + Sync + 'static {}
 
-impl<T: Clone + PartialEq + Send + Sync + 'static> Stored for T {}
+impl<T: Clone + PartialEq + Send + Sync + 'static> FieldValue for T {}
 
 /// Returns `None` if there is no value, or after it has reported an error.
-type Reader<T> = Box<dyn Fn(&Column, &mut Fields<'_, '_>) -> Option<T> + Send + Sync>;
-type Writer<T> = Box<dyn Fn(&Column, &T, &mut Output) + Send + Sync>;
+type Reader<T> = Box<dyn Fn(&Column, &mut FieldReader<'_, '_>) -> Option<T> + Send + Sync>;
+type Writer<T> = Box<dyn Fn(&Column, &T, &mut RowOutput) + Send + Sync>;
 
 /// A field of type `T`.
 pub(crate) struct Field<T> {
@@ -20,25 +20,25 @@ pub(crate) struct Field<T> {
     group: Option<Vec<Column>>,
     default: Option<T>,
     /// Whether the other keys of a row make this one necessary.
-    is_needed: fn(&Fields<'_, '_>) -> bool,
+    is_needed: fn(&FieldReader<'_, '_>) -> bool,
     read: Reader<T>,
     write: Writer<T>,
 }
 
-impl<T: Stored> Field<T> {
+impl<T: FieldValue> Field<T> {
     pub(super) fn new(column: Column, read: Reader<T>, write: Writer<T>) -> Self {
         Self { column, group: None, default: None, is_needed: |_| false, read, write }
     }
 
     /// A field that is written as any number of keys of the enclosing table.
     pub(crate) fn group(columns: Vec<Column>, read: Reader<T>, write: Writer<T>) -> Self {
-        let column = Column::new(ValueType::new(Type::Text), String::new());
+        let column = Column::new(ValueType::new(JsonType::Text), String::new());
         Self { column, group: Some(columns), default: None, is_needed: |_| false, read, write }
     }
 
     /// Sets the default.
     pub(crate) fn or(mut self, default: T) -> Self {
-        let mut output = Output::default();
+        let mut output = RowOutput::default();
         (self.write)(&self.column, &default, &mut output);
         self.column.default = output.into_json();
         self.default = Some(default);
@@ -52,7 +52,7 @@ impl<T: Stored> Field<T> {
     }
 
     /// Some rows must have the key. Unlike in a table's check, it is also reported if a required key is invalid.
-    pub(crate) fn required_if(self, is_needed: fn(&Fields<'_, '_>) -> bool) -> Self {
+    pub(crate) fn required_if(self, is_needed: fn(&FieldReader<'_, '_>) -> bool) -> Self {
         Self { is_needed, ..self }
     }
 
@@ -75,7 +75,11 @@ impl<T: Stored> Field<T> {
     }
 
     /// Stores the value as another type, without a default. `store` may report errors.
-    pub(crate) fn convert<U: Stored>(self, store: fn(T, &Fields<'_, '_>) -> Option<U>, back: fn(&U) -> T) -> Field<U> {
+    pub(crate) fn convert<U: FieldValue>(
+        self,
+        store: fn(T, &FieldReader<'_, '_>) -> Option<U>,
+        back: fn(&U) -> T,
+    ) -> Field<U> {
         let Self { column, group, is_needed, read, write, .. } = self;
         Field {
             column,
@@ -93,7 +97,7 @@ impl<T: Stored> Field<T> {
     }
 
     /// Reads the key only if `applies`, so that two fields can share it.
-    pub(crate) fn only_if(self, applies: fn(&Fields<'_, '_>) -> bool) -> Self {
+    pub(crate) fn only_if(self, applies: fn(&FieldReader<'_, '_>) -> bool) -> Self {
         let read = self.read;
         Self { read: Box::new(move |column, fields| if applies(fields) { read(column, fields) } else { None }), ..self }
     }
@@ -123,7 +127,7 @@ impl<T: Stored> Field<T> {
     }
 
     /// A customer with this right may change the column in its own rows.
-    pub(crate) fn customer_may_change(mut self, right: Right) -> Self {
+    pub(crate) fn customer_may_change(mut self, right: CustomerRight) -> Self {
         self.column.customer = CustomerAccess::Change(right);
         self
     }
@@ -136,13 +140,13 @@ impl<T: Stored> Field<T> {
 
     /// Exports have the key even at its default.
     pub(crate) fn always_exported(mut self) -> Self {
-        self.column.exported = Exported::Always;
+        self.column.exported = ExportPolicy::Always;
         self
     }
 
     /// Exports never have the key.
     pub(crate) fn never_exported(mut self) -> Self {
-        self.column.exported = Exported::Never;
+        self.column.exported = ExportPolicy::Never;
         self
     }
 
@@ -186,7 +190,7 @@ impl<T: Stored> Field<T> {
     }
 
     /// Reads the field. An invalid value is reported and replaced by the default, so that the row's checks still run.
-    pub(crate) fn read(&self, fields: &mut Fields<'_, '_>) -> Option<T> {
+    pub(crate) fn read(&self, fields: &mut FieldReader<'_, '_>) -> Option<T> {
         if (self.is_needed)(fields) && !fields.has(self.column.key) {
             fields.lacks(self.column.key);
         }
@@ -198,12 +202,12 @@ impl<T: Stored> Field<T> {
         self.default.clone()
     }
 
-    pub(crate) fn write(&self, value: &T, output: &mut Output) {
+    pub(crate) fn write(&self, value: &T, output: &mut RowOutput) {
         let is_set = self.default.as_ref() != Some(value);
         if is_set {
             output.uses(self.column.key, self.column.since, false);
         }
-        if is_set || self.column.exported == Exported::Always {
+        if is_set || self.column.exported == ExportPolicy::Always {
             (self.write)(&self.column, value, output);
         }
     }
@@ -223,7 +227,7 @@ impl Column {
             since: 1,
             later_values: Vec::new(),
             customer: CustomerAccess::Read,
-            exported: Exported::UnlessDefault,
+            exported: ExportPolicy::UnlessDefault,
             most: None,
         }
     }
@@ -236,7 +240,7 @@ impl Column {
     }
 
     /// Whether there is a value to read. Reports a missing required key, and a list that is too long.
-    fn is_given(&self, fields: &mut Fields<'_, '_>) -> bool {
+    fn is_given(&self, fields: &mut FieldReader<'_, '_>) -> bool {
         let key = self.key;
         let Some(value) = fields.ask(key) else {
             if self.is_required {

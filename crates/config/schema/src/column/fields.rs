@@ -1,13 +1,13 @@
 //! Reads the keys of one row by name, and rejects any key that was not requested.
 
-use super::value::{Problem, Read, Value, items, kind_of, table_to_json};
+use super::value::{Value, ValueError, ValueResult, items, kind_of, table_to_json};
 use std::borrow::Cow;
 use std::ops::Range;
 use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 /// The nested TOML tables, with their headers.
-pub(crate) const WITHIN: [(&str, &str); 7] = [
+pub(crate) const NESTED_TABLES: [(&str, &str); 7] = [
     ("fee", "[[account.fee]]"),
     ("bundle", "[[account.bundle]]"),
     ("rate", "[[deck.rate]]"),
@@ -18,10 +18,10 @@ pub(crate) const WITHIN: [(&str, &str); 7] = [
 ];
 
 /// The TOML keys of one row, each with its line number.
-pub(crate) type Marks = Vec<(Cow<'static, str>, u32)>;
+pub(crate) type KeyLines = Vec<(Cow<'static, str>, u32)>;
 
 /// The file that a table is read from, which collects the errors.
-pub(crate) trait Reporter {
+pub(crate) trait ErrorReporter {
     /// The number of the line that contains a byte offset.
     fn line(&self, offset: usize) -> u32;
 
@@ -35,9 +35,9 @@ pub(crate) trait Reporter {
 }
 
 /// Discards all errors.
-struct Unchecked;
+struct NullReporter;
 
-impl Reporter for Unchecked {
+impl ErrorReporter for NullReporter {
     fn line(&self, _: usize) -> u32 {
         1
     }
@@ -47,24 +47,24 @@ impl Reporter for Unchecked {
 }
 
 /// A TOML table being read into a row.
-pub(crate) struct Fields<'t, 'i> {
-    source: &'t dyn Reporter,
+pub(crate) struct FieldReader<'t, 'i> {
+    source: &'t dyn ErrorReporter,
     owner: &'static str,
     /// The key that errors name, if the table stands for a string in that list.
     list: Option<&'static str>,
     table: &'t DeTable<'i>,
     span: Range<usize>,
     asked: Vec<&'static str>,
-    marks: Marks,
+    marks: KeyLines,
     is_partial: bool,
 }
 
-impl<'t, 'i> Fields<'t, 'i> {
+impl<'t, 'i> FieldReader<'t, 'i> {
     /// Wraps a value that should be a table, and reports an error if it is not.
-    pub(crate) fn of_value(source: &'t dyn Reporter, owner: &'static str, value: &'t Value<'i>) -> Option<Self> {
+    pub(crate) fn of_value(source: &'t dyn ErrorReporter, owner: &'static str, value: &'t Value<'i>) -> Option<Self> {
         let Some(table) = value.get_ref().as_table() else {
             let what = format!("`{owner}` is {}, not a table", kind_of(value.get_ref()));
-            let heading = WITHIN.iter().find(|(within, _)| *within == owner).map(|(_, heading)| *heading);
+            let heading = NESTED_TABLES.iter().find(|(within, _)| *within == owner).map(|(_, heading)| *heading);
             let hint = match heading {
                 Some(heading) => format!("write `{heading}`, and its keys below"),
                 None => "write it with its keys: { key = … }".to_owned(),
@@ -94,9 +94,9 @@ impl<'t, 'i> Fields<'t, 'i> {
     }
 
     /// Reads TOML text, ignoring the errors of `read`.
-    pub(super) fn unchecked<T>(text: &str, read: fn(&mut Fields<'_, '_>) -> Option<T>) -> Option<T> {
+    pub(super) fn unchecked<T>(text: &str, read: fn(&mut FieldReader<'_, '_>) -> Option<T>) -> Option<T> {
         let table = Spanned::new(0..0, DeValue::Table(DeTable::parse(text).ok()?.into_inner()));
-        read(&mut Fields::of_value(&Unchecked, "", &table)?)
+        read(&mut FieldReader::of_value(&NullReporter, "", &table)?)
     }
 
     /// Notes that the table may have this key, and returns its value.
@@ -108,7 +108,11 @@ impl<'t, 'i> Fields<'t, 'i> {
     }
 
     /// Reads a key and notes its line; `None` if it is absent, or after an error has been reported.
-    pub(crate) fn get<T>(&mut self, key: &'static str, read: impl FnOnce(&'t Value<'i>) -> Read<T>) -> Option<T> {
+    pub(crate) fn get<T>(
+        &mut self,
+        key: &'static str,
+        read: impl FnOnce(&'t Value<'i>) -> ValueResult<T>,
+    ) -> Option<T> {
         match read(self.mark(key)?) {
             Ok(read) => Some(read),
             Err(problem) => {
@@ -128,7 +132,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         Some(value)
     }
 
-    fn invalid(&self, key: &str, Problem { span, what, hint }: Problem) {
+    fn invalid(&self, key: &str, ValueError { span, what, hint }: ValueError) {
         self.source.report(span, format!("`{}` of `{}`: {what}", self.list.unwrap_or(key), self.owner), hint);
     }
 
@@ -146,7 +150,7 @@ impl<'t, 'i> Fields<'t, 'i> {
         self.table.get(key).map(Spanned::get_ref)
     }
 
-    /// Like [`Fields::peek`], for a string.
+    /// Like [`FieldReader::peek`], for a string.
     pub(crate) fn text(&self, key: &str) -> Option<&'t str> {
         self.peek(key)?.as_str()
     }
@@ -193,9 +197,9 @@ impl<'t, 'i> Fields<'t, 'i> {
         &mut self,
         key: &'static str,
         short_form: Option<&'static str>,
-        read: &mut dyn FnMut(&mut Fields<'_, '_>),
+        read: &mut dyn FnMut(&mut FieldReader<'_, '_>),
     ) -> Option<()> {
-        let mut read_entry = |mut entry: Fields<'_, '_>| {
+        let mut read_entry = |mut entry: FieldReader<'_, '_>| {
             read(&mut entry);
             entry.finish();
         };
@@ -207,7 +211,7 @@ impl<'t, 'i> Fields<'t, 'i> {
             if item.get_ref().is_str() {
                 let table = DeTable::from_iter([(Spanned::new(item.span(), Cow::Borrowed(only)), item.clone())]);
                 let table = Spanned::new(item.span(), DeValue::Table(table));
-                read_entry(Fields { list: Some(key), ..Fields::of_value(self.source, self.owner, &table)? });
+                read_entry(FieldReader { list: Some(key), ..FieldReader::of_value(self.source, self.owner, &table)? });
             } else if let Some(entry) = Self::of_value(self.source, key, item) {
                 read_entry(entry);
             }
@@ -242,7 +246,7 @@ impl<'t, 'i> Fields<'t, 'i> {
     }
 
     /// Reports the keys that no reader asked for as unknown, and returns the line numbers of the other keys.
-    pub(crate) fn finish(self) -> Marks {
+    pub(crate) fn finish(self) -> KeyLines {
         for (key, _) in self.table.iter().filter(|(key, _)| !self.asked.contains(&&**key.get_ref())) {
             self.source.unknown(key, &format!("`{}`", self.owner), &self.asked);
         }

@@ -1,13 +1,13 @@
 //! Normalises informally written opening hours, such as `Monday-Friday 8 - 18 Europe/Berlin`, to the one format that
 //! every node can parse.
 
-use super::value::{Read, Value, parsed, text};
+use super::value::{Value, ValueResult, parsed, text};
 use crate::hours::Hours;
 
-const DAYS: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
+const WEEKDAY_NAMES: [&str; 7] = ["monday", "tuesday", "wednesday", "thursday", "friday", "saturday", "sunday"];
 
 /// Reads opening hours: days, times and a time zone.
-pub(crate) fn hours(value: &Value<'_>) -> Read<Hours> {
+pub(crate) fn hours(value: &Value<'_>) -> ValueResult<Hours> {
     let written = text(value)?;
     let plain = || written.split(';').map(plain).collect::<Vec<_>>().join("; ").parse().ok();
     written.parse().ok().or_else(plain).map_or_else(|| parsed(value), Ok)
@@ -36,7 +36,7 @@ fn each(word: &str, change: fn(&str) -> String) -> String {
 }
 
 fn day(word: &str) -> String {
-    let is_long = DAYS.iter().any(|day| word.eq_ignore_ascii_case(day));
+    let is_long = WEEKDAY_NAMES.iter().any(|day| word.eq_ignore_ascii_case(day));
     if is_long { word[..3].to_owned() } else { word.to_owned() }
 }
 

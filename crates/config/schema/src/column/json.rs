@@ -1,12 +1,12 @@
 //! The JSON form of a row, as its columns describe it.
 
-use super::{Column, Section, Type};
+use super::{Column, JsonType, Section};
 use crate::spelling::nearest;
 use serde_json::Value;
 
 /// A field of a JSON row that is unknown or has the wrong type.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct WrongField {
+pub struct JsonFieldError {
     /// Its path, such as `egress.gateways[0].weight`.
     pub field: String,
     /// What is wrong.
@@ -20,8 +20,10 @@ impl Section {
     #[must_use]
     pub fn lists(&self) -> Vec<String> {
         let of_column = |column: &Column| match (column.kind(), column.is_list) {
-            (Type::Text, true) => vec![column.key.to_owned()],
-            (Type::Object(inner), false) => inner.lists().iter().map(|path| format!("{}.{path}", column.key)).collect(),
+            (JsonType::Text, true) => vec![column.key.to_owned()],
+            (JsonType::Object(inner), false) => {
+                inner.lists().iter().map(|path| format!("{}.{path}", column.key)).collect()
+            }
             _ => Vec::new(),
         };
         self.columns.iter().flat_map(of_column).collect()
@@ -32,11 +34,11 @@ impl Section {
         let Value::Object(fields) = row else { return };
         for column in &self.columns {
             match (fields.get_mut(column.key), column.kind()) {
-                (Some(Value::Array(items)), Type::Object(inner)) => {
+                (Some(Value::Array(items)), JsonType::Object(inner)) => {
                     items.iter_mut().for_each(|item| inner.add_defaults(item))
                 }
-                (Some(value), Type::Object(inner)) => inner.add_defaults(value),
-                (Some(_), _) | (None, Type::Object(_)) => {}
+                (Some(value), JsonType::Object(inner)) => inner.add_defaults(value),
+                (Some(_), _) | (None, JsonType::Object(_)) => {}
                 (None, _) => fields.extend(column.default.clone().map(|default| (column.key.to_owned(), default))),
             }
         }
@@ -47,14 +49,14 @@ impl Section {
     ///
     /// # Errors
     /// Returns the first wrong field.
-    pub fn check(&self, row: &Value, path: &str) -> Result<(), WrongField> {
+    pub fn check(&self, row: &Value, path: &str) -> Result<(), JsonFieldError> {
         for (key, value) in row.as_object().into_iter().flatten() {
             let field = format!("{path}{key}");
             let Some(column) = self.columns.iter().find(|column| column.key == key) else {
                 let known: Vec<&str> = self.columns.iter().map(|column| column.key).collect();
                 let near = nearest(key, &known).map(|near| format!("did you mean `{near}`?"));
                 let hint = near.unwrap_or_else(|| format!("the fields are {}", known.join(", ")));
-                return Err(WrongField { what: format!("there is no field `{field}`"), field, hint });
+                return Err(JsonFieldError { what: format!("there is no field `{field}`"), field, hint });
             };
             match (value, column.is_list) {
                 (Value::Null, _) => {}
@@ -73,12 +75,12 @@ impl Section {
 }
 
 impl Column {
-    fn check(&self, value: &Value, field: &str) -> Result<(), WrongField> {
+    fn check(&self, value: &Value, field: &str) -> Result<(), JsonFieldError> {
         let (fits, wanted) = match self.kind() {
-            Type::Text => (value.is_string(), "a string"),
-            Type::Integer => (value.is_i64() || value.is_u64(), "a whole number"),
-            Type::Boolean => (value.is_boolean(), "true or false"),
-            Type::Object(inner) => {
+            JsonType::Text => (value.is_string(), "a string"),
+            JsonType::Integer => (value.is_i64() || value.is_u64(), "a whole number"),
+            JsonType::Boolean => (value.is_boolean(), "true or false"),
+            JsonType::Object(inner) => {
                 inner.check(value, &format!("{field}."))?;
                 (value.is_object() || (value.is_string() && self.is_list && inner.short_form().is_some()), "an object")
             }
@@ -87,8 +89,8 @@ impl Column {
     }
 }
 
-fn wrong_type(field: &str, wanted: &str) -> WrongField {
-    WrongField {
+fn wrong_type(field: &str, wanted: &str) -> JsonFieldError {
+    JsonFieldError {
         field: field.to_owned(),
         what: format!("`{field}` has the wrong type"),
         hint: format!("send {wanted}"),

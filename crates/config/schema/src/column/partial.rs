@@ -1,9 +1,9 @@
 //! Partial rows: some keys of a declared table, kept as JSON because an absent key differs from one at its default.
 
 use super::field::Field;
-use super::output::{Output, quote};
-use super::table::Declared;
-use super::{Column, CustomerAccess, Section, Type, ValueType, WrongField};
+use super::output::{RowOutput, quote};
+use super::table::DeclaredTable;
+use super::{Column, CustomerAccess, JsonFieldError, JsonType, Section, ValueType};
 use serde_json::Value;
 
 impl Section {
@@ -13,7 +13,7 @@ impl Section {
         for column in &mut columns {
             (column.is_required, column.default, column.customer) = (false, None, CustomerAccess::Read);
             if let Some(inner) = column.table() {
-                column.value.kind = Type::Object(inner.partial(format!("{heading}.{}", column.key), keeps));
+                column.value.kind = JsonType::Object(inner.partial(format!("{heading}.{}", column.key), keeps));
             }
         }
         Box::leak(Box::new(Self { heading: heading.leak(), is_partial: true, ..Self::new(&self.about, &[&columns]) }))
@@ -29,7 +29,7 @@ impl Section {
     }
 
     /// Writes exactly the keys that `row` has. Secrets are not masked.
-    pub(crate) fn write_json(&self, row: &Value, output: &mut Output) {
+    pub(crate) fn write_json(&self, row: &Value, output: &mut RowOutput) {
         for column in &self.columns {
             row.get(column.key).into_iter().for_each(|value| write(column, value, output));
         }
@@ -43,9 +43,9 @@ impl Column {
 }
 
 /// A nested table with any of the keys of `T` that `allowed`, a [partial](Section::partial) section, has.
-pub(crate) fn partial<T: Declared>(allowed: &'static Section) -> Field<Value> {
+pub(crate) fn partial<T: DeclaredTable>(allowed: &'static Section) -> Field<Value> {
     Field::new(
-        Column::new(ValueType::new(Type::Object(allowed)), String::new()),
+        Column::new(ValueType::new(JsonType::Object(allowed)), String::new()),
         Box::new(move |column, fields| {
             let mut inner = fields.table(column.key)?;
             inner.allow_partial();
@@ -53,7 +53,7 @@ pub(crate) fn partial<T: Declared>(allowed: &'static Section) -> Field<Value> {
             // Only its errors are needed.
             T::read(&mut inner);
             fields.absorb(inner);
-            if let Err(WrongField { field, what, hint }) = allowed.check(&row, "") {
+            if let Err(JsonFieldError { field, what, hint }) = allowed.check(&row, "") {
                 let key = column.key;
                 match T::section().column(&field).is_some() && allowed.column(&field).is_none() {
                     true => fields.wrong(key, &format!("`{field}` cannot be shared"), &format!("set it in each {key}")),
@@ -66,7 +66,7 @@ pub(crate) fn partial<T: Declared>(allowed: &'static Section) -> Field<Value> {
     )
 }
 
-fn write(column: &Column, value: &Value, output: &mut Output) {
+fn write(column: &Column, value: &Value, output: &mut RowOutput) {
     output.uses(column.key, column.since, false);
     let Some(inner) = column.table() else { return output.put(column, inline(value), None) };
     let start = output.entries.len();

@@ -1,13 +1,13 @@
 //! The kinds of single values that columns have, and the fields that hold one of them or a list.
 
-use super::field::{Field, Stored};
-use super::output::{Output, masked_url, quote};
-use super::value::{self, Read, Value};
-use super::{Column, Refers, Type, ValueType};
+use super::field::{Field, FieldValue};
+use super::output::{RowOutput, masked_url, quote};
+use super::value::{self, Value, ValueResult};
+use super::{Column, JsonType, ReferenceKind, ValueType};
 use crate::country::Country;
 use crate::digits::{E164, Prefix};
 use crate::hours::Hours;
-use crate::word::{Keyword, Name};
+use crate::keyword::{Keyword, Name};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use std::fmt::Display;
@@ -36,7 +36,7 @@ pub(crate) const AMOUNT: Syntax<Decimal> = DECIMAL.unit("currency units");
 pub(crate) const SIGNED_AMOUNT: Syntax<Decimal> = AMOUNT.read_by(value::money);
 pub(crate) const PER_MINUTE: Syntax<Decimal> = DECIMAL.called("amount per minute").unit("currency units per minute");
 pub(crate) const FLAG: Syntax<bool> =
-    Syntax { value: ValueType::new(Type::Boolean), ..Syntax::text("true or false", value::flag) };
+    Syntax { value: ValueType::new(JsonType::Boolean), ..Syntax::text("true or false", value::flag) };
 pub(crate) const COUNT: Syntax<u32> = number(0..=u32::MAX);
 pub(crate) const SECONDS: Syntax<u32> = seconds(0..=u32::MAX);
 pub(crate) const CPS: Syntax<u32> = COUNT.called("calls per second").unit("calls per second");
@@ -53,18 +53,18 @@ pub(crate) struct Syntax<T> {
 }
 
 enum Parser<T> {
-    Plain(fn(&Value<'_>) -> Read<T>),
+    Plain(fn(&Value<'_>) -> ValueResult<T>),
     /// Needs the declared range or keywords.
-    Limited(fn(&Value<'_>, &ValueType) -> Read<T>),
+    Limited(fn(&Value<'_>, &ValueType) -> ValueResult<T>),
 }
 
 /// A whole number, which the manual describes by its range alone.
 pub(crate) const fn range<T: TryFrom<u32> + Display>(range: RangeInclusive<u32>) -> Syntax<T> {
-    fn read<T: TryFrom<u32>>(value: &Value<'_>, of: &ValueType) -> Read<T> {
+    fn read<T: TryFrom<u32>>(value: &Value<'_>, of: &ValueType) -> ValueResult<T> {
         let number = value::whole(value, of.range.0..=of.range.1)?;
         T::try_from(number).or_else(|_| value::problem(value, format!("{number} is out of range"), "write less"))
     }
-    let value = ValueType { range: (*range.start(), *range.end()), ..ValueType::new(Type::Integer) };
+    let value = ValueType { range: (*range.start(), *range.end()), ..ValueType::new(JsonType::Integer) };
     Syntax { noun: "", value, read: Parser::Limited(read), show: T::to_string, mask: None }
 }
 
@@ -84,7 +84,7 @@ pub(crate) fn keyword<T: Keyword>() -> Syntax<T> {
 /// One of these keywords of an enum.
 pub(crate) fn one_of<T: Keyword>(keywords: &'static [&'static str]) -> Syntax<T> {
     let read = Parser::Limited(|value, of| value::word(value, T::of_keyword, of.keywords));
-    let value = ValueType { keywords, ..ValueType::new(Type::Text) };
+    let value = ValueType { keywords, ..ValueType::new(JsonType::Text) };
     Syntax { noun: "", value, read, show: |word| word.keyword().to_owned(), mask: None }
 }
 
@@ -95,17 +95,21 @@ pub(crate) fn linked_keyword<T: Keyword + Display>(link: &'static str) -> Syntax
 
 /// The name of a row of another table. The console links to that row; `validate` must check that it exists.
 pub(crate) const fn name_of(table: &'static str) -> Syntax<Name> {
-    Syntax { value: ValueType { table: Some(table), ..NAME.value }, ..NAME }.refers(Refers::Table(table))
+    Syntax { value: ValueType { table: Some(table), ..NAME.value }, ..NAME }.refers(ReferenceKind::Table(table))
 }
 
 impl<T> Syntax<T> {
     /// A string. `noun` names the type in the manual.
-    pub(crate) const fn new(noun: &'static str, read: fn(&Value<'_>) -> Read<T>, show: fn(&T) -> String) -> Self {
-        Self { noun, value: ValueType::new(Type::Text), read: Parser::Plain(read), show, mask: None }
+    pub(crate) const fn new(
+        noun: &'static str,
+        read: fn(&Value<'_>) -> ValueResult<T>,
+        show: fn(&T) -> String,
+    ) -> Self {
+        Self { noun, value: ValueType::new(JsonType::Text), read: Parser::Plain(read), show, mask: None }
     }
 
     /// Like [`Self::new`], for a value that is written as it is displayed.
-    pub(crate) const fn text(noun: &'static str, read: fn(&Value<'_>) -> Read<T>) -> Self
+    pub(crate) const fn text(noun: &'static str, read: fn(&Value<'_>) -> ValueResult<T>) -> Self
     where
         T: Display,
     {
@@ -118,12 +122,12 @@ impl<T> Syntax<T> {
     }
 
     /// Replaces the parser, and keeps the description.
-    pub(crate) const fn read_by(self, read: fn(&Value<'_>) -> Read<T>) -> Self {
+    pub(crate) const fn read_by(self, read: fn(&Value<'_>) -> ValueResult<T>) -> Self {
         Self { read: Parser::Plain(read), ..self }
     }
 
     /// The value names another row, which must not be another account's.
-    pub(crate) const fn refers(mut self, how: Refers) -> Self {
+    pub(crate) const fn refers(mut self, how: ReferenceKind) -> Self {
         self.value.refers = Some(how);
         self
     }
@@ -155,7 +159,7 @@ impl<T> Syntax<T> {
         self.masked_by(|_| quote("***"))
     }
 
-    fn parse(&self, value: &Value<'_>) -> Read<T> {
+    fn parse(&self, value: &Value<'_>) -> ValueResult<T> {
         match self.read {
             Parser::Plain(read) => read(value),
             Parser::Limited(read) => read(value, &self.value),
@@ -171,7 +175,7 @@ impl Syntax<Name> {
     }
 }
 
-impl<T: Stored> Syntax<T> {
+impl<T: FieldValue> Syntax<T> {
     /// A field that is neither required nor has a default yet.
     pub(crate) fn field(self) -> Field<T> {
         let (show, mask) = (self.show, self.mask);
@@ -208,7 +212,7 @@ impl<T: Stored> Syntax<T> {
         self.list_by(|syntax, list| value::set(list, |item| syntax.parse(item)))
     }
 
-    fn list_by(self, read: fn(&Self, &Value<'_>) -> Read<Vec<T>>) -> Field<Vec<T>> {
+    fn list_by(self, read: fn(&Self, &Value<'_>) -> ValueResult<Vec<T>>) -> Field<Vec<T>> {
         let (show, mask) = (self.show, self.mask);
         let field = Field::<Vec<T>>::new(
             column(self.noun, self.value, true),
@@ -225,9 +229,9 @@ impl<T: Stored> Syntax<T> {
     }
 }
 
-fn put(output: &mut Output, column: &Column, text: String, masked: Option<String>) {
+fn put(output: &mut RowOutput, column: &Column, text: String, masked: Option<String>) {
     output.references.extend(column.value.refers.map(|how| (column.key.into(), how, text.clone())));
-    output.put(column, if matches!(column.kind(), Type::Text) { quote(&text) } else { text }, masked);
+    output.put(column, if matches!(column.kind(), JsonType::Text) { quote(&text) } else { text }, masked);
 }
 
 fn column(noun: &str, value: ValueType, is_list: bool) -> Column {

@@ -1,9 +1,9 @@
 //! The `table!` macro, and the fields that hold other declared tables.
 
-use super::field::{Field, Stored};
-use super::fields::Fields;
-use super::output::Output;
-use super::{Column, Section, Type, ValueType};
+use super::field::{Field, FieldValue};
+use super::fields::FieldReader;
+use super::output::RowOutput;
+use super::{Column, JsonType, Section, ValueType};
 use std::sync::Arc;
 
 /// Declares a struct together with its columns, or with `impl NAME` the columns of an existing struct.
@@ -37,7 +37,7 @@ macro_rules! table {
         impl $name:ident { $($(#[doc = $doc:literal])+ $field:ident: $ty:ty = $declaration:expr,)+ }
     ) => {
         const _: () = {
-            use $crate::column::{Section, field::Field, fields::Fields, output::Output, table::Declared};
+            use $crate::column::{Section, field::Field, fields::FieldReader, output::RowOutput, table::DeclaredTable};
             use std::sync::LazyLock;
 
             struct Declarations {
@@ -51,12 +51,12 @@ macro_rules! table {
                     $($(.$option($setting))+)?
             });
 
-            impl Declared for $name {
+            impl DeclaredTable for $name {
                 fn section() -> &'static Section {
                     &SECTION
                 }
 
-                fn read(fields: &mut Fields<'_, '_>) -> Option<Self> {
+                fn read(fields: &mut FieldReader<'_, '_>) -> Option<Self> {
                     let declared = &*DECLARED;
                     // Read every key before giving up, or the rest would be reported as unknown.
                     $(let $field = declared.$field.read(fields);)+
@@ -65,7 +65,7 @@ macro_rules! table {
                     Some(row)
                 }
 
-                fn write(&self, output: &mut Output) {
+                fn write(&self, output: &mut RowOutput) {
                     let declared = &*DECLARED;
                     $(declared.$field.write(&self.$field, output);)+
                 }
@@ -76,27 +76,27 @@ macro_rules! table {
 pub(crate) use table;
 
 /// A type whose columns are declared with `table!`.
-pub(crate) trait Declared: Stored {
+pub(crate) trait DeclaredTable: FieldValue {
     fn section() -> &'static Section;
 
     /// Reads the keys and reports their errors; `None` if a required one is missing or invalid.
-    fn read(fields: &mut Fields<'_, '_>) -> Option<Self>;
+    fn read(fields: &mut FieldReader<'_, '_>) -> Option<Self>;
 
-    fn write(&self, output: &mut Output);
+    fn write(&self, output: &mut RowOutput);
 }
 
 macro_rules! declared_behind {
     ($($pointer:ident),+) => {$(
-        impl<T: Declared> Declared for $pointer<T> {
+        impl<T: DeclaredTable> DeclaredTable for $pointer<T> {
             fn section() -> &'static Section {
                 T::section()
             }
 
-            fn read(fields: &mut Fields<'_, '_>) -> Option<Self> {
+            fn read(fields: &mut FieldReader<'_, '_>) -> Option<Self> {
                 T::read(fields).map(Self::new)
             }
 
-            fn write(&self, output: &mut Output) {
+            fn write(&self, output: &mut RowOutput) {
                 T::write(self, output);
             }
         }
@@ -145,13 +145,13 @@ impl Section {
     }
 
     /// Sorts the keys of a row for an export.
-    pub(crate) fn sort(&self, output: &mut Output) {
+    pub(crate) fn sort(&self, output: &mut RowOutput) {
         output.entries.sort_by_key(|entry| rank(self.export_order, entry.key));
     }
 
     fn link(&'static self, noun: &str) -> Column {
         let anchor = self.heading.to_lowercase().replace(' ', "-").replace(['`', '[', ']', '.'], "");
-        Column::new(ValueType::new(Type::Object(self)), format!("[{noun}](#{anchor})"))
+        Column::new(ValueType::new(JsonType::Object(self)), format!("[{noun}](#{anchor})"))
     }
 }
 
@@ -160,12 +160,12 @@ fn rank(order: &[&str], key: &str) -> usize {
 }
 
 /// A row with the declared defaults. `required` has its other keys, as TOML.
-pub(crate) fn defaults<T: Declared>(required: &str) -> T {
-    Fields::unchecked(required, T::read).expect("all required keys are given")
+pub(crate) fn defaults<T: DeclaredTable>(required: &str) -> T {
+    FieldReader::unchecked(required, T::read).expect("all required keys are given")
 }
 
 /// A nested table.
-pub(crate) fn nested<T: Declared>() -> Field<T> {
+pub(crate) fn nested<T: DeclaredTable>() -> Field<T> {
     Field::new(
         T::section().link("table"),
         Box::new(|column, fields| {
@@ -178,7 +178,7 @@ pub(crate) fn nested<T: Declared>() -> Field<T> {
     )
 }
 
-fn write_table<T: Declared>(column: &Column, row: &T, output: &mut Output) {
+fn write_table<T: DeclaredTable>(column: &Column, row: &T, output: &mut RowOutput) {
     let (start, known) = (output.entries.len(), output.references.len());
     row.write(output);
     for (field, ..) in &mut output.references[known..] {
@@ -188,12 +188,15 @@ fn write_table<T: Declared>(column: &Column, row: &T, output: &mut Output) {
 }
 
 /// A list of nested tables, which is empty by default. `noun` names them in the manual.
-pub(crate) fn tables<T: Declared>(noun: &str) -> Field<Vec<T>> {
+pub(crate) fn tables<T: DeclaredTable>(noun: &str) -> Field<Vec<T>> {
     distinct_tables(noun, |_, _, _| {})
 }
 
 /// Like [`tables`]. `check` compares each entry with those before it.
-pub(crate) fn distinct_tables<T: Declared>(noun: &str, check: fn(&T, &[T], &Fields<'_, '_>)) -> Field<Vec<T>> {
+pub(crate) fn distinct_tables<T: DeclaredTable>(
+    noun: &str,
+    check: fn(&T, &[T], &FieldReader<'_, '_>),
+) -> Field<Vec<T>> {
     let short_form = T::section().short_form();
     let field = Field::<Vec<T>>::new(
         Column { is_list: true, ..T::section().link(noun) },
@@ -219,13 +222,13 @@ pub(crate) fn distinct_tables<T: Declared>(noun: &str, check: fn(&T, &[T], &Fiel
 }
 
 /// A struct whose keys are written directly in the enclosing table.
-pub(crate) fn flattened<T: Declared>() -> Field<T> {
+pub(crate) fn flattened<T: DeclaredTable>() -> Field<T> {
     let columns = T::section().columns.clone();
     Field::<T>::group(columns, Box::new(|_, fields| T::read(fields)), Box::new(|_, row, output| row.write(output)))
 }
 
 /// Several keys of one type, which are stored as pairs of a tag and a value.
-pub(crate) fn tagged<K: Stored, T: Stored>(members: Vec<(K, Field<T>)>) -> Field<Vec<(K, T)>> {
+pub(crate) fn tagged<K: FieldValue, T: FieldValue>(members: Vec<(K, Field<T>)>) -> Field<Vec<(K, T)>> {
     let columns = members.iter().map(|(_, field)| field.column.clone()).collect();
     let readers = Arc::new(members);
     let writers = Arc::clone(&readers);
@@ -243,15 +246,15 @@ pub(crate) fn tagged<K: Stored, T: Stored>(members: Vec<(K, Field<T>)>) -> Field
 }
 
 /// A field without a key, which the reader of the enclosing table fills in.
-pub(crate) fn implied<T: Stored + Default>() -> Field<T> {
+pub(crate) fn implied<T: FieldValue + Default>() -> Field<T> {
     Field::group(Vec::new(), Box::new(|_, _| Some(T::default())), Box::new(|_, _, _| {}))
 }
 
-impl<T: Declared> Field<T> {
+impl<T: DeclaredTable> Field<T> {
     /// The field is `None` if all keys of its table have their defaults.
     pub(crate) fn if_any_set(self) -> Field<Option<T>> {
-        let store = |row: T, _: &Fields<'_, '_>| {
-            let mut output = Output::default();
+        let store = |row: T, _: &FieldReader<'_, '_>| {
+            let mut output = RowOutput::default();
             row.write(&mut output);
             (!output.entries.is_empty()).then_some(row)
         };

@@ -3,14 +3,14 @@
 //! `ranges.py` reduces libphonenumber's regular expressions to the prefixes in `ranges.txt`, so that a call costs a
 //! binary search.
 
-use super::{AMERICA, Country, PLANS};
+use super::{Country, NANP_CODE, PLANS};
 use crate::digits::Prefix;
 use std::sync::LazyLock;
 
 /// Values by prefix, sorted. No prefix begins another.
-struct Ranges<T>(Vec<(Prefix, T)>);
+struct PrefixRanges<T>(Vec<(Prefix, T)>);
 
-impl<T: Copy> Ranges<T> {
+impl<T: Copy> PrefixRanges<T> {
     fn read(kind: &'static str, entry: impl Fn(&str, &str) -> Option<(Prefix, T)>) -> Self {
         let words = lines(kind).flat_map(|(of, words)| words.split(' ').map(move |word| (of, word)));
         let mut all: Vec<_> = words.map(|(of, word)| entry(of, word).expect("a generated range")).collect();
@@ -25,7 +25,7 @@ impl<T: Copy> Ranges<T> {
 }
 
 /// Ranges with their lengths: bit n is set if numbers of n digits belong to the range.
-impl Ranges<u16> {
+impl PrefixRanges<u16> {
     fn with_lengths(kind: &'static str) -> Self {
         Self::read(kind, |code, word| {
             let (digits, lengths) = word.split_once('/').unwrap_or((word, "ffff"));
@@ -61,8 +61,8 @@ fn is_listed(patterns: &str, dialled: &str) -> bool {
 /// The premium-rate range, or the satellite or international network, that an international number is in.
 #[must_use]
 pub fn premium_range(number: Prefix) -> Option<Prefix> {
-    static PREMIUM: LazyLock<Ranges<u16>> = LazyLock::new(|| Ranges::with_lengths("premium"));
-    PREMIUM.range(number)
+    static PREMIUM_RANGES: LazyLock<PrefixRanges<u16>> = LazyLock::new(|| PrefixRanges::with_lengths("premium"));
+    PREMIUM_RANGES.range(number)
 }
 
 /// Whether an international number is in a [`premium_range`].
@@ -75,8 +75,8 @@ pub fn is_premium(number: Prefix) -> bool {
 /// their revenue as premium-rate numbers do.
 #[must_use]
 pub fn is_service_number(number: Prefix) -> bool {
-    static SERVICE: LazyLock<Ranges<u16>> = LazyLock::new(|| Ranges::with_lengths("service"));
-    SERVICE.range(number).is_some()
+    static SERVICE_RANGES: LazyLock<PrefixRanges<u16>> = LazyLock::new(|| PrefixRanges::with_lengths("service"));
+    SERVICE_RANGES.range(number).is_some()
 }
 
 impl Country {
@@ -84,11 +84,11 @@ impl Country {
     /// territory within another country's plan, such as Jersey, counts as that country.
     #[must_use]
     pub fn of(number: Prefix) -> Option<Self> {
-        fn read(kind: &'static str) -> Ranges<Country> {
-            Ranges::read(kind, |letters, digits| Some((Prefix::leading(digits), letters.parse().ok()?)))
+        fn read(kind: &'static str) -> PrefixRanges<Country> {
+            PrefixRanges::read(kind, |letters, digits| Some((Prefix::leading(digits), letters.parse().ok()?)))
         }
-        static OWNERS: LazyLock<[Ranges<Country>; 2]> = LazyLock::new(|| [read("area"), read("code")]);
-        OWNERS.iter().find_map(|ranges| ranges.find(number)).map(|(_, country)| country)
+        static COUNTRY_RANGES: LazyLock<[PrefixRanges<Country>; 2]> = LazyLock::new(|| [read("area"), read("code")]);
+        COUNTRY_RANGES.iter().find_map(|ranges| ranges.find(number)).map(|(_, country)| country)
     }
 
     /// Whether an international number is in this country. The countries of +1 share their toll-free numbers.
@@ -96,7 +96,7 @@ impl Country {
     pub fn has_number(self, number: Prefix) -> bool {
         let is_toll_free = || {
             let mut area = number.symbols().skip(1);
-            self.code() == AMERICA && area.next() == Some(b'8') && area.next() == area.next()
+            self.code() == NANP_CODE && area.next() == Some(b'8') && area.next() == area.next()
         };
         Prefix::leading(self.code()).begins(number)
             && (self.code().len() > 1 || Self::of(number) == Some(self) || is_toll_free())
@@ -105,8 +105,8 @@ impl Country {
     /// The English name.
     #[must_use]
     pub fn name(self) -> &'static str {
-        static NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("name"));
-        NAMES[usize::from(self.0)]
+        static COUNTRY_NAMES: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("name"));
+        COUNTRY_NAMES[usize::from(self.0)]
     }
 
     /// The country's crisis and medical helplines, which callers reach free of charge.
@@ -126,8 +126,8 @@ impl Country {
 
     /// The country's emergency numbers.
     pub fn emergency_numbers(self) -> impl Iterator<Item = &'static str> {
-        static NUMBERS: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("emergency"));
-        NUMBERS[usize::from(self.0)].split_whitespace()
+        static EMERGENCY_NUMBERS: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("emergency"));
+        EMERGENCY_NUMBERS[usize::from(self.0)].split_whitespace()
     }
 
     /// Whether `dialled` is one of the country's emergency numbers.
@@ -139,8 +139,8 @@ impl Country {
     /// Whether `dialled` is a public short code, such as a helpline. In a country without data, any number may be one.
     #[must_use]
     pub fn may_be_short_code(self, dialled: &str) -> bool {
-        static CODES: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("short"));
-        let codes = CODES[usize::from(self.0)];
+        static SHORT_CODES: LazyLock<Vec<&str>> = LazyLock::new(|| by_country("short"));
+        let codes = SHORT_CODES[usize::from(self.0)];
         codes.is_empty() || is_listed(codes, dialled)
     }
 }

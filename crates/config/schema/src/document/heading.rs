@@ -5,7 +5,7 @@ use super::syntax_hints::of_line;
 use crate::spelling::nearest;
 
 /// An error message and its suggested fix.
-pub(super) type Fault = (String, String);
+pub(super) type HeadingError = (String, String);
 
 /// The kind of header on a line.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -24,7 +24,7 @@ impl Heading {
     ///
     /// # Errors
     /// Fails if the line starts like a header but is not valid in a tables file.
-    pub(super) fn of(line: &str) -> Result<Self, Fault> {
+    pub(super) fn of(line: &str) -> Result<Self, HeadingError> {
         let written = line.trim_start();
         if !written.starts_with('[') {
             return Ok(Self::None);
@@ -68,11 +68,11 @@ pub(super) fn bare(part: &str) -> &str {
 
 /// A set of table kinds.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Kinds(u64);
+pub(super) struct KindSet(u64);
 
 const _: () = assert!(crate::Kind::WORDS.len() <= u64::BITS as usize, "each table needs a bit");
 
-impl Kinds {
+impl KindSet {
     pub(super) const NONE: Self = Self(0);
 
     pub(super) fn has(self, name: &str) -> bool {
@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn every_table_has_its_own_bit() {
-        let mut kinds = Kinds::NONE;
+        let mut kinds = KindSet::NONE;
         for name in DOCUMENT_KEYS.iter() {
             assert!(!kinds.has(name), "{name}");
             kinds.add(name);
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn headings_are_known_in_every_dress() {
+    fn headings_are_recognised_in_every_notation() {
         for (line, expected) in [
             ("[[deck]] # a remark\n", Heading::Row(Some("deck"))),
             ("  [[ \"deck\" . 'rate' ]]", Heading::Within("deck")),

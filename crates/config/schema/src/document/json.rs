@@ -2,8 +2,8 @@
 //!
 //! The JSON value is written as TOML with one value per line. The line of an error then identifies its field.
 
-use super::source::{Found, Source};
-use super::{Above, Document};
+use super::source::{SourceErrors, SourceFile};
+use super::{Document, ParentRow};
 use crate::column::output::quote;
 use crate::error::Error;
 use crate::row::{Kind, Row};
@@ -29,7 +29,7 @@ impl JsonRowError {
 
 /// Reads one row, followed by the routes or rates nested in it. `parent` is the plan of a route or the deck of a rate.
 pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec<Row>, Vec<JsonRowError>> {
-    let mut lines = Lines::default();
+    let mut lines = TomlLines::default();
     let (open, close) = match kind.parent() {
         Some(above) => (format!("{above} = {{ {kind} = ["), "] }"),
         None => (format!("{kind} = ["), "]"),
@@ -37,15 +37,15 @@ pub(crate) fn read(kind: Kind, parent: Option<&Name>, row: &Value) -> Result<Vec
     lines.value("", &open, row).map_err(|problem| vec![problem])?;
     lines.line("", close);
     let file: Arc<Path> = Path::new("body").into();
-    let source = Source::new(&file, &lines.text, 1);
+    let source = SourceFile::new(&file, &lines.text, 1);
     let unreadable = |_| vec![JsonRowError::new("", "the row is nested too deeply", "send only its own fields")];
     let tables = DeTable::parse(&lines.text).map_err(unreadable)?;
-    let mut document = Document { last: (Above::of(parent), Above::of(parent)), ..Document::default() };
+    let mut document = Document { last: (ParentRow::of(parent), ParentRow::of(parent)), ..Document::default() };
     match kind.parent() {
         Some(above) => document.read_on(&source, above.as_str(), tables.get_ref()),
         None => document.read_tables(&source, tables.get_ref()),
     }
-    let (missing, mut found) = (source.take_missing(), Found::default());
+    let (missing, mut found) = (source.take_missing(), SourceErrors::default());
     source.append_to(&mut found);
     let mut errors = found.into_errors(&file, None);
     errors.extend(document.rows.settle());
@@ -68,12 +68,12 @@ fn joined(path: &str, key: &str) -> String {
 
 /// TOML text, and the JSON path of each line.
 #[derive(Default)]
-struct Lines {
+struct TomlLines {
     text: String,
     paths: Vec<String>,
 }
 
-impl Lines {
+impl TomlLines {
     fn line(&mut self, path: &str, text: &str) {
         self.text.push_str(text);
         self.text.push('\n');

@@ -11,7 +11,7 @@ use std::borrow::Cow;
 
 /// A [`Document`] as plain data.
 #[derive(Debug, Serialize, Deserialize)]
-pub struct Portable {
+pub struct PortableDocument {
     /// The rows, each with the line on which it begins.
     pub rows: Vec<(Row, SourceLine)>,
     /// The lines of the rows' fields.
@@ -24,11 +24,11 @@ pub struct Portable {
 
 impl Serialize for Document {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        Portable::from(self).serialize(serializer)
+        PortableDocument::from(self).serialize(serializer)
     }
 }
 
-impl From<&Document> for Portable {
+impl From<&Document> for PortableDocument {
     fn from(document: &Document) -> Self {
         let (mut rows, mut marks) = (Vec::new(), Vec::new());
         for (row, place, lines) in document.rows.places() {
@@ -48,12 +48,12 @@ impl From<&Document> for Portable {
 
 impl<'de> Deserialize<'de> for Document {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Portable::deserialize(deserializer).map(Self::from)
+        PortableDocument::deserialize(deserializer).map(Self::from)
     }
 }
 
-impl From<Portable> for Document {
-    fn from(Portable { rows, marks, kinds, decks_kept }: Portable) -> Self {
+impl From<PortableDocument> for Document {
+    fn from(PortableDocument { rows, marks, kinds, decks_kept }: PortableDocument) -> Self {
         let mut document = Self {
             // Skip tables that this version does not know; they have no rows here either.
             kinds: kinds.iter().filter_map(|word| Kind::of_word(word)).collect(),
@@ -74,7 +74,7 @@ impl From<Portable> for Document {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Scope, Tables};
+    use crate::{ApplyScope, Tables};
 
     #[test]
     fn a_document_survives_a_round_trip() {
@@ -84,7 +84,7 @@ mod tests {
         let read: Document = serde_json::from_str(&body).unwrap();
         assert!(written.rows().eq(read.rows()));
         assert!(read.names(Kind::User) && !read.names(Kind::Trunk) && read.keeps_rates_of(&"d".into()));
-        let refusal = |document| Tables::default().plan_change(document, Scope::Declare).unwrap_err();
+        let refusal = |document| Tables::default().plan_change(document, ApplyScope::Declare).unwrap_err();
         assert_eq!(refusal(&written), refusal(&read));
         assert!(refusal(&read)[0].to_string().starts_with("a.toml:5: "), "{:?}", refusal(&read));
     }

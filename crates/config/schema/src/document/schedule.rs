@@ -1,8 +1,8 @@
 //! The checks of a scheduled change, which depend on the declarations of all other tables.
 
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::output::masked_url;
-use crate::column::value::{Read, Value, problem, text};
+use crate::column::value::{Value, ValueResult, problem, text};
 use crate::row::{Kind, RowKey, all_columns};
 use crate::rows::{Name, RowAction, ScheduledChange};
 use serde_json::Value as Json;
@@ -14,7 +14,7 @@ impl ScheduledChange {
         !has_secret(row)
     }
 
-    pub(crate) fn check(&self, fields: &Fields<'_, '_>) {
+    pub(crate) fn check(&self, fields: &FieldReader<'_, '_>) {
         let Self { action, table, parent, key, .. } = self;
         let Some(kind) = Kind::of_plural(table) else { return };
         let needs = [
@@ -31,7 +31,7 @@ impl ScheduledChange {
         }
     }
 
-    pub(crate) fn read_table(value: &Value<'_>) -> Read<Name> {
+    pub(crate) fn read_table(value: &Value<'_>) -> ValueResult<Name> {
         let text = text(value)?;
         let allowed: Vec<String> = Kind::all().filter(|kind| *kind != Kind::Schedule).map(Kind::plural).collect();
         if allowed.iter().any(|table| table == text) {
@@ -42,7 +42,7 @@ impl ScheduledChange {
     }
 
     /// Reads a JSON object. It must hold no secret, because schedules are shown and stored in plain text.
-    pub(crate) fn read_row(value: &Value<'_>) -> Read<Name> {
+    pub(crate) fn read_row(value: &Value<'_>) -> ValueResult<Name> {
         let example = r#"write it like '{"to": "trunk:acme-pbx"}'"#;
         match serde_json::from_str::<Json>(text(value)?) {
             Ok(row) if has_secret(&row) => problem(

@@ -3,12 +3,12 @@
 use std::borrow::Cow;
 
 /// Substrings of key names that hold secrets, including misspellings.
-const SECRET: [&str; 7] = ["token", "pass", "pasw", "pwd", "secret", "ha1", "voicemail_pin"];
+const SECRET_KEY_PATTERNS: [&str; 7] = ["token", "pass", "pasw", "pwd", "secret", "ha1", "voicemail_pin"];
 
 /// Replaces each byte of a secret with an asterisk. Quotes, brackets, whitespace and all offsets are preserved.
 pub(super) fn masked(text: &str) -> Cow<'_, str> {
     let has = |word: &str| text.as_bytes().windows(word.len()).any(|part| part.eq_ignore_ascii_case(word.as_bytes()));
-    if !SECRET.iter().any(|word| has(word)) {
+    if !SECRET_KEY_PATTERNS.iter().any(|word| has(word)) {
         return Cow::Borrowed(text);
     }
     let (mut out, mut depth) = (String::with_capacity(text.len()), 0_usize);
@@ -45,7 +45,7 @@ fn value_of_secret(line: &str) -> Option<usize> {
         let rest = line[end..].trim_start_matches(['"', '\'', ' ', '\t']);
         let is_key = rest.starts_with(['=', ':']) || line[..begin].trim().is_empty();
         let word = line[begin..end].to_lowercase();
-        if is_key && SECRET.iter().any(|secret| word.contains(secret)) {
+        if is_key && SECRET_KEY_PATTERNS.iter().any(|secret| word.contains(secret)) {
             return Some(end);
         }
         at = end;

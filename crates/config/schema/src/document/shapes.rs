@@ -9,31 +9,32 @@ use rustc_hash::FxHashSet;
 
 /// The most row shapes (rows without their names and long digit runs) that are cached. A file with more is parsed row
 /// by row.
-const MOST: usize = 1 << 17;
+const MAX_CACHED_SHAPES: usize = 1 << 17;
 
 /// Digit runs up to this length are kept when rows are compared by shape, because they may be a day, an hour or a
 /// country code.
-const FEW: usize = 2;
+const MAX_SHORT_RUN_DIGITS: usize = 2;
 
 /// The hashes of row shapes known to be valid. A shape is a row's text without its names and long digit runs.
 #[derive(Debug, Default)]
-pub(super) struct Shapes {
+pub(super) struct ShapeCache {
     right: FxHashSet<u64>,
 }
 
 /// The text of a row, up to the next `[[`.
-struct Row {
+struct ScannedRow {
     shape: u64,
     bytes: usize,
     lines: u32,
 }
 
-impl Shapes {
+impl ShapeCache {
     /// The number of leading bytes and lines that are rows of known shapes. The last row is excluded because it may be
     /// unfinished.
     pub(super) fn known(&self, text: &str) -> (usize, u32) {
         let (mut bytes, mut lines) = (0, 0);
-        while let Some(row) = Row::first(&text.as_bytes()[bytes..]).filter(|row| self.right.contains(&row.shape)) {
+        while let Some(row) = ScannedRow::first(&text.as_bytes()[bytes..]).filter(|row| self.right.contains(&row.shape))
+        {
             bytes += row.bytes;
             lines += row.lines;
         }
@@ -43,15 +44,15 @@ impl Shapes {
     /// Records the shape of the text's first row, which has `bytes` bytes and was found valid.
     pub(super) fn learn(&mut self, text: &str, bytes: usize) {
         // The lengths differ if a string within the row contains `[[`.
-        if let Some(row) = Row::first(text.as_bytes()).filter(|row| row.bytes == bytes)
-            && self.right.len() < MOST
+        if let Some(row) = ScannedRow::first(text.as_bytes()).filter(|row| row.bytes == bytes)
+            && self.right.len() < MAX_CACHED_SHAPES
         {
             self.right.insert(row.shape);
         }
     }
 }
 
-impl Row {
+impl ScannedRow {
     /// The text's first row; `None` if the text ends before another row starts.
     fn first(text: &[u8]) -> Option<Self> {
         let (mut shape, mut bytes, mut lines) = (0, 0, 0);
@@ -98,7 +99,7 @@ fn with_line(shape: u64, line: &[u8]) -> u64 {
         let run = line[at..].iter().take_while(|byte| byte.is_ascii_digit()).count();
         for (place, digit) in line[at..at + run].iter().enumerate() {
             // Keep a leading 0: a price may have one, but a number never does.
-            let is_bare = run <= FEW || place == 0 && *digit == b'0';
+            let is_bare = run <= MAX_SHORT_RUN_DIGITS || place == 0 && *digit == b'0';
             shape = with(shape, if is_bare { *digit } else { b'9' });
         }
         at += run;
@@ -113,8 +114,8 @@ mod tests {
     const ROW: &str = "[[number]]\nnumber = \"+442071230000\"\nto = \"user:bob\"\n\n";
 
     #[test]
-    fn what_no_rule_looks_at_makes_no_other_shape() {
-        let mut shapes = Shapes::default();
+    fn unvalidated_parts_do_not_change_the_shape() {
+        let mut shapes = ShapeCache::default();
         let text = [ROW, "[[user]]\nname = \"a.b1\"\nha1 = \"00ff\"\n", ROW].concat();
         assert_eq!(shapes.known(&text), (0, 0));
         shapes.learn(&text, ROW.len());
@@ -135,7 +136,7 @@ mod tests {
         ] {
             assert!(!is_like(from, to), "{to}");
         }
-        let mut none = Shapes::default();
+        let mut none = ShapeCache::default();
         none.learn(&text, ROW.len() - 1);
         assert_eq!(none.known(&text), (0, 0), "it was another row");
     }

@@ -2,7 +2,7 @@
 
 use super::suggestions::instead;
 use super::syntax_hints::{SyntaxHint, slips};
-use crate::column::fields::Reporter;
+use crate::column::fields::ErrorReporter;
 use crate::error::{Error, SourceLine};
 use std::cell::RefCell;
 use std::ops::Range;
@@ -16,13 +16,13 @@ const MAX_ERRORS: usize = 100;
 
 /// The errors found in a file.
 #[derive(Debug, Default)]
-pub(super) struct Found {
+pub(super) struct SourceErrors {
     errors: Vec<Error>,
     /// The number of errors omitted.
     more: usize,
 }
 
-impl Found {
+impl SourceErrors {
     pub(super) const fn is_empty(&self) -> bool {
         self.errors.is_empty()
     }
@@ -65,18 +65,18 @@ impl Found {
 }
 
 /// One file, or a chunk of it.
-pub(super) struct Source {
+pub(super) struct SourceFile {
     file: Arc<Path>,
     /// The offset of each line's start.
     lines: Vec<usize>,
     /// The number of lines in the file before this chunk.
     above: u32,
-    found: RefCell<Found>,
+    found: RefCell<SourceErrors>,
     /// The errors about missing keys: each error's index in `found`, the line of the TOML table, and the key.
     missing: RefCell<Vec<(usize, u32, String)>>,
 }
 
-impl Source {
+impl SourceFile {
     /// Indexes a chunk that starts at line `line` of the file.
     pub(super) fn new(file: &Arc<Path>, text: &str, line: u32) -> Self {
         let begins = text.bytes().enumerate().filter(|(_, byte)| *byte == b'\n').map(|(at, _)| at + 1);
@@ -98,12 +98,12 @@ impl Source {
     }
 
     /// Appends this chunk's errors to those of the file.
-    pub(super) fn append_to(self, all: &mut Found) {
+    pub(super) fn append_to(self, all: &mut SourceErrors) {
         all.add(self.found.into_inner());
     }
 }
 
-impl Reporter for Source {
+impl ErrorReporter for SourceFile {
     fn line(&self, offset: usize) -> u32 {
         let line = u32::try_from(self.lines.partition_point(|begin| *begin <= offset)).unwrap_or(u32::MAX);
         line.saturating_add(self.above)

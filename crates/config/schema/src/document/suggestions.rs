@@ -3,7 +3,7 @@
 use crate::spelling::nearest;
 
 /// Tandem's configuration keys, each with the names that other software uses for the same setting.
-const ALIKE: [(&str, &[&str]); 22] = [
+const KEY_SYNONYMS: [(&str, &[&str]); 22] = [
     ("udp", &["listen", "bind", "address", "host", "ip", "port"]),
     ("listen", &["bind", "address", "host", "ip", "port"]),
     ("advertise", &["external_ip", "public_ip", "external_address", "public_address", "externip", "nat"]),
@@ -29,7 +29,7 @@ const ALIKE: [(&str, &[&str]); 22] = [
 ];
 
 /// Keys that belong in a nested table.
-const BELOW: [(&str, &str, &[&str]); 2] = [
+const NESTED_KEYS: [(&str, &str, &[&str]); 2] = [
     (
         "`trunk`",
         "[trunk.ingress]",
@@ -53,14 +53,14 @@ const BELOW: [(&str, &str, &[&str]); 2] = [
 #[must_use]
 pub fn meant<'k>(word: &str, known: &[&'k str]) -> Option<&'k str> {
     let low = word.to_lowercase().replace('-', "_");
-    let alike = ALIKE.iter().filter(|(_, words)| words.contains(&low.as_str()));
+    let alike = KEY_SYNONYMS.iter().filter(|(_, words)| words.contains(&low.as_str()));
     let alike = alike.filter_map(|(key, _)| known.iter().find(|known| *known == key)).copied().next();
     alike.or_else(|| nearest(word, known))
 }
 
 /// The suggested fix for a key that a table does not have.
 pub(super) fn instead(owner: &str, key: &str, known: &[&str]) -> String {
-    let below = BELOW.iter().find(|(table, _, keys)| *table == owner && keys.contains(&key));
+    let below = NESTED_KEYS.iter().find(|(table, _, keys)| *table == owner && keys.contains(&key));
     match (below, meant(key, known)) {
         (Some((_, heading, _)), _) => format!("write it below {heading}"),
         (None, Some(near)) => format!("did you mean `{near}`?"),
@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_of_other_switches_lead_to_ours() {
+    fn terms_of_other_switches_suggest_our_keys() {
         for (word, known, expected) in [
             ("port", &["udp", "tcp", "advertise"][..], Some("udp")),
             ("Port", &["listen", "tokens"], Some("listen")),

@@ -7,16 +7,16 @@ use super::secrets::masked;
 use toml::de::Error;
 
 /// The most TOML parser errors examined. A file of the wrong kind has one on every line.
-const MOST: usize = 100;
+const MAX_PARSER_ERRORS: usize = 100;
 
 /// The most characters quoted from a file.
-const SHOWN: usize = 40;
+const MAX_QUOTED_CHARS: usize = 40;
 
 /// Units that users write after durations and sizes.
-const UNITS: [&str; 12] = ["ms", "s", "sec", "seconds", "m", "min", "h", "d", "days", "kb", "mb", "gb"];
+const UNIT_SUFFIXES: [&str; 12] = ["ms", "s", "sec", "seconds", "m", "min", "h", "d", "days", "kb", "mb", "gb"];
 
 /// The typographic quotes that word processors and web pages substitute for plain ones.
-const TYPOGRAPHIC: &str = "“”„‟«»‘’‚‹›″";
+const TYPOGRAPHIC_QUOTES: &str = "“”„‟«»‘’‚‹›″";
 
 /// A syntax error and its suggested fix.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +37,7 @@ pub fn slips(text: &str, errors: &[Error]) -> Vec<SyntaxHint> {
     }
     let masked = masked(text);
     let (text, mut found) = (&*masked, Vec::<SyntaxHint>::new());
-    for error in errors.iter().take(MOST) {
+    for error in errors.iter().take(MAX_PARSER_ERRORS) {
         let slip = slip(text, error);
         let begin = Line::around(text, slip.at).begin;
         if found.iter().all(|known| Line::around(text, known.at).begin != begin) {
@@ -125,7 +125,7 @@ impl<'t> Line<'t> {
 fn slip(text: &str, error: &Error) -> SyntaxHint {
     let at = text.floor_char_boundary(error.span().map_or(0, |span| span.start));
     let (line, message) = (Line::around(text, at), error.message());
-    if let Some((place, sign)) = line.bare().find(|(_, sign)| TYPOGRAPHIC.contains(*sign)) {
+    if let Some((place, sign)) = line.bare().find(|(_, sign)| TYPOGRAPHIC_QUOTES.contains(*sign)) {
         let what = format!("`{sign}` is a typographic quote");
         return SyntaxHint { at: line.begin + place, what, hint: "write plain ones: \"…\"".into() };
     }
@@ -182,7 +182,7 @@ fn open_list(text: &str, line: Line<'_>, message: &str) -> Option<SyntaxHint> {
     } else {
         // A new key or header means that the list above should have ended.
         let is_new = line.text.trim().starts_with('[') || line.parts().is_some_and(|(key, _)| is_word(key));
-        let begin = line.above(text).take(MOST).find(|above| list(*above))?;
+        let begin = line.above(text).take(MAX_PARSER_ERRORS).find(|above| list(*above))?;
         let between: usize = line.above(text).take_while(|above| above.begin > begin.begin).map(Line::closes).sum();
         if !is_new || !begin.has_open_quote() && begin.opens() <= between {
             return None;
@@ -312,7 +312,7 @@ fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
     }
     let within = if value.starts_with('[') { String::new() } else { format!("{key} = ") };
     let unit = word.trim_start_matches(|sign: char| sign.is_ascii_digit());
-    if unit.len() < word.len() && UNITS.contains(&unit.to_lowercase().as_str()) {
+    if unit.len() < word.len() && UNIT_SUFFIXES.contains(&unit.to_lowercase().as_str()) {
         let number = &word[..word.len() - unit.len()];
         return (
             format!("`{}` has a unit", shown(word)),
@@ -325,8 +325,8 @@ fn unquoted(key: &str, value: &str, word: &str) -> (String, String) {
 /// The start of the text, truncated and sanitised for display.
 pub(super) fn shown(text: &str) -> String {
     let plain = |sign: char| if sign.is_control() { '\u{fffd}' } else { sign };
-    let mut begin: String = text.chars().take(SHOWN).map(plain).collect();
-    if text.chars().nth(SHOWN).is_some() {
+    let mut begin: String = text.chars().take(MAX_QUOTED_CHARS).map(plain).collect();
+    if text.chars().nth(MAX_QUOTED_CHARS).is_some() {
         begin.push('…');
     }
     begin
@@ -402,11 +402,11 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_any_kind_has_a_slip_and_no_more_than_a_hundred() {
+    fn non_toml_file_gets_between_one_and_a_hundred_hints() {
         let log = "2026-01-01 INFO \u{1b}[32mstarted\u{1b}[0m é\n".repeat(500);
         let (_, errors) = DeTable::parse_recoverable(&log);
         let slips = slips(&log, &errors);
-        assert!((1..=MOST).contains(&slips.len()));
+        assert!((1..=MAX_PARSER_ERRORS).contains(&slips.len()));
         assert!(slips.iter().all(|slip| !slip.what.contains('\u{1b}') && slip.what.len() < 200));
     }
 }

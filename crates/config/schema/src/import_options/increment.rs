@@ -1,10 +1,10 @@
 //! Parses billing increments as carriers write them: `60/1`, `30+6`, `60:60`, `per second`.
 
-use super::BadOption;
+use super::ImportOptionError;
 use std::borrow::Cow;
 
 /// Returns the initial and subsequent increments in seconds.
-pub fn steps(text: &str) -> Result<(u32, u32), BadOption> {
+pub fn steps(text: &str) -> Result<(u32, u32), ImportOptionError> {
     if let Some((initial, next)) = made_a_date(text) {
         let what = format!("{text:?} is a date, probably made by a spreadsheet from the increment {initial}/{next}");
         return problem(what, "format the column as text and enter the increments again");
@@ -20,10 +20,10 @@ pub fn steps(text: &str) -> Result<(u32, u32), BadOption> {
     let numbers: Vec<&str> = bare.split(['/', '+', ':', '-', '|', '\\']).map(str::trim).collect();
     match numbers[..] {
         [both] => {
-            let step = seconds(both, 1, DAY)?;
+            let step = seconds(both, 1, MAX_INCREMENT_SECONDS)?;
             Ok((step, step))
         }
-        [initial, next] => Ok((seconds(initial, 0, DAY)?, seconds(next, 1, DAY)?)),
+        [initial, next] => Ok((seconds(initial, 0, MAX_INCREMENT_SECONDS)?, seconds(next, 1, MAX_INCREMENT_SECONDS)?)),
         _ => problem(format!("{text:?} has more than two parts"), "write initial and next seconds, for example 60/1"),
     }
 }
@@ -48,7 +48,7 @@ pub fn whole(text: &str) -> Cow<'_, str> {
 }
 
 /// Parses a billing increment in whole seconds.
-pub fn seconds(text: &str, least: u32, most: u32) -> Result<u32, BadOption> {
+pub fn seconds(text: &str, least: u32, most: u32) -> Result<u32, ImportOptionError> {
     let unit = ["seconds", "secs", "sec", "s"].iter().find_map(|unit| text.strip_suffix(unit));
     let text = whole(unit.map_or(text, str::trim_end));
     let plain = text.bytes().all(|byte| byte.is_ascii_digit());
@@ -62,18 +62,19 @@ pub fn seconds(text: &str, least: u32, most: u32) -> Result<u32, BadOption> {
 }
 
 /// The longest billing increment, in seconds.
-pub const DAY: u32 = 86_400;
+pub const MAX_INCREMENT_SECONDS: u32 = 86_400;
 
-fn problem<T>(what: String, hint: impl Into<String>) -> Result<T, BadOption> {
-    Err(BadOption { what, hint: hint.into() })
+fn problem<T>(what: String, hint: impl Into<String>) -> Result<T, ImportOptionError> {
+    Err(ImportOptionError { what, hint: hint.into() })
 }
 
 /// Recovers increments that a spreadsheet converted to a date, such as `30-Jun` or a full date.
 fn made_a_date(text: &str) -> Option<(u32, u32)> {
-    const MONTHS: [&str; 12] = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
+    const MONTH_NAMES: [&str; 12] =
+        ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "oct", "nov", "dec"];
     let parts: Vec<&str> = text.split(['-', ' ', '.']).collect();
     let month = |text: &str| {
-        let at = MONTHS.iter().position(|month| text.to_lowercase().starts_with(month))?;
+        let at = MONTH_NAMES.iter().position(|month| text.to_lowercase().starts_with(month))?;
         u32::try_from(at + 1).ok()
     };
     match parts[..] {
@@ -88,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn steps_are_read_in_words_and_signs() {
+    fn increments_are_parsed_from_words_and_symbols() {
         for (text, expected) in [
             ("60/1", (60, 1)),
             ("30 / 6", (30, 6)),

@@ -8,7 +8,7 @@ use crate::tables::Tables;
 use std::collections::BTreeSet;
 use std::sync::{Arc, LazyLock};
 
-const FILES: &[&str] = &[
+const PROFILE_FILES: &[&str] = &[
     include_str!("../../profiles/3cx.toml"),
     include_str!("../../profiles/bandwidth.toml"),
     include_str!("../../profiles/deutsche-telekom.toml"),
@@ -22,18 +22,19 @@ const FILES: &[&str] = &[
 ];
 
 /// A shipped profile with the text of its file.
-type Shipped = (Arc<TrunkProfile>, &'static str);
+type ShippedProfile = (Arc<TrunkProfile>, &'static str);
 
-static SHIPPED: LazyLock<Vec<Shipped>> = LazyLock::new(|| FILES.iter().copied().map(read).collect());
+static SHIPPED_PROFILES: LazyLock<Vec<ShippedProfile>> =
+    LazyLock::new(|| PROFILE_FILES.iter().copied().map(read).collect());
 
-fn read(text: &'static str) -> Shipped {
+fn read(text: &'static str) -> ShippedProfile {
     let document = Document::parse(&[("profile".into(), text.to_owned())]).expect("the shipped profiles are valid");
     let Some(Row::Profile(profile)) = document.rows().next().cloned() else { unreachable!("the file has a profile") };
     (profile, text)
 }
 
-pub(super) fn shipped(name: &str) -> Option<&'static Shipped> {
-    SHIPPED.iter().find(|(profile, _)| *profile.name == *name)
+pub(super) fn shipped(name: &str) -> Option<&'static ShippedProfile> {
+    SHIPPED_PROFILES.iter().find(|(profile, _)| *profile.name == *name)
 }
 
 words! {
@@ -50,7 +51,7 @@ words! {
 
 /// A profile that a trunk can name.
 #[derive(Clone, Debug)]
-pub struct Listed {
+pub struct CatalogueEntry {
     /// The row in the tables, or else the shipped profile.
     pub profile: Arc<TrunkProfile>,
     /// Where it comes from.
@@ -67,12 +68,16 @@ impl Tables {
     /// The names of the stored and the shipped profiles.
     #[must_use]
     pub fn profile_names(&self) -> BTreeSet<&str> {
-        self.profiles().keys().map(|name| &**name).chain(SHIPPED.iter().map(|(profile, _)| &*profile.name)).collect()
+        self.profiles()
+            .keys()
+            .map(|name| &**name)
+            .chain(SHIPPED_PROFILES.iter().map(|(profile, _)| &*profile.name))
+            .collect()
     }
 
     /// The stored and the shipped profiles, by name.
     #[must_use]
-    pub fn profile_catalogue(&self) -> Vec<Listed> {
+    pub fn profile_catalogue(&self) -> Vec<CatalogueEntry> {
         let listed = |name: &str| {
             let file = shipped(name);
             let profile = Arc::clone(self.profiles().get(name).or(file.map(|(profile, _)| profile))?);
@@ -86,7 +91,7 @@ impl Tables {
             };
             let used = self.trunks().values().filter_map(|trunk| trunk.profile.as_ref());
             let trunks = used.filter(|it| *it.name == *name).count();
-            Some(Listed { profile, origin, trunks, toml, shipped_toml: file.map(|(_, text)| *text) })
+            Some(CatalogueEntry { profile, origin, trunks, toml, shipped_toml: file.map(|(_, text)| *text) })
         };
         self.profile_names().into_iter().filter_map(listed).collect()
     }

@@ -3,27 +3,27 @@
 use crate::digits::Prefix;
 use crate::row::{Kind, Row, RowKey, tag};
 use crate::rows::Name;
-use crate::tables::{Indexed, Table, Tables, Term};
+use crate::tables::{IndexTerm, IndexedRow, IndexedTable, Tables};
 use std::sync::Arc;
 
 /// The identifier of the empty prefix, since a path segment cannot be empty.
-const EMPTY_PREFIX: &str = "default";
+const EMPTY_PREFIX_ID: &str = "default";
 
 impl Kind {
     /// The table that this one is nested in.
     #[must_use]
     pub fn parent(self) -> Option<Self> {
-        NESTED.iter().find(|(_, child)| *child == self).map(|(parent, _)| *parent)
+        NESTED_KINDS.iter().find(|(_, child)| *child == self).map(|(parent, _)| *parent)
     }
 
     /// The table that is nested in this one.
     #[must_use]
     pub fn child(self) -> Option<Self> {
-        NESTED.iter().find(|(parent, _)| *parent == self).map(|(_, child)| *child)
+        NESTED_KINDS.iter().find(|(parent, _)| *parent == self).map(|(_, child)| *child)
     }
 }
 
-const NESTED: [(Kind, Kind); 2] = [(Kind::Deck, Kind::Rate), (Kind::Plan, Kind::Route)];
+const NESTED_KINDS: [(Kind, Kind); 2] = [(Kind::Deck, Kind::Rate), (Kind::Plan, Kind::Route)];
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "all other tables are keyed by name")]
 impl RowKey {
@@ -32,7 +32,7 @@ impl RowKey {
     #[must_use]
     pub fn id(&self) -> String {
         let digits = |prefix: &Prefix, qualifier: &str| {
-            let digits = if prefix.is_empty() { EMPTY_PREFIX.to_owned() } else { prefix.to_string() };
+            let digits = if prefix.is_empty() { EMPTY_PREFIX_ID.to_owned() } else { prefix.to_string() };
             if qualifier.is_empty() { digits } else { format!("{digits}~{qualifier}") }
         };
         let (first, second) = match self {
@@ -55,7 +55,7 @@ impl RowKey {
         let (first, second) = id.split_once('@').map_or((id, None), |(first, second)| (first, Some(second)));
         let (digits, qualifier) = first.split_once('~').unwrap_or((first, ""));
         let prefix = || {
-            if digits == EMPTY_PREFIX {
+            if digits == EMPTY_PREFIX_ID {
                 Some(Prefix::EMPTY)
             } else {
                 let read = if kind == Kind::Route { Prefix::of_route(digits) } else { digits.parse() };
@@ -99,7 +99,7 @@ impl RowKey {
     }
 }
 
-type Rows<'t> = Box<dyn Iterator<Item = Row> + 't>;
+type RowIter<'t> = Box<dyn Iterator<Item = Row> + 't>;
 
 impl Tables {
     /// The row that a request for `key` means. A rate sheet without dates ends the undated rate and stamps its successor
@@ -129,7 +129,7 @@ impl Tables {
         let is = |wanted: Option<&str>, has: Option<&Name>| {
             wanted.is_none_or(|wanted| has.is_some_and(|has| **has == *wanted))
         };
-        let term = external_id.map(Term::ExternalId).or(account.map(Term::Account));
+        let term = external_id.map(IndexTerm::ExternalId).or(account.map(IndexTerm::Account));
         self.candidates(kind, parent, after, term)
             .skip_while(move |row| after.is_some_and(|after| row.key() <= *after))
             .filter(move |row| is(account, row.account()) && is(external_id, row.external_id()))
@@ -142,8 +142,8 @@ impl Tables {
         kind: Kind,
         parent: Option<&str>,
         after: Option<&RowKey>,
-        term: Option<Term<'t>>,
-    ) -> Rows<'t> {
+        term: Option<IndexTerm<'t>>,
+    ) -> RowIter<'t> {
         let (name, number, prefix) = match after {
             Some(RowKey::Account(name) | RowKey::Trunk(name) | RowKey::User(name)) => {
                 (Some(name.clone()), None, Prefix::EMPTY)
@@ -181,12 +181,12 @@ impl Tables {
     }
 }
 
-fn indexed<'t, K: Ord + Clone, R: Indexed>(
-    table: &'t Table<K, R>,
+fn indexed<'t, K: Ord + Clone, R: IndexedRow>(
+    table: &'t IndexedTable<K, R>,
     from: Option<K>,
-    term: Option<Term<'t>>,
+    term: Option<IndexTerm<'t>>,
     row: fn(Arc<R>) -> Row,
-) -> Rows<'t> {
+) -> RowIter<'t> {
     match term {
         Some(term) => Box::new(table.find_from(term, from).cloned().map(row)),
         None => Box::new(table.iter_from(from.as_ref()).map(move |(_, value)| row(value.clone()))),

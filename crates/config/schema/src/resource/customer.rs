@@ -2,13 +2,13 @@
 
 use super::gateways::move_gateways;
 use super::ownership::forbidden;
-use super::{Audience, Code, MASKED, Refusal};
-use crate::additions::Withheld;
-use crate::column::Refers;
+use super::{Audience, EditError, EditErrorCode, MASKED_DESTINATION};
+use crate::column::ReferenceKind;
 use crate::column::value::split_host_port;
 use crate::row::Row;
 use crate::rows::{Destination, Ingress, Number, User};
 use crate::tables::Tables;
+use crate::version_gate::VersionGate;
 use placement::Cluster;
 use rustc_hash::FxHashSet;
 use serde_json::Value;
@@ -16,34 +16,34 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 /// The fewest digits of a number that a customer may forward to. Shorter ones are emergency or service numbers.
-const FEWEST_DIGITS: usize = 7;
+const MIN_FORWARD_DIGITS: usize = 7;
 
 /// What a customer's edits depend on besides the tables.
 #[derive(Clone, Debug, Default)]
-pub struct Nodes {
+pub struct ClusterContext {
     /// The IP addresses of the nodes.
     pub addresses: Vec<IpAddr>,
     /// The columns that some node cannot store yet.
-    pub withheld: Withheld,
+    pub withheld: VersionGate,
 }
 
-impl Nodes {
+impl ClusterContext {
     /// Describes a cluster. `local` are this node's addresses, which a standalone node does not store as a member.
     #[must_use]
     pub fn of(cluster: &Cluster, local: &[IpAddr]) -> Self {
         let hosts = cluster.members().values().flat_map(|member| member.sip.iter().chain([&member.mesh]));
         let addresses = hosts.filter_map(|host| split_host_port(host)?.0.parse::<IpAddr>().ok());
-        Self { addresses: addresses.chain(local.iter().copied()).collect(), withheld: Withheld::from(cluster) }
+        Self { addresses: addresses.chain(local.iter().copied()).collect(), withheld: VersionGate::from(cluster) }
     }
 }
 
 impl Tables {
-    /// Replaces each [`MASKED`] that a customer sends back in `new` with the destination that it stands for.
+    /// Replaces each [`MASKED_DESTINATION`] that a customer sends back in `new` with the destination that it stands for.
     pub(super) fn unmask(&self, was: &Row, audience: &Audience, new: &mut Value) {
         let (shown, old) = (self.to_json(was, audience), was.to_public_json());
         for (key, value) in new.as_object_mut().into_iter().flatten() {
-            let source = if key == "to" && shown["to"] != MASKED { "original_to" } else { key.as_str() };
-            if *value == MASKED && shown[source] == MASKED {
+            let source = if key == "to" && shown["to"] != MASKED_DESTINATION { "original_to" } else { key.as_str() };
+            if *value == MASKED_DESTINATION && shown[source] == MASKED_DESTINATION {
                 *value = old[source].clone();
             }
             // The items of a list may have moved, so each is recognised by how it was shown. If only some of several
@@ -63,7 +63,12 @@ impl Tables {
     }
 
     /// The row to store when a customer changes `was` to `now`, or creates it.
-    pub(super) fn changed_by_customer(&self, was: Option<&Row>, now: &Row, nodes: &Nodes) -> Result<Row, Vec<Refusal>> {
+    pub(super) fn changed_by_customer(
+        &self,
+        was: Option<&Row>,
+        now: &Row,
+        nodes: &ClusterContext,
+    ) -> Result<Row, Vec<EditError>> {
         let kept = was.map(Row::references).unwrap_or_default();
         for new in now.references().into_iter().filter(|new| !kept.contains(new)) {
             let is_restored =
@@ -77,11 +82,11 @@ impl Tables {
                     true => "the original destination is no longer available".to_owned(),
                     false => format!("your account has no {}", new.target),
                 };
-                let hint = match new.how == Refers::Destination {
+                let hint = match new.how == ReferenceKind::Destination {
                     true => "choose one of your own, or a phone number",
                     false => "choose one of your own",
                 };
-                let refusal = Refusal::new(Code::Foreign, what, hint);
+                let refusal = EditError::new(EditErrorCode::Foreign, what, hint);
                 return Err(vec![refusal.field(new.field)]);
             }
         }
@@ -94,8 +99,11 @@ impl Tables {
             },
             // A phone without a caller ID presents its name, which could then be anybody's number.
             (None, Row::User(user)) if resembles_number(user) => {
-                let refusal =
-                    Refusal::new(Code::Invalid, "the name looks like a phone number", "begin it with a letter");
+                let refusal = EditError::new(
+                    EditErrorCode::Invalid,
+                    "the name looks like a phone number",
+                    "begin it with a letter",
+                );
                 Err(vec![refusal.field("name")])
             }
             _ if was.and_then(Row::extension) != now.extension() => {
@@ -104,16 +112,16 @@ impl Tables {
                     return Ok(now.clone());
                 };
                 let what = format!("{number} is an emergency number");
-                Err(vec![Refusal::new(Code::Invalid, what, "choose another extension").field("extension")])
+                Err(vec![EditError::new(EditErrorCode::Invalid, what, "choose another extension").field("extension")])
             }
             _ => Ok(now.clone()),
         }
     }
 
-    fn check_destinations(&self, was: Option<&Row>, now: &Row) -> Result<(), Vec<Refusal>> {
+    fn check_destinations(&self, was: Option<&Row>, now: &Row) -> Result<(), Vec<EditError>> {
         let kept = was.map(destinations).unwrap_or_default();
         for (field, to) in destinations(now).into_iter().filter(|new| !kept.contains(new)) {
-            let what = if matches!(to, Destination::Number(number) if number.digits().len() < FEWEST_DIGITS) {
+            let what = if matches!(to, Destination::Number(number) if number.digits().len() < MIN_FORWARD_DIGITS) {
                 format!("a customer may not forward to a short or emergency number such as `{to}`")
             } else if now.account().is_some_and(|account| self.pays_vendor(to, account)) {
                 "a customer may not send its calls to a trunk on which it sells termination".to_owned()
@@ -125,7 +133,7 @@ impl Tables {
         Ok(())
     }
 
-    fn forwarded(&self, was: &Number, now: &Number, nodes: &Nodes) -> Number {
+    fn forwarded(&self, was: &Number, now: &Number, nodes: &ClusterContext) -> Number {
         let is_restored = was.original_to.as_deref() == Some(&now.to);
         let is_providers = !matches!(was.to, Destination::Number(_)) && self.owner_of(&was.to).is_none();
         // The customer may have chosen a built-in announcement in between.
@@ -196,7 +204,7 @@ fn destinations(row: &Row) -> Vec<(&'static str, &Destination)> {
 
 /// The row to store when the provider changes `was` to `now`: without the customer's records that this makes obsolete.
 /// An unapproved address that the provider removes counts as rejected.
-pub(super) fn changed_by_provider(was: &Row, now: &Row, nodes: &Nodes) -> Row {
+pub(super) fn changed_by_provider(was: &Row, now: &Row, nodes: &ClusterContext) -> Row {
     let mut row = now.clone();
     if let (Row::Number(was), Row::Number(now)) = (was, &mut row)
         && was.original_to == now.original_to

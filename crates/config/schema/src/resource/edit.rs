@@ -3,40 +3,40 @@
 mod life_cycle;
 mod schedule;
 
-use super::customer::{Nodes, changed_by_provider};
-use super::ownership::{Audience, Permits, forbidden};
-use super::{Code, Refusal, Shown, patch};
+use super::customer::{ClusterContext, changed_by_provider};
+use super::ownership::{Audience, EditPermissions, forbidden};
+use super::{EditError, EditErrorCode, JsonRow, patch};
 use crate::change::Change;
-use crate::column::Right;
+use crate::column::CustomerRight;
 use crate::column::output::masked_url;
 use crate::document::json;
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Account, Name};
 use crate::tables::Tables;
-use crate::validate::Fault;
+use crate::validate::ValidationError;
 use primitives::secret::Ha1;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::fmt;
 
 /// Minimum number of characters of a password that a phone or PBX uses to authenticate to us.
-pub const MIN_PASSWORD: usize = 12;
+pub const MIN_PASSWORD_CHARS: usize = 12;
 
 /// The longest list of a customer that is parsed. A column may allow less.
-const CUSTOMER_LIST: usize = 256;
+const MAX_CUSTOMER_LIST_LEN: usize = 256;
 /// The most bytes of a customer's opening hours, whose periods are compared for each call.
-const CUSTOMER_HOURS: usize = 1000;
+const MAX_CUSTOMER_HOURS_BYTES: usize = 1000;
 
 /// The fields that store a password.
-const HASHES: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
+const HASH_FIELDS: [&str; 4] = ["ha1", "ha1_sha256", "ingress.ha1", "ingress.ha1_sha256"];
 /// The fields that are shown with their credentials masked.
-const URLS: [&str; 2] = ["url", "warn_url"];
+const URL_FIELDS: [&str; 2] = ["url", "warn_url"];
 
-type Refused<T> = Result<T, Vec<Refusal>>;
+type EditResult<T> = Result<T, Vec<EditError>>;
 
 /// What to do with one row.
 #[derive(Clone, Serialize, Deserialize)]
-pub enum Action {
+pub enum EditAction {
     /// Adds a row whose key is not in use.
     Create {
         /// The table to add the row to.
@@ -69,7 +69,7 @@ pub enum Action {
 }
 
 /// Omits the row's fields from the debug output, because they may include passwords.
-impl fmt::Debug for Action {
+impl fmt::Debug for EditAction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Create { kind, .. } => write!(f, "create {kind}"),
@@ -83,7 +83,7 @@ impl fmt::Debug for Action {
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Edit {
     /// What to do.
-    pub action: Action,
+    pub action: EditAction,
     /// An If-Match value (RFC 9110 §13.1.1) that the row must satisfy before the request.
     pub if_match: Option<String>,
 }
@@ -96,12 +96,12 @@ pub struct Edits {
     /// The party on whose behalf the edits are made: the provider or a customer.
     pub audience: Audience,
     /// The risky changes that the request explicitly allows, such as removing a limit.
-    pub permits: Permits,
+    pub permits: EditPermissions,
 }
 
 /// The result of valid edits.
 #[derive(Clone, Debug)]
-pub struct Edited {
+pub struct EditOutcome {
     /// The change to commit.
     pub change: Change,
     /// The tables with the change applied.
@@ -116,24 +116,24 @@ impl Edits {
     ///
     /// # Errors
     /// Returns the reasons for refusing the first wrong edit, or the resulting tables.
-    pub fn apply(&self, before: &Tables) -> Refused<Edited> {
-        self.apply_on(before, &Nodes::default())
+    pub fn apply(&self, before: &Tables) -> EditResult<EditOutcome> {
+        self.apply_on(before, &ClusterContext::default())
     }
 
     /// Like [`Self::apply`], and also checks a customer's edits against the cluster's nodes.
     ///
     /// # Errors
     /// As [`Self::apply`].
-    pub fn apply_on(&self, before: &Tables, nodes: &Nodes) -> Refused<Edited> {
+    pub fn apply_on(&self, before: &Tables, nodes: &ClusterContext) -> EditResult<EditOutcome> {
         let (mut after, mut keys) = (before.clone(), Vec::new());
         for (index, edit) in self.edits.iter().enumerate() {
-            let placed = |refusals: Vec<Refusal>| {
-                refusals.into_iter().map(|refusal| Refusal { edit: Some(index), ..refusal }).collect::<Vec<_>>()
+            let placed = |refusals: Vec<EditError>| {
+                refusals.into_iter().map(|refusal| EditError { edit: Some(index), ..refusal }).collect::<Vec<_>>()
             };
             keys.push(self.one(before, &mut after, edit, nodes).map_err(placed)?);
         }
-        let placed = |refusals: Vec<Refusal>| {
-            let of_edit = |refusal: Refusal| Refusal {
+        let placed = |refusals: Vec<EditError>| {
+            let of_edit = |refusal: EditError| EditError {
                 edit: keys.iter().rposition(|key| refusal.row == Some(key.to_string())),
                 ..refusal
             };
@@ -146,7 +146,7 @@ impl Edits {
         }
         before.check_ownership(&after, self.permits, true).map_err(placed)?;
         for edit in self.edits.iter().filter(|_| !self.permits.foreign) {
-            if let Action::Delete { key: RowKey::Number(number), .. } = &edit.action
+            if let EditAction::Delete { key: RowKey::Number(number), .. } = &edit.action
                 && !after.numbers().contains_key(number)
             {
                 after.check_unused_caller(*number).map_err(placed)?;
@@ -158,32 +158,32 @@ impl Edits {
                 after.rehearse(schedule).map_err(placed)?;
             }
         }
-        Ok(Edited { change, losses: before.row_losses(&after, Vec::new(), ""), after })
+        Ok(EditOutcome { change, losses: before.row_losses(&after, Vec::new(), ""), after })
     }
 
     /// Each edit's row as it is in `tables`; `None` if it does not exist there.
     #[must_use]
-    pub fn shown(&self, tables: &Tables) -> Vec<Option<Shown>> {
+    pub fn shown(&self, tables: &Tables) -> Vec<Option<JsonRow>> {
         let key = |edit: &Edit| match &edit.action {
-            Action::Create { kind, parent, row } => {
+            EditAction::Create { kind, parent, row } => {
                 Some(self.created(tables, *kind, parent.as_ref(), row).ok()?.first()?.key())
             }
-            Action::Patch(key, _) | Action::Entries { key, .. } => Some(key.clone()),
-            Action::Delete { .. } => None,
+            EditAction::Patch(key, _) | EditAction::Entries { key, .. } => Some(key.clone()),
+            EditAction::Delete { .. } => None,
         };
         // A row that has just moved is shown, although it has left the account that the request was confined to.
         let audience = if self.audience.is_customer() { &self.audience } else { &Audience::Provider };
         self.edits.iter().map(|edit| tables.show(&key(edit)?, audience)).collect()
     }
 
-    fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit, nodes: &Nodes) -> Refused<RowKey> {
+    fn one(&self, before: &Tables, tables: &mut Tables, edit: &Edit, nodes: &ClusterContext) -> EditResult<RowKey> {
         let key = match &edit.action {
-            Action::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row, nodes),
-            Action::Patch(key, _) | Action::Entries { key, .. } | Action::Delete { key, .. } => key,
+            EditAction::Create { kind, parent, row } => return self.create(tables, *kind, parent.as_ref(), row, nodes),
+            EditAction::Patch(key, _) | EditAction::Entries { key, .. } | EditAction::Delete { key, .. } => key,
         };
         let key = &tables.addressed(key);
         let was = tables.get(key).filter(|row| self.audience.sees(tables, row));
-        let was = was.ok_or_else(|| vec![Refusal::not_found(key)])?;
+        let was = was.ok_or_else(|| vec![EditError::not_found(key)])?;
         // A sell deck is visible to its accounts, but belongs to none of them.
         if self.audience.account().is_some() && was.account().is_none() {
             return Err(vec![forbidden(format!("{key} does not belong to the account")).of_row(key)]);
@@ -192,22 +192,24 @@ impl Edits {
             let etag = before.show(key, &self.audience).map(|shown| shown.etag).unwrap_or_default();
             if !wanted.split(',').map(bare_tag).any(|tag| tag == "*" || tag == bare_tag(&etag)) {
                 let what = format!("{key} has changed since it was read");
-                return Err(vec![Refusal::new(Code::Stale, what, "read it again, and use its new ETag").of_row(key)]);
+                return Err(vec![
+                    EditError::new(EditErrorCode::Stale, what, "read it again, and use its new ETag").of_row(key),
+                ]);
             }
         }
         let done = match &edit.action {
-            Action::Patch(_, patch) => self.patch(tables, &was, patch, nodes),
-            Action::Entries { field, add, remove, .. } => {
+            EditAction::Patch(_, patch) => self.patch(tables, &was, patch, nodes),
+            EditAction::Entries { field, add, remove, .. } => {
                 self.patch(tables, &was, &patch::of_entries(&was.to_full_json(), field, add, remove), nodes)
             }
-            Action::Delete { cascade, .. } => self.delete(tables, key, *cascade),
-            Action::Create { .. } => Ok(()),
+            EditAction::Delete { cascade, .. } => self.delete(tables, key, *cascade),
+            EditAction::Create { .. } => Ok(()),
         };
         done.map(|()| key.clone()).map_err(|all| all.into_iter().map(|refusal| refusal.of_row(key)).collect())
     }
 
     /// Reads a new row. It belongs by default to the account that the request is confined to.
-    fn created(&self, tables: &Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> Refused<Vec<Row>> {
+    fn created(&self, tables: &Tables, kind: Kind, parent: Option<&Name>, row: &Value) -> EditResult<Vec<Row>> {
         let mut row = checked(kind, row)?.clone();
         if let Some(account) = self.audience.account()
             && kind.section().column("account").is_some()
@@ -228,7 +230,7 @@ impl Edits {
     }
 
     /// Checks a customer's right to create a row with these fields, before they are parsed.
-    fn check_new(&self, tables: &Tables, kind: Kind, row: &Value) -> Refused<()> {
+    fn check_new(&self, tables: &Tables, kind: Kind, row: &Value) -> EditResult<()> {
         let account = self.customer(tables).filter(|_| self.audience.manages(tables, kind));
         let account =
             account.ok_or_else(|| vec![forbidden(format!("your account may not create {}", kind.plural()))])?;
@@ -244,9 +246,10 @@ impl Edits {
     }
 
     /// A hash would bypass the minimum length of a password.
-    fn check_no_hashes(&self, tables: &Tables, kind: Kind, sent: &Value) -> Refused<()> {
-        let hashes = HASHES.into_iter().filter(|path| sent.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
-        let has_hash = |device: &Value| HASHES.iter().any(|key| device.get(key).is_some());
+    fn check_no_hashes(&self, tables: &Tables, kind: Kind, sent: &Value) -> EditResult<()> {
+        let hashes =
+            HASH_FIELDS.into_iter().filter(|path| sent.pointer(&format!("/{}", path.replace('.', "/"))).is_some());
+        let has_hash = |device: &Value| HASH_FIELDS.iter().any(|key| device.get(key).is_some());
         let hashes = hashes.chain(sent["device"].as_array().into_iter().flatten().any(has_hash).then_some("ha1"));
         self.audience.may_change(tables, kind, &hashes.map(str::to_owned).collect::<Vec<_>>())
     }
@@ -257,30 +260,32 @@ impl Edits {
         kind: Kind,
         parent: Option<&Name>,
         row: &Value,
-        nodes: &Nodes,
-    ) -> Refused<RowKey> {
+        nodes: &ClusterContext,
+    ) -> EditResult<RowKey> {
         if self.audience.is_customer() {
             self.check_new(tables, kind, row)?;
         }
         let above = kind.parent().zip(parent).and_then(|(kind, name)| RowKey::of_id(kind, None, name));
         if let Some(above) = above.filter(|above| tables.get(above).is_none()) {
-            return Err(vec![Refusal::not_found(&above)]);
+            return Err(vec![EditError::not_found(&above)]);
         }
         let rows = self.created(tables, kind, parent, row)?;
-        let new = rows
-            .first()
-            .ok_or_else(|| vec![Refusal::new(Code::Invalid, "the request contains no row", "send its fields")])?;
+        let new = rows.first().ok_or_else(|| {
+            vec![EditError::new(EditErrorCode::Invalid, "the request contains no row", "send its fields")]
+        })?;
         let key = new.key();
         if let Some(account) = self.audience.account().filter(|account| new.account() != Some(account)) {
             let what = format!("{key} would not belong to account `{account}`");
-            return Err(vec![Refusal::new(Code::Invalid, what, "correct `account`").field("account").of_row(&key)]);
+            return Err(vec![
+                EditError::new(EditErrorCode::Invalid, what, "correct `account`").field("account").of_row(&key),
+            ]);
         }
         if tables.get(&key).is_some_and(|old| !life_cycle::assigns(&old, new)) {
             let hint = match kind == Kind::User {
                 true => "choose another name, or name it NAME@DOMAIN in the account's own SIP domain",
                 false => "choose another key, or change the row with PATCH",
             };
-            let refusal = Refusal::new(Code::Exists, format!("{key} already exists"), hint);
+            let refusal = EditError::new(EditErrorCode::Exists, format!("{key} already exists"), hint);
             return Err(vec![refusal.field(key_fields(kind)[0]).of_row(&key)]);
         }
         if self.audience.is_customer() {
@@ -290,7 +295,7 @@ impl Edits {
         Ok(key)
     }
 
-    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value, nodes: &Nodes) -> Refused<()> {
+    fn patch(&self, tables: &mut Tables, was: &Row, patch: &Value, nodes: &ClusterContext) -> EditResult<()> {
         let (key, old) = (was.key(), was.to_full_json());
         let (kind, mut new) = (key.kind(), old.clone());
         let patch = checked(kind, patch)?;
@@ -304,7 +309,7 @@ impl Edits {
         }
         patch::merge(&mut new, patch, "")?;
         // A client may send back a URL as it was shown.
-        for field in URLS {
+        for field in URL_FIELDS {
             if old[field].as_str().is_some_and(|url| new[field] == masked_url(url)) {
                 new[field] = old[field].clone();
             }
@@ -322,8 +327,12 @@ impl Edits {
                 key_fields(kind).iter().find(|field| patch.get(**field).is_some_and(|new| *new != old[**field]));
             let hint = "delete the row and create it with its new key, in one request to /api/v1/changes";
             return Err(vec![
-                Refusal::new(Code::Invalid, "the key of a row, such as its name or number, cannot change", hint)
-                    .field(*field.unwrap_or(&"")),
+                EditError::new(
+                    EditErrorCode::Invalid,
+                    "the key of a row, such as its name or number, cannot change",
+                    hint,
+                )
+                .field(*field.unwrap_or(&"")),
             ]);
         };
         if self.audience.is_customer() {
@@ -345,7 +354,7 @@ impl Edits {
 
     /// Refuses a customer's forbidden fields and long lists by their JSON, because all other changes wait while the
     /// leader parses a row.
-    fn check_before_parsing(&self, tables: &Tables, kind: Kind, mut old: Value, mut new: Value) -> Refused<()> {
+    fn check_before_parsing(&self, tables: &Tables, kind: Kind, mut old: Value, mut new: Value) -> EditResult<()> {
         // A client may send back the defaults that it was shown.
         kind.section().add_defaults(&mut old);
         kind.section().add_defaults(&mut new);
@@ -353,13 +362,15 @@ impl Edits {
         // A new password has removed these. The parsed row is checked again.
         fields.retain(|field| !follows_password(kind, field));
         self.audience.may_change(tables, kind, &fields)?;
-        if new["hours"] != old["hours"] && new["hours"].as_str().is_some_and(|text| text.len() > CUSTOMER_HOURS) {
+        if new["hours"] != old["hours"]
+            && new["hours"].as_str().is_some_and(|text| text.len() > MAX_CUSTOMER_HOURS_BYTES)
+        {
             return Err(vec![forbidden("`hours` has more periods than a customer may list").field("hours")]);
         }
         let length = |row: &Value, path: &str| {
             path.split('.').fold(row, |table, key| &table[key]).as_array().map_or(0, Vec::len)
         };
-        match fields.iter().find(|path| length(&new, path) > CUSTOMER_LIST.max(length(&old, path))) {
+        match fields.iter().find(|path| length(&new, path) > MAX_CUSTOMER_LIST_LEN.max(length(&old, path))) {
             Some(path) => {
                 Err(vec![forbidden(format!("`{path}` has more entries than a customer may list")).field(path)])
             }
@@ -367,7 +378,7 @@ impl Edits {
         }
     }
 
-    fn delete(&self, tables: &mut Tables, key: &RowKey, cascade: bool) -> Refused<()> {
+    fn delete(&self, tables: &mut Tables, key: &RowKey, cascade: bool) -> EditResult<()> {
         if !self.audience.manages(tables, key.kind()) {
             return Err(vec![forbidden(format!("your account may not delete {}", key.kind().plural()))]);
         }
@@ -390,8 +401,8 @@ impl Edits {
     }
 
     /// Converts a validation error to an API refusal, rewording hints that refer to TOML files.
-    fn refusal(&self, before: &Tables, after: &Tables, fault: Fault) -> Refusal {
-        let Fault { key, field, what, hint, absent, .. } = fault;
+    fn refusal(&self, before: &Tables, after: &Tables, fault: ValidationError) -> EditError {
+        let ValidationError { key, field, what, hint, absent, .. } = fault;
         let row = after.get(&key);
         let fields = row.as_ref().map(Row::to_public_json).unwrap_or_default();
         let section = fields.as_object().into_iter().flatten().find(|(_, section)| section.get(field).is_some());
@@ -400,9 +411,12 @@ impl Edits {
             .map_or(field.to_owned(), |(name, _)| format!("{name}.{field}"));
         // Any other fault may name rows of other accounts.
         let is_internal = row.as_ref().is_some_and(|row| self.audience.sees(after, row))
-            && (absent.is_some() || field == "extension" || Right::of_table(key.kind()) == Some(Right::CallFlows));
+            && (absent.is_some()
+                || field == "extension"
+                || CustomerRight::of_table(key.kind()) == Some(CustomerRight::CallFlows));
         if self.audience.is_customer() && !is_internal {
-            let refusal = Refusal::new(Code::Invalid, "the value conflicts with other settings", "ask your provider");
+            let refusal =
+                EditError::new(EditErrorCode::Invalid, "the value conflicts with other settings", "ask your provider");
             return refusal.field(path);
         }
         let refusal = match absent {
@@ -411,10 +425,12 @@ impl Edits {
                     true => "change or delete that row first; `cascade=true` deletes an account with all its rows",
                     false => "change or delete that row first",
                 };
-                Refusal::new(Code::InUse, format!("`{name}` is still used by `{field}` of {key}"), hint)
+                EditError::new(EditErrorCode::InUse, format!("`{name}` is still used by `{field}` of {key}"), hint)
             }
-            Some(name) => Refusal::new(Code::Invalid, what, format!("create `{name}` first, or correct `{field}`")),
-            None => Refusal::new(Code::Invalid, what, hint),
+            Some(name) => {
+                EditError::new(EditErrorCode::Invalid, what, format!("create `{name}` first, or correct `{field}`"))
+            }
+            None => EditError::new(EditErrorCode::Invalid, what, hint),
         };
         refusal.field(path).of_row(&key)
     }
@@ -422,7 +438,7 @@ impl Edits {
 
 /// Whether a new password changes this field too.
 fn follows_password(kind: Kind, field: &str) -> bool {
-    HASHES.contains(&field) || (kind == Kind::User && field == "realm")
+    HASH_FIELDS.contains(&field) || (kind == Kind::User && field == "realm")
 }
 
 /// An entity tag without its quotes, and without what a compressing proxy adds: `W/` (nginx) or `-gzip` (Apache). RFC
@@ -436,7 +452,7 @@ fn hash_device_passwords(tables: &Tables, user: &mut Value) {
     let name = user["name"].as_str().unwrap_or_default().to_owned();
     let (login, domain) = crate::split_user(&name);
     let account = domain.and(user["account"].as_str()).and_then(|name| tables.accounts().get(name));
-    let realm = account.map_or(crate::REALM, |account| account.digest_realm());
+    let realm = account.map_or(crate::DEFAULT_REALM, |account| account.digest_realm());
     for device in user.get_mut("device").and_then(Value::as_array_mut).into_iter().flatten() {
         if let Some(password) = device["password"].as_str().filter(|it| it.len() == crate::Device::PASSWORD_CHARS) {
             let Ha1 { md5, sha256 } = Ha1::of_password(login, realm, password);
@@ -447,7 +463,7 @@ fn hash_device_passwords(tables: &Tables, user: &mut Value) {
 
 /// Reads a row. The password of a user in a SIP domain is hashed for its account's realm, and a trunk is
 /// merged with its profile.
-fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> Refused<Vec<Row>> {
+fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> EditResult<Vec<Row>> {
     let is_in_domain = kind == Kind::User && row["name"].as_str().is_some_and(|name| name.contains('@'));
     if is_in_domain
         && !row["password"].is_null()
@@ -459,7 +475,8 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
     if kind == Kind::User {
         hash_device_passwords(tables, &mut row);
     }
-    let refusal = |json::JsonRowError { field, what, hint }| Refusal::new(Code::Invalid, what, hint).field(field);
+    let refusal =
+        |json::JsonRowError { field, what, hint }| EditError::new(EditErrorCode::Invalid, what, hint).field(field);
     let merged = |row: Row| if let Row::Trunk(trunk) = &row { tables.merged(trunk).map(Row::Trunk) } else { Ok(row) };
     let rows = json::read(kind, parent, &row).and_then(|rows| rows.into_iter().map(merged).collect());
     rows.map_err(|errors| errors.into_iter().map(refusal).collect())
@@ -467,19 +484,22 @@ fn read(tables: &Tables, kind: Kind, parent: Option<&Name>, mut row: Value) -> R
 
 /// Checks that the request's fields are an object, and that its passwords are long enough. A carrier chooses the
 /// passwords in `egress`, so those are exempt.
-fn checked(kind: Kind, fields: &Value) -> Refused<&Value> {
+fn checked(kind: Kind, fields: &Value) -> EditResult<&Value> {
     if !fields.is_object() {
-        return Err(vec![Refusal::new(
-            Code::Invalid,
+        return Err(vec![EditError::new(
+            EditErrorCode::Invalid,
             format!("a {kind} is a JSON object"),
             "send its fields in `{ }`",
         )]);
     }
     let passwords = [("password", &fields["password"]), ("ingress.password", &fields["ingress"]["password"])];
-    match passwords.iter().find(|(_, value)| value.as_str().is_some_and(|text| text.chars().count() < MIN_PASSWORD)) {
+    match passwords
+        .iter()
+        .find(|(_, value)| value.as_str().is_some_and(|text| text.chars().count() < MIN_PASSWORD_CHARS))
+    {
         Some((path, _)) => {
-            let hint = format!("use at least {MIN_PASSWORD} characters");
-            Err(vec![Refusal::new(Code::Invalid, "the password is too short", hint).field(*path)])
+            let hint = format!("use at least {MIN_PASSWORD_CHARS} characters");
+            Err(vec![EditError::new(EditErrorCode::Invalid, "the password is too short", hint).field(*path)])
         }
         None => Ok(fields),
     }

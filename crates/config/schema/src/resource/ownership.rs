@@ -1,13 +1,13 @@
 //! What belongs to an account, and what its customer may see and change.
 
 use super::reference::{Reference, target_of};
-use super::{Code, MASKED, Refusal};
-use crate::column::{CustomerAccess, Refers, Right, Section};
+use super::{EditError, EditErrorCode, MASKED_DESTINATION};
+use crate::column::{CustomerAccess, CustomerRight, ReferenceKind, Section};
 use crate::digits::E164;
 use crate::row::{Kind, Row, RowKey, all_columns};
 use crate::rows::{Destination, Name};
-use crate::tables::{Tables, Term};
-use crate::validate::MAX_FAULTS;
+use crate::tables::{IndexTerm, Tables};
+use crate::validate::MAX_ERRORS;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::LazyLock;
@@ -26,7 +26,7 @@ pub enum Audience {
 
 /// Changes that must be requested explicitly.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct Permits {
+pub struct EditPermissions {
     /// Limits and prices may be removed.
     pub losses: bool,
     /// Rows may move from one account to another.
@@ -53,14 +53,14 @@ impl Audience {
             let is_it = |used: Option<&Name>| used == Some(deck);
             let row = tables.accounts().get(account);
             row.is_some_and(|row| is_it(row.sell_deck.as_ref()) || is_it(row.inbound_deck.as_ref()))
-                || tables.trunks().find(Term::Account(account)).any(|trunk| is_it(trunk.sell_deck()))
+                || tables.trunks().find(IndexTerm::Account(account)).any(|trunk| is_it(trunk.sell_deck()))
         };
         match (row, row.account()) {
             (Row::Deck(deck), _) => pays_by(&deck.name),
             (Row::Rate(rate), _) => pays_by(&rate.deck),
             (Row::Webhook(_), _) if self.is_customer() => false,
             (Row::Group(_) | Row::Menu(_) | Row::Queue(_) | Row::Room(_) | Row::Announcement(_), _)
-                if !self.has(tables, Right::CallFlows) =>
+                if !self.has(tables, CustomerRight::CallFlows) =>
             {
                 false
             }
@@ -71,11 +71,11 @@ impl Audience {
     /// Whether this field is hidden from this party, in every table.
     #[must_use]
     pub fn hides(&self, field: &str) -> bool {
-        static HIDDEN: LazyLock<Vec<&str>> = LazyLock::new(|| {
+        static HIDDEN_FIELDS: LazyLock<Vec<&str>> = LazyLock::new(|| {
             let hidden = all_columns().iter().filter(|column| column.customer == CustomerAccess::Hidden);
             hidden.map(|column| column.key).collect()
         });
-        self.is_customer() && HIDDEN.contains(&field)
+        self.is_customer() && HIDDEN_FIELDS.contains(&field)
     }
 
     pub(super) const fn is_customer(&self) -> bool {
@@ -84,7 +84,7 @@ impl Audience {
 
     /// Whether this party has a right. The provider has all.
     #[must_use]
-    pub fn has(&self, tables: &Tables, right: Right) -> bool {
+    pub fn has(&self, tables: &Tables, right: CustomerRight) -> bool {
         let Self::Customer(account) = self else { return true };
         tables.accounts().get(account).is_some_and(|row| row.rights().grants(right))
     }
@@ -92,17 +92,17 @@ impl Audience {
     /// Whether this party may change the column at a dotted path, in the rows that it owns.
     #[must_use]
     pub fn may_set(&self, tables: &Tables, kind: Kind, path: &str) -> bool {
-        !self.is_customer() || Right::of_column(kind, path).is_some_and(|right| self.has(tables, right))
+        !self.is_customer() || CustomerRight::of_column(kind, path).is_some_and(|right| self.has(tables, right))
     }
 
     /// Whether this party may create and delete rows of a table.
     #[must_use]
     pub fn manages(&self, tables: &Tables, kind: Kind) -> bool {
-        !self.is_customer() || Right::of_table(kind).is_some_and(|right| self.has(tables, right))
+        !self.is_customer() || CustomerRight::of_table(kind).is_some_and(|right| self.has(tables, right))
     }
 
     /// Checks that this party may change these fields, given as dotted paths.
-    pub(super) fn may_change(&self, tables: &Tables, kind: Kind, fields: &[String]) -> Result<(), Vec<Refusal>> {
+    pub(super) fn may_change(&self, tables: &Tables, kind: Kind, fields: &[String]) -> Result<(), Vec<EditError>> {
         match fields.iter().find(|field| !self.may_set(tables, kind, field)) {
             Some(field) => Err(vec![forbidden(format!("a customer may not change `{field}`")).field(field)]),
             None => Ok(()),
@@ -110,8 +110,8 @@ impl Audience {
     }
 }
 
-pub(super) fn forbidden(what: impl Into<String>) -> Refusal {
-    Refusal::new(Code::Forbidden, what, "ask your provider to make this change")
+pub(super) fn forbidden(what: impl Into<String>) -> EditError {
+    EditError::new(EditErrorCode::Forbidden, what, "ask your provider to make this change")
 }
 
 /// Removes the fields that `audience` must not see.
@@ -128,8 +128,13 @@ impl Tables {
     ///
     /// # Errors
     /// Returns up to a hundred violations.
-    pub fn check_ownership(&self, after: &Self, permits: Permits, hosted_callers: bool) -> Result<(), Vec<Refusal>> {
-        let mut check = Check { before: self, after, permits, hosted_callers, found: Vec::new() };
+    pub fn check_ownership(
+        &self,
+        after: &Self,
+        permits: EditPermissions,
+        hosted_callers: bool,
+    ) -> Result<(), Vec<EditError>> {
+        let mut check = OwnershipCheck { before: self, after, permits, hosted_callers, found: Vec::new() };
         self.steps(after, |step| {
             let is_checked = |row: &&Row| row.account().is_some() || matches!(row, Row::User(_) | Row::Trunk(_));
             if let Some(row) = step.row().filter(is_checked) {
@@ -140,18 +145,18 @@ impl Tables {
     }
 
     /// Checks that no user or trunk still presents the deleted DID `number` as its caller ID.
-    pub(super) fn check_unused_caller(&self, number: E164) -> Result<(), Vec<Refusal>> {
-        let term = Term::Caller(number);
+    pub(super) fn check_unused_caller(&self, number: E164) -> Result<(), Vec<EditError>> {
+        let term = IndexTerm::Caller(number);
         let users = self.users().find(term).cloned().map(Row::User);
         let rows = users.chain(self.trunks().find(term).cloned().map(Row::Trunk));
         let refusal = |row: Row| {
             let (key, references) = (row.key(), row.references());
-            let field = references.into_iter().find(|reference| reference.how == Refers::CallerId)?.field;
+            let field = references.into_iter().find(|reference| reference.how == ReferenceKind::CallerId)?.field;
             let what = format!("`{number}` is still used by `{field}` of {key}");
             let hint = "change that row first, or add `allow_foreign=true` to keep the caller ID";
-            Some(Refusal::new(Code::InUse, what, hint).field(field).of_row(&key))
+            Some(EditError::new(EditErrorCode::InUse, what, hint).field(field).of_row(&key))
         };
-        let found: Vec<Refusal> = rows.filter_map(refusal).take(MAX_FAULTS).collect();
+        let found: Vec<EditError> = rows.filter_map(refusal).take(MAX_ERRORS).collect();
         if found.is_empty() { Ok(()) } else { Err(found) }
     }
 
@@ -189,11 +194,11 @@ impl Tables {
             for item in items {
                 if let Some(inner) = column.nested() {
                     self.mask(inner, account, item);
-                } else if column.value.refers == Some(Refers::Destination)
-                    && let Some(named) = item.as_str().and_then(|text| target_of(Refers::Destination, text))
+                } else if column.value.refers == Some(ReferenceKind::Destination)
+                    && let Some(named) = item.as_str().and_then(|text| target_of(ReferenceKind::Destination, text))
                     && !self.is_available(&named, account)
                 {
-                    *item = MASKED.into();
+                    *item = MASKED_DESTINATION.into();
                 }
             }
         }
@@ -205,8 +210,8 @@ impl Tables {
             _ if matches!(key, RowKey::Number(it) if self.did(*it).is_some_and(|did| !did.in_service())) => false,
             Some(owner) => owner == *account,
             None => {
-                matches!(key, RowKey::Announcement(name) if prompts::BUILT_IN.contains(&&**name))
-                    && Audience::Customer(account.clone()).has(self, Right::CallFlows)
+                matches!(key, RowKey::Announcement(name) if prompts::BUILT_IN_NAMES.contains(&&**name))
+                    && Audience::Customer(account.clone()).has(self, CustomerRight::CallFlows)
             }
         }
     }
@@ -229,23 +234,23 @@ impl Tables {
     /// The rows that refer to a DID, user, trunk, group, menu or announcement.
     pub(super) fn referring_to(&self, key: &RowKey) -> Vec<Row> {
         let mut rows = Vec::new();
-        let mut find = |term: Term<'_>| {
+        let mut find = |term: IndexTerm<'_>| {
             rows.extend(self.users().find(term).cloned().map(Row::User));
             rows.extend(self.trunks().find(term).cloned().map(Row::Trunk));
             rows.extend(self.numbers().find(term).cloned().map(Row::Number));
             rows.extend(self.accounts().find(term).cloned().map(Row::Account));
         };
         if let RowKey::Trunk(name) = key {
-            find(Term::Recorder(name));
+            find(IndexTerm::Recorder(name));
         }
         if let RowKey::Number(number) = key {
-            find(Term::Caller(*number));
-            find(Term::Callback(*number));
+            find(IndexTerm::Caller(*number));
+            find(IndexTerm::Callback(*number));
         }
         let mailbox = if let RowKey::User(name) = key { Some(Destination::Voicemail(name.clone())) } else { None };
         let named = format!("{}:{}", key.kind(), key.id()).parse().ok().filter(|_| key.kind() != Kind::Number);
         let destinations: Vec<Destination> = named.into_iter().chain(mailbox).collect();
-        destinations.iter().for_each(|here| find(Term::LeadsTo(here)));
+        destinations.iter().for_each(|here| find(IndexTerm::LeadsTo(here)));
         for here in destinations {
             let (groups, menus) = (self.groups().values(), self.menus().values());
             rows.extend(groups.filter(|row| row.destinations().any(|(_, to)| *to == here)).cloned().map(Row::Group));
@@ -281,15 +286,15 @@ impl Tables {
     }
 }
 
-struct Check<'t> {
+struct OwnershipCheck<'t> {
     before: &'t Tables,
     after: &'t Tables,
-    permits: Permits,
+    permits: EditPermissions,
     hosted_callers: bool,
-    found: Vec<Refusal>,
+    found: Vec<EditError>,
 }
 
-impl Check<'_> {
+impl OwnershipCheck<'_> {
     /// Checks the ownership rules for one row. Only what the change introduces is checked, so that a row with an older
     /// exception can still be edited.
     fn row(&mut self, row: &Row) {
@@ -302,8 +307,12 @@ impl Check<'_> {
             let what = format!("{key} belongs to account `{owner}`");
             return self.report(
                 &key,
-                Refusal::new(Code::OtherAccount, what, "to move it, add `move=true` (`--move` on the command line)")
-                    .field("account"),
+                EditError::new(
+                    EditErrorCode::OtherAccount,
+                    what,
+                    "to move it, add `move=true` (`--move` on the command line)",
+                )
+                .field("account"),
             );
         }
         let kept = was.as_ref().filter(|_| !has_new_owner).map(Row::references).unwrap_or_default();
@@ -320,10 +329,10 @@ impl Check<'_> {
         for Reference { field, how, target } in row.references().into_iter().filter(is_new) {
             let what = match (how, row.account(), self.after.account_of(&target)) {
                 (_, account, owner) if account == owner.as_ref() => continue,
-                (Refers::CallerId | Refers::Number, _, Some(owner)) => {
+                (ReferenceKind::CallerId | ReferenceKind::Number, _, Some(owner)) => {
                     format!("caller ID {} is a number of account `{owner}`", target.id())
                 }
-                (Refers::CallerId, Some(account), None) if self.hosted_callers => {
+                (ReferenceKind::CallerId, Some(account), None) if self.hosted_callers => {
                     format!("caller ID {} is not a number of account `{account}`", target.id())
                 }
                 (_, Some(account), Some(owner)) => {
@@ -340,13 +349,13 @@ impl Check<'_> {
         if !self.permits.foreign {
             let hint =
                 "use one of the same account, or add `allow_foreign=true` (`--allow-foreign` on the command line)";
-            self.report(key, Refusal::new(Code::Foreign, what, hint).field(field));
+            self.report(key, EditError::new(EditErrorCode::Foreign, what, hint).field(field));
         }
     }
 
-    fn report(&mut self, key: &RowKey, refusal: Refusal) {
+    fn report(&mut self, key: &RowKey, refusal: EditError) {
         let refusal = refusal.of_row(key);
-        if self.found.len() < MAX_FAULTS && !self.found.contains(&refusal) {
+        if self.found.len() < MAX_ERRORS && !self.found.contains(&refusal) {
             self.found.push(refusal);
         }
     }

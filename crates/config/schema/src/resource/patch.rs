@@ -1,28 +1,33 @@
 //! Changes the JSON form of a row: JSON Merge Patch (RFC 7396), and adding or removing list entries.
 
-use super::{Code, Refusal};
+use super::{EditError, EditErrorCode};
 use serde_json::{Map, Value};
 use std::collections::HashSet;
 
 /// The fields that replace each other when a password changes.
-const SECRETS: [&str; 3] = ["password", "ha1", "ha1_sha256"];
+const PASSWORD_FIELDS: [&str; 3] = ["password", "ha1", "ha1_sha256"];
 /// The fields that a stored password hash depends on.
-const HASHED: [&str; 2] = ["username", "realm"];
+const HASH_INPUT_FIELDS: [&str; 2] = ["username", "realm"];
 
 /// Applies a merge patch. `path` locates `target` in the row and is empty or ends with a dot.
-pub(super) fn merge(target: &mut Value, patch: &Value, path: &str) -> Result<(), Vec<Refusal>> {
+pub(super) fn merge(target: &mut Value, patch: &Value, path: &str) -> Result<(), Vec<EditError>> {
     let Value::Object(patch) = patch else {
         target.clone_from(patch);
         return Ok(());
     };
     let mut fields = if let Value::Object(fields) = target.take() { fields } else { Map::new() };
     if fields.contains_key("ha1") {
-        let rehashed = HASHED.into_iter().find(|key| patch.get(*key).is_some_and(|new| Some(new) != fields.get(*key)));
-        if SECRETS.iter().any(|key| patch.contains_key(*key)) || patch.get("username").is_some_and(Value::is_null) {
-            fields.retain(|key, _| !SECRETS.contains(&key.as_str()) && key != "realm" && key != "device");
+        let rehashed =
+            HASH_INPUT_FIELDS.into_iter().find(|key| patch.get(*key).is_some_and(|new| Some(new) != fields.get(*key)));
+        if PASSWORD_FIELDS.iter().any(|key| patch.contains_key(*key))
+            || patch.get("username").is_some_and(Value::is_null)
+        {
+            fields.retain(|key, _| !PASSWORD_FIELDS.contains(&key.as_str()) && key != "realm" && key != "device");
         } else if let Some(key) = rehashed {
             let what = format!("the stored password hash depends on `{key}`");
-            return Err(vec![Refusal::new(Code::Invalid, what, "send `password` too").field(format!("{path}{key}"))]);
+            return Err(vec![
+                EditError::new(EditErrorCode::Invalid, what, "send `password` too").field(format!("{path}{key}")),
+            ]);
         }
     }
     for (key, value) in patch {

@@ -1,6 +1,6 @@
 //! The references from a row to other rows, as its columns declare them.
 
-use crate::column::Refers;
+use crate::column::ReferenceKind;
 use crate::row::{Kind, Row, RowKey};
 use std::borrow::Cow;
 
@@ -9,17 +9,19 @@ use std::borrow::Cow;
 pub(super) struct Reference {
     /// The dotted path of the column, or of the list of tables that contains it.
     pub(super) field: Cow<'static, str>,
-    pub(super) how: Refers,
+    pub(super) how: ReferenceKind,
     pub(super) target: RowKey,
 }
 
 /// The row that the value `text` names, if any.
-pub(super) fn target_of(how: Refers, text: &str) -> Option<RowKey> {
+pub(super) fn target_of(how: ReferenceKind, text: &str) -> Option<RowKey> {
     let (table, id) = match how {
-        Refers::Table(table) => (table, text),
-        Refers::Destination if let Some(user) = text.strip_prefix(crate::Trunk::VOICEMAIL) => ("user", user),
-        Refers::Destination => text.split_once(':').filter(|(table, _)| *table != "number")?,
-        Refers::CallerId | Refers::Number => ("number", text),
+        ReferenceKind::Table(table) => (table, text),
+        ReferenceKind::Destination if let Some(user) = text.strip_prefix(crate::Trunk::MAILBOX_PREFIX) => {
+            ("user", user)
+        }
+        ReferenceKind::Destination => text.split_once(':').filter(|(table, _)| *table != "number")?,
+        ReferenceKind::CallerId | ReferenceKind::Number => ("number", text),
     };
     RowKey::of_id(Kind::of_word(table)?, None, id)
 }

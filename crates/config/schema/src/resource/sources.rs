@@ -5,7 +5,7 @@
 
 use super::gateways::move_gateways;
 use super::ownership::forbidden;
-use super::{Action, Audience, Code, Edit, Nodes, Refusal};
+use super::{Audience, ClusterContext, Edit, EditAction, EditError, EditErrorCode};
 use crate::column::value::split_host_port;
 use crate::row::RowKey;
 use crate::rows::{Cidr, Egress, Ingress, Trunk};
@@ -14,12 +14,12 @@ use serde_json::json;
 use std::net::IpAddr;
 
 /// The shortest IPv4 and IPv6 prefix lengths, and the most blocks, that a customer may set as source addresses.
-const WIDEST_BLOCK: (u8, u8) = (24, 48);
-const MOST_BLOCKS: usize = 64;
+const MIN_CIDR_LENGTHS: (u8, u8) = (24, 48);
+const MAX_CIDR_BLOCKS: usize = 64;
 
 /// The provider's decision on a customer's source address.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Decision {
+pub enum AddressVerdict {
     /// The address counts like one that the provider has set.
     Approve,
     /// The address is removed.
@@ -28,7 +28,12 @@ pub enum Decision {
 
 impl Tables {
     /// The trunk to store when a customer changes `was` to `now`.
-    pub(super) fn with_sources(&self, was: &Trunk, now: &Trunk, nodes: &Nodes) -> Result<Trunk, Vec<Refusal>> {
+    pub(super) fn with_sources(
+        &self,
+        was: &Trunk,
+        now: &Trunk,
+        nodes: &ClusterContext,
+    ) -> Result<Trunk, Vec<EditError>> {
         let (Some(old), Some(wanted)) = (&was.ingress, &now.ingress) else { return Ok(now.clone()) };
         let field = if old.from == wanted.from { "ingress.requested" } else { "ingress.from" };
         let ingress = self.sources(now, old, wanted, nodes).map_err(|what| vec![forbidden(what).field(field)])?;
@@ -44,14 +49,20 @@ impl Tables {
         Ok(trunk)
     }
 
-    fn sources(&self, trunk: &Trunk, old: &Ingress, wanted: &Ingress, nodes: &Nodes) -> Result<Ingress, String> {
+    fn sources(
+        &self,
+        trunk: &Trunk,
+        old: &Ingress,
+        wanted: &Ingress,
+        nodes: &ClusterContext,
+    ) -> Result<Ingress, String> {
         if wanted.from.is_empty() && !old.from.is_empty() {
             return Err("a customer may not remove all source addresses, which would allow any address".into());
         }
         let mut new = wanted.clone();
         new.requested.retain(|block| !wanted.from.contains(block));
-        if new.from.len() + new.requested.len() > MOST_BLOCKS.max(old.from.len() + old.requested.len()) {
-            return Err(format!("a customer may list at most {MOST_BLOCKS} blocks of addresses"));
+        if new.from.len() + new.requested.len() > MAX_CIDR_BLOCKS.max(old.from.len() + old.requested.len()) {
+            return Err(format!("a customer may list at most {MAX_CIDR_BLOCKS} blocks of addresses"));
         }
         for block in new.requested.iter().filter(|block| !old.requested.contains(block)) {
             self.check_available(trunk, block, nodes)?;
@@ -91,11 +102,11 @@ impl Tables {
         Ok(new)
     }
 
-    fn check_available(&self, trunk: &Trunk, block: &Cidr, nodes: &Nodes) -> Result<(), String> {
+    fn check_available(&self, trunk: &Trunk, block: &Cidr, nodes: &ClusterContext) -> Result<(), String> {
         let (widest, is_mapped) = match block.network() {
-            IpAddr::V4(_) => (WIDEST_BLOCK.0, false),
+            IpAddr::V4(_) => (MIN_CIDR_LENGTHS.0, false),
             // `::/48` contains the IPv4-mapped addresses.
-            IpAddr::V6(address) => (WIDEST_BLOCK.1, address.segments()[0] == 0 && !address.is_loopback()),
+            IpAddr::V6(address) => (MIN_CIDR_LENGTHS.1, address.segments()[0] == 0 && !address.is_loopback()),
         };
         if block.length() < widest {
             return Err(format!("{block} is wider than /{widest}"));
@@ -128,10 +139,16 @@ impl Tables {
     ///
     /// # Errors
     /// The trunk is unknown, an address needs no decision, or the trunk would lose its last address.
-    pub fn decide_sources(&self, trunk: &str, addresses: &[&str], decision: Decision) -> Result<Edit, Vec<Refusal>> {
+    pub fn decide_sources(
+        &self,
+        trunk: &str,
+        addresses: &[&str],
+        decision: AddressVerdict,
+    ) -> Result<Edit, Vec<EditError>> {
         let key = RowKey::Trunk(trunk.into());
-        let invalid = |what: String, hint: &str| vec![Refusal::new(Code::Invalid, what, hint).field("addresses")];
-        let row = self.trunks().get(trunk).ok_or_else(|| vec![Refusal::not_found(&key)])?;
+        let invalid =
+            |what: String, hint: &str| vec![EditError::new(EditErrorCode::Invalid, what, hint).field("addresses")];
+        let row = self.trunks().get(trunk).ok_or_else(|| vec![EditError::not_found(&key)])?;
         if addresses.is_empty() {
             return Err(invalid("no address is given".into(), "name each address that you have checked"));
         }
@@ -144,12 +161,12 @@ impl Tables {
             unverified.retain(|it| *it != block);
             requested.retain(|it| *it != block);
             match decision {
-                Decision::Approve if from.contains(&block) => {}
-                Decision::Approve => {
+                AddressVerdict::Approve if from.contains(&block) => {}
+                AddressVerdict::Approve => {
                     from.retain(|it| !old.replaced.contains(it));
                     from.push(block);
                 }
-                Decision::Reject => from.retain(|it| *it != block),
+                AddressVerdict::Reject => from.retain(|it| *it != block),
             }
         }
         if from.is_empty() && !old.from.is_empty() {
@@ -163,7 +180,7 @@ impl Tables {
         }
         let patch = json!({ "ingress": { "from": from, "unverified": unverified, "requested": requested } });
         let if_match = self.show(&key, &Audience::Provider).map(|shown| shown.etag);
-        Ok(Edit { action: Action::Patch(key, patch), if_match })
+        Ok(Edit { action: EditAction::Patch(key, patch), if_match })
     }
 }
 

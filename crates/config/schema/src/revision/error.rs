@@ -74,7 +74,7 @@ pub enum Error {
     /// An edit of single rows was rejected, or its idempotency key was already used for a different request. Supported
     /// since inter-node protocol 9.
     #[error("{}", .0.iter().map(|refusal| refusal.what.as_str()).collect::<Vec<_>>().join("\n"))]
-    Edit(Vec<crate::resource::Refusal>),
+    Edit(Vec<crate::resource::EditError>),
     /// The tables have changed since the revision that the proposal expected.
     #[error("the tables are at revision {found}, not {expected} as the change expects; review the diff again")]
     Moved {

@@ -5,13 +5,13 @@ use super::number::DESTINATION;
 use super::self_service::SelfService;
 use super::user::realm;
 use super::{Announcements, Bundle, Destination, Fee, Fraud, Invoicing, Location, Name, Numbering, is_domain, words};
-use crate::column::Right;
-use crate::column::fields::Fields;
+use crate::column::CustomerRight;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{
     AMOUNT, COUNT, COUNTRY, CPS, FLAG, NAME, PER_MINUTE, SIGNED_AMOUNT, Syntax, TEXT, URL, keyword, name_of, range,
 };
 use crate::column::table::{distinct_tables, nested, table};
-use crate::column::value::{Read, Value, parsed, problem, text};
+use crate::column::value::{Value, ValueResult, parsed, problem, text};
 use crate::country::Country;
 use crate::digits::serde_by_text;
 use crate::hours::is_zone;
@@ -60,7 +60,7 @@ pub struct Currency([u8; 3]);
 /// The text is not a currency code.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("a currency is three capital letters, for example EUR")]
-pub struct BadCurrency;
+pub struct ParseCurrencyError;
 
 impl Currency {
     /// The three letters.
@@ -71,11 +71,11 @@ impl Currency {
 }
 
 impl FromStr for Currency {
-    type Err = BadCurrency;
+    type Err = ParseCurrencyError;
 
-    fn from_str(text: &str) -> Result<Self, BadCurrency> {
-        let letters: [u8; 3] = text.as_bytes().try_into().map_err(|_| BadCurrency)?;
-        if letters.iter().all(u8::is_ascii_uppercase) { Ok(Self(letters)) } else { Err(BadCurrency) }
+    fn from_str(text: &str) -> Result<Self, ParseCurrencyError> {
+        let letters: [u8; 3] = text.as_bytes().try_into().map_err(|_| ParseCurrencyError)?;
+        if letters.iter().all(u8::is_ascii_uppercase) { Ok(Self(letters)) } else { Err(ParseCurrencyError) }
     }
 }
 
@@ -191,7 +191,7 @@ table! {
         /// Low-balance threshold. When the balance minus the cost so far of active calls falls below it, Tandem sends
         /// the [event](../integrate/events.md) `balance.low` and calls `warn_url`, if set.
         #[serde(default)]
-        warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6).customer_may_change(Right::Notifications),
+        warn_below: Option<Decimal> = SIGNED_AMOUNT.optional().since(6).customer_may_change(CustomerRight::Notifications),
         /// URL of the [low-balance webhook](../billing/accounts.md#low-balance-webhook).
         #[serde(default)]
         warn_url: Option<Name> = URL.optional().provider_only(),
@@ -220,7 +220,7 @@ table! {
             .set()
             .at_most(8, "use a mailing list")
             .since(15)
-            .customer_may_change(Right::Notifications),
+            .customer_may_change(CustomerRight::Notifications),
         /// Source addresses that the customer adds to its trunks work only after your
         /// [approval](../console/customer-addresses.md).
         #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -236,7 +236,7 @@ table! {
         /// The customer's own choice of countries. A call must be allowed by `countries` too.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         customer_countries: Vec<Country> =
-            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),
+            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(CustomerRight::Countries),
         /// Calls with a higher rate, in the account's currency, are rejected.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
@@ -289,9 +289,9 @@ impl Account {
     }
 
     /// The requests per second of an account without `api_rate`.
-    pub const API_RATE: u32 = 50;
+    pub const DEFAULT_API_RATE: u32 = 50;
     /// The SMS segments per day of an account without `daily_messages`.
-    pub const DAILY_MESSAGES: u32 = 200;
+    pub const DEFAULT_DAILY_MESSAGES: u32 = 200;
 
     /// The country of its `numbering`.
     #[must_use]
@@ -309,7 +309,7 @@ impl Account {
     /// The digest realm of the users in its SIP domain.
     #[must_use]
     pub fn digest_realm(&self) -> &str {
-        self.realm.as_deref().or(self.domain.as_deref()).unwrap_or(crate::REALM)
+        self.realm.as_deref().or(self.domain.as_deref()).unwrap_or(crate::DEFAULT_REALM)
     }
 
     /// Whether the account's spending is capped: it is prepaid, or has a credit limit or a daily limit.
@@ -320,7 +320,7 @@ impl Account {
     }
 }
 
-fn check(row: &Account, fields: &Fields<'_, '_>) {
+fn check(row: &Account, fields: &FieldReader<'_, '_>) {
     // Without `billing`, a balance that was meant as a limit would limit nothing.
     if row.balance.is_some_and(|balance| balance >= Decimal::ZERO) && !fields.has("billing") {
         fields.wrong(
@@ -347,11 +347,11 @@ fn check(row: &Account, fields: &Fields<'_, '_>) {
 pub(super) const CURRENCY: Syntax<Currency> = Syntax::text("currency", currency).format("iso-4217");
 
 /// A three-letter currency code, in any case.
-fn currency(value: &Value<'_>) -> Read<Currency> {
+fn currency(value: &Value<'_>) -> ValueResult<Currency> {
     text(value)?.to_ascii_uppercase().parse().or_else(|_| parsed(value))
 }
 
-fn domain(value: &Value<'_>) -> Read<Name> {
+fn domain(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?.to_ascii_lowercase();
     if is_domain(&text) {
         return Ok(text.into());
@@ -360,7 +360,7 @@ fn domain(value: &Value<'_>) -> Read<Name> {
     problem(value, format!("{text:?} is not a valid SIP domain"), hint)
 }
 
-fn timezone(value: &Value<'_>) -> Read<Name> {
+fn timezone(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_zone(text) {
         return Ok(text.into());

@@ -1,10 +1,10 @@
 //! `[[announcement]]`: recorded audio. `[account.announcements]`: when an account's parties hear it.
 
 use super::Name;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, Syntax, TEXT, name_of};
 use crate::column::table::{flattened, table};
-use crate::column::value::{Problem, Read, Value, text};
+use crate::column::value::{Value, ValueError, ValueResult, text};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use prompts::Sound;
@@ -106,7 +106,7 @@ table! {
 }
 
 impl AudioKeys {
-    fn stored(self, fields: &Fields<'_, '_>) -> Option<Sound> {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Sound> {
         if fields.has("file") == fields.has("audio") {
             fields.wrong("name", "an announcement needs either `file` or `audio`", "write `file = \"NAME.wav\"`");
         }
@@ -118,8 +118,8 @@ impl AudioKeys {
     }
 }
 
-fn audio(value: &Value<'_>) -> Read<Sound> {
-    let problem = |what: String, hint: &str| Problem { span: value.span(), what, hint: hint.into() };
+fn audio(value: &Value<'_>) -> ValueResult<Sound> {
+    let problem = |what: String, hint: &str| ValueError { span: value.span(), what, hint: hint.into() };
     let file = BASE64_STANDARD
         .decode(text(value)?)
         .map_err(|_| problem("the audio is not Base64".into(), "write the output of `base64 -w0 NAME.wav`"))?;

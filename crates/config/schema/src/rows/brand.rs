@@ -1,10 +1,10 @@
 //! `[[brand]]`: how the provider appears to its customers.
 
 use super::{Name, Transport};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{HOST, NAME, Syntax, TEXT, keyword};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, http_url, problem, text};
+use crate::column::value::{Value, ValueResult, http_url, problem, text};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
 use rustc_hash::FxBuildHasher;
@@ -26,9 +26,9 @@ table! {
         /// How customers reach you, such as a phone number or mail address.
         support: Option<Name> = TEXT.optional(),
         /// The portal's address for links in mail, unless the node has `[http.portal] url`.
-        portal_url: Option<Name> = LINK.read_by(origin).optional(),
+        portal_url: Option<Name> = LINK_URL.read_by(origin).optional(),
         /// Your page for payments. The portal links to it, with the parameter `account`.
-        top_up_url: Option<Name> = LINK.optional(),
+        top_up_url: Option<Name> = LINK_URL.optional(),
         /// The server and backup server of [provisioned phones](../operate/provisioning.md). A name without a port is
         /// looked up by DNS SRV.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -42,7 +42,7 @@ table! {
 
 impl Brand {
     /// The size limit of a logo, in bytes.
-    pub const LOGO_MAX: usize = 128 << 10;
+    pub const MAX_LOGO_BYTES: usize = 128 << 10;
 
     /// The logo's media type and content.
     #[must_use]
@@ -51,15 +51,15 @@ impl Brand {
     }
 }
 
-fn check(row: &Brand, fields: &Fields<'_, '_>) {
+fn check(row: &Brand, fields: &FieldReader<'_, '_>) {
     if row.sip_transport == Some(Transport::Tls) && row.sip_servers.is_empty() {
         fields.wrong("sip_transport", "TLS needs the name in your SIP certificate", "write it in `sip_servers`");
     }
 }
 
-const LINK: Syntax<Name> = Syntax::text("HTTP or HTTPS URL", http_url).format("uri");
+const LINK_URL: Syntax<Name> = Syntax::text("HTTP or HTTPS URL", http_url).format("uri");
 
-fn origin(value: &Value<'_>) -> Read<Name> {
+fn origin(value: &Value<'_>) -> ValueResult<Name> {
     let url = http_url(value)?;
     let bare = url.trim_end_matches('/');
     if bare.split_once("://").is_some_and(|(_, host)| !host.contains(['/', '?', '#', '@'])) {
@@ -80,10 +80,10 @@ fn image(encoded: &str) -> Option<(&'static str, Vec<u8>)> {
     Some((media_type, file))
 }
 
-fn logo(value: &Value<'_>) -> Read<Name> {
+fn logo(value: &Value<'_>) -> ValueResult<Name> {
     let encoded = text(value)?;
     match image(encoded) {
-        Some((_, file)) if file.len() <= Brand::LOGO_MAX => Ok(encoded.into()),
+        Some((_, file)) if file.len() <= Brand::MAX_LOGO_BYTES => Ok(encoded.into()),
         Some(_) => problem(value, "the logo is larger than 128 KiB", "scale it down to a height of 100 pixels"),
         None => problem(value, "the logo is not a PNG, JPEG, WebP or SVG image", "use a file of one of these types"),
     }

@@ -17,7 +17,7 @@ pub struct Cidr {
 
 /// An error parsing a CIDR block.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-pub enum BadCidr {
+pub enum ParseCidrError {
     /// Invalid address, or invalid prefix length for its family.
     #[error("write an IP address alone, such as 192.0.2.11, or a block of them: 192.0.2.0/24")]
     Form,
@@ -71,17 +71,17 @@ impl Cidr {
 }
 
 impl FromStr for Cidr {
-    type Err = BadCidr;
+    type Err = ParseCidrError;
 
-    fn from_str(text: &str) -> Result<Self, BadCidr> {
+    fn from_str(text: &str) -> Result<Self, ParseCidrError> {
         let (address, length) = match text.split_once('/') {
-            Some((address, length)) => (address, Some(length.parse::<u8>().map_err(|_| BadCidr::Form)?)),
+            Some((address, length)) => (address, Some(length.parse::<u8>().map_err(|_| ParseCidrError::Form)?)),
             None => (text, None),
         };
-        let address: IpAddr = address.parse().map_err(|_| BadCidr::Form)?;
+        let address: IpAddr = address.parse().map_err(|_| ParseCidrError::Form)?;
         let whole = if address.is_ipv4() { 32 } else { 128 };
-        let block = Self::holding(address, length.unwrap_or(whole)).ok_or(BadCidr::Form)?;
-        if block.network == address { Ok(block) } else { Err(BadCidr::Bits(block)) }
+        let block = Self::holding(address, length.unwrap_or(whole)).ok_or(ParseCidrError::Form)?;
+        if block.network == address { Ok(block) } else { Err(ParseCidrError::Bits(block)) }
     }
 }
 

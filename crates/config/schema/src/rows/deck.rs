@@ -4,7 +4,7 @@ use super::account::CURRENCY;
 use super::{Currency, Name, Rounding, ShortCalls};
 use crate::breakout::Breakout;
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{AMOUNT, FLAG, NAME, PER_MINUTE, PREFIX, SECONDS, Syntax, TEXT, TIME, keyword, name_of};
 use crate::column::table::{flattened, implied, table, tables};
 use crate::column::value::{one_prefix, whole, words};
@@ -260,7 +260,7 @@ fn rates() -> Field<Vec<Rate>> {
     tables("rates").named("rate", "The deck's rates, written as `[[deck.rate]]`")
 }
 
-fn check_rate(row: &Rate, fields: &Fields<'_, '_>) {
+fn check_rate(row: &Rate, fields: &FieldReader<'_, '_>) {
     if !row.closed && !fields.has("rate") {
         fields.lacks("rate");
     }
@@ -286,7 +286,7 @@ table! {
 }
 
 impl QualifierKeys {
-    fn stored(self, fields: &Fields<'_, '_>) -> Option<Qualifier> {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Qualifier> {
         let Self { origin, jurisdiction, band, surcharge } = self;
         // A rate with an invalid qualifier must not be mistaken for a duplicate of the unqualified rate.
         let read = [("origin", origin.is_some()), ("jurisdiction", jurisdiction.is_some()), ("band", band.is_some())];

@@ -2,8 +2,8 @@
 
 use super::Name;
 use super::password::{MD5_HASH, SHA256_HASH};
-use crate::column::Right;
-use crate::column::fields::Fields;
+use crate::column::CustomerRight;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::NAME;
 use crate::column::table::{flattened, table};
 use primitives::secret::Ha1;
@@ -16,7 +16,7 @@ table! {
     #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
     pub struct Device {
         /// Unique within the user, such as `desk` or `mobile`.
-        name: Name = NAME.required().customer_may_change(Right::Passwords),
+        name: Name = NAME.required().customer_may_change(CustomerRight::Passwords),
         /// The password, hashed like the user's own.
         ha1: Ha1 = flattened().convert(Hashes::stored, Hashes::of),
     }
@@ -34,7 +34,7 @@ table! {
 }
 
 impl Hashes {
-    fn stored(self, _: &Fields<'_, '_>) -> Option<Ha1> {
+    fn stored(self, _: &FieldReader<'_, '_>) -> Option<Ha1> {
         Some(Ha1 { md5: self.ha1, sha256: Some(self.ha1_sha256) })
     }
 
@@ -47,7 +47,7 @@ impl Device {
     /// The length of a device's generated password. Some phones store no more.
     pub const PASSWORD_CHARS: usize = 20;
 
-    pub(super) fn check_name(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
+    pub(super) fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name) {
             fields.wrong(
                 "name",

@@ -2,7 +2,7 @@
 
 use super::rule::trunk_rules;
 use super::{EarlyMedia, Login, Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, HOST, PASSWORD, TECH_PREFIX, USERNAME, keyword, name_of, number, range, seconds};
 use crate::column::table::{defaults, flattened, nested, table, tables};
 use crate::column::value::split_host_port;
@@ -38,12 +38,12 @@ table! {
         /// The rate deck with this carrier's rates; see [Rating](#rating).
         buy_deck: Option<Name> = name_of("deck").optional().provider_only(),
         /// Fail over to the next route if no provisional response arrives within this time.
-        timeout_seconds: u32 = seconds(1..=300).or(Egress::TIMEOUT_SECONDS),
+        timeout_seconds: u32 = seconds(1..=300).or(Egress::DEFAULT_TIMEOUT_SECONDS),
         /// Fail over to the next route if 100 Trying is not followed by ringing or early media within this time.
         #[serde(default = "progress_seconds")]
-        progress_seconds: u32 = seconds(1..=300).or(Egress::PROGRESS_SECONDS).since(4),
+        progress_seconds: u32 = seconds(1..=300).or(Egress::DEFAULT_PROGRESS_SECONDS).since(4),
         /// Response codes that trigger failover to the next route; see [Route failover](#route-failover).
-        reroute: Vec<u16> = number(300..=699).called("SIP codes").set().or(Egress::REROUTE.to_vec()),
+        reroute: Vec<u16> = number(300..=699).called("SIP codes").set().or(Egress::DEFAULT_REROUTE_CODES.to_vec()),
         /// Credentials for registering with the carrier.
         register: Option<Registration> = nested().optional().label("[registration](#trunkegressregister)"),
         /// Our credentials for calls, if they are not those of `register`.
@@ -67,11 +67,11 @@ table! {
 
 impl Egress {
     /// Default seconds to wait for any provisional response before failing over.
-    pub const TIMEOUT_SECONDS: u32 = 4;
+    pub const DEFAULT_TIMEOUT_SECONDS: u32 = 4;
     /// Default seconds to wait for ringing. Paging a mobile phone can take fifteen.
-    pub const PROGRESS_SECONDS: u32 = 20;
+    pub const DEFAULT_PROGRESS_SECONDS: u32 = 20;
     /// Default status codes that trigger failover.
-    pub const REROUTE: [u16; 6] = [408, 480, 500, 502, 503, 504];
+    pub const DEFAULT_REROUTE_CODES: [u16; 6] = [408, 480, 500, 502, 503, 504];
 
     /// The gateways, proxy and registrar that are given as IP addresses.
     pub fn addresses(&self) -> impl Iterator<Item = IpAddr> {
@@ -101,7 +101,7 @@ impl Default for Egress {
     }
 }
 
-fn check(row: &Egress, fields: &Fields<'_, '_>) {
+fn check(row: &Egress, fields: &FieldReader<'_, '_>) {
     let mut seen = BTreeSet::new();
     if let Some(gateway) = row.gateways.iter().find(|&gateway| !seen.insert((&gateway.address, gateway.transport))) {
         fields.wrong("gateways", &format!("gateway `{}` is listed twice", gateway.address), "remove one of them");
@@ -110,7 +110,7 @@ fn check(row: &Egress, fields: &Fields<'_, '_>) {
 
 /// The default `progress_seconds`, for rows stored before this column existed.
 const fn progress_seconds() -> u32 {
-    Egress::PROGRESS_SECONDS
+    Egress::DEFAULT_PROGRESS_SECONDS
 }
 
 table! {
@@ -217,7 +217,7 @@ table! {
 }
 
 impl LoginKeys {
-    fn stored(self, fields: &Fields<'_, '_>) -> Option<Login> {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Login> {
         for (has, lacks) in [("username", "password"), ("password", "username")] {
             if fields.has(has) && !fields.has(lacks) {
                 fields.wrong(

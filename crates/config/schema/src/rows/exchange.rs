@@ -2,7 +2,7 @@
 
 use super::Currency;
 use super::account::CURRENCY;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{DECIMAL, TIME};
 use crate::column::table::table;
 use primitives::clock::Wall;
@@ -27,7 +27,7 @@ table! {
     }
 }
 
-fn check(row: &Exchange, fields: &Fields<'_, '_>) {
+fn check(row: &Exchange, fields: &FieldReader<'_, '_>) {
     if row.rate.is_zero() {
         fields.wrong("rate", "an exchange `rate` cannot be zero", "write what one unit of `from` is worth");
     }

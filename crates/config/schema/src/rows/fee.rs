@@ -1,10 +1,10 @@
 //! `[[account.fee]]` and `[[account.bundle]]`: an account's monthly fees and included minutes.
 
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{AMOUNT, COUNT, NAME, PREFIXES, keyword};
 use crate::column::table::{flattened, table};
-use crate::column::value::{Read, Value, price, problem, whole};
+use crate::column::value::{Value, ValueResult, price, problem, whole};
 use crate::digits::Prefix;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 /// The most prefixes in one list. Each is compared with every CDR or DID of the account.
 const MAX_PREFIXES: usize = 1_000;
 /// The decimal places of the ledger.
-const PLACES: u32 = 6;
+const LEDGER_DECIMALS: u32 = 6;
 /// The highest monthly price, which keeps the ledger's sums far from overflow.
 const MAX_AMOUNT: u32 = 1_000_000_000;
 
@@ -100,7 +100,7 @@ impl Fee {
         did.status.is_active() && self.numbers.covers(did.number.digits())
     }
 
-    pub(super) fn check_name(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
+    pub(super) fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name) {
             let what = format!("the account has another fee named `{}`", self.name);
             fields.wrong("name", &what, "give each its own name");
@@ -109,7 +109,7 @@ impl Fee {
 }
 
 impl Bundle {
-    pub(super) fn check_name(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
+    pub(super) fn check_name(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name) {
             let what = format!("the account has another bundle named `{}`", self.name);
             fields.wrong("name", &what, "give each its own name");
@@ -117,13 +117,13 @@ impl Bundle {
     }
 }
 
-fn check_coverage(Coverage { prefixes, except }: &Coverage, fields: &Fields<'_, '_>) {
+fn check_coverage(Coverage { prefixes, except }: &Coverage, fields: &FieldReader<'_, '_>) {
     if let Some(both) = except.iter().find(|prefix| prefixes.contains(prefix)) {
         fields.wrong("except", &format!("\"{both}\" is in both `prefixes` and `except`"), "remove one of them");
     }
 }
 
-fn check_fee(row: &Fee, fields: &Fields<'_, '_>) {
+fn check_fee(row: &Fee, fields: &FieldReader<'_, '_>) {
     if row.per != FeeUnit::Number && row.numbers != Coverage::default() {
         let key = if row.numbers.prefixes.is_empty() { "except" } else { "prefixes" };
         let hint = format!("write `per = \"number\"`, or remove `{key}`");
@@ -131,7 +131,7 @@ fn check_fee(row: &Fee, fields: &Fields<'_, '_>) {
     }
 }
 
-fn check_bundle(_: &Bundle, fields: &Fields<'_, '_>) {
+fn check_bundle(_: &Bundle, fields: &FieldReader<'_, '_>) {
     // Without this, a forgotten key would give away calls to premium-rate and satellite numbers.
     if !fields.has("prefixes") || fields.is_empty_list("prefixes") {
         let hint = "write the destinations, for example `prefixes = [\"441\", \"442\"]`, or `[\"\"]` for all";
@@ -139,12 +139,12 @@ fn check_bundle(_: &Bundle, fields: &Fields<'_, '_>) {
     }
 }
 
-fn amount(value: &Value<'_>) -> Read<Decimal> {
+fn amount(value: &Value<'_>) -> ValueResult<Decimal> {
     let amount = price(value)?;
-    if amount.normalize().scale() <= PLACES && amount <= Decimal::from(MAX_AMOUNT) {
+    if amount.normalize().scale() <= LEDGER_DECIMALS && amount <= Decimal::from(MAX_AMOUNT) {
         return Ok(amount);
     }
-    let hint = format!("write at most {PLACES} decimals, and at most {MAX_AMOUNT}");
+    let hint = format!("write at most {LEDGER_DECIMALS} decimals, and at most {MAX_AMOUNT}");
     problem(value, format!("{amount} is too precise or too large for a fee"), hint)
 }
 

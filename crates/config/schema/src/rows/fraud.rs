@@ -1,7 +1,7 @@
 //! `[account.fraud]`: an account's fraud limits, and what happens when a limit or a detector triggers.
 
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{AMOUNT, COUNT, NAME, keyword, one_of};
 use crate::column::table::{defaults, table, tables};
 use crate::column::value::whole;
@@ -63,13 +63,13 @@ table! {
         ignore: Vec<Detector> =
             one_of(&["new_account", "new_destination", "unusual_hours", "sequential", "short_calls"]).set(),
         /// Up to 32 limits per destination group.
-        limits: Vec<FraudLimit> = tables("tables").at_most(Fraud::MOST_LIMITS, "use fewer groups").unset("none"),
+        limits: Vec<FraudLimit> = tables("tables").at_most(Fraud::MAX_LIMITS, "use fewer groups").unset("none"),
     }
 }
 
 impl Fraud {
     /// The most limits per account. Each call of the account is tested against all of them.
-    pub const MOST_LIMITS: usize = 32;
+    pub const MAX_LIMITS: usize = 32;
 }
 
 impl Default for Fraud {
@@ -103,16 +103,17 @@ table! {
 
 impl FraudLimit {
     /// The group of all numbers.
-    pub const ALL: &'static str = "all";
+    pub const GROUP_ALL: &'static str = "all";
     /// The group of the numbers outside the account's country.
-    pub const INTERNATIONAL: &'static str = "international";
+    pub const GROUP_INTERNATIONAL: &'static str = "international";
     /// The group of premium-rate and satellite numbers.
-    pub const PREMIUM: &'static str = "premium";
+    pub const GROUP_PREMIUM: &'static str = "premium";
     /// The groups that need no zone.
-    pub const BUILT_IN: &'static [&'static str] = &[Self::ALL, Self::INTERNATIONAL, Self::PREMIUM];
+    pub const BUILT_IN_GROUPS: &'static [&'static str] =
+        &[Self::GROUP_ALL, Self::GROUP_INTERNATIONAL, Self::GROUP_PREMIUM];
 }
 
-fn check_limit(row: &FraudLimit, fields: &Fields<'_, '_>) {
+fn check_limit(row: &FraudLimit, fields: &FieldReader<'_, '_>) {
     if row.channels == 0 && row.calls == 0 && row.minutes == 0 && !fields.has("spend") {
         fields.wrong("group", "the limit limits nothing", "set `channels`, `calls`, `minutes` or `spend`");
     }

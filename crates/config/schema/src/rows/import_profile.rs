@@ -1,11 +1,11 @@
 //! `[[deck.import]]`: how to read a deck's rate sheets.
 
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::STRING;
 use crate::column::table::table;
-use crate::column::value::{Problem, Read, Value, items, text};
-use crate::import_options::{BadOption, ImportProfile, Profile};
+use crate::column::value::{Value, ValueError, ValueResult, items, text};
+use crate::import_options::{ImportOptionError, ImportOptions, ImportProfile};
 
 table! {
     /// The options of [`tandem import rates`](commands.md#tandem-import-rates) for sheets of one layout. See
@@ -20,8 +20,8 @@ table! {
     }
 }
 
-/// The descriptions of [`Profile::STORED`].
-const OPTIONS: [(&str, &str); Profile::STORED.len()] = [
+/// The descriptions of [`ImportOptions::STORED_OPTIONS`].
+const OPTION_DESCRIPTIONS: [(&str, &str); ImportOptions::STORED_OPTIONS.len()] = [
     ("sheet", "The sheet to import from a workbook"),
     ("column", r#"`"HEADER=FIELD"`: the field of a column"#),
     ("ignore_column", "Columns to skip"),
@@ -55,10 +55,10 @@ fn options() -> Field<Vec<(String, String)>> {
         let list = STRING.list().named(key, meaning);
         (if key == "skip_line" { list.since(21) } else { list }, STRING.optional().named(key, meaning))
     };
-    let declared = OPTIONS.map(|option| (option.0, declare(option)));
+    let declared = OPTION_DESCRIPTIONS.map(|option| (option.0, declare(option)));
     let columns = declared
         .iter()
-        .flat_map(|(key, (list, one))| if Profile::is_repeatable(key) { list.columns() } else { one.columns() });
+        .flat_map(|(key, (list, one))| if ImportOptions::is_repeatable(key) { list.columns() } else { one.columns() });
     let columns = columns.cloned().collect();
     Field::<Vec<(String, String)>>::group(
         columns,
@@ -66,7 +66,7 @@ fn options() -> Field<Vec<(String, String)>> {
         Box::new(move |_, options, output| {
             for (key, (list, one)) in &declared {
                 let mut values = options.iter().filter(|(name, _)| name == key).map(|(_, value)| value.clone());
-                match Profile::is_repeatable(key) {
+                match ImportOptions::is_repeatable(key) {
                     true => list.write(&values.collect(), output),
                     false => one.write(&values.next_back(), output),
                 }
@@ -75,10 +75,10 @@ fn options() -> Field<Vec<(String, String)>> {
     )
 }
 
-fn read_options(fields: &mut Fields<'_, '_>) -> Vec<(String, String)> {
-    let mut profile = Profile::default();
-    for &option in Profile::STORED {
-        fields.get(option, |value| match Profile::is_repeatable(option) {
+fn read_options(fields: &mut FieldReader<'_, '_>) -> Vec<(String, String)> {
+    let mut profile = ImportOptions::default();
+    for &option in ImportOptions::STORED_OPTIONS {
+        fields.get(option, |value| match ImportOptions::is_repeatable(option) {
             true => items(value)?.into_iter().try_for_each(|item| set(&mut profile, option, item)),
             false => set(&mut profile, option, value),
         });
@@ -86,6 +86,10 @@ fn read_options(fields: &mut Fields<'_, '_>) -> Vec<(String, String)> {
     profile.to_stored(Vec::new()).options
 }
 
-fn set(profile: &mut Profile, option: &str, value: &Value<'_>) -> Read<()> {
-    profile.set(option, text(value)?).map_err(|BadOption { what, hint }| Problem { span: value.span(), what, hint })
+fn set(profile: &mut ImportOptions, option: &str, value: &Value<'_>) -> ValueResult<()> {
+    profile.set(option, text(value)?).map_err(|ImportOptionError { what, hint }| ValueError {
+        span: value.span(),
+        what,
+        hint,
+    })
 }

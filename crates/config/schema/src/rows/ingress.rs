@@ -4,12 +4,12 @@ use super::cidr::ADDRESSES;
 use super::password::{Password, check_digest};
 use super::rule::{check_ingress, trunk_rules};
 use super::{Cidr, Name, words};
-use crate::column::Refers;
-use crate::column::Right;
-use crate::column::fields::Fields;
+use crate::column::CustomerRight;
+use crate::column::ReferenceKind;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, PHONE_NUMBER, PREFIXES, Syntax, TECH_PREFIX, USERNAME, keyword, name_of};
 use crate::column::table::{flattened, table};
-use crate::column::value::{Read, Value, problem, text};
+use crate::column::value::{Value, ValueResult, problem, text};
 use crate::digits::{E164, Prefix};
 use primitives::secret::{Algorithm, Ha1};
 use rules::Rules;
@@ -36,10 +36,10 @@ table! {
     pub struct Ingress {
         /// Allowed source addresses, such as `["192.0.2.0/24", "2001:db8::1"]`. Required unless `username` or
         /// `certificate` is set; over WebSocket, one of those is needed too.
-        from: Vec<Cidr> = ADDRESSES.set().customer_may_change(Right::Addresses),
+        from: Vec<Cidr> = ADDRESSES.set().customer_may_change(CustomerRight::Addresses),
         /// Digest user name (realm `tandem`). Must be unique across users and trunks.
         username: Option<Name> = USERNAME.optional(),
-        /// The password, hashed with [`crate::REALM`].
+        /// The password, hashed with [`crate::DEFAULT_REALM`].
         ha1: Option<Ha1> = flattened().convert(hashed, Password::of).optional(),
         /// Digest algorithm used in challenges, and the weakest one accepted. See
         /// [Authentication](../partners/connect.md#authentication).
@@ -71,7 +71,7 @@ table! {
         /// have `pass` and do not register.
         caller_policy: CallerPolicy = keyword().or(CallerPolicy::Pass).always_exported(),
         /// Replacement caller ID used by `caller_policy`. If unset, no number is presented in that case.
-        default_caller: Option<E164> = PHONE_NUMBER.refers(Refers::CallerId).optional(),
+        default_caller: Option<E164> = PHONE_NUMBER.refers(ReferenceKind::CallerId).optional(),
         /// Destination prefixes that the trunk may call. An empty list allows all.
         allow: Vec<Prefix> = PREFIXES.set(),
         /// Destination prefixes that the trunk may not call. Overrides `allow`.
@@ -85,7 +85,7 @@ table! {
         unverified: Vec<Cidr> = ADDRESSES.set().since(17),
         /// Addresses that the customer wants in `from`. They have no effect until you approve them.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
-        requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(Right::Addresses),
+        requested: Vec<Cidr> = ADDRESSES.set().since(17).customer_may_change(CustomerRight::Addresses),
         /// The entries of `from` that are removed when you approve a requested address.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         replaced: Vec<Cidr> = ADDRESSES.set().since(18),
@@ -113,7 +113,7 @@ impl Ingress {
     }
 }
 
-fn check(row: &Ingress, fields: &Fields<'_, '_>) {
+fn check(row: &Ingress, fields: &FieldReader<'_, '_>) {
     check_digest(row.ha1.as_ref(), row.digest, fields);
     check_ingress(&row.rules, fields);
     let digest = fields.has("username");
@@ -143,13 +143,13 @@ fn check(row: &Ingress, fields: &Fields<'_, '_>) {
     }
 }
 
-fn hashed(password: Password, fields: &Fields<'_, '_>) -> Option<Ha1> {
-    password.hashed(fields.text("username"), crate::REALM, fields)
+fn hashed(password: Password, fields: &FieldReader<'_, '_>) -> Option<Ha1> {
+    password.hashed(fields.text("username"), crate::DEFAULT_REALM, fields)
 }
 
 /// Reads the certificate name that identifies a trunk, which must be a full host name. A wildcard would admit anyone
 /// with a name under that domain.
-fn certificate(value: &Value<'_>) -> Read<Name> {
+fn certificate(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let is_name = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.'));
     if is_name && text.contains(char::is_alphabetic) {

@@ -2,7 +2,7 @@
 
 use super::Name;
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, name_of};
 use crate::column::table::table;
 use serde::{Deserialize, Serialize};
@@ -21,16 +21,16 @@ table! {
         overrides: Vec<Name> = paths().unset("none"),
         /// The trunk as written, until it is merged with its profile. Its other fields are incomplete until then.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        unmerged: Option<Unmerged> = unmerged().optional(),
+        unmerged: Option<UnmergedKeys> = unmerged().optional(),
     }
 }
 
 /// The keys of a trunk that has been read but not yet merged with its profile. They are never stored.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Unmerged(pub(crate) Value);
+pub struct UnmergedKeys(pub(crate) Value);
 
 /// Omits the keys, which may include passwords.
-impl fmt::Debug for Unmerged {
+impl fmt::Debug for UnmergedKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Unmerged")
     }
@@ -40,17 +40,17 @@ fn paths() -> Field<Vec<Name>> {
     NAME.called("keys").set().since(18).provider_only()
 }
 
-fn with_profile(paths: Vec<Name>, fields: &Fields<'_, '_>) -> Option<Vec<Name>> {
+fn with_profile(paths: Vec<Name>, fields: &FieldReader<'_, '_>) -> Option<Vec<Name>> {
     if !fields.has("profile") && !paths.is_empty() {
         fields.wrong("unset", "the trunk has `unset` and no `profile`", "remove `unset`");
     }
     Some(paths)
 }
 
-fn unmerged() -> Field<Unmerged> {
-    Field::<Unmerged>::group(
+fn unmerged() -> Field<UnmergedKeys> {
+    Field::<UnmergedKeys>::group(
         Vec::new(),
-        Box::new(|_, fields| fields.has("profile").then(|| Unmerged(fields.to_json()))),
+        Box::new(|_, fields| fields.has("profile").then(|| UnmergedKeys(fields.to_json()))),
         Box::new(|_, _, _| {}),
     )
 }

@@ -4,7 +4,7 @@ use super::Name;
 use super::tax::{DATE, Tax, percent};
 use crate::column::syntax::{AMOUNT, COUNT, COUNTRY, FLAG, NAME, Syntax, TEXT, range};
 use crate::column::table::{distinct_tables, table};
-use crate::column::value::{Read, Value, problem, text, whole};
+use crate::column::value::{Value, ValueResult, problem, text, whole};
 use crate::country::Country;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
@@ -93,7 +93,7 @@ table! {
 }
 
 /// An electronic address, after its code of the EAS list (EN 16931 BT-34 and BT-49).
-fn endpoint(value: &Value<'_>) -> Read<Name> {
+fn endpoint(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let is_valid = match text.split_once(':') {
         Some(("EM", address)) => super::mailer::is_mail_address(address),
@@ -112,7 +112,7 @@ fn endpoint(value: &Value<'_>) -> Read<Name> {
 }
 
 /// An IBAN without spaces, verified by its check digits (ISO 13616).
-fn iban(value: &Value<'_>) -> Read<Name> {
+fn iban(value: &Value<'_>) -> ValueResult<Name> {
     let iban = text(value)?.replace(' ', "").to_ascii_uppercase();
     let append = |rest: u32, sign: char| sign.to_digit(36).map(|it| (rest * if it < 10 { 10 } else { 100 } + it) % 97);
     if (15..=34).contains(&iban.len())

@@ -1,9 +1,9 @@
 //! `location` of DIDs and SIP users: the civic address (RFC 5139) that is sent with emergency calls.
 
 use super::{Name, words};
-use crate::column::Refers;
+use crate::column::ReferenceKind;
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{COUNTRY, PHONE_NUMBER, TEXT};
 use crate::column::table::{table, tagged};
 use crate::country::Country;
@@ -13,10 +13,10 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 /// The postal abbreviations of the states and territories of the US.
-const STATES: &str = "AK AL AR AS AZ CA CO CT DC DE FL GA GU HI IA ID IL IN KS KY LA MA MD ME MI MN MO MP MS MT NC ND \
+const US_STATES: &str = "AK AL AR AS AZ CA CO CT DC DE FL GA GU HI IA ID IL IN KS KY LA MA MD ME MI MN MO MP MS MT NC ND \
                       NE NH NJ NM NV NY OH OK OR PA PR RI SC SD TN TX UT VA VI VT WA WI WV WY";
 /// The postal abbreviations of the provinces and territories of Canada.
-const PROVINCES: &str = "AB BC MB NB NL NS NT NU ON PE QC SK YT";
+const CANADIAN_PROVINCES: &str = "AB BC MB NB NL NS NT NU ON PE QC SK YT";
 
 words! {
     /// A part of a civic address. The order is that of the XML schema (RFC 5139 §4).
@@ -84,7 +84,7 @@ table! {
         /// The other parts of the address.
         parts: BTreeMap<CivicPart, Name> = civic_parts(),
         /// The caller ID of emergency calls. If unset, the usual caller ID is sent.
-        callback: Option<E164> = PHONE_NUMBER.refers(Refers::Number).optional(),
+        callback: Option<E164> = PHONE_NUMBER.refers(ReferenceKind::Number).optional(),
     }
 }
 
@@ -138,13 +138,13 @@ fn civic_parts() -> Field<BTreeMap<CivicPart, Name>> {
     parts.convert(|parts, _| Some(BTreeMap::from_iter(parts)), |parts| Vec::from_iter(parts.clone()))
 }
 
-fn check(row: &Location, fields: &Fields<'_, '_>) {
+fn check(row: &Location, fields: &FieldReader<'_, '_>) {
     let text = |part| row.parts.get(&part).map_or("", |text| &**text);
     let country = row.country.as_str();
     // In a pattern, `9` stands for a digit and `A` for a capital letter.
     let (states, patterns): (&str, &[&str]) = match country {
-        "US" => (STATES, &["99999", "99999-9999"]),
-        "CA" => (PROVINCES, &["A9A 9A9"]),
+        "US" => (US_STATES, &["99999", "99999-9999"]),
+        "CA" => (CANADIAN_PROVINCES, &["A9A 9A9"]),
         "DE" | "ES" | "FR" | "IT" => ("", &["99999"]),
         _ => ("", &[]),
     };

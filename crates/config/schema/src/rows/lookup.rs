@@ -2,10 +2,10 @@
 
 use super::{Gateway, Name, Transport, words};
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, PASSWORD, PREFIXES, TEXT, keyword, number, seconds};
 use crate::column::table::{table, tagged};
-use crate::column::value::{Read, Value, http_url, problem, split_host_port, text, words};
+use crate::column::value::{Value, ValueResult, http_url, problem, split_host_port, text, words};
 use crate::digits::Prefix;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -78,7 +78,7 @@ table! {
         /// The trunks that the server may choose. Required with `"route"`.
         routes: Vec<Name> = NAME.called("trunk names").set(),
         /// How long a call waits for the answer, in milliseconds.
-        timeout_ms: u32 = number(10..=5000).or(Lookup::TIMEOUT_MS),
+        timeout_ms: u32 = number(10..=5000).or(Lookup::DEFAULT_TIMEOUT_MS),
         /// How long each node reuses an answer.
         cache_seconds: u32 = seconds(0..=604_800).or(0),
         /// Whether a call without a usable answer continues without it, or is rejected with 503.
@@ -100,9 +100,9 @@ table! {
 
 impl Lookup {
     /// The most lookups in the tables. Each may hold threads and a cache on every node.
-    pub const MOST: usize = 16;
+    pub const MAX_ROWS: usize = 16;
     /// The default timeout in milliseconds, which allows one retransmission over UDP.
-    pub const TIMEOUT_MS: u32 = 1000;
+    pub const DEFAULT_TIMEOUT_MS: u32 = 1000;
 
     /// Whether the server is trusted with this result.
     #[must_use]
@@ -186,7 +186,7 @@ fn pointers() -> Field<Vec<(LookupResult, Name)>> {
     ])
 }
 
-fn check(row: &Lookup, fields: &Fields<'_, '_>) {
+fn check(row: &Lookup, fields: &FieldReader<'_, '_>) {
     let server = LookupServer::of_url(&row.url);
     if row.provides.is_empty() {
         fields.wrong("provides", "`provides` is empty", &format!("list some of {}", LookupResult::WORDS.join(", ")));
@@ -225,7 +225,7 @@ fn check(row: &Lookup, fields: &Fields<'_, '_>) {
     }
 }
 
-fn check_status_codes(row: &Lookup, server: Option<&LookupServer>, fields: &Fields<'_, '_>) {
+fn check_status_codes(row: &Lookup, server: Option<&LookupServer>, fields: &FieldReader<'_, '_>) {
     if !row.block_on.is_empty() && !row.provides(LookupResult::Block) {
         fields.wrong("block_on", "`block_on` has no effect", "add \"block\" to `provides`, or remove `block_on`");
     }
@@ -240,7 +240,7 @@ fn check_status_codes(row: &Lookup, server: Option<&LookupServer>, fields: &Fiel
     }
 }
 
-fn url(value: &Value<'_>) -> Read<Name> {
+fn url(value: &Value<'_>) -> ValueResult<Name> {
     let url = text(value)?;
     match LookupServer::of_url(url) {
         Some(LookupServer::Sip(_) | LookupServer::Enum { .. }) => Ok(url.into()),
@@ -266,7 +266,7 @@ fn url(value: &Value<'_>) -> Read<Name> {
     }
 }
 
-fn pointer(value: &Value<'_>) -> Read<Name> {
+fn pointer(value: &Value<'_>) -> ValueResult<Name> {
     let text = words(value)?;
     if text.starts_with('/') {
         return Ok(text);

@@ -1,10 +1,10 @@
 //! `[[mailer]]`: the SMTP server through which the cluster sends mail, and the syntax of mail addresses.
 
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, HOST, NAME, PASSWORD, Syntax, TEXT, URL, keyword};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, problem, split_host_port, text};
+use crate::column::value::{Value, ValueResult, problem, split_host_port, text};
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -76,7 +76,7 @@ impl Mailer {
     }
 }
 
-fn check(row: &Mailer, fields: &Fields<'_, '_>) {
+fn check(row: &Mailer, fields: &FieldReader<'_, '_>) {
     let secret = if fields.has("oauth_token_url") { "oauth_token_url" } else { "password" };
     for (given, other) in [
         ("username", secret),
@@ -112,7 +112,7 @@ pub fn is_mail_address(text: &str) -> bool {
     text.len() <= 254 && local.len() <= 64 && is_dotted(local, "!#$%&'*+-/=?^_`{|}~") && is_dotted(domain, "-")
 }
 
-fn address(value: &Value<'_>) -> Read<Name> {
+fn address(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_mail_address(text) {
         return Ok(text.into());

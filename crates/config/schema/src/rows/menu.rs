@@ -2,10 +2,10 @@
 
 use super::number::{DESTINATION, destination};
 use super::{Destination, Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, Syntax, TEXT, keyword, name_of, number, seconds};
 use crate::column::table::{distinct_tables, flattened, table};
-use crate::column::value::{Read, Value, parsed, problem, text};
+use crate::column::value::{Value, ValueResult, parsed, problem, text};
 use crate::holiday::Holiday;
 use crate::hours::Hours;
 use primitives::clock::Wall;
@@ -66,7 +66,7 @@ table! {
         /// How long each member may ring.
         ring_seconds: u32 = seconds(1..=3600).or(20),
         /// Where the call goes if no member answers.
-        on_failure: Option<Destination> = ONWARD.optional(),
+        on_failure: Option<Destination> = ONWARD_DESTINATION.optional(),
         /// The opening hours; always open without them.
         opening: Option<OpeningHours> = flattened().convert(OpeningKeys::stored, OpeningKeys::of).optional(),
     }
@@ -105,7 +105,7 @@ table! {
         invalid_prompt: Option<Name> = name_of("announcement").optional(),
         /// Where the call goes if the retries are used up or the chosen destination does not answer. Without it, Tandem
         /// hangs up.
-        on_failure: Option<Destination> = ONWARD.optional(),
+        on_failure: Option<Destination> = ONWARD_DESTINATION.optional(),
         /// The opening hours; always open without them.
         opening: Option<OpeningHours> = flattened().convert(OpeningKeys::stored, OpeningKeys::of).optional(),
     }
@@ -119,7 +119,7 @@ table! {
         /// 1 to 16 of the keys `0` to `9`, `*` and `#`.
         digits: Name = TEXT.read_by(digits).required(),
         /// Where the call goes.
-        to: Destination = ONWARD.required(),
+        to: Destination = ONWARD_DESTINATION.required(),
     }
 }
 
@@ -151,7 +151,7 @@ table! {
         /// Opening hours, as for a [route](#planroute): `"Mon-Fri 08:00-18:00 Europe/Berlin"`. Always open if unset.
         hours: Option<Hours> = Syntax::text("text", parsed).optional(),
         /// Where calls go outside `hours`. Required with `hours`.
-        on_closed: Option<Destination> = ONWARD.optional(),
+        on_closed: Option<Destination> = ONWARD_DESTINATION.optional(),
         /// Up to 100 closed days, in the time zone of `hours`: `"2027-03-26"`, `"12-25"` for every year, or a range such
         /// as `"12-24..01-01"`.
         holidays: Vec<Holiday> = HOLIDAY.set().at_most(100, "remove past ones").since(19),
@@ -161,7 +161,7 @@ table! {
 const HOLIDAY: Syntax<Holiday> = Syntax::text("dates", parsed);
 
 impl OpeningKeys {
-    fn stored(self, fields: &Fields<'_, '_>) -> Option<OpeningHours> {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<OpeningHours> {
         match (fields.has("hours"), fields.has("on_closed")) {
             (true, false) => fields.wrong("hours", "`hours` needs `on_closed`", "write where calls go at other times"),
             (false, true) => fields.wrong("on_closed", "`on_closed` has no effect", "write `hours`, or remove it"),
@@ -179,20 +179,20 @@ impl OpeningKeys {
     }
 }
 
-fn check_group(row: &Group, fields: &Fields<'_, '_>) {
+fn check_group(row: &Group, fields: &FieldReader<'_, '_>) {
     let count = row.members.len();
     if !(1..=Group::MAX_MEMBERS).contains(&count) {
         fields.wrong("members", &format!("it has {count} members"), &format!("list 1 to {}", Group::MAX_MEMBERS));
     }
 }
 
-fn check_option(option: &MenuOption, earlier: &[MenuOption], fields: &Fields<'_, '_>) {
+fn check_option(option: &MenuOption, earlier: &[MenuOption], fields: &FieldReader<'_, '_>) {
     if earlier.iter().any(|other| other.digits == option.digits) {
         fields.wrong("digits", &format!("two options have the digits {:?}", option.digits), "change or remove one");
     }
 }
 
-fn digits(value: &Value<'_>) -> Read<Name> {
+fn digits(value: &Value<'_>) -> ValueResult<Name> {
     let digits = text(value)?;
     if (1..=Menu::MAX_DIGITS).contains(&digits.len()) && digits.bytes().all(|key| b"0123456789*#".contains(&key)) {
         return Ok(digits.into());
@@ -202,7 +202,7 @@ fn digits(value: &Value<'_>) -> Read<Name> {
 }
 
 /// Something that rings. Anything else would answer at once, and take every call from the other members.
-fn member(value: &Value<'_>) -> Read<Destination> {
+fn member(value: &Value<'_>) -> ValueResult<Destination> {
     let member = destination(value)?;
     if matches!(member, Destination::User(_) | Destination::Trunk(_) | Destination::Number(_)) {
         return Ok(member);
@@ -211,10 +211,10 @@ fn member(value: &Value<'_>) -> Read<Destination> {
     problem(value, format!("`{member}` cannot be a member"), hint)
 }
 
-pub(super) const ONWARD: Syntax<Destination> = DESTINATION.read_by(onward);
+pub(super) const ONWARD_DESTINATION: Syntax<Destination> = DESTINATION.read_by(onward);
 
 /// A destination other than a plan, which would route the number of whichever DID led here.
-fn onward(value: &Value<'_>) -> Read<Destination> {
+fn onward(value: &Value<'_>) -> ValueResult<Destination> {
     let to = destination(value)?;
     if matches!(to, Destination::Plan(_)) {
         return problem(value, format!("`{to}` names no number to call"), "write `number:+…`");

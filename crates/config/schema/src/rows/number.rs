@@ -1,17 +1,17 @@
 //! `[[number]]`: DIDs. `[[ported]]`: numbers ported to another network.
 
 use super::{Location, Name, Recording, is_name};
-use crate::column::Right;
+use crate::column::CustomerRight;
 use crate::column::field::Field;
-use crate::column::fields::Fields;
-use crate::column::output::Output;
+use crate::column::fields::FieldReader;
+use crate::column::output::RowOutput;
 use crate::column::syntax::{FLAG, PHONE_NUMBER, STRING, Syntax, TEXT, TIME, keyword, name_of, seconds};
-use crate::column::table::{Declared, flattened, nested, table};
-use crate::column::value::{Read, Value, problem, text, words};
-use crate::column::{Refers, Section};
+use crate::column::table::{DeclaredTable, flattened, nested, table};
+use crate::column::value::{Value, ValueResult, problem, text, words};
+use crate::column::{ReferenceKind, Section};
 use crate::country::code_of;
 use crate::digits::{E164, Prefix, serde_by_text};
-use crate::routing_number::{BadRoutingNumber, RoutingNumber};
+use crate::routing_number::{ParseRoutingNumberError, RoutingNumber};
 use primitives::clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use std::fmt;
@@ -19,7 +19,7 @@ use std::str::FromStr;
 use std::sync::Arc;
 
 /// Maximum length of a chain of DIDs that forward to each other.
-pub const MAX_CHAIN: usize = 8;
+pub const MAX_FORWARD_CHAIN: usize = 8;
 
 /// Where calls to a DID are routed.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Hash)]
@@ -57,7 +57,7 @@ impl Destination {
     }
 }
 
-crate::word::words! {
+crate::keyword::words! {
     /// Where a DID is in its life cycle.
     NumberStatus {
         /// It takes calls, and its fees are charged.
@@ -101,14 +101,14 @@ impl NumberStatus {
     "a destination is `trunk:NAME`, `user:NAME`, `number:+…`, `plan:NAME`, `group:NAME`, `menu:NAME`, \
      `queue:NAME`, `room:NAME`, `voicemail:USER`, `announcement:NAME` or `stream:NAME`"
 )]
-pub struct BadDestination;
+pub struct ParseDestinationError;
 
 impl FromStr for Destination {
-    type Err = BadDestination;
+    type Err = ParseDestinationError;
 
-    fn from_str(text: &str) -> Result<Self, BadDestination> {
+    fn from_str(text: &str) -> Result<Self, ParseDestinationError> {
         match text.split_once(':') {
-            Some((_, "")) | None => Err(BadDestination),
+            Some((_, "")) | None => Err(ParseDestinationError),
             Some(("trunk", name)) => Ok(Self::Trunk(name.into())),
             Some(("user", name)) => Ok(Self::User(name.into())),
             Some(("voicemail", name)) => Ok(Self::Voicemail(name.into())),
@@ -119,8 +119,8 @@ impl FromStr for Destination {
             Some(("menu", name)) => Ok(Self::Menu(name.into())),
             Some(("queue", name)) => Ok(Self::Queue(name.into())),
             Some(("room", name)) => Ok(Self::Room(name.into())),
-            Some(("number", number)) => number.parse().map(Self::Number).map_err(|_| BadDestination),
-            Some(_) => Err(BadDestination),
+            Some(("number", number)) => number.parse().map(Self::Number).map_err(|_| ParseDestinationError),
+            Some(_) => Err(ParseDestinationError),
         }
     }
 }
@@ -175,7 +175,7 @@ table! {
         by_reason: Option<Box<ByReason>> = flattened().if_any_set(),
         /// Ring timeout for `to`, 30 by default if `on_no_answer` is set. For a group, a written value replaces the
         /// group's own.
-        ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(Right::Forwarding),
+        ring_seconds: Option<u32> = seconds(1..=3600).optional().customer_may_change(CustomerRight::Forwarding),
         /// The address as free text, for your own records. It is not sent with calls.
         emergency_address: Option<String> = STRING.read_by(|value| Ok(words(value)?.to_string())).optional(),
         /// The address and callback number for emergency calls that present this DID.
@@ -195,7 +195,7 @@ table! {
         open_length: bool = FLAG.or(false).since(18),
         /// A name such as "Reception" or "London", which the customer sees. Listings can filter by it.
         #[serde(default, skip_serializing_if = "Option::is_none")]
-        label: Option<Name> = TEXT.optional().since(19).customer_may_change(Right::Forwarding),
+        label: Option<Name> = TEXT.optional().since(19).customer_may_change(CustomerRight::Forwarding),
         /// Its place in the [life cycle](../routing/number-stock.md). Only `active` and `porting_in` are in service.
         #[serde(default, skip_serializing_if = "NumberStatus::is_active")]
         status: NumberStatus = keyword().or(NumberStatus::Active).since(19),
@@ -205,15 +205,15 @@ table! {
         /// The user or trunk that gets the DID's [texts](../partners/messages.md), wherever its calls go.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         texts_to: Option<Box<Destination>> =
-            DESTINATION.field().boxed().optional().since(21).customer_may_change(Right::Forwarding),
+            DESTINATION.field().boxed().optional().since(21).customer_may_change(CustomerRight::Forwarding),
     }
 }
 
-fn is_in_service(fields: &Fields<'_, '_>) -> bool {
+fn is_in_service(fields: &FieldReader<'_, '_>) -> bool {
     fields.text("status").is_none_or(|word| NumberStatus::of_word(word).is_some_and(NumberStatus::in_service))
 }
 
-fn check(row: &Number, fields: &Fields<'_, '_>) {
+fn check(row: &Number, fields: &FieldReader<'_, '_>) {
     if let Some((what, hint)) = row.block_fault() {
         fields.wrong("open_length", what, hint);
     }
@@ -241,7 +241,7 @@ fn check(row: &Number, fields: &Fields<'_, '_>) {
 
 impl Number {
     /// The fewest digits of a block's number. A shorter one would take the calls to a whole area.
-    pub(crate) const SHORTEST_BLOCK: usize = 6;
+    pub(crate) const MIN_BLOCK_DIGITS: usize = 6;
 
     /// A DID without an account, a destination or any other setting.
     #[must_use]
@@ -288,7 +288,7 @@ impl Number {
     /// Why the DID cannot have `open_length`, and how to fix that.
     #[must_use]
     pub fn block_fault(&self) -> Option<(&'static str, &'static str)> {
-        (self.open_length && self.number.digits().len() < Self::SHORTEST_BLOCK)
+        (self.open_length && self.number.digits().len() < Self::MIN_BLOCK_DIGITS)
             .then_some(("the number of a block needs at least 6 digits", "write all digits that its numbers share"))
     }
 
@@ -358,7 +358,7 @@ table! {
 }
 
 pub(super) const DESTINATION: Syntax<Destination> =
-    Syntax::text("destination", destination).refers(Refers::Destination);
+    Syntax::text("destination", destination).refers(ReferenceKind::Destination);
 const DESTINATION_FORMS: &str = concat!(
     r#"`"trunk:NAME"`, `"user:NAME"`, `"number:+…"`, `"plan:NAME"`, `"group:NAME"`, "#,
     r#"`"menu:NAME"`, `"queue:NAME"`, `"room:NAME"`, `"voicemail:USER"`, `"stream:NAME"` or `"announcement:NAME"`"#
@@ -389,24 +389,30 @@ impl Ported {
 
 fn routing_number() -> Field<RoutingNumber> {
     /// In TOML, a network code has a letter, or a digit directly after its quote.
-    const OF_CODES: [&str; 16] =
+    const NETWORK_CODE_MARKERS: [&str; 16] =
         ["A", "B", "C", "D", "E", "F", "\"0", "\"1", "\"2", "\"3", "\"4", "\"5", "\"6", "\"7", "\"8", "\"9"];
-    fn read(value: &Value<'_>) -> Read<RoutingNumber> {
+    fn read(value: &Value<'_>) -> ValueResult<RoutingNumber> {
         let text = text(value)?;
         match crate::phone::read(text).map(RoutingNumber::from).or_else(|| text.parse().ok()) {
             Some(number) => Ok(number),
-            None => problem(value, format!("{text:?} is not a routing number"), BadRoutingNumber),
+            None => problem(value, format!("{text:?} is not a routing number"), ParseRoutingNumberError),
         }
     }
-    OF_CODES.into_iter().fold(Syntax::text("routing number", read).field(), |field, part| field.value_since(part, 18))
+    NETWORK_CODE_MARKERS
+        .into_iter()
+        .fold(Syntax::text("routing number", read).field(), |field, part| field.value_since(part, 18))
 }
 
 fn did_destination() -> Field<Destination> {
-    DESTINATION.called("same as `to`").field().value_since("announcement:", 10).customer_may_change(Right::Forwarding)
+    DESTINATION
+        .called("same as `to`")
+        .field()
+        .value_since("announcement:", 10)
+        .customer_may_change(CustomerRight::Forwarding)
 }
 
 /// A destination such as `trunk:acme-pbx`. A space after the colon is allowed.
-pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
+pub(super) fn destination(value: &Value<'_>) -> ValueResult<Destination> {
     let text = text(value)?;
     let bare: String = text.split_whitespace().collect();
     if let Some(number) = bare.strip_prefix("number:").and_then(crate::phone::read).map(crate::phone::normalised) {
@@ -427,16 +433,16 @@ pub(super) fn destination(value: &Value<'_>) -> Read<Destination> {
 }
 
 /// A row of the DNO list is stored as its number alone.
-impl Declared for E164 {
+impl DeclaredTable for E164 {
     fn section() -> &'static Section {
         Dno::section()
     }
 
-    fn read(fields: &mut Fields<'_, '_>) -> Option<Self> {
+    fn read(fields: &mut FieldReader<'_, '_>) -> Option<Self> {
         Dno::read(fields).map(|row| row.number)
     }
 
-    fn write(&self, output: &mut Output) {
+    fn write(&self, output: &mut RowOutput) {
         Dno { number: *self }.write(output);
     }
 }

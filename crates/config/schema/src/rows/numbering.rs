@@ -6,7 +6,7 @@
 use super::{Name, words};
 use crate::column::syntax::{COUNTRY, FLAG, HOST, Syntax, keyword, linked_keyword, one_of};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, parsed, prefix, problem};
+use crate::column::value::{Value, ValueResult, parsed, prefix, problem};
 use crate::country::Country;
 use crate::digits::{Prefix, serde_by_text};
 use crate::routing_number::PortingPrefix;
@@ -152,7 +152,7 @@ pub struct Extension(Name);
 /// The text is not a valid extension.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[error("write 2 to 8 digits, for example \"101\", or a range with `x` for any digit, \"2xxx\"")]
-pub struct BadExtension;
+pub struct ParseExtensionError;
 
 impl Extension {
     /// An emergency number that it includes: one of `country`, or 911, which people dial everywhere.
@@ -190,14 +190,14 @@ impl Extension {
 }
 
 impl FromStr for Extension {
-    type Err = BadExtension;
+    type Err = ParseExtensionError;
 
-    fn from_str(text: &str) -> Result<Self, BadExtension> {
+    fn from_str(text: &str) -> Result<Self, ParseExtensionError> {
         let text = text.to_ascii_lowercase();
         let (begins, good) =
             (text.starts_with(|first: char| first.is_ascii_digit()), |sign| matches!(sign, b'0'..=b'9' | b'x'));
         let is_one = begins && (2..=8).contains(&text.len()) && text.bytes().all(good);
-        if is_one { Ok(Self(text.into())) } else { Err(BadExtension) }
+        if is_one { Ok(Self(text.into())) } else { Err(ParseExtensionError) }
     }
 }
 
@@ -215,7 +215,7 @@ impl fmt::Debug for Extension {
 
 serde_by_text!(Extension, "a short number");
 
-fn area_code(value: &Value<'_>) -> Read<Prefix> {
+fn area_code(value: &Value<'_>) -> ValueResult<Prefix> {
     let code = prefix(value)?;
     if (1..=6).contains(&code.len()) && code.symbols().all(|sign| sign.is_ascii_digit()) {
         return Ok(code);
@@ -240,7 +240,7 @@ mod tests {
         );
         assert!(range.meets(&extension("210x")) && !range.meets(&extension("21x")) && !range.meets(&extension("3104")));
         for bad in ["", "1", "x01", "1-2", "123456789", "1y"] {
-            assert_eq!(bad.parse::<Extension>(), Err(BadExtension), "{bad}");
+            assert_eq!(bad.parse::<Extension>(), Err(ParseExtensionError), "{bad}");
         }
     }
 }

@@ -1,12 +1,12 @@
 //! The digest password of a trunk or SIP user, which is stored only as hashes.
 
 use super::Name;
-use crate::REALM;
-use crate::column::Right;
-use crate::column::fields::Fields;
+use crate::DEFAULT_REALM;
+use crate::column::CustomerRight;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{PASSWORD, Syntax};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, problem, text};
+use crate::column::value::{Value, ValueResult, problem, text};
 use primitives::secret::{Algorithm, Ha1};
 
 pub(super) const MD5_HASH: Syntax<String> = Syntax::text("32 hexadecimal digits", |value| hash(value, 32));
@@ -17,7 +17,7 @@ table! {
     #[derive(Clone, PartialEq)]
     pub(super) struct Password {
         /// Digest password. Only its hashes are stored.
-        password: Option<Name> = PASSWORD.optional().customer_may_change(Right::Passwords),
+        password: Option<Name> = PASSWORD.optional().customer_may_change(CustomerRight::Passwords),
         /// Alternative to `password`: the MD5 hash of `username:tandem:password`.
         ha1: Option<String> = MD5_HASH.secret().optional(),
         /// The SHA-256 equivalent of `ha1`, set in addition to it.
@@ -31,7 +31,7 @@ impl Password {
     }
 
     /// The hashes to store; `None` if no key is set, or if the keys conflict.
-    pub(super) fn hashed(self, username: Option<&str>, realm: &str, fields: &Fields<'_, '_>) -> Option<Ha1> {
+    pub(super) fn hashed(self, username: Option<&str>, realm: &str, fields: &FieldReader<'_, '_>) -> Option<Ha1> {
         match (self.password, self.ha1, self.ha1_sha256) {
             (Some(_), Some(_), _) | (Some(_), _, Some(_)) => {
                 fields.wrong("ha1", "the row has both `password` and `ha1`", "keep one of them");
@@ -53,7 +53,7 @@ impl Password {
 }
 
 /// Checks that a password given as hashes includes the one of its digest algorithm.
-pub(super) fn check_digest(ha1: Option<&Ha1>, digest: Algorithm, fields: &Fields<'_, '_>) {
+pub(super) fn check_digest(ha1: Option<&Ha1>, digest: Algorithm, fields: &FieldReader<'_, '_>) {
     if ha1.is_some_and(|ha1| ha1.under(digest).is_none()) {
         fields.wrong(
             "digest",
@@ -63,7 +63,7 @@ pub(super) fn check_digest(ha1: Option<&Ha1>, digest: Algorithm, fields: &Fields
     }
 }
 
-fn hash(value: &Value<'_>, length: usize) -> Read<String> {
+fn hash(value: &Value<'_>, length: usize) -> ValueResult<String> {
     let text = text(value)?;
     if text.len() == length && text.bytes().all(|byte| byte.is_ascii_hexdigit()) {
         return Ok(text.to_ascii_lowercase());
@@ -71,6 +71,6 @@ fn hash(value: &Value<'_>, length: usize) -> Read<String> {
     problem(
         value,
         "the password hash has the wrong length or is not hexadecimal",
-        format!("write the {length} hexadecimal digits of H(username:{REALM}:password)"),
+        format!("write the {length} hexadecimal digits of H(username:{DEFAULT_REALM}:password)"),
     )
 }

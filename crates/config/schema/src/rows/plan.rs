@@ -3,11 +3,11 @@
 use super::RoutePolicy;
 use super::{Name, words};
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, HOURS, NAME, PER_MINUTE, PREFIX, Syntax, TEXT, keyword, name_of, range, seconds};
 use crate::column::table::flattened;
 use crate::column::table::{implied, table, tables};
-use crate::column::value::{Read, Value, money, one_prefix, problem, text};
+use crate::column::value::{Value, ValueResult, money, one_prefix, problem, text};
 use crate::country::code_of;
 use crate::digits::Prefix;
 use crate::hours::Hours;
@@ -123,7 +123,7 @@ table! {
 }
 
 fn route_prefix() -> Field<Prefix> {
-    fn read(value: &Value<'_>) -> Read<Prefix> {
+    fn read(value: &Value<'_>) -> ValueResult<Prefix> {
         let has_country = |text: &&str| !text.starts_with('+') && code_of(Prefix::leading(text)).is_some();
         let code = || Prefix::of_route(text(value).ok().filter(has_country)?).ok();
         one_prefix(value, "plan.route").or_else(|problem| code().ok_or(problem))
@@ -135,13 +135,13 @@ fn routes() -> Field<Vec<Route>> {
     tables("routes").named("route", "The plan's routes, written as `[[plan.route]]`")
 }
 
-fn check_plan(row: &PlanHead, fields: &Fields<'_, '_>) {
+fn check_plan(row: &PlanHead, fields: &FieldReader<'_, '_>) {
     if row.short_call_seconds.is_some() && !fields.has("margin") {
         fields.wrong("short_call_seconds", "`short_call_seconds` needs a margin", "write `margin = \"0\"` too");
     }
 }
 
-fn check_route(Route { trunks, .. }: &Route, fields: &Fields<'_, '_>) {
+fn check_route(Route { trunks, .. }: &Route, fields: &FieldReader<'_, '_>) {
     if fields.is_empty_list("trunks") {
         fields.wrong("trunks", "the route's list of trunks is empty", "name at least one trunk");
     }
@@ -155,11 +155,11 @@ fn check_route(Route { trunks, .. }: &Route, fields: &Fields<'_, '_>) {
     }
 }
 
-fn has_percent_margin(fields: &Fields<'_, '_>) -> bool {
+fn has_percent_margin(fields: &FieldReader<'_, '_>) -> bool {
     fields.text("margin").is_some_and(|text| text.trim_end().ends_with('%'))
 }
 
-fn percentage(value: &Value<'_>) -> Read<Decimal> {
+fn percentage(value: &Value<'_>) -> ValueResult<Decimal> {
     let percent = text(value)?.trim_end().strip_suffix('%').unwrap_or_default();
     match Decimal::from_str_exact(percent.trim()) {
         Ok(percent) if percent <= Decimal::ONE_HUNDRED => Ok(percent),

@@ -3,7 +3,7 @@
 use super::number::{DESTINATION, Destination};
 use super::schedule::{RowAction, Schedule, ScheduledChange};
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, PHONE_NUMBER, TEXT, TIME, keyword, name_of};
 use crate::column::table::table;
 use crate::digits::E164;
@@ -50,7 +50,7 @@ table! {
         /// The customer, who can read the order.
         account: Name = name_of("account").required(),
         /// 1 to 1,000 numbers.
-        numbers: Vec<E164> = PHONE_NUMBER.set().required().at_most(PortOrder::MOST_NUMBERS, "use several orders"),
+        numbers: Vec<E164> = PHONE_NUMBER.set().required().at_most(PortOrder::MAX_NUMBERS, "use several orders"),
         /// The destination of the DIDs that a port-in creates.
         to: Option<Destination> = DESTINATION.optional(),
         /// The losing or gaining carrier.
@@ -70,11 +70,11 @@ table! {
 
 impl PortOrder {
     /// The most orders in the tables.
-    pub const MOST: usize = 10_000;
+    pub const MAX_ROWS: usize = 10_000;
     /// The most numbers in one order.
-    pub const MOST_NUMBERS: usize = 1000;
+    pub const MAX_NUMBERS: usize = 1000;
     /// The keys that are copied to the new order when one is split.
-    pub const SHARED_BY_PARTS: [&'static str; 5] = ["direction", "account", "to", "other_carrier", "requested_at"];
+    pub const KEYS_COPIED_ON_SPLIT: [&'static str; 5] = ["direction", "account", "to", "other_carrier", "requested_at"];
 
     /// Whether the numbers may still move.
     #[must_use]
@@ -97,11 +97,11 @@ impl PortOrder {
     }
 }
 
-fn check(row: &PortOrder, fields: &Fields<'_, '_>) {
+fn check(row: &PortOrder, fields: &FieldReader<'_, '_>) {
     if fields.is_empty_list("numbers") {
         fields.wrong("numbers", "the order has no numbers", "list at least one");
     }
-    if !crate::word::is_name(&row.schedule_name()) {
+    if !crate::keyword::is_name(&row.schedule_name()) {
         fields.wrong("name", "the name is too long", "use at most 59 characters");
     }
     if row.direction == PortDirection::Out && row.to.is_some() {

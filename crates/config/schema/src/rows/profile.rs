@@ -3,14 +3,14 @@
 use super::{Name, Trunk};
 use crate::column::partial::partial;
 use crate::column::syntax::{NAME, TEXT};
-use crate::column::table::{Declared as _, table};
+use crate::column::table::{DeclaredTable as _, table};
 use crate::column::{Column, Section};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::sync::LazyLock;
 
 /// The keys that identify one trunk or record its state.
-const PER_TRUNK: &[&str] = &[
+const PER_TRUNK_KEYS: &[&str] = &[
     "name",
     "external_id",
     "disabled",
@@ -51,10 +51,10 @@ impl TrunkProfile {
     /// The columns of a trunk that a profile can set.
     pub(crate) fn settings() -> &'static Section {
         fn is_shared(column: &Column) -> bool {
-            !column.value.is_sensitive && column.value.refers.is_none() && !PER_TRUNK.contains(&column.key)
+            !column.value.is_sensitive && column.value.refers.is_none() && !PER_TRUNK_KEYS.contains(&column.key)
         }
-        static SETTINGS: LazyLock<&Section> =
+        static SETTINGS_SECTION: LazyLock<&Section> =
             LazyLock::new(|| Trunk::section().partial("profile.trunk".to_owned(), is_shared));
-        &SETTINGS
+        &SETTINGS_SECTION
     }
 }

@@ -1,14 +1,14 @@
 //! `[[queue]]`: call queues. `[[room]]`: conference rooms.
 
 use super::Extension;
-use super::menu::ONWARD;
+use super::menu::ONWARD_DESTINATION;
 use super::user::EXTENSION;
 use super::user::USER_REFERENCE;
 use super::{Destination, Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, NAME, PASSWORD, keyword, name_of, number, seconds};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, problem, text};
+use crate::column::value::{Value, ValueResult, problem, text};
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -48,7 +48,7 @@ table! {
         /// How long a caller waits before it overflows. An agent that is ringing may still answer.
         max_wait_seconds: u32 = seconds(1..=3600).or(600),
         /// Where a caller goes that overflows. Without it, the call ends.
-        on_overflow: Option<Destination> = ONWARD.optional(),
+        on_overflow: Option<Destination> = ONWARD_DESTINATION.optional(),
         /// The number that the account's phones dial, or transfer a call to, such as `"500"`. The account needs a DID.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         extension: Option<Extension> = EXTENSION.optional().since(21),
@@ -92,14 +92,14 @@ impl Room {
     pub const MAX_PIN_DIGITS: usize = 12;
 }
 
-fn check_queue(row: &Queue, fields: &Fields<'_, '_>) {
+fn check_queue(row: &Queue, fields: &FieldReader<'_, '_>) {
     if let Some(user) = row.paused.iter().find(|user| !row.agents.contains(user)) {
         let hint = "add it to `agents`, or remove it from `paused`";
         fields.wrong("paused", &format!("`{user}` is paused, but is no agent"), hint);
     }
 }
 
-fn check_room(row: &Room, fields: &Fields<'_, '_>) {
+fn check_room(row: &Room, fields: &FieldReader<'_, '_>) {
     if fields.has("moderator_pin") && !fields.has("pin") {
         fields.wrong("moderator_pin", "`moderator_pin` needs `pin`", "set a PIN for the other participants");
     } else if row.moderator_pin.is_some() && row.moderator_pin == row.pin {
@@ -110,7 +110,7 @@ fn check_room(row: &Room, fields: &Fields<'_, '_>) {
 }
 
 /// A shorter PIN could be guessed in a few days, although wrong ones are limited.
-fn pin(value: &Value<'_>) -> Read<Name> {
+fn pin(value: &Value<'_>) -> ValueResult<Name> {
     let pin = text(value)?;
     if (6..=Room::MAX_PIN_DIGITS).contains(&pin.len()) && pin.bytes().all(|key| key.is_ascii_digit()) {
         return Ok(pin.into());

@@ -1,8 +1,8 @@
 //! The recording keys of trunks, SIP users and DIDs.
 
 use super::Name;
-use crate::column::Refers;
-use crate::column::fields::Fields;
+use crate::column::ReferenceKind;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, NAME};
 use crate::column::table::table;
 use serde::{Deserialize, Serialize};
@@ -16,7 +16,7 @@ table! {
         /// [Records](../media/recording.md) the trunk's calls, in both directions.
         record: bool = FLAG.or(false).since(13),
         /// The trunk of an external recorder that receives these calls by [SIPREC](../media/siprec.md).
-        siprec: Option<Name> = NAME.refers(Refers::Table("trunk")).optional().since(13),
+        siprec: Option<Name> = NAME.refers(ReferenceKind::Table("trunk")).optional().since(13),
         /// Ends a call that cannot be recorded, except an emergency call.
         record_required: bool = FLAG.or(false),
         /// The announcement that both parties hear when recording starts.
@@ -24,7 +24,7 @@ table! {
     }
 }
 
-fn check(row: &Recording, fields: &Fields<'_, '_>) {
+fn check(row: &Recording, fields: &FieldReader<'_, '_>) {
     for (key, is_set) in [("record_required", row.record_required), ("record_notice", row.record_notice.is_some())] {
         if is_set && !row.record && row.siprec.is_none() {
             fields.wrong(key, "the calls are not recorded", "write `record = true` or `siprec`, or remove this key");

@@ -1,11 +1,11 @@
 //! `rules` of a trunk's ingress or egress.
 
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{STRING, Syntax, keyword, number};
 use crate::column::table::{table, tables};
 use crate::column::value::string;
-use rules::{Action, MOST_RULES, Phase, Rule, Rules, Spec};
+use rules::{Action, MAX_RULES, Phase, Rule, Rules, Spec};
 
 table! {
     /// Each entry of `rules` in `[trunk.ingress]` or `[trunk.egress]` is one rule, and a list has at most 32.
@@ -61,7 +61,7 @@ table! {
     }
 }
 
-fn check(row: &Spec, fields: &Fields<'_, '_>) {
+fn check(row: &Spec, fields: &FieldReader<'_, '_>) {
     // A `value` of the wrong type has been reported, and is not missing as well.
     let is_unread = row.value.is_none() && fields.has("value");
     if let Err(invalid) = Rule::new(row.clone())
@@ -72,7 +72,7 @@ fn check(row: &Spec, fields: &Fields<'_, '_>) {
 }
 
 /// Reports the rules that make sense only for calls to a trunk.
-pub(super) fn check_ingress(rules: &Rules, fields: &Fields<'_, '_>) {
+pub(super) fn check_ingress(rules: &Rules, fields: &FieldReader<'_, '_>) {
     for (position, spec) in (1..).zip(rules.specs()) {
         if let Err(invalid) = spec.check_ingress() {
             fields.wrong("rules", &format!("rule {position}: {}", invalid.what), &invalid.hint);
@@ -82,7 +82,7 @@ pub(super) fn check_ingress(rules: &Rules, fields: &Fields<'_, '_>) {
 
 pub(super) fn trunk_rules() -> Field<Rules> {
     tables::<Spec>("rules")
-        .at_most(MOST_RULES, "list several `headers` in one rule")
+        .at_most(MAX_RULES, "list several `headers` in one rule")
         .convert::<Rules>(
             |specs, _| specs.into_iter().map(|spec| Rule::new(spec).ok()).collect(),
             |rules| rules.specs().cloned().collect(),

@@ -1,7 +1,7 @@
 //! `[[schedule]]`: changes of other rows that take effect at a set time.
 
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, NAME, TEXT, TIME, keyword};
 use crate::column::table::{table, tables};
 use primitives::clock::Wall;
@@ -32,7 +32,7 @@ table! {
         at: Wall = TIME.required(),
         /// 1 to 1,000 changes, applied in order.
         changes: Vec<ScheduledChange> =
-            tables("changes").required().at_most(Schedule::MOST_CHANGES, "use several schedules"),
+            tables("changes").required().at_most(Schedule::MAX_CHANGES, "use several schedules"),
         /// Allows what a request needs
         /// [`confirm`, `move` or `allow_foreign`](resources.md#parameters-and-headers-of-a-change) for, such as
         /// removing a limit or ending a suspension.
@@ -44,9 +44,9 @@ table! {
 
 impl Schedule {
     /// The most schedules in the tables.
-    pub const MOST: usize = 10_000;
+    pub const MAX_ROWS: usize = 10_000;
     /// The most changes in one schedule.
-    pub const MOST_CHANGES: usize = 1000;
+    pub const MAX_CHANGES: usize = 1000;
 }
 
 table! {
@@ -69,8 +69,8 @@ table! {
     }
 }
 
-fn check(_: &Schedule, fields: &Fields<'_, '_>) {
+fn check(_: &Schedule, fields: &FieldReader<'_, '_>) {
     if fields.is_empty_list("changes") {
-        fields.wrong("changes", "it has 0 changes", &format!("list 1 to {} changes", Schedule::MOST_CHANGES));
+        fields.wrong("changes", "it has 0 changes", &format!("list 1 to {} changes", Schedule::MAX_CHANGES));
     }
 }

@@ -2,10 +2,10 @@
 //! call.
 
 use super::Name;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{COUNTRY, FLAG, NAME, PHONE_NUMBER, PREFIX, PREFIXES, TEXT, number};
 use crate::column::table::{nested, table, tables};
-use crate::column::value::{Read, Value, problem, text};
+use crate::column::value::{Value, ValueResult, problem, text};
 use crate::country::Country;
 use crate::digits::{E164, Prefix};
 use serde::{Deserialize, Serialize};
@@ -76,13 +76,13 @@ table! {
         /// For how long after an emergency call the [calls to its caller](../routing/emergency.md#callbacks) pass
         /// blocks and limits.
         #[serde(default = "callback_minutes")]
-        callback_minutes: u32 = number(0..=1440).or(Emergency::CALLBACK_MINUTES).since(12),
+        callback_minutes: u32 = number(0..=1440).or(Emergency::DEFAULT_CALLBACK_MINUTES).since(12),
     }
 }
 
 impl Emergency {
     /// The default of `callback_minutes`.
-    pub const CALLBACK_MINUTES: u32 = 60;
+    pub const DEFAULT_CALLBACK_MINUTES: u32 = 60;
 
     /// Whether a call from `country` to another emergency number may be sent to this one. An entry without a `country`
     /// is unsuitable if its number is an emergency number only elsewhere.
@@ -99,37 +99,37 @@ impl Emergency {
 
 /// The default `callback_minutes`, for rows stored before this column existed.
 const fn callback_minutes() -> u32 {
-    Emergency::CALLBACK_MINUTES
+    Emergency::DEFAULT_CALLBACK_MINUTES
 }
 
-fn check_emergency(row: &Emergency, fields: &Fields<'_, '_>) {
+fn check_emergency(row: &Emergency, fields: &FieldReader<'_, '_>) {
     if row.number.is_empty() || row.trunks.is_empty() {
         fields.wrong("number", "an emergency number needs digits and at least one trunk", "write both");
     }
 }
 
-fn check_redress(_: &Redress, fields: &Fields<'_, '_>) {
+fn check_redress(_: &Redress, fields: &FieldReader<'_, '_>) {
     if !["url", "tel", "email"].iter().any(|key| fields.has(key)) {
         fields.wrong("", "it names no contact", "write `url`, `tel` or `email`");
     }
 }
 
-fn url(value: &Value<'_>) -> Read<Name> {
+fn url(value: &Value<'_>) -> ValueResult<Name> {
     let is_url = |url: &str| url.strip_prefix("https://").is_some_and(|rest| !rest.is_empty());
     contact(value, is_url, "https://example.com/blocked")
 }
 
-fn email(value: &Value<'_>) -> Read<Name> {
+fn email(value: &Value<'_>) -> ValueResult<Name> {
     let is_email = |email: &str| email.split_once('@').is_some_and(|(user, host)| !user.is_empty() && !host.is_empty());
     contact(value, is_email, "blocked@example.com")
 }
 
 /// Reads a contact. It is sent within a quoted list whose separator is `;`.
-fn contact(value: &Value<'_>, has_form: impl Fn(&str) -> bool, example: &str) -> Read<Name> {
-    const LONGEST: usize = 256;
+fn contact(value: &Value<'_>, has_form: impl Fn(&str) -> bool, example: &str) -> ValueResult<Name> {
+    const MAX_CONTACT_BYTES: usize = 256;
     let text = text(value)?;
     let is_plain = text.bytes().all(|byte| byte.is_ascii_graphic() && !b"\";\\".contains(&byte));
-    if has_form(text) && is_plain && text.len() <= LONGEST {
+    if has_form(text) && is_plain && text.len() <= MAX_CONTACT_BYTES {
         return Ok(text.into());
     }
     let hint = format!("write it like \"{example}\", without spaces, quotes, backslashes or semicolons");

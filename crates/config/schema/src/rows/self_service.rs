@@ -1,6 +1,6 @@
 //! `[account.self_service]`: what the provider lets a customer do.
 
-use crate::column::Right;
+use crate::column::CustomerRight;
 use crate::column::syntax::{FLAG, number};
 use crate::column::table::table;
 use serde::{Deserialize, Serialize};
@@ -58,19 +58,19 @@ impl Default for SelfService {
 impl SelfService {
     /// Whether the customer has this right.
     #[must_use]
-    pub const fn grants(&self, right: Right) -> bool {
+    pub const fn grants(&self, right: CustomerRight) -> bool {
         match right {
-            Right::Forwarding => self.forwarding,
-            Right::Addresses => self.addresses,
-            Right::Passwords => self.passwords,
-            Right::Recordings => matches!(self.recordings, Some(true)),
-            Right::Phones => self.phones > 0,
-            Right::CallFlows => self.call_flows,
-            Right::CallControl => self.call_control,
-            Right::Countries => self.allowed_countries,
-            Right::Notifications => self.notifications,
-            Right::ApiKeys => self.api_keys,
-            Right::Colleagues => self.colleagues,
+            CustomerRight::Forwarding => self.forwarding,
+            CustomerRight::Addresses => self.addresses,
+            CustomerRight::Passwords => self.passwords,
+            CustomerRight::Recordings => matches!(self.recordings, Some(true)),
+            CustomerRight::Phones => self.phones > 0,
+            CustomerRight::CallFlows => self.call_flows,
+            CustomerRight::CallControl => self.call_control,
+            CustomerRight::Countries => self.allowed_countries,
+            CustomerRight::Notifications => self.notifications,
+            CustomerRight::ApiKeys => self.api_keys,
+            CustomerRight::Colleagues => self.colleagues,
         }
     }
 }

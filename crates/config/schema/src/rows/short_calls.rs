@@ -1,6 +1,6 @@
 //! How a rate treats short calls: a grace period, and a surcharge.
 
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{AMOUNT, Syntax, range};
 use crate::column::table::table;
 use rust_decimal::Decimal;
@@ -36,7 +36,7 @@ impl ShortCalls {
     }
 }
 
-fn check(row: &ShortCalls, fields: &Fields<'_, '_>) {
+fn check(row: &ShortCalls, fields: &FieldReader<'_, '_>) {
     if row.seconds == 0 && !row.fee.is_zero() {
         fields.wrong("short_call_fee", "`short_call_fee` needs a duration", "write `short_call_seconds = 6` too");
     }

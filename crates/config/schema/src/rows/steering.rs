@@ -1,6 +1,6 @@
 //! The keys that steer calls between vendors: a plan's or route's health rules, and a trunk's volume terms.
 
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, PREFIXES, number, seconds};
 use crate::column::table::table;
 use crate::digits::Prefix;
@@ -89,7 +89,7 @@ impl Steering {
     }
 }
 
-fn check_steering(row: &Steering, fields: &Fields<'_, '_>) {
+fn check_steering(row: &Steering, fields: &FieldReader<'_, '_>) {
     if row.commitment_minutes.zip(row.cap_minutes).is_some_and(|(commitment, cap)| cap < commitment) {
         fields.wrong("cap_minutes", "the cap is below `commitment_minutes`", "raise the cap, or lower the commitment");
     }

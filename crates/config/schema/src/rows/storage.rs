@@ -2,17 +2,17 @@
 
 use super::webhook::{WebhookSecret, secret};
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, NAME, PASSWORD, Syntax, TEXT, keyword, number};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, problem, split_host_port, text};
+use crate::column::value::{Value, ValueResult, problem, split_host_port, text};
 use serde::{Deserialize, Serialize};
 
 const DAYS: Syntax<u32> = number(0..=36_500).called("days").unit("days");
 /// The most bytes in a sink's name.
-const SINK_NAME: usize = 32;
+const MAX_SINK_NAME_BYTES: usize = 32;
 /// The most bytes in a session token. Those of Amazon are usually below 4,096.
-const SESSION_TOKEN: usize = 8192;
+const MAX_SESSION_TOKEN_BYTES: usize = 8192;
 
 table! {
     /// The [retention and storage](../operate/retention.md) of CDRs and recordings on all nodes. There can be only one.
@@ -57,7 +57,7 @@ impl Storage {
     }
 }
 
-fn check_storage(row: &Storage, fields: &Fields<'_, '_>) {
+fn check_storage(row: &Storage, fields: &FieldReader<'_, '_>) {
     if row.cdr_keep_days.zip(row.cdr_mask_days).is_some_and(|(keep, mask)| keep > 0 && mask >= keep) {
         fields.wrong(
             "cdr_mask_days",
@@ -72,15 +72,15 @@ fn check_storage(row: &Storage, fields: &Fields<'_, '_>) {
     }
 }
 
-fn session_token(value: &Value<'_>) -> Read<Name> {
+fn session_token(value: &Value<'_>) -> ValueResult<Name> {
     let token = text(value)?;
-    if (1..=SESSION_TOKEN).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic()) {
+    if (1..=MAX_SESSION_TOKEN_BYTES).contains(&token.len()) && token.bytes().all(|byte| byte.is_ascii_graphic()) {
         return Ok(token.into());
     }
     problem(value, "it is not a session token", "write up to 8,192 characters, without spaces or line breaks")
 }
 
-fn bucket_url(value: &Value<'_>) -> Read<Name> {
+fn bucket_url(value: &Value<'_>) -> ValueResult<Name> {
     let url = text(value)?;
     let is_plain = |name: &str| {
         name.starts_with(|first: char| first.is_ascii_alphanumeric())
@@ -131,12 +131,12 @@ table! {
 
 impl CdrSink {
     /// The most sinks in the tables. Each has a thread on every node.
-    pub const MOST: usize = 16;
+    pub const MAX_ROWS: usize = 16;
 }
 
-fn check_sink(row: &CdrSink, fields: &Fields<'_, '_>) {
+fn check_sink(row: &CdrSink, fields: &FieldReader<'_, '_>) {
     // The embedded history is the sink `store`.
-    if row.name.len() > SINK_NAME || row.name.contains(['.', '+']) || &*row.name == "store" {
+    if row.name.len() > MAX_SINK_NAME_BYTES || row.name.contains(['.', '+']) || &*row.name == "store" {
         fields.wrong(
             "name",
             "a sink cannot have this name",

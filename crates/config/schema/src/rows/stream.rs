@@ -2,10 +2,10 @@
 
 use super::number::DESTINATION;
 use super::{Destination, Name};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, PASSWORD, Syntax, TEXT, seconds};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, problem, split_host_port, text, words};
+use crate::column::value::{Value, ValueResult, problem, split_host_port, text, words};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -41,7 +41,7 @@ impl Stream {
     pub const PLACEHOLDERS: [&str; 3] = ["{caller}", "{called}", "{call_id}"];
 }
 
-fn check(row: &Stream, fields: &Fields<'_, '_>) {
+fn check(row: &Stream, fields: &FieldReader<'_, '_>) {
     let mut names = BTreeSet::new();
     if let Some((name, _)) = row.parameters.iter().find(|(name, _)| !names.insert(name.clone())) {
         fields.wrong("parameters", &format!("the parameter {name:?} is listed twice"), "remove one");
@@ -49,10 +49,10 @@ fn check(row: &Stream, fields: &Fields<'_, '_>) {
 }
 
 /// The longest URL, in bytes.
-const LONGEST_URL: usize = 1024;
+const MAX_URL_BYTES: usize = 1024;
 
 /// Reads a WebSocket URL (RFC 6455 §3). The error message never quotes it, because its query may hold a key.
-fn url(value: &Value<'_>) -> Read<Name> {
+fn url(value: &Value<'_>) -> ValueResult<Name> {
     let url = text(value)?;
     let rest = url.strip_prefix("wss://").or_else(|| url.strip_prefix("ws://")).unwrap_or_default();
     let authority = rest.split(['/', '?']).next().unwrap_or_default();
@@ -60,14 +60,14 @@ fn url(value: &Value<'_>) -> Read<Name> {
         return problem(value, "the URL contains credentials", "write the key as `password`");
     }
     let is_allowed = |sign: u8| sign.is_ascii_graphic() && !b"\"#<>\\^`{|}".contains(&sign);
-    if split_host_port(authority).is_none() || url.len() > LONGEST_URL || !url.bytes().all(is_allowed) {
+    if split_host_port(authority).is_none() || url.len() > MAX_URL_BYTES || !url.bytes().all(is_allowed) {
         return problem(value, "the value is not a WebSocket URL", "write for example \"wss://agent.example/calls\"");
     }
     Ok(url.into())
 }
 
 /// Reads a key that fits into an HTTP header.
-fn password(value: &Value<'_>) -> Read<Name> {
+fn password(value: &Value<'_>) -> ValueResult<Name> {
     let password = text(value)?;
     if password.is_empty() || !password.bytes().all(|sign| sign.is_ascii_graphic()) {
         return problem(value, "the password cannot be sent in an HTTP header", "use ASCII characters without spaces");
@@ -75,7 +75,7 @@ fn password(value: &Value<'_>) -> Read<Name> {
     Ok(password.into())
 }
 
-fn parameter(value: &Value<'_>) -> Read<(Name, Name)> {
+fn parameter(value: &Value<'_>) -> ValueResult<(Name, Name)> {
     let pair = words(value)?;
     let Some((name, content)) = pair.split_once('=').filter(|(name, _)| !name.is_empty()) else {
         return problem(value, format!("{pair:?} is not a parameter"), "write \"NAME=VALUE\"");

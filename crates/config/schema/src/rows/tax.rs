@@ -1,10 +1,10 @@
 //! `[[account.invoice.tax]]`: a tax with its dates and the charges that it applies to.
 
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{DECIMAL, Syntax, TEXT, keyword};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, moment, price, problem};
+use crate::column::value::{Value, ValueResult, moment, price, problem};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use serde::{Deserialize, Serialize};
@@ -87,7 +87,7 @@ impl Tax {
         self.on.is_empty() || self.on.contains(&supply) || supply.is_calls() && self.on.contains(&Supply::Calls)
     }
 
-    pub(super) fn check_distinct(&self, earlier: &[Self], fields: &Fields<'_, '_>) {
+    pub(super) fn check_distinct(&self, earlier: &[Self], fields: &FieldReader<'_, '_>) {
         if earlier.iter().any(|other| other.name == self.name && other.from == self.from) {
             let what = format!("another tax named `{}` begins on the same day", self.name);
             fields.wrong("name", &what, "give each its own `name` or `from`");
@@ -95,7 +95,7 @@ impl Tax {
     }
 }
 
-fn check(row: &Tax, fields: &Fields<'_, '_>) {
+fn check(row: &Tax, fields: &FieldReader<'_, '_>) {
     if row.category == TaxCategory::Standard && !fields.has("percent") {
         fields.wrong("percent", "the tax has no rate", "write `percent = \"19\"`, or another `category`");
     }
@@ -110,7 +110,7 @@ fn check(row: &Tax, fields: &Fields<'_, '_>) {
     }
 }
 
-pub(super) fn percent(value: &Value<'_>) -> Read<Decimal> {
+pub(super) fn percent(value: &Value<'_>) -> ValueResult<Decimal> {
     let percent = price(value)?.normalize();
     if percent > Decimal::ONE_HUNDRED {
         return problem(value, "the tax is above 100 %", "write a percentage, such as \"19\"");
@@ -118,7 +118,7 @@ pub(super) fn percent(value: &Value<'_>) -> Read<Decimal> {
     Ok(percent)
 }
 
-fn date(value: &Value<'_>) -> Read<Wall> {
+fn date(value: &Value<'_>) -> ValueResult<Wall> {
     let midnight = moment(value).ok().filter(|at| crate::time::date(&show_date(at)) == Some(*at));
     midnight.map_or_else(|| problem(value, "the value is not a date", "write a day, such as \"2027-01-31\""), Ok)
 }

@@ -3,7 +3,7 @@
 use super::{Name, words};
 use crate::column::syntax::{NAME, STRING};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, name, problem, text};
+use crate::column::value::{Value, ValueResult, name, problem, text};
 use serde::{Deserialize, Serialize};
 
 words! {
@@ -50,7 +50,7 @@ table! {
 
 impl Template {
     /// The size limit of a template, in bytes.
-    pub const CONTENT_MAX: usize = 64 << 10;
+    pub const MAX_CONTENT_BYTES: usize = 64 << 10;
 
     /// Replaces each `{{name}}` in `content` with its value. `{{name a=x b=y}}` inserts `x` for the value `a`.
     ///
@@ -72,7 +72,7 @@ impl Template {
     }
 }
 
-fn file_name(value: &Value<'_>) -> Read<Name> {
+fn file_name(value: &Value<'_>) -> ValueResult<Name> {
     let name = name(value)?;
     if name.rsplit_once('.').is_some_and(|(_, extension)| !extension.is_empty()) {
         return Ok(name);
@@ -80,10 +80,10 @@ fn file_name(value: &Value<'_>) -> Read<Name> {
     problem(value, format!("{name:?} has no file extension"), "end it as the phone expects, such as in .xml or .cfg")
 }
 
-fn content(value: &Value<'_>) -> Read<String> {
+fn content(value: &Value<'_>) -> ValueResult<String> {
     // Browsers and Windows editors add these, which must not make it another file.
     let content = text(value)?.trim_start_matches('\u{feff}').replace("\r\n", "\n");
-    if content.is_empty() || content.len() > Template::CONTENT_MAX {
+    if content.is_empty() || content.len() > Template::MAX_CONTENT_BYTES {
         let hint = "write the settings that differ from the phone's defaults";
         return problem(value, "the template is empty, or larger than 64 KiB", hint);
     }

@@ -6,12 +6,12 @@ use super::{
     Name, Numbering, Prack, Preconditions, Recording, Stir, words,
 };
 use crate::column::field::Field;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{COUNT, CPS, FLAG, NAME, SECONDS, Syntax, TEXT, TIME, keyword, name_of, seconds};
 use crate::column::table::{defaults, flattened, nested, table};
-use crate::column::value::{Problem, Read, Value, parsed, problem, text, whole};
+use crate::column::value::{Value, ValueError, ValueResult, parsed, problem, text, whole};
 use primitives::clock::Wall;
-use primitives::codec::{CONVERTIBLE, NAMES, NO_DIGITS, codec_name};
+use primitives::codec::{ENCODING_NAMES, NO_TELEPHONE_EVENT, TRANSCODABLE_CODECS, codec_name};
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 use std::net::IpAddr;
@@ -260,83 +260,85 @@ impl Trunk {
     }
 
     /// The prefix of the stand-in trunks of announcements. A configured trunk's name cannot contain a colon.
-    pub const ANNOUNCEMENT: &str = "announcement:";
+    pub const ANNOUNCEMENT_PREFIX: &str = "announcement:";
 
     /// The stand-in trunk through which a DID of `account` reaches an announcement. It is not in the tables, and has no
     /// limits or gateways.
     #[must_use]
     pub fn of_announcement(name: &str, account: Option<Name>) -> Self {
-        Self { account, session_expires: 0, ..Self::named(&[Self::ANNOUNCEMENT, name].concat()) }
+        Self { account, session_expires: 0, ..Self::named(&[Self::ANNOUNCEMENT_PREFIX, name].concat()) }
     }
 
     /// The prefix of the stand-in trunks of streams.
-    pub const STREAM: &str = "stream:";
+    pub const STREAM_PREFIX: &str = "stream:";
 
     /// Like [`Self::of_announcement`], for a stream.
     #[must_use]
     pub fn of_stream(name: &str, account: Option<Name>) -> Self {
-        Self { account, session_expires: 0, ..Self::named(&[Self::STREAM, name].concat()) }
+        Self { account, session_expires: 0, ..Self::named(&[Self::STREAM_PREFIX, name].concat()) }
     }
 
     /// The name of the stream, if this is its stand-in trunk.
     #[must_use]
     pub fn stream(&self) -> Option<&str> {
-        self.name.strip_prefix(Self::STREAM)
+        self.name.strip_prefix(Self::STREAM_PREFIX)
     }
 
     /// The prefix of the stand-in trunks of menus.
-    pub const MENU: &str = "menu:";
+    pub const MENU_PREFIX: &str = "menu:";
 
     /// Like [`Self::of_announcement`], for a menu.
     #[must_use]
     pub fn of_menu(name: &str, account: Option<Name>) -> Self {
-        Self { account, session_expires: 0, ..Self::named(&[Self::MENU, name].concat()) }
+        Self { account, session_expires: 0, ..Self::named(&[Self::MENU_PREFIX, name].concat()) }
     }
 
     /// The name of the menu, if this is its stand-in trunk.
     #[must_use]
     pub fn menu(&self) -> Option<&str> {
-        self.name.strip_prefix(Self::MENU)
+        self.name.strip_prefix(Self::MENU_PREFIX)
     }
 
     /// The prefix of the stand-in trunks of call queues.
-    pub const QUEUE: &str = "queue:";
+    pub const QUEUE_PREFIX: &str = "queue:";
     /// The prefix of the stand-in trunks of conference rooms.
-    pub const ROOM: &str = "room:";
+    pub const ROOM_PREFIX: &str = "room:";
 
     /// Whether this is the stand-in trunk of a queue or room.
     #[must_use]
     pub fn is_queue_or_room(&self) -> bool {
-        self.name.starts_with(Self::QUEUE) || self.name.starts_with(Self::ROOM)
+        self.name.starts_with(Self::QUEUE_PREFIX) || self.name.starts_with(Self::ROOM_PREFIX)
     }
 
     /// Whether a stand-in trunk of this name takes one of its account's `channels`.
     #[must_use]
     pub fn names_counted_party(name: &str) -> bool {
-        [Self::MENU, Self::QUEUE, Self::ROOM, Self::VOICEMAIL].iter().any(|prefix| name.starts_with(prefix))
+        [Self::MENU_PREFIX, Self::QUEUE_PREFIX, Self::ROOM_PREFIX, Self::MAILBOX_PREFIX]
+            .iter()
+            .any(|prefix| name.starts_with(prefix))
     }
 
     /// The name of the stand-in trunk through which a party reaches the other calls of a bridge.
-    pub const BRIDGE: &str = "bridge:join";
+    pub const BRIDGE_NAME: &str = "bridge:join";
 
     /// The name of the stand-in trunk of the echo test.
-    pub const ECHO: &str = "echo:test";
+    pub const ECHO_NAME: &str = "echo:test";
     /// The number of the echo test: `*ECHO` on a keypad.
     pub const ECHO_NUMBER: &str = "*3246";
     /// The longest call to the echo test.
-    pub const ECHO_SECONDS: u32 = 120;
+    pub const MAX_ECHO_SECONDS: u32 = 120;
 
     /// The stand-in trunk through which `account` reaches the echo test. It is the account's own, so calls are free.
     #[must_use]
     pub fn of_echo(account: Name) -> Self {
-        let max_call_seconds = Self::ECHO_SECONDS;
-        Self { account: Some(account), session_expires: 0, max_call_seconds, ..Self::named(Self::ECHO) }
+        let max_call_seconds = Self::MAX_ECHO_SECONDS;
+        Self { account: Some(account), session_expires: 0, max_call_seconds, ..Self::named(Self::ECHO_NAME) }
     }
 
     /// Whether this is the stand-in trunk of the echo test.
     #[must_use]
     pub fn is_echo(&self) -> bool {
-        *self.name == *Self::ECHO
+        *self.name == *Self::ECHO_NAME
     }
 
     /// Whether this is a stand-in trunk whose calls the switch answers itself.
@@ -350,14 +352,14 @@ impl Trunk {
     #[must_use]
     pub fn names_local_party(name: &str) -> bool {
         [
-            Self::ANNOUNCEMENT,
-            Self::MENU,
-            Self::QUEUE,
-            Self::ROOM,
-            Self::STREAM,
-            Self::BRIDGE,
-            Self::VOICEMAIL,
-            Self::ECHO,
+            Self::ANNOUNCEMENT_PREFIX,
+            Self::MENU_PREFIX,
+            Self::QUEUE_PREFIX,
+            Self::ROOM_PREFIX,
+            Self::STREAM_PREFIX,
+            Self::BRIDGE_NAME,
+            Self::MAILBOX_PREFIX,
+            Self::ECHO_NAME,
         ]
         .iter()
         .any(|prefix| name.starts_with(prefix))
@@ -366,11 +368,11 @@ impl Trunk {
     /// The name of the announcement, if this is its stand-in trunk.
     #[must_use]
     pub fn announcement(&self) -> Option<&str> {
-        self.name.strip_prefix(Self::ANNOUNCEMENT)
+        self.name.strip_prefix(Self::ANNOUNCEMENT_PREFIX)
     }
 
     /// The prefix of the stand-in trunks of test calls.
-    pub const TEST: &str = "test:";
+    pub const TEST_PREFIX: &str = "test:";
 
     /// The stand-in trunk from which a test call through `trunk` originates. It is not in the tables, has no account,
     /// and may present any caller ID.
@@ -380,14 +382,14 @@ impl Trunk {
             session_expires: 0,
             refer: Referral::Refuse,
             ingress: Some(Ingress { caller_policy: CallerPolicy::Pass, ..Ingress::default() }),
-            ..Self::named(&[Self::TEST, trunk].concat())
+            ..Self::named(&[Self::TEST_PREFIX, trunk].concat())
         }
     }
 
     /// The name of the trunk under test, if this is the stand-in trunk of a test call.
     #[must_use]
     pub fn tested(&self) -> Option<&str> {
-        self.name.strip_prefix(Self::TEST)
+        self.name.strip_prefix(Self::TEST_PREFIX)
     }
 
     /// Whether routing skips the trunk at this time.
@@ -441,26 +443,31 @@ pub(super) fn check_codecs(
     codecs: &[String],
     licensed: &[String],
     (transcode, dtmf): (bool, Option<Dtmf>),
-    fields: &Fields<'_, '_>,
+    fields: &FieldReader<'_, '_>,
 ) {
-    if codecs.iter().all(|codec| codec == NO_DIGITS) && !codecs.is_empty() {
+    if codecs.iter().all(|codec| codec == NO_TELEPHONE_EVENT) && !codecs.is_empty() {
         fields.wrong("codecs", "the list allows no audio codec", "list the allowed codecs, such as \"PCMA\"");
     }
-    let is_convertible = |codec: &String| CONVERTIBLE.contains(&codec.as_str()) || licensed.contains(codec);
+    let is_convertible = |codec: &String| TRANSCODABLE_CODECS.contains(&codec.as_str()) || licensed.contains(codec);
     if !codecs.is_empty() && !codecs.iter().any(is_convertible) {
-        let hint = format!("add one of {} to `codecs`, or on a trunk set `licensed_codecs`", CONVERTIBLE.join(", "));
+        let hint =
+            format!("add one of {} to `codecs`, or on a trunk set `licensed_codecs`", TRANSCODABLE_CODECS.join(", "));
         if transcode {
             fields.wrong("transcode", "none of the listed codecs can be transcoded", &hint);
         } else if dtmf == Some(Dtmf::Inband) {
             fields.wrong("dtmf", "tones cannot be generated in any of the listed codecs", &hint);
         }
     }
-    if dtmf == Some(Dtmf::Rfc4733) && codecs.iter().any(|codec| codec == NO_DIGITS) {
-        fields.wrong("dtmf", "`codecs` excludes RFC 4733 events", &format!("remove \"{NO_DIGITS}\" from `codecs`"));
+    if dtmf == Some(Dtmf::Rfc4733) && codecs.iter().any(|codec| codec == NO_TELEPHONE_EVENT) {
+        fields.wrong(
+            "dtmf",
+            "`codecs` excludes RFC 4733 events",
+            &format!("remove \"{NO_TELEPHONE_EVENT}\" from `codecs`"),
+        );
     }
 }
 
-fn check(row: &Trunk, fields: &Fields<'_, '_>) {
+fn check(row: &Trunk, fields: &FieldReader<'_, '_>) {
     check_codecs(&row.codecs, &row.licensed_codecs, (row.transcode, row.dtmf), fields);
     if row.preconditions == Some(Preconditions::Local) && row.prack == Prack::Off {
         fields.wrong("preconditions", "preconditions need reliable provisional responses", "set `prack = \"local\"`");
@@ -489,7 +496,7 @@ fn check(row: &Trunk, fields: &Fields<'_, '_>) {
 }
 
 /// Removes the codecs that are listed again, under any alias.
-fn distinct_codecs(mut codecs: Vec<String>, _: &Fields<'_, '_>) -> Option<Vec<String>> {
+fn distinct_codecs(mut codecs: Vec<String>, _: &FieldReader<'_, '_>) -> Option<Vec<String>> {
     let mut seen = FxHashSet::default();
     codecs.retain(|codec| seen.insert(codec.clone()));
     Some(codecs)
@@ -497,43 +504,43 @@ fn distinct_codecs(mut codecs: Vec<String>, _: &Fields<'_, '_>) -> Option<Vec<St
 
 /// Reads a codec by any common alias and returns its SDP name (RFC 8866 §6.6). An unknown name is accepted as written,
 /// because some phone may support it.
-fn codec(value: &Value<'_>) -> Read<String> {
+fn codec(value: &Value<'_>) -> ValueResult<String> {
     let text = text(value)?;
     let is_of_word = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.');
     let word = Some(text).filter(|text| !text.is_empty() && text.bytes().all(is_of_word));
-    let shuts_out = text.strip_prefix("no-").and_then(codec_name) == NO_DIGITS.strip_prefix("no-");
-    match codec_name(text).or(shuts_out.then_some(NO_DIGITS)).or(word) {
+    let shuts_out = text.strip_prefix("no-").and_then(codec_name) == NO_TELEPHONE_EVENT.strip_prefix("no-");
+    match codec_name(text).or(shuts_out.then_some(NO_TELEPHONE_EVENT)).or(word) {
         Some(name) => Ok(name.to_owned()),
         None => problem(
             value,
             format!("{text:?} is not a valid codec"),
-            format!("write one of {}; or {NO_DIGITS}", NAMES.join(", ")),
+            format!("write one of {}; or {NO_TELEPHONE_EVENT}", ENCODING_NAMES.join(", ")),
         ),
     }
 }
 
-fn licensed_codec(value: &Value<'_>) -> Read<String> {
+fn licensed_codec(value: &Value<'_>) -> ValueResult<String> {
     let text = text(value)?;
-    codec_name(text).filter(|name| primitives::codec::LICENSED.contains(name)).map(str::to_owned).ok_or_else(|| {
-        Problem {
+    codec_name(text).filter(|name| primitives::codec::LICENSED_CODECS.contains(name)).map(str::to_owned).ok_or_else(
+        || ValueError {
             span: value.span(),
             what: format!("{text:?} is not a codec that can be enabled"),
             hint: format!(
                 "write one of {}; {} are always enabled",
-                primitives::codec::LICENSED.join(", "),
-                CONVERTIBLE.join(", ")
+                primitives::codec::LICENSED_CODECS.join(", "),
+                TRANSCODABLE_CODECS.join(", ")
             ),
-        }
-    })
+        },
+    )
 }
 
 /// Reads a session interval in seconds. No session interval may be shorter than 90 seconds (RFC 4028 §4).
-fn session_expires(value: &Value<'_>) -> Read<u32> {
+fn session_expires(value: &Value<'_>) -> ValueResult<u32> {
     if let Ok(0) = whole(value, 0..=u32::MAX) { Ok(0) } else { whole(value, 90..=86_400) }
 }
 
 /// Reads one label of a host name (RFC 1035 §2.3.1).
-fn tenant(value: &Value<'_>) -> Read<Name> {
+fn tenant(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     let is_label = text.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     if is_label && (1..=63).contains(&text.len()) && text.trim_matches('-') == text {

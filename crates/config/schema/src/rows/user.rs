@@ -4,12 +4,12 @@ use super::Device;
 use super::number::{Number, NumberStatus};
 use super::password::{Password, check_digest};
 use super::{Destination, Extension, Forwarding, Location, Name, Numbering, Recording, Srtp, UserMedia, Voicemail};
-use crate::column::Refers;
-use crate::column::Right;
-use crate::column::fields::Fields;
+use crate::column::CustomerRight;
+use crate::column::ReferenceKind;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{COUNT, COUNTRY, PER_MINUTE, PHONE_NUMBER, Syntax, TEXT, keyword, name_of};
 use crate::column::table::{distinct_tables, flattened, nested, table};
-use crate::column::value::{Read, Value, name, parsed, problem, text, words};
+use crate::column::value::{Value, ValueResult, name, parsed, problem, text, words};
 use crate::country::Country;
 use crate::digits::E164;
 use primitives::secret::{Algorithm, Ha1};
@@ -42,7 +42,7 @@ table! {
         realm: Option<Name> = flattened().convert(RealmKey::stored, RealmKey::of).optional(),
         /// The user's account. Users of the same account can call each other by name.
         account: Option<Name> = name_of("account").optional(),
-        /// The password, hashed with the realm of its domain, or else [`crate::REALM`].
+        /// The password, hashed with the realm of its domain, or else [`crate::DEFAULT_REALM`].
         ha1: Ha1 = flattened()
             .convert(hashed, Password::of)
             .describe("password", "Digest password. Either this or `ha1` is required. Only its hashes are stored")
@@ -56,20 +56,20 @@ table! {
         #[serde(default)]
         digest: Algorithm = keyword().or(Algorithm::Md5).since(4),
         /// The user's caller ID. The user may also present any other DID of its account.
-        caller: Option<E164> = PHONE_NUMBER.refers(Refers::CallerId).optional().customer_may_change(Right::Phones),
+        caller: Option<E164> = PHONE_NUMBER.refers(ReferenceKind::CallerId).optional().customer_may_change(CustomerRight::Phones),
         /// Routing plan for the user's calls. Defaults to the account's plan.
         plan: Option<Name> = name_of("plan").optional().provider_only(),
         /// Maximum concurrent outbound calls, counted separately on each node. 0 means unlimited. This limits the
         /// damage from a stolen password.
         #[serde(default = "channels")]
-        channels: u32 = COUNT.or(User::CHANNELS).since(4),
+        channels: u32 = COUNT.or(User::DEFAULT_CHANNELS).since(4),
         /// [SRTP policy](../partners/encryption.md) for the user's calls.
         #[serde(default)]
         srtp: Srtp = keyword().or(Srtp::Off).since(6),
         /// The user's extension number within the account, such as `"101"`.
         #[serde(default)]
         extension: Option<Extension> =
-            EXTENSION.optional().since(4).customer_may_change(Right::Phones),
+            EXTENSION.optional().since(4).customer_may_change(CustomerRight::Phones),
         /// The user's dial plan and number formats.
         #[serde(default)]
         numbering: Option<Box<Numbering>> = nested().if_any_set().since(4),
@@ -85,7 +85,7 @@ table! {
         /// Narrows the [countries](../billing/fraud.md#allowed-countries-and-maximum-rate) of its account.
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         countries: Vec<Country> =
-            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(Right::Countries),
+            COUNTRY.called("countries").set().unset("all").since(19).customer_may_change(CustomerRight::Countries),
         /// Lowers the `max_rate` of its account.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         max_rate: Option<Decimal> = PER_MINUTE.optional().since(19),
@@ -105,7 +105,7 @@ table! {
             .at_most(10, "remove a device that is no longer used")
             .unset("none")
             .since(21)
-            .customer_may_change(Right::Passwords),
+            .customer_may_change(CustomerRight::Passwords),
     }
 }
 
@@ -121,7 +121,7 @@ impl Number {
 impl User {
     /// The default limit on a user's concurrent calls: more than one phone needs, but low enough to limit fraud with a
     /// stolen password.
-    pub const CHANNELS: u32 = 10;
+    pub const DEFAULT_CHANNELS: u32 = 10;
 
     /// Its own password, and then those of its devices.
     pub fn secrets(&self) -> impl Iterator<Item = &Ha1> {
@@ -155,7 +155,7 @@ impl User {
 
 /// The default `channels` limit, for rows stored before this column existed.
 const fn channels() -> u32 {
-    User::CHANNELS
+    User::DEFAULT_CHANNELS
 }
 
 /// Splits a user's name into login and SIP domain.
@@ -185,7 +185,7 @@ table! {
 }
 
 impl RealmKey {
-    fn stored(self, fields: &Fields<'_, '_>) -> Option<Name> {
+    fn stored(self, fields: &FieldReader<'_, '_>) -> Option<Name> {
         self.realm.or_else(|| split_user(fields.text("name")?).1.filter(|_| fields.has("password")).map(Name::from))
     }
 
@@ -194,9 +194,9 @@ impl RealmKey {
     }
 }
 
-fn hashed(password: Password, fields: &Fields<'_, '_>) -> Option<Ha1> {
+fn hashed(password: Password, fields: &FieldReader<'_, '_>) -> Option<Ha1> {
     let (login, domain) = fields.text("name").map(split_user).unzip();
-    let ha1 = password.hashed(login, fields.text("realm").or(domain.flatten()).unwrap_or(crate::REALM), fields);
+    let ha1 = password.hashed(login, fields.text("realm").or(domain.flatten()).unwrap_or(crate::DEFAULT_REALM), fields);
     if !fields.has("password") && !fields.has("ha1") {
         fields.misses("password");
         fields.wrong("name", "the row has neither `password` nor `ha1`", "write `password = \"…\"`");
@@ -204,7 +204,7 @@ fn hashed(password: Password, fields: &Fields<'_, '_>) -> Option<Ha1> {
     ha1
 }
 
-fn check(row: &User, fields: &Fields<'_, '_>) {
+fn check(row: &User, fields: &FieldReader<'_, '_>) {
     if row.realm.is_some() && row.domain().is_none() {
         fields.wrong("realm", "`realm` is for users in a SIP domain", "write `name` as \"NAME@DOMAIN\"");
     }
@@ -215,7 +215,7 @@ fn check(row: &User, fields: &Fields<'_, '_>) {
 pub(super) const USER_REFERENCE: Syntax<Name> = name_of("user").read_by(user_name);
 
 /// A user's name, with or without a SIP domain.
-fn user_name(value: &Value<'_>) -> Read<Name> {
+fn user_name(value: &Value<'_>) -> ValueResult<Name> {
     let text = text(value)?;
     if is_domain_user(text) {
         return Ok(text.into());
@@ -227,7 +227,7 @@ fn user_name(value: &Value<'_>) -> Read<Name> {
 }
 
 /// Reads a digest realm. A realm is sent in a quoted string, where many phones do not handle escapes.
-pub(super) fn realm(value: &Value<'_>) -> Read<Name> {
+pub(super) fn realm(value: &Value<'_>) -> ValueResult<Name> {
     let text = words(value)?;
     if !text.contains(['"', '\\']) {
         return Ok(text);
@@ -238,7 +238,7 @@ pub(super) fn realm(value: &Value<'_>) -> Read<Name> {
 /// A single extension, as opposed to a range.
 pub(super) const EXTENSION: Syntax<Extension> = Syntax::text("digits", extension);
 
-fn extension(value: &Value<'_>) -> Read<Extension> {
+fn extension(value: &Value<'_>) -> ValueResult<Extension> {
     let extension: Extension = parsed(value)?;
     if extension.as_str().contains('x') {
         let what = format!("\"{extension}\" is a range, but this row has a single extension");

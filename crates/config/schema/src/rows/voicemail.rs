@@ -2,11 +2,11 @@
 
 use super::mailer::MAIL_ADDRESS;
 use super::{Name, Trunk};
-use crate::column::Right;
-use crate::column::fields::Fields;
+use crate::column::CustomerRight;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{FLAG, PASSWORD, number, seconds};
 use crate::column::table::table;
-use crate::column::value::{Read, Value, problem, text};
+use crate::column::value::{Value, ValueResult, problem, text};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -16,13 +16,13 @@ table! {
     #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
     pub struct Voicemail {
         /// Gives the user a [mailbox](../media/voicemail.md). Turning it off deletes the messages.
-        is_on: bool = FLAG.or(false).key("voicemail").since(20).customer_may_change(Right::Phones),
+        is_on: bool = FLAG.or(false).key("voicemail").since(20).customer_may_change(CustomerRight::Phones),
         /// 4 to 10 digits that open the mailbox from any phone. Without it, only the user's own phones can.
         pin: Option<Name> =
-            PASSWORD.read_by(pin).optional().key("voicemail_pin").since(20).customer_may_change(Right::Passwords),
+            PASSWORD.read_by(pin).optional().key("voicemail_pin").since(20).customer_may_change(CustomerRight::Passwords),
         /// The address to which each message is mailed.
         email: Option<Name> =
-            MAIL_ADDRESS.optional().key("voicemail_email").since(20).customer_may_change(Right::Forwarding),
+            MAIL_ADDRESS.optional().key("voicemail_email").since(20).customer_may_change(CustomerRight::Forwarding),
         /// The number of messages at which the mailbox is full.
         max_messages: u32 = number(1..=200).or(50).key("voicemail_messages").since(20),
         /// The longest message or greeting.
@@ -38,9 +38,9 @@ impl Voicemail {
     /// The highest `keep_days`.
     pub const MAX_DAYS: u32 = 365;
     /// The most digits of a PIN.
-    pub const MAX_PIN: usize = 10;
+    pub const MAX_PIN_DIGITS: usize = 10;
 
-    pub(super) fn stored(self, _: &Fields<'_, '_>) -> Option<Box<Self>> {
+    pub(super) fn stored(self, _: &FieldReader<'_, '_>) -> Option<Box<Self>> {
         self.is_on.then(|| Box::new(self))
     }
 }
@@ -54,26 +54,26 @@ impl fmt::Debug for Voicemail {
 
 impl Trunk {
     /// The prefix of the stand-in trunks of mailboxes.
-    pub const VOICEMAIL: &str = "voicemail:";
+    pub const MAILBOX_PREFIX: &str = "voicemail:";
     /// The number of a user's own mailbox.
     pub const VOICEMAIL_NUMBER: &str = "*97";
     /// Followed by an extension, the number of a colleague's mailbox.
-    pub const VOICEMAIL_PREFIX: &str = "*98";
+    pub const VOICEMAIL_DIAL_PREFIX: &str = "*98";
 
     /// Like [`Self::of_announcement`], for the mailbox of `user`.
     #[must_use]
     pub fn of_voicemail(user: &str, account: Option<Name>) -> Self {
-        Self { account, session_expires: 0, ..Self::named(&[Self::VOICEMAIL, user].concat()) }
+        Self { account, session_expires: 0, ..Self::named(&[Self::MAILBOX_PREFIX, user].concat()) }
     }
 
     /// The name of the user, if this is the stand-in trunk of its mailbox.
     #[must_use]
     pub fn voicemail(&self) -> Option<&str> {
-        self.name.strip_prefix(Self::VOICEMAIL)
+        self.name.strip_prefix(Self::MAILBOX_PREFIX)
     }
 }
 
-fn check(row: &Voicemail, fields: &Fields<'_, '_>) {
+fn check(row: &Voicemail, fields: &FieldReader<'_, '_>) {
     for (key, is_set) in [("voicemail_pin", row.pin.is_some()), ("voicemail_email", row.email.is_some())] {
         if is_set && !fields.has("voicemail") {
             fields.wrong(key, "the user has no mailbox", "write `voicemail = true`, or remove this key");
@@ -82,9 +82,9 @@ fn check(row: &Voicemail, fields: &Fields<'_, '_>) {
 }
 
 /// Reads a PIN. The error message never quotes it.
-fn pin(value: &Value<'_>) -> Read<Name> {
+fn pin(value: &Value<'_>) -> ValueResult<Name> {
     let is_valid =
-        |pin: &&str| (4..=Voicemail::MAX_PIN).contains(&pin.len()) && pin.bytes().all(|it| it.is_ascii_digit());
+        |pin: &&str| (4..=Voicemail::MAX_PIN_DIGITS).contains(&pin.len()) && pin.bytes().all(|it| it.is_ascii_digit());
     let Some(pin) = text(value).ok().filter(is_valid) else {
         let hint = if text(value).is_ok() { "use 4 to 10 digits" } else { "write 4 to 10 digits in quotes" };
         return problem(value, "the PIN is not valid", hint);

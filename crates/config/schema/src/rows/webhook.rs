@@ -1,10 +1,10 @@
 //! `[[webhook]]`: an HTTP endpoint that receives events, and the types of those events.
 
 use super::{Name, words};
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{NAME, Syntax, URL, linked_keyword};
 use crate::column::table::table;
-use crate::column::value::{Problem, Read, Value, text};
+use crate::column::value::{Value, ValueError, ValueResult, text};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -81,7 +81,7 @@ table! {
     }
 }
 
-fn check(row: &Webhook, fields: &Fields<'_, '_>) {
+fn check(row: &Webhook, fields: &FieldReader<'_, '_>) {
     if !row.push.is_empty() && !row.events.is_empty() {
         fields.wrong("events", "a webhook with `push` gets no events", "add another webhook for them");
     }
@@ -89,7 +89,7 @@ fn check(row: &Webhook, fields: &Fields<'_, '_>) {
 
 impl Webhook {
     /// The most webhooks in the tables. Each one reads the whole event log.
-    pub const MOST: usize = 100;
+    pub const MAX_ROWS: usize = 100;
 }
 
 /// An HMAC key of the Standard Webhooks specification.
@@ -125,8 +125,8 @@ impl fmt::Debug for WebhookSecret {
 }
 
 /// Reads a webhook's signing secret. The error message never quotes the value.
-pub(super) fn secret(value: &Value<'_>) -> Read<WebhookSecret> {
-    WebhookSecret::parse(text(value)?).ok_or_else(|| Problem {
+pub(super) fn secret(value: &Value<'_>) -> ValueResult<WebhookSecret> {
+    WebhookSecret::parse(text(value)?).ok_or_else(|| ValueError {
         span: value.span(),
         what: "the secret is not `whsec_` followed by 24 to 64 bytes in Base64".into(),
         hint: "generate one with `echo whsec_$(openssl rand -base64 32)`".into(),

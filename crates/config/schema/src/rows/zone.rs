@@ -1,7 +1,7 @@
 //! `[[zone]]`, `[[state]]` and `[[band]]`: the tables that classify a call for rate qualifiers.
 
 use super::Name;
-use crate::column::fields::Fields;
+use crate::column::fields::FieldReader;
 use crate::column::syntax::{HOURS, NAME, PREFIXES};
 use crate::column::table::table;
 use crate::digits::Prefix;
@@ -26,7 +26,7 @@ table! {
 
 impl Zone {
     /// The most origin zones.
-    pub const MOST: usize = 10_000;
+    pub const MAX_ZONES: usize = 10_000;
 
     /// The prefixes, separated by commas.
     #[must_use]
@@ -49,7 +49,7 @@ table! {
 
 impl Band {
     /// The most bands. Each is tested for every call that is rated by a deck with qualifiers.
-    pub const MOST: usize = 100;
+    pub const MAX_BANDS: usize = 100;
 }
 
 table! {
@@ -73,14 +73,14 @@ impl From<State> for Arc<Zone> {
     }
 }
 
-fn check_zone(zone: &Zone, fields: &Fields<'_, '_>) {
+fn check_zone(zone: &Zone, fields: &FieldReader<'_, '_>) {
     check_e164(&zone.prefixes, fields);
     if &*zone.name == INVALID_ORIGIN {
         fields.wrong("name", "the name `invalid` is reserved for calls without a valid caller ID", "choose another");
     }
 }
 
-fn check_state(state: &State, fields: &Fields<'_, '_>) {
+fn check_state(state: &State, fields: &FieldReader<'_, '_>) {
     check_e164(&state.prefixes, fields);
     if let Some(wrong) = state.prefixes.iter().find(|prefix| prefix.len() < 4 || prefix.symbols().next() != Some(b'1'))
     {
@@ -89,7 +89,7 @@ fn check_state(state: &State, fields: &Fields<'_, '_>) {
     }
 }
 
-fn check_e164(prefixes: &[Prefix], fields: &Fields<'_, '_>) {
+fn check_e164(prefixes: &[Prefix], fields: &FieldReader<'_, '_>) {
     let is_e164 =
         |prefix: &Prefix| prefix.symbols().all(|sign| sign.is_ascii_digit()) && prefix.symbols().next() != Some(b'0');
     if let Some(wrong) = prefixes.iter().find(|prefix| !is_e164(prefix)) {

@@ -2,7 +2,7 @@
 
 use super::{DeckRows, Tables};
 use crate::digits::Prefix;
-use crate::qualifier::{CallClass, Fit, Label};
+use crate::qualifier::{CallClass, Label, MatchRank};
 use crate::rows::{Deck, Name, Price};
 use primitives::clock::Wall;
 use smallvec::SmallVec;
@@ -21,7 +21,7 @@ pub struct DeckChain<'t> {
 
 /// A rate that applies to a call, and the deck of the chain that has it.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Matched<'t> {
+pub struct MatchedRate<'t> {
     /// The name of the deck.
     pub deck: &'t Name,
     /// The rate as the deck has it.
@@ -30,14 +30,14 @@ pub struct Matched<'t> {
 
 /// The rows that determine a call's price.
 #[derive(Clone, Copy, PartialEq, Debug)]
-pub struct Selection<'t> {
+pub struct RateSelection<'t> {
     /// The destination's rate.
-    pub rate: Matched<'t>,
+    pub rate: MatchedRate<'t>,
     /// The surcharge that is added to it.
-    pub surcharge: Option<Matched<'t>>,
+    pub surcharge: Option<MatchedRate<'t>>,
 }
 
-impl Selection<'_> {
+impl RateSelection<'_> {
     /// The origin that the rate or its surcharge names, or else the call's jurisdiction if either depends on it.
     #[must_use]
     pub fn origin_class(&self, class: &CallClass<'_>) -> Option<Label> {
@@ -114,22 +114,22 @@ impl<'t> DeckChain<'t> {
     /// its base, then the closest [fit](CallClass::fit), then the most recent. A surcharge is selected in the same
     /// way, independently of the rate's prefix.
     #[must_use]
-    pub fn select(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> Option<Selection<'t>> {
-        type Best<'t> = Option<((usize, Reverse<usize>, Fit), Matched<'t>)>;
+    pub fn select(&self, number: Prefix, at: Wall, class: &CallClass<'_>) -> Option<RateSelection<'t>> {
+        type Best<'t> = Option<((usize, Reverse<usize>, MatchRank), MatchedRate<'t>)>;
         let (mut rate, mut surcharge): (Best<'t>, Best<'t>) = (None, None);
         for (level, &deck) in self.decks.iter().enumerate() {
-            let mut offer = |fit: Fit, price: Price| {
+            let mut offer = |fit: MatchRank, price: Price| {
                 let best = if price.qualifier.is_surcharge() { &mut surcharge } else { &mut rate };
                 let rank = (price.prefix.len(), Reverse(level), fit);
                 if best.as_ref().is_none_or(|(known, _)| rank > *known) {
-                    *best = Some((rank, Matched { deck: &deck.head.name, price }));
+                    *best = Some((rank, MatchedRate { deck: &deck.head.name, price }));
                 }
             };
             if let Some(price) = deck.price(number, at) {
-                offer(Fit::default(), price);
+                offer(MatchRank::default(), price);
             }
             deck.body().each_qualified(number, at, class, offer);
         }
-        Some(Selection { rate: rate?.1, surcharge: surcharge.map(|(_, matched)| matched) })
+        Some(RateSelection { rate: rate?.1, surcharge: surcharge.map(|(_, matched)| matched) })
     }
 }

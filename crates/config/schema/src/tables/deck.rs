@@ -3,13 +3,13 @@
 mod store;
 
 use crate::digits::Prefix;
-use crate::qualifier::{CallClass, Fit, Qualifier};
+use crate::qualifier::{CallClass, MatchRank, Qualifier};
 use crate::row::Row;
 use crate::rows::{Deck, Price, Rate};
 use primitives::clock::Wall;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use store::Store;
+use store::RateStore;
 
 /// A deck with its rates.
 #[derive(Clone, PartialEq, Debug)]
@@ -132,8 +132,8 @@ impl DeckRows {
 /// Rates ordered by prefix, then by effective date, then by qualifier.
 #[derive(Clone, Debug, Default)]
 pub struct Rates {
-    plain: Store<()>,
-    qualified: Store<Qualifier>,
+    plain: RateStore<()>,
+    qualified: RateStore<Qualifier>,
     /// The number of rates per qualifier, without [`Qualifier::NONE`].
     qualifiers: BTreeMap<Qualifier, usize>,
 }
@@ -233,7 +233,13 @@ impl Rates {
     }
 
     /// Calls `take` with each qualified rate in effect that applies to the call, longest prefix and most recent first.
-    pub(super) fn each_qualified(&self, number: Prefix, at: Wall, class: &CallClass<'_>, take: impl FnMut(Fit, Price)) {
+    pub(super) fn each_qualified(
+        &self,
+        number: Prefix,
+        at: Wall,
+        class: &CallClass<'_>,
+        take: impl FnMut(MatchRank, Price),
+    ) {
         self.qualified.each_fitting(number, at, class, take);
     }
 }

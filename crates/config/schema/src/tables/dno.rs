@@ -1,15 +1,15 @@
 //! Compact storage for the do-not-originate (DNO) list: 8 bytes per number, because such lists have millions.
 
 use crate::digits::E164;
-use crate::runs::{Entry, Runs, walk};
+use crate::sorted_array::{SortedArray, SortedEntry, walk};
 
 /// The numbers that never place calls.
 #[derive(Clone, Debug, Default)]
 pub struct DnoRows {
-    numbers: Runs<E164>,
+    numbers: SortedArray<E164>,
 }
 
-impl Entry for E164 {
+impl SortedEntry for E164 {
     type Key = Self;
     const FULL: usize = 1024;
 

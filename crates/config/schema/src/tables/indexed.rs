@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 /// A value by which rows can be found.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug)]
-pub enum Term<'r> {
+pub enum IndexTerm<'r> {
     /// The row belongs to this account.
     Account(&'r str),
     /// The row has this `external_id`.
@@ -42,7 +42,7 @@ pub enum Term<'r> {
     Until(Wall),
 }
 
-impl Term<'_> {
+impl IndexTerm<'_> {
     /// Where the term is in an index. Times stay in order, so that the due rows are found without a scan.
     fn position(self) -> u64 {
         if let Self::Until(at) = self { at.0 } else { FxBuildHasher.hash_one(self) }
@@ -50,26 +50,26 @@ impl Term<'_> {
 }
 
 /// A row that can be looked up in a secondary index, for example by its account.
-pub trait Indexed {
+pub trait IndexedRow {
     /// The values under which the row is indexed.
-    fn terms(&self) -> impl Iterator<Item = Term<'_>>;
+    fn terms(&self) -> impl Iterator<Item = IndexTerm<'_>>;
 }
 
-/// A table whose rows can be looked up by key, or through a secondary index of `Term` values.
+/// A table whose rows can be looked up by key, or through a secondary index of `IndexTerm` values.
 #[derive(Clone, Debug)]
-pub struct Table<K, R> {
+pub struct IndexedTable<K, R> {
     rows: CowMap<K, Arc<R>>,
     /// The position of a term, and a row that has it. `None` sorts before every key and is only used for searching.
     index: CowMap<(u64, Option<K>), ()>,
 }
 
-impl<K, R> Default for Table<K, R> {
+impl<K, R> Default for IndexedTable<K, R> {
     fn default() -> Self {
         Self { rows: CowMap::default(), index: CowMap::default() }
     }
 }
 
-impl<K, R> std::ops::Deref for Table<K, R> {
+impl<K, R> std::ops::Deref for IndexedTable<K, R> {
     type Target = CowMap<K, Arc<R>>;
 
     fn deref(&self) -> &Self::Target {
@@ -77,20 +77,20 @@ impl<K, R> std::ops::Deref for Table<K, R> {
     }
 }
 
-impl<K: Ord + Clone, R: PartialEq> PartialEq for Table<K, R> {
+impl<K: Ord + Clone, R: PartialEq> PartialEq for IndexedTable<K, R> {
     fn eq(&self, other: &Self) -> bool {
         self.rows == other.rows
     }
 }
 
-impl<K: Ord + Clone, R: Indexed> Table<K, R> {
+impl<K: Ord + Clone, R: IndexedRow> IndexedTable<K, R> {
     /// The rows that have `term`, in key order.
-    pub fn find<'t>(&'t self, term: Term<'t>) -> impl Iterator<Item = &'t Arc<R>> {
+    pub fn find<'t>(&'t self, term: IndexTerm<'t>) -> impl Iterator<Item = &'t Arc<R>> {
         self.find_from(term, None)
     }
 
-    /// Like [`Table::find`], for keys >= `from`.
-    pub fn find_from<'t>(&'t self, term: Term<'t>, from: Option<K>) -> impl Iterator<Item = &'t Arc<R>> {
+    /// Like [`IndexedTable::find`], for keys >= `from`.
+    pub fn find_from<'t>(&'t self, term: IndexTerm<'t>, from: Option<K>) -> impl Iterator<Item = &'t Arc<R>> {
         let hash = term.position();
         let entries = self.index.iter_from(Some(&(hash, from))).take_while(move |((of, _), ())| *of == hash);
         let rows = entries.filter_map(|((_, key), ())| self.rows.get(key.as_ref()?));
@@ -100,15 +100,15 @@ impl<K: Ord + Clone, R: Indexed> Table<K, R> {
 
     /// The number of rows that have `term`, for display. No row is read, so terms with the same hash count together.
     #[must_use]
-    pub fn count(&self, term: Term<'_>) -> usize {
+    pub fn count(&self, term: IndexTerm<'_>) -> usize {
         let position = term.position();
         self.index.count_between(&(position, None), &(position.saturating_add(1), None))
     }
 
-    /// The rows whose [`Term::Until`] is not after `now`, earliest first.
+    /// The rows whose [`IndexTerm::Until`] is not after `now`, earliest first.
     pub fn due(&self, now: Wall) -> impl Iterator<Item = &Arc<R>> {
         self.index.keys().take_while(move |(at, _)| *at <= now.0).filter_map(|(at, key)| {
-            self.rows.get(key.as_ref()?).filter(|row| row.terms().any(|own| own == Term::Until(Wall(*at))))
+            self.rows.get(key.as_ref()?).filter(|row| row.terms().any(|own| own == IndexTerm::Until(Wall(*at))))
         })
     }
 
@@ -130,65 +130,65 @@ impl<K: Ord + Clone, R: Indexed> Table<K, R> {
     }
 }
 
-fn hashes(row: &impl Indexed) -> SmallVec<[u64; 4]> {
-    row.terms().map(Term::position).collect()
+fn hashes(row: &impl IndexedRow) -> SmallVec<[u64; 4]> {
+    row.terms().map(IndexTerm::position).collect()
 }
 
-fn common<'r>(account: Option<&'r str>, external_id: Option<&'r str>) -> impl Iterator<Item = Term<'r>> {
-    account.map(Term::Account).into_iter().chain(external_id.map(Term::ExternalId))
+fn common<'r>(account: Option<&'r str>, external_id: Option<&'r str>) -> impl Iterator<Item = IndexTerm<'r>> {
+    account.map(IndexTerm::Account).into_iter().chain(external_id.map(IndexTerm::ExternalId))
 }
 
 fn services<'r>(
     location: Option<&Location>,
     recording: Option<&'r Recording>,
-) -> impl Iterator<Item = Term<'r>> + use<'r> {
-    let callback = location.and_then(|location| location.callback).map(Term::Callback);
-    let notice = recording.and_then(|recording| recording.record_notice.as_deref()).map(Term::Notice);
+) -> impl Iterator<Item = IndexTerm<'r>> + use<'r> {
+    let callback = location.and_then(|location| location.callback).map(IndexTerm::Callback);
+    let notice = recording.and_then(|recording| recording.record_notice.as_deref()).map(IndexTerm::Notice);
     callback
         .into_iter()
         .chain(notice)
-        .chain(recording.and_then(|recording| recording.siprec.as_deref()).map(Term::Recorder))
+        .chain(recording.and_then(|recording| recording.siprec.as_deref()).map(IndexTerm::Recorder))
 }
 
-impl Indexed for Account {
-    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+impl IndexedRow for Account {
+    fn terms(&self) -> impl Iterator<Item = IndexTerm<'_>> {
         common(Some(&self.name), self.external_id.as_deref())
-            .chain(self.domain.as_deref().map(Term::Domain))
-            .chain(self.divert.as_ref().map(Term::LeadsTo))
-            .chain(self.suspended.then_some(Term::Suspended))
+            .chain(self.domain.as_deref().map(IndexTerm::Domain))
+            .chain(self.divert.as_ref().map(IndexTerm::LeadsTo))
+            .chain(self.suspended.then_some(IndexTerm::Suspended))
             .chain(services(self.location.as_deref(), None))
     }
 }
 
-impl Indexed for Trunk {
-    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+impl IndexedRow for Trunk {
+    fn terms(&self) -> impl Iterator<Item = IndexTerm<'_>> {
         let caller = self.ingress.as_ref().and_then(|ingress| ingress.default_caller);
         common(self.account.as_deref(), self.external_id.as_deref())
-            .chain(caller.map(Term::Caller))
+            .chain(caller.map(IndexTerm::Caller))
             .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }
 
-impl Indexed for User {
-    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
+impl IndexedRow for User {
+    fn terms(&self) -> impl Iterator<Item = IndexTerm<'_>> {
         common(self.account.as_deref(), self.external_id.as_deref())
-            .chain(self.caller.map(Term::Caller))
-            .chain(self.destinations().map(|(_, to)| Term::LeadsTo(to)))
+            .chain(self.caller.map(IndexTerm::Caller))
+            .chain(self.destinations().map(|(_, to)| IndexTerm::LeadsTo(to)))
             .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }
 
-impl Indexed for Number {
-    fn terms(&self) -> impl Iterator<Item = Term<'_>> {
-        let destinations = self.destinations().map(|(_, to)| Term::LeadsTo(to));
+impl IndexedRow for Number {
+    fn terms(&self) -> impl Iterator<Item = IndexTerm<'_>> {
+        let destinations = self.destinations().map(|(_, to)| IndexTerm::LeadsTo(to));
         let forwards = self.destinations().any(|(_, to)| matches!(to, Destination::Number(_) | Destination::Plan(_)));
         common(self.account.as_deref(), self.external_id.as_deref())
             .chain(destinations)
-            .chain(forwards.then(|| Term::Forwards(self.account.as_deref().unwrap_or_default())))
-            .chain(self.open_length.then_some(Term::OpenLength))
-            .chain([Term::Status(self.status)])
-            .chain(self.label.as_deref().map(Term::Label))
-            .chain(self.until.map(Term::Until))
+            .chain(forwards.then(|| IndexTerm::Forwards(self.account.as_deref().unwrap_or_default())))
+            .chain(self.open_length.then_some(IndexTerm::OpenLength))
+            .chain([IndexTerm::Status(self.status)])
+            .chain(self.label.as_deref().map(IndexTerm::Label))
+            .chain(self.until.map(IndexTerm::Until))
             .chain(services(self.location.as_deref(), self.recording.as_deref()))
     }
 }

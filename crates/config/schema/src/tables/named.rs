@@ -1,6 +1,6 @@
 //! The tables that are keyed by name, and the storage of those that are small enough to be copied on every change.
 
-use super::{Table, Tables};
+use super::{IndexedTable, Tables};
 use crate::change::{RowDiff, diff_named};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{self, Name};
@@ -31,7 +31,7 @@ macro_rules! small_tables {
 
         #[allow(clippy::wildcard_enum_match_arm, reason = "`Tables` stores the other tables itself")]
         impl SmallTables {
-            pub(super) fn by_name(&self, kind: Kind) -> Option<&dyn Named> {
+            pub(super) fn by_name(&self, kind: Kind) -> Option<&dyn NamedTable> {
                 match kind {
                     $(Kind::$kind => Some(&*self.$table),)+
                     _ => None,
@@ -108,7 +108,7 @@ small_tables! {
 }
 
 /// A table whose rows are keyed by name.
-pub(crate) trait Named {
+pub(crate) trait NamedTable {
     fn count(&self) -> usize;
 
     fn has(&self, name: &str) -> bool;
@@ -116,7 +116,7 @@ pub(crate) trait Named {
     fn names(&self) -> Box<dyn Iterator<Item = &Name> + '_>;
 }
 
-impl<R> Named for BTreeMap<Name, R> {
+impl<R> NamedTable for BTreeMap<Name, R> {
     fn count(&self) -> usize {
         self.len()
     }
@@ -130,7 +130,7 @@ impl<R> Named for BTreeMap<Name, R> {
     }
 }
 
-impl<R> Named for Table<Name, R> {
+impl<R> NamedTable for IndexedTable<Name, R> {
     fn count(&self) -> usize {
         self.len()
     }

@@ -1,7 +1,7 @@
 //! Finds DIDs by their digits, account, status and label without reading other rows.
 
 use super::Tables;
-use super::indexed::{Indexed as _, Term};
+use super::indexed::{IndexTerm, IndexedRow as _};
 use crate::digits::{E164, Prefix};
 use crate::rows::{Number, NumberStatus};
 use std::sync::Arc;
@@ -37,10 +37,10 @@ impl Tables {
     ) -> impl Iterator<Item = &'t Arc<Number>> + use<'t> {
         let (NumberFilter { prefix, account, status, label, external_id }, numbers) = (*filter, self.numbers());
         let terms = [
-            account.map(Term::Account),
-            status.map(Term::Status),
-            label.map(Term::Label),
-            external_id.map(Term::ExternalId),
+            account.map(IndexTerm::Account),
+            status.map(IndexTerm::Status),
+            label.map(IndexTerm::Label),
+            external_id.map(IndexTerm::ExternalId),
         ];
         // A number has at least three digits. If this is none, the first row ends the search or the prefix is empty.
         let lowest = format!("+{:0<3}", prefix.to_string()).parse::<E164>().ok();

@@ -3,15 +3,15 @@
 use crate::digits::E164;
 use crate::routing_number::RoutingNumber;
 use crate::rows::Ported;
-use crate::runs::{Entry, Runs, walk};
+use crate::sorted_array::{SortedArray, SortedEntry, walk};
 
 /// Ported numbers with their routing numbers.
 #[derive(Clone, Debug, Default)]
 pub struct PortedRows {
-    rows: Runs<Ported>,
+    rows: SortedArray<Ported>,
 }
 
-impl Entry for Ported {
+impl SortedEntry for Ported {
     type Key = E164;
     const FULL: usize = 512;
 

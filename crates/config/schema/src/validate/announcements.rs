@@ -1,11 +1,11 @@
 //! Validates announcements, and the references to them.
 
-use super::Rules;
+use super::Validator;
 use crate::row::{Kind, RowKey};
 use crate::rows::{Account, Announcement};
 use std::collections::BTreeMap;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn announcements(&mut self) {
         self.owned_announcements();
         // Customers must not use up the provider's space.
@@ -34,7 +34,7 @@ impl Rules<'_> {
             let total = totals.entry(account).or_default();
             let before = *total;
             *total += row.audio.ulaw().len();
-            if prompts::BUILT_IN.contains(&&*row.name) {
+            if prompts::BUILT_IN_NAMES.contains(&&*row.name) {
                 let what = "it replaces a built-in announcement for all accounts".to_owned();
                 self.fault(key, "account", what, "remove `account`, or choose another name");
             } else if (before..*total).contains(&Announcement::MAX_ACCOUNT_BYTES) {

@@ -1,25 +1,25 @@
 //! Validates the bases of decks, the qualifiers of their rates, and the tables that qualifiers refer to.
 
-use super::Rules;
+use super::Validator;
 use crate::qualifier::INVALID_ORIGIN;
 use crate::row::{Kind, RowKey};
 use crate::rows::{Band, Deck, Name, Zone};
 use crate::tables::{DeckRows, MAX_DECK_CHAIN};
 use rustc_hash::FxHashMap;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn decks(&mut self) {
         let tables = self.tables;
         for deck in tables.decks().values() {
             self.base(&deck.head);
             self.qualifiers(deck);
         }
-        if let Some(name) = tables.zones().keys().nth(Zone::MOST) {
-            let what = format!("there are more than {} zones", Zone::MOST);
+        if let Some(name) = tables.zones().keys().nth(Zone::MAX_ZONES) {
+            let what = format!("there are more than {} zones", Zone::MAX_ZONES);
             self.fault(RowKey::Zone(name.clone()), "name", what, "let decks share their zones");
         }
-        if let Some(name) = tables.bands().keys().nth(Band::MOST) {
-            let what = format!("there are more than {} bands", Band::MOST);
+        if let Some(name) = tables.bands().keys().nth(Band::MAX_BANDS) {
+            let what = format!("there are more than {} bands", Band::MAX_BANDS);
             self.fault(RowKey::Band(name.clone()), "name", what, "let decks share their bands");
         }
         if self.focus.is_none() {
@@ -52,7 +52,7 @@ impl Rules<'_> {
             let conditions = qualifier.conditions();
             let zone = conditions.origin.filter(|name| *name != INVALID_ORIGIN && !tables.zones().contains_key(*name));
             let band = conditions.band.filter(|name| !tables.bands().contains_key(*name));
-            if (zone.is_none() && band.is_none()) || self.faults.len() >= super::MAX_FAULTS {
+            if (zone.is_none() && band.is_none()) || self.faults.len() >= super::MAX_ERRORS {
                 continue;
             }
             if let Some(price) = deck.prices().find(|price| price.qualifier == qualifier) {

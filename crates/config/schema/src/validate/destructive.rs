@@ -4,12 +4,12 @@
 use crate::digits::Prefix;
 use crate::row::Kind;
 use crate::rows::{Account, Billing, Number, Screen, Trunk, User};
-use crate::tables::{Table, Tables, Term};
+use crate::tables::{IndexTerm, IndexedTable, Tables};
 use std::fmt::Display;
 use std::sync::Arc;
 
 /// Maximum number of lines reported.
-const MOST: usize = 20;
+const MAX_REPORTED_LINES: usize = 20;
 
 impl Tables {
     /// Lists the destructive effects of changing to `after`, one per line. A final line counts any that are omitted.
@@ -51,9 +51,9 @@ impl Tables {
         if !std::ptr::eq(self.screens(), after.screens()) {
             screens(self.screens().values().map(|row| &**row), after.screens().values().map(|row| &**row), &mut lines);
         }
-        if lines.len() > MOST {
-            let more = lines.len() - MOST;
-            lines.truncate(MOST);
+        if lines.len() > MAX_REPORTED_LINES {
+            let more = lines.len() - MAX_REPORTED_LINES;
+            lines.truncate(MAX_REPORTED_LINES);
             lines.push(format!("and {more} more"));
         }
         lines
@@ -80,7 +80,7 @@ impl Tables {
         self.accounts().differences(after.accounts(), |name, was, now| {
             let realms = was.zip(now).map(|(was, now)| (was.digest_realm(), now.digest_realm()));
             let Some((from, to)) = realms.filter(|(from, to)| from != to) else { return };
-            let users = after.users().find(Term::Account(name)).filter(|user| user.domain().is_some());
+            let users = after.users().find(IndexTerm::Account(name)).filter(|user| user.domain().is_some());
             let stale = users.filter(|user| self.users().get(&user.name).is_some_and(|old| old.ha1 == user.ha1));
             let count = stale.count();
             if count > 0 {
@@ -174,7 +174,7 @@ impl Tables {
 /// Reports the destructive changes, such as removed limits, in each changed row of a table.
 fn changed<K: Ord + Clone + Display, R: PartialEq>(
     kind: Kind,
-    (before, after): (&Table<K, R>, &Table<K, R>),
+    (before, after): (&IndexedTable<K, R>, &IndexedTable<K, R>),
     losses: fn(&R, &R) -> Vec<&'static str>,
     lines: &mut Vec<String>,
 ) {
@@ -309,16 +309,16 @@ fn stop_all<'t>(mut screens: impl Iterator<Item = &'t Screen>) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Document, Scope};
+    use crate::{ApplyScope, Document};
 
-    fn after(tables: &Tables, text: &str, scope: Scope) -> Tables {
+    fn after(tables: &Tables, text: &str, scope: ApplyScope) -> Tables {
         let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
         let (mut after, change) = (tables.clone(), tables.plan_change(&document, scope).expect("it is valid"));
         after.apply_unchecked(&change);
         after
     }
 
-    const BEFORE: &str = "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"5\"\nplan = \"p\"\n\
+    const INITIAL_TABLES: &str = "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"5\"\nplan = \"p\"\n\
                           [[trunk]]\nname = \"t\"\nchannels = 30\n[trunk.ingress]\nfrom = [\"192.0.2.1\"]\nallow = [\"44\"]\n\
                           [trunk.egress]\ngateways = [{ address = \"h\" }]\n\
                           [[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n\
@@ -328,8 +328,12 @@ mod tests {
     #[test]
     fn lost_voicemail_is_listed_apart_from_lost_limits() {
         let user = "[[user]]\nname = 'u'\naccount = 'a'\npassword = 'secret'\n";
-        let with = after(&Tables::default(), &format!("{BEFORE}{user}voicemail = true\nchannels = 2"), Scope::Merge);
-        let without = after(&with, &format!("{user}channels = 0"), Scope::Merge);
+        let with = after(
+            &Tables::default(),
+            &format!("{INITIAL_TABLES}{user}voicemail = true\nchannels = 2"),
+            ApplyScope::Merge,
+        );
+        let without = after(&with, &format!("{user}channels = 0"), ApplyScope::Merge);
         let lost = "user u: its voicemail is irreversibly deleted";
         assert_eq!(with.losses(&without), ["user u: the channel limit is removed", lost]);
         assert_eq!(with.voicemail_losses(&without), [lost]);
@@ -348,43 +352,47 @@ mod tests {
                 "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\nrate = [{rates}]\n[[plan]]\nname = \"p\"\nroute = [{routes}]\n"
             )
         };
-        let tables = after(&after(&Tables::default(), BEFORE, Scope::Merge), &rows(&[31, 32, 33]), Scope::Merge);
-        let losses = tables.losses(&after(&tables, &rows(&[33, 34]), Scope::Merge));
+        let tables = after(
+            &after(&Tables::default(), INITIAL_TABLES, ApplyScope::Merge),
+            &rows(&[31, 32, 33]),
+            ApplyScope::Merge,
+        );
+        let losses = tables.losses(&after(&tables, &rows(&[33, 34]), ApplyScope::Merge));
         assert_eq!(losses[0], "plan p: 2 of its 3 prefixes lose their routes");
         assert!(losses[1].starts_with("deck d: prefixes that lose their rate: 2 ("), "{losses:?}");
-        assert_eq!(tables.losses(&after(&tables, &rows(&[31, 32, 33, 34]), Scope::Merge)), [""; 0]);
+        assert_eq!(tables.losses(&after(&tables, &rows(&[31, 32, 33, 34]), ApplyScope::Merge)), [""; 0]);
     }
 
     #[test]
-    fn what_a_change_takes_away_is_reported_in_its_own_words() {
-        let tables = after(&Tables::default(), BEFORE, Scope::Merge);
+    fn each_destructive_effect_has_a_specific_message() {
+        let tables = after(&Tables::default(), INITIAL_TABLES, ApplyScope::Merge);
         let all = [
-            (BEFORE, Scope::Declare, &[][..]),
+            (INITIAL_TABLES, ApplyScope::Declare, &[][..]),
             (
                 "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\ndaily_spend_limit = \"9\"\n",
-                Scope::Merge,
+                ApplyScope::Merge,
                 &[
                     "account a: becomes postpaid, so its balance no longer limits its calls, its users no longer have a plan",
                 ],
             ),
             (
                 "[[plan]]\nname = \"p\"\norder = \"weight\"\n",
-                Scope::Merge,
+                ApplyScope::Merge,
                 &["plan p: all routes are deleted (1), so all its calls are rejected"],
             ),
             (
                 "[[deck]]\nname = \"d\"\ncurrency = \"USD\"\n",
-                Scope::Merge,
+                ApplyScope::Merge,
                 &["deck d: its 1 rates are now read as USD instead of EUR"],
             ),
             (
                 "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"192.0.2.1\"]\n[trunk.egress]\ngateways = [{ address = \"h\" }]\n",
-                Scope::Merge,
+                ApplyScope::Merge,
                 &["trunk t: it may call any destination (`allow` is removed), the channel limit is removed"],
             ),
             (
                 "screen = []\n",
-                Scope::Declare,
+                ApplyScope::Declare,
                 &[
                     "every screen is deleted (1)",
                     "emergency calls to 112 no longer have dedicated trunks",
@@ -393,7 +401,7 @@ mod tests {
             ),
             (
                 "[[screen]]\nname = \"x\"\nblock_called = [\"\"]\n",
-                Scope::Merge,
+                ApplyScope::Merge,
                 &["all calls in the cluster are rejected: a screen blocks \"\", which matches every number"],
             ),
         ];

@@ -1,14 +1,15 @@
 //! Validates SIP domains: each belongs to one account, and its users' passwords are hashed for its realm.
 
-use super::Rules;
+use super::Validator;
 use crate::row::RowKey;
 use crate::rows::{Account, User};
-use crate::tables::Term;
+use crate::tables::IndexTerm;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn account_domain(&mut self, key: &RowKey, row: &Account) {
         let Some(domain) = &row.domain else { return };
-        if let Some(other) = self.tables.accounts().find(Term::Domain(domain)).find(|other| other.name != row.name) {
+        if let Some(other) = self.tables.accounts().find(IndexTerm::Domain(domain)).find(|other| other.name != row.name)
+        {
             let what = format!("`domain` `{domain}` is also used by account `{}`", other.name);
             self.fault(key.clone(), "domain", what, "give each account its own domain");
         }

@@ -1,19 +1,19 @@
 //! Validates port orders against their DIDs and schedules, and that caller IDs are in service.
 
-use super::Rules;
+use super::Validator;
 use crate::digits::E164;
 use crate::row::{Kind, RowKey};
 use crate::rows::{PortDirection, PortOrder};
 use rustc_hash::FxHashMap;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn port_orders(&mut self) {
         let (tables, mut ordered) = (self.tables, FxHashMap::default());
         for (at, order) in tables.ports().values().enumerate() {
             let key = RowKey::Port(order.name.clone());
             self.refer(&key, "account", Kind::Account, Some(&order.account));
-            if at == PortOrder::MOST {
-                let what = format!("there are more than {} port orders", PortOrder::MOST);
+            if at == PortOrder::MAX_ROWS {
+                let what = format!("there are more than {} port orders", PortOrder::MAX_ROWS);
                 self.fault(key.clone(), "name", what, "delete completed and cancelled ones");
             }
             for &number in order.numbers.iter().take_while(|_| order.is_open()) {

@@ -1,11 +1,11 @@
 //! Validates ring groups, menus, queues and rooms: references must resolve, and fallbacks must not form a loop.
 
-use super::Rules;
+use super::Validator;
 use crate::row::{Kind, RowKey};
-use crate::rows::{Destination, MAX_CHAIN};
+use crate::rows::{Destination, MAX_FORWARD_CHAIN};
 use crate::tables::Tables;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn groups_and_menus(&mut self) {
         for row in self.tables.groups().values() {
             let key = RowKey::Group(row.name.clone());
@@ -40,8 +40,9 @@ impl Rules<'_> {
     /// Options may form a loop, such as a key that returns to the main menu, because the caller drives each round.
     fn fallback_chains(&mut self, key: &RowKey, first: &Destination) {
         for (field, to) in fallbacks(self.tables, first) {
-            if is_endless(self.tables, to, MAX_CHAIN - 1) {
-                let what = format!("`{field}` leads through more than {MAX_CHAIN} groups and menus, or into a loop");
+            if is_endless(self.tables, to, MAX_FORWARD_CHAIN - 1) {
+                let what =
+                    format!("`{field}` leads through more than {MAX_FORWARD_CHAIN} groups and menus, or into a loop");
                 self.fault(key.clone(), field, what, "end the chain at a user, a trunk, a number or an announcement");
             }
         }

@@ -1,6 +1,6 @@
 //! Validates numbering: dialled digits must be unambiguous, and each extension must have one destination.
 
-use super::Rules;
+use super::Validator;
 use crate::country::Country;
 use crate::notation::Notation;
 use crate::row::RowKey;
@@ -8,23 +8,23 @@ use crate::rows::{Dials, Extension, Format, Identity, Name, Numbering};
 use rustc_hash::FxHashMap;
 
 /// The possible lengths of an international number dialled without a prefix.
-const INTERNATIONAL: std::ops::RangeInclusive<usize> = 7..=15;
+const INTERNATIONAL_LENGTHS: std::ops::RangeInclusive<usize> = 7..=15;
 
 /// An account's extensions seen so far, with their rows. There may be a hundred thousand SIP users.
 #[derive(Default)]
-struct Known<'t> {
+struct KnownExtensions<'t> {
     lines: FxHashMap<&'t str, RowKey>,
     ranges: Vec<(&'t Extension, RowKey)>,
 }
 
 /// The row being validated, with its own numbering and its account's.
-struct Owner<'t> {
+struct NumberingOwner<'t> {
     key: RowKey,
     own: Option<&'t Numbering>,
     account: Option<(RowKey, &'t Numbering)>,
 }
 
-impl Owner<'_> {
+impl NumberingOwner<'_> {
     fn notation(&self) -> Notation {
         Notation::of(self.own, self.account.as_ref().map(|(_, row)| *row))
     }
@@ -36,11 +36,11 @@ impl Owner<'_> {
     }
 }
 
-impl<'t> Rules<'t> {
+impl<'t> Validator<'t> {
     pub(super) fn numberings(&mut self) {
         for row in self.account_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::Account(row.name.clone());
-            self.numbering(&Owner { key, own: row.numbering.as_deref(), account: None }, false);
+            self.numbering(&NumberingOwner { key, own: row.numbering.as_deref(), account: None }, false);
         }
         for row in self.trunk_rows().filter(|row| row.numbering.is_some()) {
             let key = RowKey::Trunk(row.name.clone());
@@ -54,15 +54,15 @@ impl<'t> Rules<'t> {
         self.extensions();
     }
 
-    fn owner_of(&self, key: RowKey, own: Option<&'t Numbering>, account: Option<&Name>) -> Owner<'t> {
+    fn owner_of(&self, key: RowKey, own: Option<&'t Numbering>, account: Option<&Name>) -> NumberingOwner<'t> {
         let account = account.and_then(|name| self.tables.accounts().get(name));
         let account = account.and_then(|row| Some((RowKey::Account(row.name.clone()), row.numbering.as_deref()?)));
-        Owner { key, own, account }
+        NumberingOwner { key, own, account }
     }
 
     /// Validates a row's numbering. `is_known` means that From must carry the caller ID, because we have no account at
     /// the peer to put there.
-    fn numbering(&mut self, owner: &Owner<'_>, is_known: bool) {
+    fn numbering(&mut self, owner: &NumberingOwner<'_>, is_known: bool) {
         let notation = owner.notation();
         match notation.country {
             Some(country) => self.in_country(owner, notation, country),
@@ -78,7 +78,7 @@ impl<'t> Rules<'t> {
     }
 
     /// Rejects settings that require a country when none is set.
-    fn nowhere(&mut self, owner: &Owner<'_>) {
+    fn nowhere(&mut self, owner: &NumberingOwner<'_>) {
         let Some(own) = owner.own else { return };
         let is_national =
             |format: Option<Format>| matches!(format, Some(Format::International | Format::National | Format::Nsn));
@@ -102,7 +102,7 @@ impl<'t> Rules<'t> {
         }
     }
 
-    fn in_country(&mut self, owner: &Owner<'_>, notation: Notation, country: Country) {
+    fn in_country(&mut self, owner: &NumberingOwner<'_>, notation: Notation, country: Country) {
         let area = notation.area_code.to_string();
         if !area.is_empty() {
             let trunk = country.trunk_prefix();
@@ -130,7 +130,14 @@ impl<'t> Rules<'t> {
     }
 
     /// Reports two conflicting fields, which may be in different rows.
-    fn contradicts(&mut self, owner: &Owner<'_>, field: &'static str, other: &'static str, what: String, hint: &str) {
+    fn contradicts(
+        &mut self,
+        owner: &NumberingOwner<'_>,
+        field: &'static str,
+        other: &'static str,
+        what: String,
+        hint: &str,
+    ) {
         let defined_by = |field: &'static str| {
             owner.defined_by(|row| match field {
                 "area_code" => row.area_code.is_some(),
@@ -157,7 +164,7 @@ impl<'t> Rules<'t> {
         let venues = queues
             .chain(rooms)
             .filter_map(|(account, extension, key)| Some((account.clone(), extension.as_ref()?, key, "extension")));
-        let mut accounts: FxHashMap<Name, Known<'_>> = FxHashMap::default();
+        let mut accounts: FxHashMap<Name, KnownExtensions<'_>> = FxHashMap::default();
         for (account, extension, key, field) in venues.chain(lines).chain(trunks) {
             let Some(account) = account else {
                 let what = format!("`{field}` {extension} is an extension within an account, but no account is set");
@@ -213,9 +220,9 @@ fn readings(notation: Notation, country: Country, way: Dials) -> u32 {
         Dials::National => country.dials_openly() && country.has_length(*digits),
         Dials::Nsn => country.has_length(*digits),
         Dials::Local => {
-            area > 0 && *digits + area >= crate::notation::SHORTEST_LOCAL && country.has_length(*digits + area)
+            area > 0 && *digits + area >= crate::notation::MIN_NATIONAL_DIGITS && country.has_length(*digits + area)
         }
-        Dials::E164 => INTERNATIONAL.contains(digits),
+        Dials::E164 => INTERNATIONAL_LENGTHS.contains(digits),
         Dials::International => false,
     };
     (1..16).filter(reads).fold(0, |bits, digits| bits | 1 << digits)

@@ -1,11 +1,11 @@
 //! Validates DIDs: their destinations must exist and must not form a loop.
 
-use super::Rules;
+use super::Validator;
 use crate::row::{Kind, RowKey};
-use crate::rows::MAX_CHAIN;
+use crate::rows::MAX_FORWARD_CHAIN;
 use crate::rows::{Destination, Number};
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn numbers(&mut self) {
         for row in self.rows(self.tables.numbers(), |focus| &focus.numbers) {
             let key = RowKey::Number(row.number);
@@ -41,7 +41,7 @@ impl Rules<'_> {
     /// of a chain into another account is checked only for each call, or it would restrict that account's forwarding.
     fn chain(&mut self, key: &RowKey, first: &Number) {
         let (mut row, mut leaves_account) = (first, false);
-        for _ in 0..MAX_CHAIN {
+        for _ in 0..MAX_FORWARD_CHAIN {
             let Destination::Number(next) = &row.to else { return };
             let Some(next) = self.tables.numbers().get(next) else { return };
             row = next;
@@ -53,7 +53,7 @@ impl Rules<'_> {
         if leaves_account && row.number != first.number {
             return;
         }
-        let what = format!("`to` forwards through more than {MAX_CHAIN} numbers or in a loop");
+        let what = format!("`to` forwards through more than {MAX_FORWARD_CHAIN} numbers or in a loop");
         self.fault(key.clone(), "to", what, "end the chain at a trunk, a user or a plan");
     }
 }

@@ -1,18 +1,18 @@
 //! Validates routes: their trunks must accept calls, and the opening hours of one prefix must not overlap.
 
-use super::Rules;
+use super::Validator;
 use crate::digits::Prefix;
 use crate::hours::Hours;
 use crate::qualifier::INVALID_ORIGIN;
 use crate::row::Kind;
 use crate::rows::Name;
-use crate::tables::Opening;
+use crate::tables::RouteVariant;
 use rustc_hash::FxHashSet;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn routes(&mut self) {
         // Prefixes share their lists, so each list is checked only once.
-        let mut seen: FxHashSet<*const Opening> = FxHashSet::default();
+        let mut seen: FxHashSet<*const RouteVariant> = FxHashSet::default();
         let focus = self.focus;
         for (plan, rows) in
             self.tables.plans().iter().filter(|(name, _)| focus.is_none_or(|focus| focus.plans.contains(*name)))
@@ -25,7 +25,7 @@ impl Rules<'_> {
         }
     }
 
-    fn openings(&mut self, plan: &Name, prefix: Prefix, openings: &[Opening]) {
+    fn openings(&mut self, plan: &Name, prefix: Prefix, openings: &[RouteVariant]) {
         for (at, opening) in openings.iter().enumerate() {
             let hours = opening.hours.as_ref();
             let key = opening.key(plan, prefix);

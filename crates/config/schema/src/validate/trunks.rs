@@ -1,11 +1,11 @@
 //! Validates trunks: their accounts, and that a request identifies exactly one trunk.
 
-use super::Rules;
+use super::Validator;
 use crate::row::{Kind, RowKey};
 use crate::rows::{CallerPolicy, Cidr, Ingress, Name, Trunk};
 use rustc_hash::FxHashMap;
 
-impl Rules<'_> {
+impl Validator<'_> {
     pub(super) fn trunks(&mut self) {
         let mut usernames: FxHashMap<Name, RowKey> = FxHashMap::default();
         let mut sources: FxHashMap<(Cidr, &str), &Name> = FxHashMap::default();

@@ -16,10 +16,10 @@ use rust_decimal::Decimal;
 use std::net::IpAddr;
 
 /// Maximum number of DIDs whose length is checked.
-const MOST: usize = 10_000;
+const MAX_CHECKED_DIDS: usize = 10_000;
 
 /// Well-known emergency numbers, checked even if no screen lists them: Europe and all mobile phones, America, Britain.
-const EMERGENCY: [&str; 3] = ["112", "911", "999"];
+const COMMON_EMERGENCY_NUMBERS: [&str; 3] = ["112", "911", "999"];
 
 /// Currencies in use (ISO 4217).
 const CURRENCIES: &str = "AED AFN ALL AMD AOA ARS AUD AWG AZN BAM BBD BDT BGN BHD BIF BMD BND BOB BRL BSD BTN BWP BYN BZD CAD CDF CHF CLP CNY \
@@ -36,7 +36,7 @@ struct WarningKind {
     more: usize,
 }
 
-struct WarningKinds<'t> {
+struct WarningCollector<'t> {
     after: &'t Tables,
     document: &'t Document,
     found: Vec<WarningKind>,
@@ -47,7 +47,7 @@ impl Tables {
     #[must_use]
     #[allow(clippy::wildcard_enum_match_arm, reason = "other tables have no warnings")]
     pub fn doubts(&self, document: &Document) -> Vec<String> {
-        let mut doubts = WarningKinds { after: self, document, found: Vec::new() };
+        let mut doubts = WarningCollector { after: self, document, found: Vec::new() };
         let mut numbers = 0;
         for row in document.rows() {
             match row {
@@ -60,7 +60,7 @@ impl Tables {
                 Row::Trunk(row) => doubts.trunk(self.trunks().get(&row.name).unwrap_or(row)),
                 Row::Screen(row) => doubts.screen(row),
                 Row::User(row) => doubts.user(row),
-                Row::Number(row) if numbers < MOST => {
+                Row::Number(row) if numbers < MAX_CHECKED_DIDS => {
                     numbers += 1;
                     doubts.number(row);
                 }
@@ -92,7 +92,7 @@ fn is_like_network_code(lrn: crate::E164) -> bool {
     lrn.digits().len() <= 9 && !has_usual_length(lrn)
 }
 
-impl WarningKinds<'_> {
+impl WarningCollector<'_> {
     fn doubt(&mut self, kind: &'static str, key: &RowKey, field: &str, what: impl FnOnce() -> String) {
         if let Some(known) = self.found.iter_mut().find(|known| known.kind == kind) {
             known.more += 1;
@@ -107,9 +107,9 @@ impl WarningKinds<'_> {
         self.callback(&key, row.location.as_deref());
         self.currency(&key, row.currency);
         let is_held = row.billing == Billing::Prepaid || row.credit_limit.is_some() || row.daily_spend_limit.is_some();
-        let of_trunks = || self.after.trunks().find(crate::tables::Term::Account(&row.name));
+        let of_trunks = || self.after.trunks().find(crate::tables::IndexTerm::Account(&row.name));
         let is_priced = || row.sell_deck.is_some() || of_trunks().any(|trunk| trunk.sell_deck().is_some());
-        let has_users = self.after.users().find(crate::tables::Term::Account(&row.name)).next().is_some();
+        let has_users = self.after.users().find(crate::tables::IndexTerm::Account(&row.name)).next().is_some();
         if !is_held && (has_users || of_trunks().any(|trunk| trunk.ingress.is_some())) && is_priced() {
             self.doubt("no limit", &key, "sell_deck", || {
                 "a stolen password or a compromised PBX could run up unlimited charges; set `daily_spend_limit` above its spend on a busy day".to_owned()
@@ -295,10 +295,11 @@ impl WarningKinds<'_> {
             let all = self.after.screens().values().flat_map(|screen| &screen.emergency);
             all.into_iter().any(|entry| entry.number == number)
         };
-        let stopped = EMERGENCY.iter().filter_map(|number| number.parse::<Prefix>().ok()).find_map(|number| {
-            let by = row.block_called.iter().find(|prefix| !prefix.is_empty() && prefix.begins(number))?;
-            (!served(number)).then_some((*by, number))
-        });
+        let stopped =
+            COMMON_EMERGENCY_NUMBERS.iter().filter_map(|number| number.parse::<Prefix>().ok()).find_map(|number| {
+                let by = row.block_called.iter().find(|prefix| !prefix.is_empty() && prefix.begins(number))?;
+                (!served(number)).then_some((*by, number))
+            });
         if let Some((by, number)) = stopped {
             self.doubt("emergency", &key, "block_called", || {
                 format!("`block_called` \"{by}\" blocks emergency calls to {number} unless a screen lists a number for the caller's country; write [[screen.emergency]] with its trunks, which takes precedence")
@@ -395,7 +396,7 @@ impl WarningKinds<'_> {
 /// Whether a `codecs` entry is known. Vendor-specific codecs start with `X-`.
 fn is_codec(word: &str) -> bool {
     let is_of_vendor = word.get(..2).is_some_and(|lead| lead.eq_ignore_ascii_case("x-"));
-    is_of_vendor || word == primitives::codec::NO_DIGITS || primitives::codec::codec_name(word).is_some()
+    is_of_vendor || word == primitives::codec::NO_TELEPHONE_EVENT || primitives::codec::codec_name(word).is_some()
 }
 
 /// Whether a CIDR block is too large to belong to one peer.
@@ -409,13 +410,13 @@ const fn is_wide(block: Cidr) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Scope;
+    use crate::ApplyScope;
 
     /// The warnings for a document applied to empty tables.
     fn warnings_for(text: &str) -> Vec<String> {
         let document = Document::parse(&[("t.toml".into(), text.to_owned())]).expect("it reads");
         let mut tables = Tables::default();
-        let change = tables.plan_change(&document, Scope::Merge).expect("it is valid");
+        let change = tables.plan_change(&document, ApplyScope::Merge).expect("it is valid");
         tables.apply_unchecked(&change);
         tables.doubts(&document)
     }
@@ -551,7 +552,7 @@ mod tests {
     }
 
     #[test]
-    fn a_screen_that_stops_everybody_or_a_call_for_help_is_reported() {
+    fn screen_that_blocks_all_or_emergency_calls_gets_a_warning() {
         let screen = |blocked: &str| format!("[[screen]]\nname = \"s\"\nblock_called = [\"{blocked}\"]\n");
         assert!(warnings_for(&screen(""))[0].contains("all calls in the cluster are rejected"));
         assert!(warnings_for(&screen("112"))[0].contains("blocks emergency calls to 112"));
@@ -560,7 +561,7 @@ mod tests {
     }
 
     #[test]
-    fn rates_that_make_money_out_of_nothing_are_reported() {
+    fn inconsistent_exchange_rates_get_a_warning() {
         let rates = |back: &str| {
             format!(
                 "[[exchange]]\nfrom = \"USD\"\nto = \"EUR\"\nrate = \"0.92\"\n[[exchange]]\nfrom = \"EUR\"\nto = \"USD\"\nrate = \"{back}\"\n"

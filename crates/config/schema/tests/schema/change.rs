@@ -8,7 +8,7 @@ use schema::{
     Account, Billing, Breakout, ByReason, Deck, Destination, Egress, Exchange, Gateway, Ingress, Number, Order,
     PlanHead,
 };
-use schema::{Change, E164, Prefix, Row, RowDiff, Scope, Tables};
+use schema::{ApplyScope, Change, E164, Prefix, Row, RowDiff, Tables};
 use schema::{Dials, Format, Identity, Numbering, RequestUri, Short};
 use schema::{Ported, Rate, Registration, Route, RouteTrunk, Transport, Trunk, User, WithoutLedger};
 use std::sync::Arc;
@@ -19,19 +19,19 @@ const USER: &str = "[[user]]\nname = \"u\"\naccount = \"a\"\npassword = \"p\"\n"
 #[test]
 fn a_document_declares_the_tables_that_it_names() {
     let tables = tables_of(&format!("{ACCOUNT}{USER}{}", USER.replace("\"u\"", "\"v\"")));
-    let change = change_of(&tables, USER, Scope::Declare);
+    let change = change_of(&tables, USER, ApplyScope::Declare);
     assert_eq!(change.lines(&tables), ["- user v"]);
-    let change = change_of(&tables, USER, Scope::Merge);
+    let change = change_of(&tables, USER, ApplyScope::Merge);
     assert!(change.is_empty());
-    let change = change_of(&tables, "user = []\n", Scope::Declare);
+    let change = change_of(&tables, "user = []\n", ApplyScope::Declare);
     assert_eq!(change.lines(&tables), ["- user u", "- user v"]);
 }
 
 #[test]
-fn the_first_lines_are_so_many_and_so_long_and_the_rest_is_counted() {
+fn diff_lines_are_limited_in_number_and_length_and_the_rest_is_counted() {
     let other = |name: &str| USER.replace("\"u\"", &format!("\"{name}\""));
     let tables = tables_of(&format!("{ACCOUNT}{USER}{}{}", other("v"), other("w")));
-    let change = change_of(&tables, "user = []\n", Scope::Declare);
+    let change = change_of(&tables, "user = []\n", ApplyScope::Declare);
     let all = ["- user u", "- user v", "- user w"];
     assert_eq!(change.first_lines(&tables, 3, 24), all);
     assert_eq!(change.first_lines(&tables, 2, 24), ["- user u", "- user v", "and 1 more"]);
@@ -43,22 +43,22 @@ fn a_deck_written_without_rates_keeps_them() {
     let deck = "[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n";
     let rate = "[[deck.rate]]\nprefix = \"44\"\nrate = \"1\"\n";
     let tables = tables_of(&format!("{deck}{rate}"));
-    assert!(change_of(&tables, deck, Scope::Declare).is_empty());
-    let change = change_of(&tables, &format!("{deck}{}", rate.replace("44", "49")), Scope::Declare);
+    assert!(change_of(&tables, deck, ApplyScope::Declare).is_empty());
+    let change = change_of(&tables, &format!("{deck}{}", rate.replace("44", "49")), ApplyScope::Declare);
     assert_eq!(change.lines(&tables), ["- rate d \"44\"", "+ rate d \"49\""]);
-    assert_eq!(change_of(&tables, "deck = []", Scope::Declare).lines(&tables), ["- deck d with 1 rate"]);
+    assert_eq!(change_of(&tables, "deck = []", ApplyScope::Declare).lines(&tables), ["- deck d with 1 rate"]);
 }
 
 #[test]
-fn a_plan_listed_is_listed_with_all_its_routes() {
+fn listing_a_plan_replaces_all_its_routes() {
     let trunk = "[[trunk]]\nname = \"t\"\negress = { gateways = [{ address = \"h\" }] }\n";
     let plan = "[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n\
                 hours = \"Mon 08:00-18:00 UTC\"\n";
     let tables = tables_of(&format!("{trunk}{plan}[[plan]]\nname = \"other\"\n"));
-    let later = change_of(&tables, &plan.replace("18:00", "19:00"), Scope::Merge);
+    let later = change_of(&tables, &plan.replace("18:00", "19:00"), ApplyScope::Merge);
     let lines = ["- route p \"44\" Mon 08:00-18:00 UTC", "+ route p \"44\" Mon 08:00-19:00 UTC"];
     assert_eq!(later.lines(&tables), lines, "or else the old hours would overlap with the new");
-    assert!(change_of(&tables, trunk, Scope::Merge).is_empty());
+    assert!(change_of(&tables, trunk, ApplyScope::Merge).is_empty());
 }
 
 #[test]
@@ -71,7 +71,7 @@ fn a_change_is_reported_key_by_key_and_shows_no_secret() {
         .replace("30", "40")
         .replace("\"old\"", "\"new\"")
         .replace("[trunk.egress]", "[trunk.egress]\ntech_prefix = \"9\"");
-    let change = change_of(&tables, &text, Scope::Declare);
+    let change = change_of(&tables, &text, ApplyScope::Declare);
     let lines = change.lines(&tables);
     assert_eq!(
         lines,
@@ -87,7 +87,7 @@ fn a_change_is_reported_key_by_key_and_shows_no_secret() {
 fn the_same_document_twice_changes_nothing() {
     let text = format!("{ACCOUNT}{USER}");
     let tables = tables_of(&text);
-    assert!(change_of(&tables, &text, Scope::Declare).is_empty());
+    assert!(change_of(&tables, &text, ApplyScope::Declare).is_empty());
 }
 
 fn name() -> impl Strategy<Value = Arc<str>> {
@@ -284,7 +284,7 @@ fn plan() -> impl Strategy<Value = Row> {
 
 fn user() -> impl Strategy<Value = Row> {
     (name(), maybe(e164())).prop_map(|(name, caller)| {
-        let ha1 = Ha1::of_password(&name, schema::REALM, "p");
+        let ha1 = Ha1::of_password(&name, schema::DEFAULT_REALM, "p");
         let (extension, numbering) = (Some("101".parse().expect("it reads")), caller.map(|_| numbering()));
         let (digest, channels, srtp) = (Default::default(), 3, schema::Srtp::Optional);
         let row = User {
@@ -379,7 +379,7 @@ fn tables() -> impl Strategy<Value = Tables> {
 
 proptest! {
     #[test]
-    fn a_difference_leads_there_and_its_inverse_back(before in tables(), after in tables()) {
+    fn diff_reaches_the_target_and_its_inverse_restores_the_source(before in tables(), after in tables()) {
         let change = before.diff(&after);
         let inverse = change.inverse(&before);
         let mut now = before.clone();

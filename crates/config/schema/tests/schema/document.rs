@@ -3,10 +3,10 @@
 use crate::{EXAMPLE, complaints, read, tables_of};
 use primitives::secret::{Algorithm, Ha1};
 use schema::{CallerPolicy, Order, Redirect, Referral, Trunk, WithoutLeader};
-use schema::{Document, REALM, Row, RowKey, Tables};
+use schema::{DEFAULT_REALM, Document, Row, RowKey, Tables};
 
 /// The rows that the example refers to but does not define.
-const REST: &str = r#"
+const REFERENCED_ROWS: &str = r#"
 [[deck]]
 name = "acme-sell"
 currency = "EUR"
@@ -27,11 +27,11 @@ emergency = [{ number = "112", trunks = ["alpha", "beta"] }]
 "#;
 
 fn whole() -> String {
-    format!("{EXAMPLE}{REST}")
+    format!("{EXAMPLE}{REFERENCED_ROWS}")
 }
 
 #[test]
-fn the_example_reads_whole() {
+fn example_document_parses() {
     let document = read(EXAMPLE).unwrap();
     assert_eq!(document.rows().count(), 8);
     let tables = tables_of(&whole());
@@ -40,7 +40,7 @@ fn the_example_reads_whole() {
     assert_eq!((trunk.redirect, trunk.refer), (Redirect::Follow, Referral::Pass));
     let ingress = trunk.ingress.as_ref().unwrap();
     assert_eq!(ingress.from[0].to_string(), "127.0.9.1/32");
-    assert_eq!(ingress.ha1, Some(Ha1::of_password("acme-pbx", REALM, "s3cret")));
+    assert_eq!(ingress.ha1, Some(Ha1::of_password("acme-pbx", DEFAULT_REALM, "s3cret")));
     assert_eq!(ingress.caller_policy, CallerPolicy::Owned);
     assert_eq!((ingress.allow.len(), ingress.deny.len(), ingress.registers), (3, 1, true));
     let egress = trunk.egress.as_ref().unwrap();
@@ -49,13 +49,13 @@ fn the_example_reads_whole() {
     assert_eq!(&*egress.register.as_ref().unwrap().password, "p");
     assert_eq!(tables.plans()["retail"].head().order, Order::Cost);
     assert_eq!(tables.plans()["retail"].iter().next().unwrap().trunks[1].weight, 30);
-    assert_eq!(tables.users()["alice"].ha1, Ha1::of_password("alice", REALM, "…"));
+    assert_eq!(tables.users()["alice"].ha1, Ha1::of_password("alice", DEFAULT_REALM, "…"));
     assert_eq!(tables.decks()["alpha-buy"].rates().next().unwrap().rate.to_string(), "0.0100");
     assert_eq!(tables.trunks()["beta"].egress.as_ref().unwrap().gateways[0].host_port(), ("2001:db8::1", Some(5080)));
 }
 
 #[test]
-fn what_is_exported_reads_back_to_the_same() {
+fn export_survives_a_round_trip() {
     let tables = tables_of(&whole());
     let text = tables.to_toml();
     let again = tables_of(&text);
@@ -78,14 +78,14 @@ fn a_trunk_specifies_what_a_node_does_without_the_quota_leader() {
 }
 
 #[test]
-fn a_trunk_stored_before_that_setting_still_reads() {
+fn trunk_stored_without_the_quota_setting_still_loads() {
     let mut row = serde_json::to_value(Trunk::named("a")).unwrap();
     row.as_object_mut().unwrap().remove("without_leader");
     assert_eq!(serde_json::from_value::<Trunk>(row).unwrap(), Trunk::named("a"));
 }
 
 #[test]
-fn a_line_or_a_trunk_may_want_a_stronger_digest() {
+fn user_or_trunk_can_require_a_stronger_digest() {
     let with = |table: &str, digest: &str| format!("[[{table}]]\nname = \"a\"\n{digest}");
     let line = with("user", "password = \"p\"\ndigest = \"sha-256\"\n");
     let trunk = with("trunk", "[trunk.ingress]\nusername = \"b\"\npassword = \"p\"\ndigest = \"SHA-256\"\n");
@@ -100,7 +100,7 @@ fn a_line_or_a_trunk_may_want_a_stronger_digest() {
 }
 
 #[test]
-fn text_that_needs_escapes_comes_back() {
+fn escaped_text_survives_a_round_trip() {
     let text = "[[number]]\nnumber = \"+442071230000\"\nto = \"number:+49301234567\"\n\
                 emergency_address = \"1 \\\"High\\\" St \\\\ ½\"";
     let tables = tables_of(text);
@@ -121,7 +121,7 @@ fn rows_keep_their_key_in_storage() {
 }
 
 #[test]
-fn files_combine_and_a_name_stands_once() {
+fn files_are_merged_and_duplicate_names_rejected() {
     let account =
         |file: &str, lines: &str| (file.into(), format!("{lines}[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n"));
     let both = [account("one.toml", ""), account("two.toml", "\n\n")];
@@ -132,7 +132,7 @@ fn files_combine_and_a_name_stands_once() {
     );
     let user = ("two.toml".into(), "[[user]]\nname = \"u\"\naccount = \"a\"\npassword = \"p\"\n".to_owned());
     let document = Document::parse(&[account("one.toml", ""), user]).unwrap();
-    assert!(Tables::default().plan_change(&document, schema::Scope::Declare).is_ok());
+    assert!(Tables::default().plan_change(&document, schema::ApplyScope::Declare).is_ok());
 }
 
 /// The one complaint about a document begins with its line, and holds the words.
@@ -146,7 +146,7 @@ fn complains(text: &str, line: u32, words: &str) {
 }
 
 #[test]
-fn broken_toml_has_its_line() {
+fn toml_syntax_error_is_reported_with_its_line() {
     complains("[[account]]\nname = \"a\"\ncurrency = EUR\n", 3, "EUR has no quotes");
     complains("[[account]]\nname = \"a\"\nname = \"b\"\n", 3, "`name` appears twice, first on line 2");
 }
@@ -191,7 +191,7 @@ fn wrong_types_are_refused() {
 }
 
 #[test]
-fn one_wrong_key_makes_no_other_wrong() {
+fn invalid_key_causes_no_cascading_errors() {
     let account = "[[account]]\nname = \"a b\"\ncurrency = \"EUR\"\nplan = \"p\"\nchannels = 3\n";
     complains(account, 2, "is not a valid name");
     complains(&account.replace("a b", "a").replace("EUR", "€"), 3, "three capital letters");
@@ -214,7 +214,7 @@ fn one_wrong_key_makes_no_other_wrong() {
 }
 
 #[test]
-fn what_is_clear_is_taken_in_any_dress() {
+fn unambiguous_values_are_accepted_in_any_notation() {
     let tables = tables_of(
         "[[account]]\nname = \"a\"\ncurrency = \"eur\"\nbilling = \"Prepaid\"\n[[user]]\nname = \"u\"\npassword = \"p\"\n\
          [[number]]\nnumber = \"+442071230000\"\nto = \"user: u\"\n",
@@ -261,7 +261,7 @@ fn bad_values_are_refused() {
 }
 
 #[test]
-fn the_way_out_is_that_of_what_was_written() {
+fn hints_are_specific_to_the_invalid_input() {
     let trunk = |more: &str| format!("[[trunk]]\nname = \"t\"\n{more}[trunk.egress]\ngateways = [\"192.0.2.1\"]\n");
     let rate =
         |more: &str| format!("[[deck]]\nname = \"d\"\ncurrency = \"EUR\"\n[[deck.rate]]\nprefix = \"44\"\n{more}\n");

@@ -1,21 +1,21 @@
 //! Lookups and emergency locations: what is rejected, what is warned of, and the examples in the manual.
 
 use crate::{change_of, complaints, read};
-use schema::{Scope, Tables};
+use schema::{ApplyScope, Tables};
 
-const WORLD: &str = "account = [{ name = 'acme', currency = 'USD' }]\n\
+const BASE_TABLES: &str = "account = [{ name = 'acme', currency = 'USD' }]\n\
     trunk = [{ name = 'alpha', egress.gateways = ['h'] }, { name = 'bravo', egress.gateways = ['i'] },\n\
              { name = 'e911', egress.gateways = ['j'] }, { name = 'acme-pbx', egress.gateways = ['k'] }]\n";
 
 fn tables(text: &str) -> Tables {
     let mut tables = Tables::default();
-    tables.apply_unchecked(&change_of(&tables, text, Scope::Declare));
+    tables.apply_unchecked(&change_of(&tables, text, ApplyScope::Declare));
     tables
 }
 
 #[track_caller]
 fn assert_rejected(text: &str, because: &str) {
-    let messages = complaints(&format!("{WORLD}{text}"));
+    let messages = complaints(&format!("{BASE_TABLES}{text}"));
     assert!(messages.len() == 1 && messages[0].contains(because), "{text}: {messages:?}");
 }
 
@@ -26,7 +26,7 @@ fn examples_of_the_manual_are_valid_and_survive_an_export() {
         include_str!("../../../../../docs/routing/emergency.md"),
     ] {
         let examples: String = page.split("```toml\n").skip(1).filter_map(|rest| rest.split("```").next()).collect();
-        let text = format!("{WORLD}{examples}");
+        let text = format!("{BASE_TABLES}{examples}");
         let applied = tables(&text);
         assert!(applied.lookups().len() + applied.numbers().len() > 1);
         assert_eq!(applied.doubts(&read(&text).expect("valid")), [""; 0]);
@@ -71,7 +71,7 @@ fn incomplete_address_is_rejected_and_a_missing_one_is_warned_of() {
         assert_rejected(&format!("{number}{}", address.replace(right, wrong)), because);
     }
     let warnings = |rows: &[&str]| {
-        let text = [WORLD, &rows.concat()].concat();
+        let text = [BASE_TABLES, &rows.concat()].concat();
         tables(&text).doubts(&read(&text).expect("valid")).join("\n")
     };
     let screen = "[[screen]]\nname = 'e'\nemergency = [{ number = '911', trunks = ['e911'] }]\n";
@@ -92,7 +92,7 @@ fn address_of_a_trunk_or_account_covers_its_dids_and_needs_protocol_14() {
         );
         let document = read(&text).expect("valid");
         assert_eq!(tables(&text).doubts(&document).concat().contains("carry no address"), !is_covered);
-        assert_eq!(schema::Withheld::from_node("old", 13).check(document.rows(), None).is_err(), is_covered);
+        assert_eq!(schema::VersionGate::from_node("old", 13).check(document.rows(), None).is_err(), is_covered);
         // Without an address, the stored rows and so their digests are those of protocol 13.
         let mut rows = document.rows().filter(|row| matches!(row, schema::Row::Account(_) | schema::Row::Trunk(_)));
         assert_eq!(rows.any(|row| serde_json::to_string(row).expect("JSON").contains("location")), is_covered);
@@ -105,7 +105,7 @@ fn signatures_and_status_codes_need_protocol_18() {
         let document =
             read(&format!("[[lookup]]\nname = 'l'\nurl = 'http://h/{{called}}'\nprovides = {keys}")).expect("valid");
         assert_eq!(
-            schema::Withheld::from_node("old", 17).check(document.rows(), None).is_ok(),
+            schema::VersionGate::from_node("old", 17).check(document.rows(), None).is_ok(),
             keys == "'block'",
             "{keys}"
         );

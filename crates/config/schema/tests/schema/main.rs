@@ -2,6 +2,7 @@
 
 mod announcements;
 mod change;
+mod chunks;
 mod document;
 mod documented;
 mod fees;
@@ -9,7 +10,6 @@ mod life_cycle;
 mod lookups;
 mod mailers;
 mod ownership;
-mod pieces;
 mod profiles;
 mod released;
 mod resources;
@@ -21,7 +21,7 @@ mod validation;
 mod webhooks;
 
 use schema::column::{Column, Section};
-use schema::{Change, Document, Error, Kind, Scope, Tables};
+use schema::{ApplyScope, Change, Document, Error, Kind, Tables};
 use std::collections::BTreeMap;
 
 /// The example of the documentation, whole.
@@ -36,13 +36,13 @@ pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
 pub(crate) fn complaints(text: &str) -> Vec<String> {
     let errors = match read(text) {
         Err(errors) => errors,
-        Ok(document) => Tables::default().plan_change(&document, Scope::Declare).err().unwrap_or_default(),
+        Ok(document) => Tables::default().plan_change(&document, ApplyScope::Declare).err().unwrap_or_default(),
     };
     errors.iter().map(ToString::to_string).collect()
 }
 
 /// The change that a document asks of some tables.
-pub(crate) fn change_of(tables: &Tables, text: &str, scope: Scope) -> Change {
+pub(crate) fn change_of(tables: &Tables, text: &str, scope: ApplyScope) -> Change {
     let document = read(text).expect("the document reads");
     tables.plan_change(&document, scope).expect("the document is valid")
 }
@@ -50,7 +50,7 @@ pub(crate) fn change_of(tables: &Tables, text: &str, scope: Scope) -> Change {
 /// Tables of one document.
 pub(crate) fn tables_of(text: &str) -> Tables {
     let mut tables = Tables::default();
-    let change = change_of(&tables, text, Scope::Declare);
+    let change = change_of(&tables, text, ApplyScope::Declare);
     tables.apply(&change).expect("what was planned applies");
     tables
 }

@@ -1,9 +1,11 @@
 //! What an account's rows may refer to, and what becomes of a customer's changes.
 
 use crate::tables_of;
-use schema::column::{Column, Refers, Section};
-use schema::resource::{Action, Audience, Code, Decision, Edit, Edits, Nodes, Permits, Refusal};
-use schema::{Kind, RowKey, Tables, Withheld};
+use schema::column::{Column, ReferenceKind, Section};
+use schema::resource::{
+    AddressVerdict, Audience, ClusterContext, Edit, EditAction, EditError, EditErrorCode, EditPermissions, Edits,
+};
+use schema::{Kind, RowKey, Tables, VersionGate};
 use serde_json::{Value, json};
 
 const TABLES: &str = "
@@ -42,11 +44,11 @@ fn key(row: &str) -> RowKey {
 /// A patch by a customer, or by the provider if `customer` is empty.
 fn edits(customer: &str, row: &str, fields: Value) -> Edits {
     let audience = if customer.is_empty() { Audience::Provider } else { Audience::Customer(customer.into()) };
-    let edits = vec![Edit { action: Action::Patch(key(row), fields), if_match: None }];
-    Edits { edits, audience, permits: Permits { moves: true, ..Permits::default() } }
+    let edits = vec![Edit { action: EditAction::Patch(key(row), fields), if_match: None }];
+    Edits { edits, audience, permits: EditPermissions { moves: true, ..EditPermissions::default() } }
 }
 
-fn patch(tables: &Tables, customer: &str, row: &str, fields: Value) -> Result<Tables, Vec<Refusal>> {
+fn patch(tables: &Tables, customer: &str, row: &str, fields: Value) -> Result<Tables, Vec<EditError>> {
     Ok(edits(customer, row, fields).apply(tables)?.after)
 }
 
@@ -70,11 +72,11 @@ fn patches(section: &Section, value: &dyn Fn(&Column) -> Option<String>) -> Vec<
 fn every_declared_reference_stays_within_its_account() {
     let naming = |trunk: &'static str, number: &'static str| {
         move |column: &Column| match column.value.refers? {
-            Refers::Table("trunk") => Some(trunk.to_owned()),
-            Refers::Table("account" | "deck" | "plan" | "announcement" | "profile") => None,
-            Refers::Table(table) => panic!("add a {table} of each account to this test"),
-            Refers::Destination => Some(format!("trunk:{trunk}")),
-            Refers::CallerId | Refers::Number => Some(number.to_owned()),
+            ReferenceKind::Table("trunk") => Some(trunk.to_owned()),
+            ReferenceKind::Table("account" | "deck" | "plan" | "announcement" | "profile") => None,
+            ReferenceKind::Table(table) => panic!("add a {table} of each account to this test"),
+            ReferenceKind::Destination => Some(format!("trunk:{trunk}")),
+            ReferenceKind::CallerId | ReferenceKind::Number => Some(number.to_owned()),
         }
     };
     let (tables, mut count) = (tables(), 0);
@@ -82,7 +84,7 @@ fn every_declared_reference_stays_within_its_account() {
         let section = key(row).kind().section();
         for foreign in patches(section, &naming("b", "+442071230002")) {
             let refusals = patch(&tables, "", row, foreign.clone()).map(drop).expect_err(&foreign.to_string());
-            assert_eq!(refusals[0].code, Code::Foreign, "{row} {foreign}: {refusals:?}");
+            assert_eq!(refusals[0].code, EditErrorCode::Foreign, "{row} {foreign}: {refusals:?}");
             count += 1;
         }
         // `original_to` routes no call, and is checked when it is restored.
@@ -110,7 +112,7 @@ fn queue_has_only_agents_and_rooms_of_its_account() {
         ("user:a", moved()),
         ("room:a", moved()),
     ] {
-        assert_eq!(patch(&tables, "", row, fields).map(drop).expect_err(row)[0].code, Code::Foreign);
+        assert_eq!(patch(&tables, "", row, fields).map(drop).expect_err(row)[0].code, EditErrorCode::Foreign);
     }
 }
 
@@ -165,7 +167,7 @@ fn addresses(tables: &Tables, trunk: &str) -> String {
     format!("{:?} {:?} {:?}", ingress.from, ingress.unverified, ingress.requested).replace("/32", "")
 }
 
-fn decide(tables: &Tables, address: &str, decision: Decision) -> Result<String, Vec<Refusal>> {
+fn decide(tables: &Tables, address: &str, decision: AddressVerdict) -> Result<String, Vec<EditError>> {
     let edits = vec![tables.decide_sources("a", &[address], decision)?];
     Ok(addresses(&Edits { edits, ..Edits::default() }.apply(tables)?.after, "a"))
 }
@@ -175,15 +177,15 @@ fn customers_address_is_unverified_until_the_provider_decides() {
     let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
     assert_eq!(addresses(&added, "a"), "[10.0.1.1, 10.0.5.1] [10.0.5.1] []");
     assert!(patch(&added, "a", "trunk:a", json!({ "ingress": { "unverified": null } })).is_err());
-    assert_eq!(decide(&added, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
-    assert_eq!(decide(&added, "10.0.5.1", Decision::Reject).unwrap(), "[10.0.1.1] [] []");
-    assert!(decide(&added, "10.0.1.1", Decision::Reject).is_err());
+    assert_eq!(decide(&added, "10.0.5.1", AddressVerdict::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    assert_eq!(decide(&added, "10.0.5.1", AddressVerdict::Reject).unwrap(), "[10.0.1.1] [] []");
+    assert!(decide(&added, "10.0.1.1", AddressVerdict::Reject).is_err());
     let disputed = patch(&added, "b", "trunk:b", from(&["10.0.2.1", "10.0.5.1"])).unwrap();
     assert_eq!(addresses(&disputed, "b"), "[10.0.2.1] [] [10.0.5.1]");
     let assigned = patch(&disputed, "", "trunk:b", from(&["10.0.5.1"])).unwrap();
     assert_eq!(addresses(&assigned, "b"), "[10.0.5.1] [] []");
     let only = patch(&added, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
-    assert!(decide(&only, "10.0.5.1", Decision::Reject).unwrap_err()[0].what.contains("no source address"));
+    assert!(decide(&only, "10.0.5.1", AddressVerdict::Reject).unwrap_err()[0].what.contains("no source address"));
 }
 
 #[test]
@@ -192,10 +194,10 @@ fn address_that_needs_approval_has_no_effect_until_then() {
     let asked = patch(&strict, "a", "trunk:a", from(&["10.0.5.1"])).unwrap();
     assert_eq!(addresses(&asked, "a"), "[10.0.1.1] [] [10.0.5.1]");
     assert!(asked.diff(&patch(&asked, "a", "trunk:a", from(&["10.0.5.1"])).unwrap()).is_empty());
-    assert_eq!(decide(&asked, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.5.1] [] []");
-    assert_eq!(decide(&asked, "10.0.5.1", Decision::Reject).unwrap(), "[10.0.1.1] [] []");
+    assert_eq!(decide(&asked, "10.0.5.1", AddressVerdict::Approve).unwrap(), "[10.0.5.1] [] []");
+    assert_eq!(decide(&asked, "10.0.5.1", AddressVerdict::Reject).unwrap(), "[10.0.1.1] [] []");
     let both = patch(&asked, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
-    assert_eq!(decide(&both, "10.0.5.1", Decision::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
+    assert_eq!(decide(&both, "10.0.5.1", AddressVerdict::Approve).unwrap(), "[10.0.1.1, 10.0.5.1] [] []");
     let withdrawn = patch(&asked, "a", "trunk:a", json!({ "ingress": { "requested": [] } })).unwrap();
     assert!(strict.diff(&withdrawn).is_empty());
 }
@@ -203,26 +205,26 @@ fn address_that_needs_approval_has_no_effect_until_then() {
 #[test]
 fn rejected_address_needs_approval_when_it_is_added_again() {
     let added = patch(&tables(), "a", "trunk:a", from(&["10.0.1.1", "10.0.5.1"])).unwrap();
-    let edits = vec![added.decide_sources("a", &["10.0.5.1"], Decision::Reject).unwrap()];
+    let edits = vec![added.decide_sources("a", &["10.0.5.1"], AddressVerdict::Reject).unwrap()];
     let rejection = Edits { edits, ..Edits::default() };
     let rejected = rejection.apply(&added).unwrap().after;
     let again = patch(&rejected, "a", "trunk:a", from(&["10.0.1.1", "10.0.5.0/24", "10.0.6.1"])).unwrap();
     assert_eq!(addresses(&again, "a"), "[10.0.1.1, 10.0.6.1] [10.0.6.1] [10.0.5.0/24]");
     assert!(patch(&rejected, "a", "trunk:a", json!({ "ingress": { "rejected": [] } })).is_err());
-    let nodes = Nodes { withheld: Withheld::from_node("old", 17), ..Nodes::default() };
+    let nodes = ClusterContext { withheld: VersionGate::from_node("old", 17), ..ClusterContext::default() };
     assert_eq!(nodes.withheld.check(&rejection.apply_on(&added, &nodes).unwrap().change.put, None), Ok(()));
 }
 
 #[test]
 fn customer_cannot_list_a_gateway_or_a_node() {
-    let nodes = Nodes { addresses: vec!["10.0.9.1".parse().unwrap()], ..Nodes::default() };
+    let nodes = ClusterContext { addresses: vec!["10.0.9.1".parse().unwrap()], ..ClusterContext::default() };
     let lists = |block: &str| edits("a", "trunk:a", from(&[block])).apply_on(&tables(), &nodes).is_ok();
     assert_eq!(["10.0.3.0/24", "10.0.9.0/24", "10.0.4.1"].map(lists), [false, false, true]);
 }
 
 #[test]
 fn during_an_upgrade_a_customer_can_forward_but_add_no_address() {
-    let nodes = Nodes { withheld: Withheld::from_node("old", 16), ..Nodes::default() };
+    let nodes = ClusterContext { withheld: VersionGate::from_node("old", 16), ..ClusterContext::default() };
     let forwarded = edits("a", DID, json!({ "to": "user:a" })).apply_on(&tables(), &nodes).unwrap();
     assert_eq!(nodes.withheld.check(&forwarded.change.put, None), Ok(()));
     assert!(edits("a", "trunk:a", from(&["10.0.5.1"])).apply_on(&tables(), &nodes).is_err());
@@ -237,7 +239,8 @@ fn a_did_inside_the_block_of_another_account_is_a_move() {
     };
     let accounts = "account = [{ name = 'a', currency = 'EUR' }, { name = 'b', currency = 'EUR' }]\n";
     let with = |more: &str| crate::tables_of(&[accounts, &did("+49301234", "a"), more].concat());
-    let is_allowed =
-        |account: &str| with("").check_ownership(&with(&did("+493012345", account)), Permits::default(), true).is_ok();
+    let is_allowed = |account: &str| {
+        with("").check_ownership(&with(&did("+493012345", account)), EditPermissions::default(), true).is_ok()
+    };
     assert_eq!(["a", "b"].map(is_allowed), [true, false]);
 }

@@ -3,8 +3,8 @@
 use crate::{change_of, complaints, read, tables_of};
 use schema::column::Section;
 use schema::profiles::Origin;
-use schema::resource::{Action, Audience, Code, Edit, Edits, Permits};
-use schema::{Change, Document, Kind, RowKey, Scope, Srtp, Tables, Trunk, Withheld};
+use schema::resource::{Audience, Edit, EditAction, EditErrorCode, EditPermissions, Edits};
+use schema::{ApplyScope, Change, Document, Kind, RowKey, Srtp, Tables, Trunk, VersionGate};
 use serde_json::{Value, json};
 
 const PROFILE: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nbilling = 'postpaid'
@@ -36,14 +36,14 @@ fn shown(tables: &Tables, audience: &Audience) -> Value {
     row
 }
 
-fn edit(tables: &Tables, audience: &Audience, action: Action) -> Result<Tables, Code> {
+fn edit(tables: &Tables, audience: &Audience, action: EditAction) -> Result<Tables, EditErrorCode> {
     let edits = vec![Edit { action, if_match: None }];
-    let edited = Edits { edits, audience: audience.clone(), permits: Permits::default() }.apply(tables);
+    let edited = Edits { edits, audience: audience.clone(), permits: EditPermissions::default() }.apply(tables);
     edited.map(|edited| edited.after).map_err(|refusals| refusals[0].code)
 }
 
 fn patched(tables: &Tables, key: RowKey, patch: Value) -> Tables {
-    edit(tables, &Audience::Provider, Action::Patch(key, patch)).expect("the patch is valid")
+    edit(tables, &Audience::Provider, EditAction::Patch(key, patch)).expect("the patch is valid")
 }
 
 fn with_new_profile(tables: &Tables) -> Tables {
@@ -95,9 +95,9 @@ fn a_trunk_finds_a_stored_profile_on_the_leader() {
     let sent = serde_json::to_string(&read(&trunk(LOGIN)).unwrap()).unwrap();
     let (document, mut tables) = (serde_json::from_str::<Document>(&sent).unwrap(), tables_of(PROFILE));
     assert!(!format!("{document:?}").contains("a-long"));
-    assert!(Withheld::from_node("old", 17).check(document.rows(), None).is_err());
+    assert!(VersionGate::from_node("old", 17).check(document.rows(), None).is_err());
     assert!(tables.apply(&Change { put: document.rows().cloned().collect(), delete: Vec::new() }).is_err());
-    tables.apply(&tables.plan_change(&document, Scope::Merge).unwrap()).unwrap();
+    tables.apply(&tables.plan_change(&document, ApplyScope::Merge).unwrap()).unwrap();
     assert_eq!(tables, with(LOGIN));
 }
 
@@ -111,8 +111,8 @@ fn patches_override_inherit_and_switch_the_profile() {
     let plain = patched(&tables, key(), json!({ "profile": null }));
     assert_eq!((stored(&plain).srtp, &stored(&plain).egress), (Srtp::Off, &None));
     assert_eq!(patched(&plain, key(), json!({ "profile": "p" })), tables);
-    let delete = Action::Delete { key: RowKey::Profile("p".into()), cascade: false };
-    assert_eq!(edit(&tables, &Audience::Provider, delete).unwrap_err(), Code::InUse);
+    let delete = EditAction::Delete { key: RowKey::Profile("p".into()), cascade: false };
+    assert_eq!(edit(&tables, &Audience::Provider, delete).unwrap_err(), EditErrorCode::InUse);
 }
 
 #[test]
@@ -126,7 +126,7 @@ fn undoing_a_change_of_a_profile_reaches_newer_trunks() {
 #[test]
 fn a_customer_cannot_choose_or_escape_a_profile() {
     let (tables, customer) = (with(&format!("channels = 0\n{LOGIN}")), Audience::Customer("acme".into()));
-    let send = |patch| edit(&tables, &customer, Action::Patch(key(), patch));
+    let send = |patch| edit(&tables, &customer, EditAction::Patch(key(), patch));
     for patch in [
         json!({ "profile": "teams" }),
         json!({ "profile": null }),
@@ -136,7 +136,7 @@ fn a_customer_cannot_choose_or_escape_a_profile() {
         json!({ "channels": null }),
         json!({ "ingress": { "from": ["192.0.2.1", "192.0.2.9"] } }),
     ] {
-        assert_eq!(send(patch.clone()).unwrap_err(), Code::Forbidden, "{patch}");
+        assert_eq!(send(patch.clone()).unwrap_err(), EditErrorCode::Forbidden, "{patch}");
     }
     assert_eq!(tables.show(&RowKey::Profile("p".into()), &customer), None);
     let mut row = tables.show(&key(), &customer).unwrap().row;
@@ -148,7 +148,7 @@ fn a_customer_cannot_choose_or_escape_a_profile() {
 
     let (free, patch) =
         (with(&format!("unset = ['ingress']\n{LOGIN}")), json!({ "ingress": { "from": ["192.0.2.9"] } }));
-    let listed = with_new_profile(&edit(&free, &customer, Action::Patch(key(), patch)).unwrap());
+    let listed = with_new_profile(&edit(&free, &customer, EditAction::Patch(key(), patch)).unwrap());
     assert!(stored(&listed).is_unverified_at("192.0.2.9".parse().unwrap()));
 }
 
@@ -158,9 +158,9 @@ fn a_shipped_profile_is_copied_once_and_deleting_the_copy_renews_it() {
     let tables = tables_of(text);
     assert_eq!((tables.profiles().len(), stored(&tables).srtp), (1, Srtp::Required));
     let older = patched(&tables, key.clone(), json!({ "trunk": { "srtp": "optional" } }));
-    assert!(change_of(&older, text, Scope::Declare).is_empty());
+    assert!(change_of(&older, text, ApplyScope::Declare).is_empty());
     assert!(older.profile_catalogue().iter().any(|it| it.origin == Origin::Differs && it.trunks == 1));
-    assert_eq!(edit(&older, &Audience::Provider, Action::Delete { key, cascade: false }).unwrap(), tables);
+    assert_eq!(edit(&older, &Audience::Provider, EditAction::Delete { key, cascade: false }).unwrap(), tables);
 }
 
 #[test]

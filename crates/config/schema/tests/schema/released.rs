@@ -1,11 +1,11 @@
 //! What the release with protocol 13 accepted, stored and exported keeps its meaning. Do not regenerate the fixtures.
 
 use crate::{read, sections};
-use schema::column::{Column, CustomerAccess, Type};
-use schema::{Kind, Row, SelfService, Tables, Withheld};
+use schema::column::{Column, CustomerAccess, JsonType};
+use schema::{Kind, Row, SelfService, Tables, VersionGate};
 use std::collections::BTreeSet;
 
-const PROTOCOL: u32 = 13;
+const RELEASED_PROTOCOL: u32 = 13;
 /// The properties of each column, below the heading of its table.
 const COLUMNS: &str = include_str!("released/columns.txt");
 /// Rows of every table as they were stored, each after the lowest protocol version that was allowed to store it.
@@ -16,10 +16,10 @@ const EXPORT: &str = include_str!("released/export.toml");
 fn properties(column: &Column) -> Vec<String> {
     let value = column.value;
     let kind = match value.kind {
-        Type::Text => "text".to_owned(),
-        Type::Integer => format!("{}..={}", value.range.0, value.range.1),
-        Type::Boolean => "boolean".to_owned(),
-        Type::Object(section) => section.heading.to_owned(),
+        JsonType::Text => "text".to_owned(),
+        JsonType::Integer => format!("{}..={}", value.range.0, value.range.1),
+        JsonType::Boolean => "boolean".to_owned(),
+        JsonType::Object(section) => section.heading.to_owned(),
     };
     let is_granted_by_default =
         matches!(column.customer, CustomerAccess::Change(right) if SelfService::default().grants(right));
@@ -32,8 +32,9 @@ fn properties(column: &Column) -> Vec<String> {
         ("provider only", column.customer == CustomerAccess::Hidden),
         ("customer may change", is_granted_by_default),
     ];
-    let is_released =
-        |word: &&str| !column.later_values.iter().any(|(text, since)| *since > PROTOCOL && word.contains(text));
+    let is_released = |word: &&str| {
+        !column.later_values.iter().any(|(text, since)| *since > RELEASED_PROTOCOL && word.contains(text))
+    };
     let mut all = vec![column.key.to_owned(), kind];
     all.extend(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag.to_owned()));
     all.extend([value.format, value.unit, value.table].into_iter().flatten().map(str::to_owned));
@@ -57,7 +58,7 @@ fn released_columns_are_unchanged_and_new_ones_have_a_later_version() {
     for table in COLUMNS.split("\n\n") {
         let (heading, columns) = table.split_once('\n').unwrap();
         let was: BTreeSet<String> = columns.lines().map(str::to_owned).collect();
-        let columns = sections[heading].columns.iter().filter(|column| column.since <= PROTOCOL);
+        let columns = sections[heading].columns.iter().filter(|column| column.since <= RELEASED_PROTOCOL);
         let now: BTreeSet<String> = columns.map(|column| properties(column).join("; ")).collect();
         differences.extend(was.difference(&now).map(|line| format!("{heading} had {line}")));
         differences.extend(now.difference(&was).map(|line| format!("{heading} has {line}")));
@@ -93,16 +94,17 @@ fn stored_rows_and_their_export_mean_the_same() {
 #[test]
 fn rows_need_the_same_protocol_versions() {
     for (since, row) in stored_rows() {
-        let lowest = (1..=PROTOCOL).find(|protocol| Withheld::from_node("n", *protocol).check([&row], None).is_ok());
+        let lowest =
+            (1..=RELEASED_PROTOCOL).find(|protocol| VersionGate::from_node("n", *protocol).check([&row], None).is_ok());
         assert_eq!(lowest, Some(since), "{}", row.key());
     }
     let released: BTreeSet<Kind> = stored_rows().map(|(_, row)| row.key().kind()).collect();
-    assert_eq!(released, Kind::all().filter(|kind| kind.section().since <= PROTOCOL).collect());
+    assert_eq!(released, Kind::all().filter(|kind| kind.section().since <= RELEASED_PROTOCOL).collect());
 }
 
 #[test]
 fn the_same_tables_are_encrypted() {
     let encrypted: Vec<Kind> =
-        Kind::all().filter(|kind| kind.has_secrets() && kind.section().since <= PROTOCOL).collect();
+        Kind::all().filter(|kind| kind.has_secrets() && kind.section().since <= RELEASED_PROTOCOL).collect();
     assert_eq!(encrypted, [Kind::Account, Kind::Trunk, Kind::User, Kind::Webhook, Kind::Lookup, Kind::Stream]);
 }

@@ -1,21 +1,21 @@
 //! Schedules, and the columns of an operator's interventions.
 
 use crate::{complaints, tables_of};
-use schema::resource::{Action, Code, Edit, Edits, Refusal};
+use schema::resource::{Edit, EditAction, EditError, EditErrorCode, Edits};
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
 
 const TABLES: &str = "[[account]]\nname = 'acme'\ncurrency = 'EUR'\nsuspended = true\ndivert = 'user:bob'\n\
                       [[user]]\nname = 'bob'\npassword = 'p'\n";
 
-fn edit(tables: &Tables, action: Action) -> Result<Tables, Vec<Refusal>> {
+fn edit(tables: &Tables, action: EditAction) -> Result<Tables, Vec<EditError>> {
     let edits = Edits { edits: vec![Edit { action, if_match: None }], ..Edits::default() };
     edits.apply(tables).map(|edited| edited.after)
 }
 
-fn schedule(tables: &Tables, name: &str, at: &str, change: &Value) -> Result<Tables, Vec<Refusal>> {
+fn schedule(tables: &Tables, name: &str, at: &str, change: &Value) -> Result<Tables, Vec<EditError>> {
     let row = json!({ "name": name, "at": at, "changes": [change] });
-    edit(tables, Action::Create { kind: Kind::Schedule, parent: None, row })
+    edit(tables, EditAction::Create { kind: Kind::Schedule, parent: None, row })
 }
 
 #[test]
@@ -26,9 +26,9 @@ fn edits_of_a_schedule_succeed_once_and_not_after_it_was_changed() {
     let edits = tables.edits_of(&tables.schedules()["s"]).expect("readable");
     let after = edits.apply(&tables).expect("the first time").after;
     assert_eq!((after.accounts().get("acme").map(|row| row.cps), after.schedules().len()), (Some(5), 0));
-    assert_eq!(edits.apply(&after).expect_err("the second time")[0].code, Code::NotFound);
-    let postponed = edit(&tables, Action::Patch(RowKey::Schedule("s".into()), json!({ "at": "2037-01-01" })));
-    assert_eq!(edits.apply(&postponed.expect("valid")).expect_err("it has changed")[0].code, Code::Stale);
+    assert_eq!(edits.apply(&after).expect_err("the second time")[0].code, EditErrorCode::NotFound);
+    let postponed = edit(&tables, EditAction::Patch(RowKey::Schedule("s".into()), json!({ "at": "2037-01-01" })));
+    assert_eq!(edits.apply(&postponed.expect("valid")).expect_err("it has changed")[0].code, EditErrorCode::Stale);
 }
 
 #[test]
@@ -63,8 +63,8 @@ fn interventions_are_not_lost_unnoticed() {
     let tables = tables_of(TABLES);
     let losses = tables.losses(&tables_of(&TABLES.replace("suspended = true\ndivert = 'user:bob'\n", "")));
     assert_eq!(losses, ["account acme: it is no longer suspended, its numbers are no longer diverted"]);
-    let delete = Action::Delete { key: RowKey::User("bob".into()), cascade: false };
-    assert_eq!(edit(&tables, delete).expect_err("calls are diverted to bob")[0].code, Code::InUse);
+    let delete = EditAction::Delete { key: RowKey::User("bob".into()), cascade: false };
+    assert_eq!(edit(&tables, delete).expect_err("calls are diverted to bob")[0].code, EditErrorCode::InUse);
 }
 
 #[test]
@@ -78,11 +78,11 @@ fn change_that_breaks_a_pending_schedule_is_reported_once() {
             tables = schedule(&tables, &format!("s{serial}"), "2036-01-01", &other).expect("valid");
         }
         let early =
-            edit(&tables, Action::Create { kind: Kind::Number, parent: None, row: did.clone() }).expect("valid");
+            edit(&tables, EditAction::Create { kind: Kind::Number, parent: None, row: did.clone() }).expect("valid");
         let broken = vec![(schema::Name::from("cut-over"), "number +442071230000 already exists".to_owned())];
         assert_eq!(early.schedules_broken_since(&tables), broken);
         let later =
-            edit(&early, Action::Patch(RowKey::User("bob".into()), json!({ "external_id": "b" }))).expect("valid");
+            edit(&early, EditAction::Patch(RowKey::User("bob".into()), json!({ "external_id": "b" }))).expect("valid");
         assert!(later.schedules_broken_since(&early).is_empty());
         assert_eq!(later.failing_schedules(), broken);
     }

@@ -1,7 +1,7 @@
 //! What a customer can do with each right, and without it.
 
 use crate::{read, tables_of};
-use schema::resource::{Action, Audience, Code, Decision, Edit, Edits, Refusal};
+use schema::resource::{AddressVerdict, Audience, Edit, EditAction, EditError, EditErrorCode, Edits};
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
 
@@ -30,7 +30,8 @@ name = 'a'
 currency = 'EUR'
 domain = 'a.test'
 ";
-const ALL: &str = "self_service = { phones = 2, call_flows = true, allowed_countries = true, notifications = true }";
+const ALL_RIGHTS: &str =
+    "self_service = { phones = 2, call_flows = true, allowed_countries = true, notifications = true }";
 const PASSWORD: &str = "long enough to pass";
 
 /// `keys` are further keys of the account `a`.
@@ -44,11 +45,11 @@ fn key(row: &str) -> RowKey {
 }
 
 /// As the customer of `a`: creates a row in `TABLE`, or patches `TABLE:ID`, or deletes it if `fields` is null.
-fn act(tables: &Tables, row: &str, fields: &Value) -> Result<Tables, Refusal> {
+fn act(tables: &Tables, row: &str, fields: &Value) -> Result<Tables, EditError> {
     let action = match Kind::of_word(row) {
-        Some(kind) => Action::Create { kind, parent: None, row: fields.clone() },
-        None if fields.is_null() => Action::Delete { key: key(row), cascade: true },
-        None => Action::Patch(key(row), fields.clone()),
+        Some(kind) => EditAction::Create { kind, parent: None, row: fields.clone() },
+        None if fields.is_null() => EditAction::Delete { key: key(row), cascade: true },
+        None => EditAction::Patch(key(row), fields.clone()),
     };
     let (edits, audience) = (vec![Edit { action, if_match: None }], Audience::Customer("a".into()));
     Edits { edits, audience, ..Edits::default() }.apply(tables).map(|it| it.after).map_err(|mut all| all.remove(0))
@@ -82,29 +83,29 @@ fn each_right_decides_exactly_its_changes() {
 fn no_right_reaches_the_providers_settings_or_another_account() {
     let user = |key: &str, value: Value| json!({ "name": "desk", "password": PASSWORD, key: value });
     let group = |member: &str| json!({ "name": "sales", "members": [member] });
-    let tables = tables(ALL);
+    let tables = tables(ALL_RIGHTS);
     for (row, fields, code) in [
-        ("account:a", json!({ "self_service": { "phones": 99 } }), Code::Forbidden),
-        ("account:a", json!({ "realm": "other" }), Code::Forbidden),
-        ("account:a", json!({ "countries": ["CU"] }), Code::Forbidden),
-        ("account:a", Value::Null, Code::Forbidden),
-        ("number", json!({ "number": "+442071230009", "to": "user:anna" }), Code::Forbidden),
-        ("user", user("channels", json!(0)), Code::Forbidden),
-        ("user", user("account", json!("b")), Code::Forbidden),
-        ("user", user("plan", json!("any")), Code::Forbidden),
-        ("user", json!({ "name": "desk", "ha1": "0".repeat(32) }), Code::Forbidden),
-        ("user", user("caller", json!("+442071230002")), Code::Foreign),
-        ("user", user("extension", json!("112")), Code::Invalid),
-        ("user", json!({ "name": "+12025550100", "password": PASSWORD }), Code::Invalid),
-        ("user:bob", Value::Null, Code::NotFound),
-        ("user:anna", Value::Null, Code::InUse),
-        ("group", group("user:bob"), Code::Foreign),
-        ("group", group("user:absent"), Code::Foreign),
-        ("group", group("trunk:carrier"), Code::Foreign),
-        ("group", group("trunk:paid"), Code::Forbidden),
-        ("group", group("number:+112"), Code::Forbidden),
-        ("group:all", json!({ "account": null }), Code::Forbidden),
-        ("menu:main", json!({ "options": [{ "digits": "1", "to": "trunk:paid" }] }), Code::Forbidden),
+        ("account:a", json!({ "self_service": { "phones": 99 } }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "realm": "other" }), EditErrorCode::Forbidden),
+        ("account:a", json!({ "countries": ["CU"] }), EditErrorCode::Forbidden),
+        ("account:a", Value::Null, EditErrorCode::Forbidden),
+        ("number", json!({ "number": "+442071230009", "to": "user:anna" }), EditErrorCode::Forbidden),
+        ("user", user("channels", json!(0)), EditErrorCode::Forbidden),
+        ("user", user("account", json!("b")), EditErrorCode::Forbidden),
+        ("user", user("plan", json!("any")), EditErrorCode::Forbidden),
+        ("user", json!({ "name": "desk", "ha1": "0".repeat(32) }), EditErrorCode::Forbidden),
+        ("user", user("caller", json!("+442071230002")), EditErrorCode::Foreign),
+        ("user", user("extension", json!("112")), EditErrorCode::Invalid),
+        ("user", json!({ "name": "+12025550100", "password": PASSWORD }), EditErrorCode::Invalid),
+        ("user:bob", Value::Null, EditErrorCode::NotFound),
+        ("user:anna", Value::Null, EditErrorCode::InUse),
+        ("group", group("user:bob"), EditErrorCode::Foreign),
+        ("group", group("user:absent"), EditErrorCode::Foreign),
+        ("group", group("trunk:carrier"), EditErrorCode::Foreign),
+        ("group", group("trunk:paid"), EditErrorCode::Forbidden),
+        ("group", group("number:+112"), EditErrorCode::Forbidden),
+        ("group:all", json!({ "account": null }), EditErrorCode::Forbidden),
+        ("menu:main", json!({ "options": [{ "digits": "1", "to": "trunk:paid" }] }), EditErrorCode::Forbidden),
     ] {
         assert_eq!(act(&tables, row, &fields).err().map(|it| it.code), Some(code), "{row} {fields}");
     }
@@ -113,7 +114,7 @@ fn no_right_reaches_the_providers_settings_or_another_account() {
 #[test]
 fn new_rows_are_named_within_the_account_and_counted() {
     let user = |name: &str| json!({ "name": name, "password": PASSWORD });
-    let after = act(&tables(ALL), "user", &user("bob")).unwrap();
+    let after = act(&tables(ALL_RIGHTS), "user", &user("bob")).unwrap();
     assert!(after.get(&key("user:bob@a.test")).is_some());
     assert!(act(&after, "user", &user("third")).unwrap_err().what.contains("limit of 2"));
     for (name, stored) in [("all", "group:a.all"), ("a.all", "group:a.all"), ("uk.all", "group:a.uk-all")] {
@@ -126,25 +127,25 @@ fn new_rows_are_named_within_the_account_and_counted() {
 fn phone_with_the_providers_limits_cannot_be_deleted_to_shed_them() {
     let refusal = |keys: &str| {
         let desk = format!("user = [{{ name = 'desk@a.test', account = 'a', password = 'p', {keys} }}, ");
-        let tables = tables_of(&(TABLES.replace("user = [", &desk) + ALL));
+        let tables = tables_of(&(TABLES.replace("user = [", &desk) + ALL_RIGHTS));
         act(&tables, "user:desk@a.test", &Value::Null).err().map(|it| it.code)
     };
     let limits = ["channels = 1", "max_rate = '0.1'", "record = true", "srtp = 'required'"];
-    assert_eq!(limits.map(refusal), [Some(Code::Forbidden); 4]);
+    assert_eq!(limits.map(refusal), [Some(EditErrorCode::Forbidden); 4]);
     assert_eq!(["extension = '201'", "countries = ['GB']", "external_id = '7'"].map(refusal), [None; 3]);
 }
 
 #[test]
 fn group_or_menu_that_a_number_leads_to_cannot_be_deleted() {
     for row in ["group:all", "menu:main"] {
-        let used = act(&tables(ALL), "number:+442071230001", &json!({ "on_busy": row })).unwrap();
-        assert_eq!(act(&used, row, &Value::Null).err().map(|it| it.code), Some(Code::InUse), "{row}");
+        let used = act(&tables(ALL_RIGHTS), "number:+442071230001", &json!({ "on_busy": row })).unwrap();
+        assert_eq!(act(&used, row, &Value::Null).err().map(|it| it.code), Some(EditErrorCode::InUse), "{row}");
     }
 }
 
 #[test]
 fn providers_destinations_in_lists_are_hidden_and_survive_an_edit() {
-    let (tables, customer) = (tables(ALL), Audience::Customer("a".into()));
+    let (tables, customer) = (tables(ALL_RIGHTS), Audience::Customer("a".into()));
     for (row, list, kept) in [("group:all", "members", "trunk:carrier"), ("menu:main", "options", "trunk:carrier-2")] {
         let mut shown = tables.show(&key(row), &customer).unwrap().row;
         assert!(!shown.to_string().contains("carrier"), "{shown}");
@@ -159,7 +160,7 @@ fn gateway_follows_the_address_that_replaces_it() {
     let list = |tables: &Tables, from: &[&str]| act(tables, "trunk:pbx", &json!({ "ingress": { "from": from } }));
     let pbx = |tables: &Tables| tables.trunks().get("pbx").cloned().unwrap();
     let gateway = |tables: &Tables| pbx(tables).egress.as_ref().unwrap().gateways[0].address.to_string();
-    let decide = |tables: &Tables, decision: Decision| {
+    let decide = |tables: &Tables, decision: AddressVerdict| {
         let edits = vec![tables.decide_sources("pbx", &["198.51.100.1"], decision).unwrap()];
         gateway(&Edits { edits, ..Edits::default() }.apply(tables).unwrap().after)
     };
@@ -176,9 +177,9 @@ fn gateway_follows_the_address_that_replaces_it() {
     let moved = list(&start, &["198.51.100.1"]).unwrap();
     assert_eq!(pbx(&moved).verified_egress().count(), 0, "the customer has no claim to the address");
     assert!(list(&moved, &["192.0.2.0/24"]).is_err(), "the gateway would count as the provider's choice");
-    assert_eq!(decide(&list(&moved, &["198.51.100.1", "192.0.2.1"]).unwrap(), Decision::Reject), old);
+    assert_eq!(decide(&list(&moved, &["198.51.100.1", "192.0.2.1"]).unwrap(), AddressVerdict::Reject), old);
     let asked = list(&tables("approve_addresses = true"), &["198.51.100.1"]).unwrap();
-    assert_eq!([gateway(&asked), decide(&asked, Decision::Approve)], [old, new]);
+    assert_eq!([gateway(&asked), decide(&asked, AddressVerdict::Approve)], [old, new]);
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! `[[stream]]` rows: what is rejected, and the example in the manual.
 
 use crate::{change_of, complaints, read};
-use schema::{Scope, Tables};
+use schema::{ApplyScope, Tables};
 
 fn tables(text: &str) -> Tables {
     let mut tables = Tables::default();
-    tables.apply_unchecked(&change_of(&tables, text, Scope::Declare));
+    tables.apply_unchecked(&change_of(&tables, text, ApplyScope::Declare));
     tables
 }
 

@@ -1,7 +1,7 @@
 //! Rules between rows, each with the line of what broke it.
 
 use crate::{complaints, tables_of};
-use schema::{Change, RowKey, Scope, Tables};
+use schema::{ApplyScope, Change, RowKey, Tables};
 
 #[track_caller]
 fn complains(text: &str, line: u32, words: &str) {
@@ -12,16 +12,16 @@ fn complains(text: &str, line: u32, words: &str) {
 }
 
 const TRUNK: &str = "[[trunk]]\nname = \"t\"\negress = { gateways = [{ address = \"h\" }] }\n";
-const UNREACHABLE: &str = "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"10.0.0.1\"]\n";
+const INGRESS_ONLY_TRUNK: &str = "[[trunk]]\nname = \"t\"\n[trunk.ingress]\nfrom = [\"10.0.0.1\"]\n";
 
 #[test]
-fn what_is_named_exists() {
+fn references_must_resolve() {
     let account = "[[account]]\nname = \"a\"\ncurrency = \"EUR\"\n";
     complains(&format!("{account}sell_deck = \"d\"\n"), 4, "`sell_deck` names deck `d`, which does not exist");
     complains(&format!("{account}plan = \"p\"\n"), 4, "`plan` names plan `p`");
     complains(&format!("{account}[[user]]\nname = \"u\"\npassword = \"p\"\naccount = \"A\"\n"), 7, "did you mean `a`?");
     complains("[[user]]\nname = \"u\"\npassword = \"p\"\naccount = \"a\"\n", 4, "account `a`");
-    complains(&format!("{UNREACHABLE}plan = \"p\"\n"), 5, "plan `p`");
+    complains(&format!("{INGRESS_ONLY_TRUNK}plan = \"p\"\n"), 5, "plan `p`");
     complains(&format!("{TRUNK}account = \"a\"\n"), 4, "account `a`");
     complains("[[plan]]\nname = \"p\"\n[[plan.route]]\nprefix = \"44\"\ntrunks = [\"t\"]\n", 5, "trunk `t`");
     let number = "[[number]]\nnumber = \"+442071230000\"\n";
@@ -32,8 +32,12 @@ fn what_is_named_exists() {
 }
 
 #[test]
-fn a_trunk_that_is_called_takes_calls() {
-    complains(&format!("{UNREACHABLE}[[number]]\nnumber = \"+442071230000\"\nto = \"trunk:t\"\n"), 7, "no gateway");
+fn destination_trunk_must_accept_calls() {
+    complains(
+        &format!("{INGRESS_ONLY_TRUNK}[[number]]\nnumber = \"+442071230000\"\nto = \"trunk:t\"\n"),
+        7,
+        "no gateway",
+    );
 }
 
 #[test]
@@ -46,9 +50,12 @@ fn tls_and_encrypted_media_can_be_asked_for() {
 #[test]
 fn a_request_identifies_its_trunk() {
     let other = "[[trunk]]\nname = \"u\"\n[trunk.ingress]\nfrom = [\"10.0.0.1/32\"]\n";
-    complains(&format!("{UNREACHABLE}{other}"), 8, "cannot be distinguished");
-    assert_eq!(complaints(&format!("{UNREACHABLE}{other}tech_prefix = \"9\"\n")), [] as [&str; 0]);
-    assert_eq!(complaints(&format!("{UNREACHABLE}{other}username = \"u\"\npassword = \"p\"\n")), [] as [&str; 0]);
+    complains(&format!("{INGRESS_ONLY_TRUNK}{other}"), 8, "cannot be distinguished");
+    assert_eq!(complaints(&format!("{INGRESS_ONLY_TRUNK}{other}tech_prefix = \"9\"\n")), [] as [&str; 0]);
+    assert_eq!(
+        complaints(&format!("{INGRESS_ONLY_TRUNK}{other}username = \"u\"\npassword = \"p\"\n")),
+        [] as [&str; 0]
+    );
     let user = "[[user]]\nname = \"u\"\npassword = \"p\"\n";
     complains(&format!("{user}{other}username = \"u\"\npassword = \"p\"\n"), 8, "`u` is also used by user u");
 }
@@ -65,7 +72,7 @@ fn hours_of_one_prefix_do_not_overlap() {
 }
 
 #[test]
-fn numbers_do_not_lead_in_a_circle() {
+fn did_forwarding_loops_are_rejected() {
     let number = |from: u32, to: u32| format!("[[number]]\nnumber = \"+4420{from}\"\nto = \"number:+4420{to}\"\n");
     let messages = complaints(&format!("{}{}", number(10, 11), number(11, 10)));
     assert_eq!(messages.len(), 2);
@@ -77,7 +84,7 @@ fn numbers_do_not_lead_in_a_circle() {
 }
 
 #[test]
-fn an_emergency_number_stands_once() {
+fn duplicate_emergency_number_is_rejected() {
     let screen = |name: &str| {
         format!("[[screen]]\nname = \"{name}\"\n[[screen.emergency]]\nnumber = \"112\"\ntrunks = [\"t\"]\n")
     };
@@ -99,8 +106,8 @@ fn a_change_that_breaks_the_tables_changes_nothing() {
 fn a_fault_in_a_row_that_no_file_holds_names_the_row() {
     let tables = tables_of(&format!("{TRUNK}[[number]]\nnumber = \"+442071230000\"\nto = \"trunk:t\"\n"));
     let document = crate::read("trunk = []\n").unwrap();
-    let errors = tables.plan_change(&document, Scope::Declare).unwrap_err();
+    let errors = tables.plan_change(&document, ApplyScope::Declare).unwrap_err();
     assert!(errors[0].to_string().starts_with("number +442071230000: "), "{errors:?}");
-    assert!(tables.plan_change(&document, Scope::Merge).unwrap().is_empty());
+    assert!(tables.plan_change(&document, ApplyScope::Merge).unwrap().is_empty());
     assert!(Tables::default().validate().is_ok());
 }

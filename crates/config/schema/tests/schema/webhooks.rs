@@ -1,7 +1,7 @@
 //! `[[webhook]]` rows and their secret.
 
 use crate::{complaints, read};
-use schema::{Scope, Tables};
+use schema::{ApplyScope, Tables};
 
 const KEY: &str = "MfKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw";
 
@@ -13,13 +13,13 @@ fn webhook(more: &str) -> String {
 fn secret_is_never_exported_and_survives_applying_the_export() {
     let mut tables = Tables::default();
     let document = read(&webhook(&format!("secret = 'whsec_{KEY}'"))).expect("valid");
-    tables.apply_unchecked(&tables.plan_change(&document, Scope::Declare).expect("valid"));
+    tables.apply_unchecked(&tables.plan_change(&document, ApplyScope::Declare).expect("valid"));
     let export = tables.to_toml();
     assert!(export.contains("portal.example") && !format!("{export}{tables:?}").contains(KEY), "{export}");
-    let again = tables.plan_change(&read(&export).expect("valid"), Scope::Declare).expect("valid");
+    let again = tables.plan_change(&read(&export).expect("valid"), ApplyScope::Declare).expect("valid");
     assert!(again.is_empty(), "{again:?}");
     let rotated = read(&webhook(&format!("secret = 'whsec_AAAA{KEY}'"))).expect("valid");
-    let change = tables.plan_change(&rotated, Scope::Merge).expect("valid");
+    let change = tables.plan_change(&rotated, ApplyScope::Merge).expect("valid");
     assert_eq!(change.lines(&tables), ["~ webhook portal: secret (secret) changed"]);
 }
 

@@ -12,7 +12,7 @@ use std::process::ExitCode;
 #[derive(Subcommand)]
 pub(crate) enum AccountsCommand {
     /// Post a payment. Repeating it with the same reference has no effect.
-    Pay(Pay),
+    Pay(PayArguments),
     /// Post a one-off charge, such as a setup fee, which the next invoice lists and taxes.
     Charge(super::invoices::ChargeArguments),
     /// List an account's payments, newest first.
@@ -59,7 +59,7 @@ pub(crate) enum AccountsCommand {
 
 /// `tandem accounts pay`
 #[derive(Args, Clone)]
-pub(crate) struct Pay {
+pub(crate) struct PayArguments {
     /// The account.
     #[arg(value_name = "NAME")]
     name: String,
@@ -77,7 +77,7 @@ pub(crate) struct Pay {
     vendor: bool,
 }
 
-const ACCOUNTS: [text_table::Column; 11] = [
+const ACCOUNT_COLUMNS: [text_table::Column; 11] = [
     ("ACCOUNT", "name"),
     ("BILLING", "billing"),
     ("CURRENCY", "currency"),
@@ -91,7 +91,7 @@ const ACCOUNTS: [text_table::Column; 11] = [
     ("TAX RESERVE", "tax_reserve"),
 ];
 
-const VENDORS: [text_table::Column; 6] = [
+const VENDOR_COLUMNS: [text_table::Column; 6] = [
     ("VENDOR", "name"),
     ("CURRENCY", "currency"),
     ("BALANCE", "balance"),
@@ -100,13 +100,13 @@ const VENDORS: [text_table::Column; 6] = [
     ("ROUTING", "routing"),
 ];
 
-const PAYMENTS: [text_table::Column; 5] =
+const PAYMENT_COLUMNS: [text_table::Column; 5] =
     [("AT", "at"), ("AMOUNT", "amount"), ("REFERENCE", "reference"), ("WHO", "who"), ("CORRECTION", "correction")];
 
-const ENTRIES: [text_table::Column; 5] =
+const ENTRY_COLUMNS: [text_table::Column; 5] =
     [("DATE", "date"), ("KIND", "kind"), ("NAME", "name"), ("AMOUNT", "amount"), ("DETAIL", "detail")];
 
-const PLANS: [text_table::Column; 7] = [
+const PLAN_COLUMNS: [text_table::Column; 7] = [
     ("ACCOUNT", "account"),
     ("MONTHLY FEES", "fees"),
     ("BUNDLE", "name"),
@@ -131,16 +131,20 @@ pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let mut shown = rows(answer, "accounts")?;
     shown.iter_mut().for_each(with_span);
     let has_no_tax = shown.iter().all(|row| row["tax_reserve"].is_null());
-    text_table::print(&ACCOUNTS[..ACCOUNTS.len() - usize::from(has_no_tax)], &shown, "no account; apply a tables file");
+    text_table::print(
+        &ACCOUNT_COLUMNS[..ACCOUNT_COLUMNS.len() - usize::from(has_no_tax)],
+        &shown,
+        "no account; apply a tables file",
+    );
     let plans: Vec<Value> = shown.iter().flat_map(plan_rows).collect();
     if !plans.is_empty() {
         print_line("");
-        text_table::print(&PLANS, &plans, "");
+        text_table::print(&PLAN_COLUMNS, &plans, "");
     }
     let vendors: Vec<Value> = shown.iter().filter_map(vendor_row).collect();
     if !vendors.is_empty() {
         print_line("");
-        text_table::print(&VENDORS, &vendors, "");
+        text_table::print(&VENDOR_COLUMNS, &vendors, "");
     }
     let unfunded = ("unfunded", "prepaid without a balance, so with unlimited credit");
     for (state, words) in [("suspended", "suspended"), ("diverted", "diverted"), unfunded] {
@@ -228,7 +232,7 @@ pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<Exi
             for (key, value) in [("month", month), ("after", after)] {
                 path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
             }
-            lists::list(client, &path, &ENTRIES, "no entry", with_detail)
+            lists::list(client, &path, &ENTRY_COLUMNS, "no entry", with_detail)
         }
         AccountsCommand::Payments { name, after, vendor, most } => {
             let after = after.as_deref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
@@ -237,7 +241,7 @@ pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<Exi
                 print_line(&answer.to_string());
             } else {
                 let notes = below(&answer);
-                text_table::print(&PAYMENTS, &rows(answer, "payments")?, "no payment");
+                text_table::print(&PAYMENT_COLUMNS, &rows(answer, "payments")?, "no payment");
                 notes.iter().for_each(|line| print_line(line));
             }
             Ok(ExitCode::SUCCESS)
@@ -245,8 +249,8 @@ pub(crate) fn run(client: &Client, what: &AccountsCommand) -> anyhow::Result<Exi
     }
 }
 
-fn book(client: &Client, pay: &Pay) -> anyhow::Result<ExitCode> {
-    let Pay { name, amount, reference, correction, vendor } = pay.clone();
+fn book(client: &Client, pay: &PayArguments) -> anyhow::Result<ExitCode> {
+    let PayArguments { name, amount, reference, correction, vendor } = pay.clone();
     let body = api::Pay { amount, reference, correction, who: who() };
     let answer = client.send("POST", &payments_path(&name, vendor), &serde_json::to_value(body)?)?;
     if client.json {
@@ -280,7 +284,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_payment_that_was_there_is_reported_as_such() {
+    fn duplicate_payment_is_reported_as_already_posted() {
         let payment = api::Payment {
             account: "acme".into(),
             reference: "SEPA 1".into(),

@@ -1,9 +1,9 @@
 //! The options that every client command takes.
 
 use super::Client;
-use crate::system::why;
+use crate::os_errors::why;
 use clap::Args;
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use serde::{Deserialize, Serialize};
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 const DEFAULT_NODE: &str = "http://127.0.0.1:8060";
 const DEFAULT_CONFIG: &str = "/etc/tandem/client.toml";
 /// The largest client.toml, in bytes.
-const CONFIG_MAX: u64 = 64 << 10;
+const MAX_CONFIG_BYTES: u64 = 64 << 10;
 
 /// client.toml: the node that commands use if none is named.
 #[derive(Serialize, Deserialize)]
@@ -74,7 +74,7 @@ impl ClientArgs {
     }
 
     fn configured(&self, path: &Path) -> Result<Client, String> {
-        let text = crate::toml_input::text(path, CONFIG_MAX)?;
+        let text = crate::toml_input::text(path, MAX_CONFIG_BYTES)?;
         // The parser's full message would quote the line with the token.
         let ClientConfig { node, token, ca } = toml::from_str(&text).map_err(|error| {
             let before = text.bytes().take(error.span().map_or(0, |span| span.start));
@@ -96,7 +96,7 @@ impl ClientArgs {
 /// A file of CA certificates.
 #[derive(Clone)]
 struct CaFile {
-    authorities: Authorities,
+    authorities: CaCertificates,
     pem: String,
 }
 
@@ -106,5 +106,5 @@ fn authorities(path: &str) -> Result<CaFile, String> {
     let text = String::from_utf8_lossy(&bytes);
     let certificates = text.split("-----BEGIN ").filter(|block| block.starts_with("CERTIFICATE-"));
     let pem = certificates.flat_map(|block| ["-----BEGIN ", block]).collect();
-    Ok(CaFile { authorities: Authorities::from_pem(&bytes)?, pem })
+    Ok(CaFile { authorities: CaCertificates::from_pem(&bytes)?, pem })
 }

@@ -1,13 +1,13 @@
 //! `tandem backup` and `tandem restore`: save all tables to one file, and restore them as one revision.
 
-use super::bar::grouped;
 use super::imports::{new_id, send, summary_lines};
+use super::progress_bar::grouped;
 use super::{Client, confirm, escape, who};
 use crate::client::ClientArgs;
 use crate::output::print_line;
 use anyhow::{Context as _, bail};
 use clap::Args;
-use raft_store::backup::{Backup, Reader};
+use raft_store::backup::{Backup, BackupReader};
 use serde_json::json;
 use std::fs::{self, File, OpenOptions};
 use std::io::{Read, Write as _};
@@ -16,13 +16,13 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// The content type of a backup.
-const KIND: &str = "application/x-tandem-backup";
+const BACKUP_CONTENT_TYPE: &str = "application/x-tandem-backup";
 /// Read buffer size in bytes.
-const PIECE: usize = 256 << 10;
+const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// `tandem restore`
 #[derive(Args)]
-pub(crate) struct Restore {
+pub(crate) struct RestoreArguments {
     /// A file written by `tandem backup`.
     file: PathBuf,
     /// Only show what would change.
@@ -80,7 +80,7 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
     // The file contains secrets and must never be readable by others.
     let mut to = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path);
     let to = to.as_mut().map_err(|error| anyhow::anyhow!("{}: {error}", unwritable()))?;
-    let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
+    let (mut reader, mut piece) = (BackupReader::default(), vec![0; READ_BUFFER_BYTES]);
     loop {
         let count = from.read(&mut piece).context("the download was incomplete; try again")?;
         if count == 0 {
@@ -97,8 +97,8 @@ fn fetch(client: &Client, path: &Path) -> anyhow::Result<Backup> {
 ///
 /// # Errors
 /// Fails if the file is unreadable or damaged, or the node rejects it. Nothing has changed then.
-pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
-    let Restore { file, dry_run, yes, expect, comment, reach } = arguments;
+pub(crate) fn restore(arguments: &RestoreArguments) -> anyhow::Result<ExitCode> {
+    let RestoreArguments { file, dry_run, yes, expect, comment, reach } = arguments;
     if file.is_dir() {
         bail!(
             "{}: is a directory; for a complete backup, name it in [backup] and run `tandem backup restore`",
@@ -111,7 +111,7 @@ pub(crate) fn restore(arguments: &Restore) -> anyhow::Result<ExitCode> {
     let restore = |dry_run: bool, expect: Option<u64>| {
         let (id, expect) = (new_id(), expect.map_or_else(String::new, |expect| format!("&expect={expect}")));
         let path = format!("restore?dry_run={dry_run}&file={name}&who={who}&comment={comment}&id={id}{expect}");
-        send(&client, &path, KIND, file, &id)
+        send(&client, &path, BACKUP_CONTENT_TYPE, file, &id)
     };
     let mut expect = *expect;
     if !dry_run && confirm::is_asked(&client, *yes) {
@@ -147,7 +147,7 @@ pub(super) fn resume_invoices(client: &Client, request: &api::ResumeInvoices) ->
 pub(super) fn check(file: &Path) -> anyhow::Result<Backup> {
     let unreadable = || format!("{}: cannot be read", file.display());
     let mut from = File::open(file).with_context(unreadable)?;
-    let (mut reader, mut piece) = (Reader::default(), vec![0; PIECE]);
+    let (mut reader, mut piece) = (BackupReader::default(), vec![0; READ_BUFFER_BYTES]);
     while !reader.has_failed() {
         let count = from.read(&mut piece).with_context(unreadable)?;
         if count == 0 {

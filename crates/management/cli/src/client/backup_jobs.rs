@@ -1,6 +1,6 @@
 //! The subcommands of `tandem backup`, for complete backups.
 
-use super::bar::grouped;
+use super::progress_bar::grouped;
 use super::text_table::{self, Column};
 use super::{Client, backup, rows};
 use crate::output::{print_line, remark};
@@ -20,20 +20,20 @@ const COLUMNS: [Column; 6] = [
     ("UNREAD", "unread_recordings"),
     ("NEW BYTES", "added_bytes"),
 ];
-const POLL: Duration = Duration::from_millis(250);
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Args)]
 #[command(subcommand_negates_reqs = true)]
-pub(crate) struct Arguments {
+pub(crate) struct BackupArguments {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<BackupCommand>,
     /// Write the tables and balances, including secrets, to this file. It must not exist yet.
     #[arg(required = true)]
     file: Option<PathBuf>,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum BackupCommand {
     /// Make a complete backup in the node's destination, and wait for it.
     Now,
     /// List the backups in the node's destination.
@@ -63,30 +63,32 @@ enum Command {
 ///
 /// # Errors
 /// The node is unreachable, the job has failed, or the backup is damaged.
-pub(crate) fn run(client: &Client, arguments: Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: BackupArguments) -> anyhow::Result<ExitCode> {
     let command = match (arguments.command, arguments.file) {
         (Some(command), None) => command,
         (None, Some(file)) => return backup::backup(client, &file),
         (Some(_), Some(_)) | (None, None) => bail!("give either a file or a subcommand; see `tandem backup --help`"),
     };
     let (verb, (summary, warnings)) = match command {
-        Command::List => return list(client),
-        Command::Now => ("made", run_job(client, BackupAction::Create, None)?),
-        Command::Verify { path: None, id } => ("verified", run_job(client, BackupAction::Verify, id)?),
-        Command::Verify { path: Some(file), id: None } if !file.is_dir() => {
+        BackupCommand::List => return list(client),
+        BackupCommand::Now => ("made", run_job(client, BackupAction::Create, None)?),
+        BackupCommand::Verify { path: None, id } => ("verified", run_job(client, BackupAction::Verify, id)?),
+        BackupCommand::Verify { path: Some(file), id: None } if !file.is_dir() => {
             return Ok(backup::describe(client, &file, backup::check(&file)?));
         }
-        Command::Verify { path: Some(path), id } => {
+        BackupCommand::Verify { path: Some(path), id } => {
             let destination = backups::Destination::Directory(path);
             let backup = backups::Backup::open(&destination, id.as_deref())?;
             backup.verify(|_| ())?;
             ("verified", (backup.manifest.summary(), Vec::new()))
         }
-        Command::Restore { id, only_calls: true, .. } => ("restored", run_job(client, BackupAction::RestoreCalls, id)?),
-        Command::Restore { id, replace_tables: true, .. } => {
+        BackupCommand::Restore { id, only_calls: true, .. } => {
+            ("restored", run_job(client, BackupAction::RestoreCalls, id)?)
+        }
+        BackupCommand::Restore { id, replace_tables: true, .. } => {
             ("restored", run_job(client, BackupAction::RestoreOverTables, id)?)
         }
-        Command::Restore { id, .. } => ("restored", run_job(client, BackupAction::Restore, id)?),
+        BackupCommand::Restore { id, .. } => ("restored", run_job(client, BackupAction::Restore, id)?),
     };
     if client.json {
         print_line(&json!({ "backup": summary, "warnings": warnings }).to_string());
@@ -127,7 +129,7 @@ fn run_job(
         if let Some(backup) = job.backup {
             return Ok((backup, job.warnings));
         }
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
         let BackupJobs { jobs } = serde_json::from_value(client.get("backups/jobs")?)?;
         let now =
             jobs.into_iter().find(|it| it.id == job.id).context("the node has restarted; run the command again")?;

@@ -7,9 +7,9 @@ use clap::{Args, Subcommand};
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct BansArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<BansCommand>,
     /// Continue the listing that printed this cursor.
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
@@ -18,7 +18,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum BansCommand {
     /// Lift a ban on all nodes.
     Lift {
         /// An IP address, or `user:` and a name.
@@ -30,8 +30,8 @@ enum Action {
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let Some(Action::Lift { subject }) = &arguments.action else {
+pub(crate) fn run(client: &Client, arguments: &BansArguments) -> anyhow::Result<ExitCode> {
+    let Some(BansCommand::Lift { subject }) = &arguments.action else {
         let columns = [("BANNED", "subject"), ("REASON", "reason"), ("EXPIRES", "expires")];
         let after = arguments.after.as_ref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
         let path = format!("bans?limit={}{after}", arguments.most.limit());

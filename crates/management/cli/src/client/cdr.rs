@@ -2,8 +2,8 @@
 
 use super::failover::Failover;
 use super::lists::below;
-use super::moment::moment;
-use super::{Client, Refused, collected, escape, rows, text_table};
+use super::time_input::moment;
+use super::{Client, ResponseError, cdr_files, escape, rows, text_table};
 use crate::client::ClientArgs;
 use crate::output::{print_checked, print_line, remark};
 use anyhow::Context as _;
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 /// `tandem cdr`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct CdrArguments {
     /// Only calls that ended at or after this time, oldest first: 2026-01-31T12:00:00Z, 2026-01, 14:03 or 30m.
     #[arg(long, value_name = "TIME")]
     since: Option<String>,
@@ -42,41 +42,41 @@ pub(crate) struct Arguments {
     #[arg(long)]
     number: Option<String>,
     /// Only calls to numbers that begin with these digits, in E.164.
-    #[arg(long, value_name = "DIGITS", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "DIGITS", conflicts_with_all = FILE_OPTIONS)]
     prefix: Option<String>,
     /// Only calls from or to this SIP user.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
     user: Option<String>,
     /// Only calls that this account pays for, with all columns.
-    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FILE_OPTIONS)]
     charged_to: Option<String>,
     /// Only attempts to this account's trunks, and calls for which it is owed a charge.
-    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "ACCOUNT", conflicts_with_all = FILE_OPTIONS)]
     vendor: Option<String>,
     /// Only calls from this trunk.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
     ingress_trunk: Option<String>,
     /// Only attempts to this trunk, with all columns.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
     egress_trunk: Option<String>,
     /// Only answered attempts, the final attempt of each call, or that of each failed call: answered, final or failed.
-    #[arg(long, value_name = "OUTCOME", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "OUTCOME", conflicts_with_all = FILE_OPTIONS)]
     outcome: Option<String>,
     /// Only calls with this destination name.
-    #[arg(long, value_name = "NAME", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "NAME", conflicts_with_all = FILE_OPTIONS)]
     destination: Option<String>,
     /// Only attempts with this final SIP status code.
-    #[arg(long, value_name = "CODE", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "CODE", conflicts_with_all = FILE_OPTIONS)]
     sip_code: Option<u16>,
     /// Only the call with this ID, this SIP Call-ID on either leg, or this STIR/SHAKEN origid.
-    #[arg(long, value_name = "ID", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "ID", conflicts_with_all = FILE_OPTIONS)]
     call_id: Option<String>,
     /// Only calls with this STIR/SHAKEN attestation: A, B or C.
-    #[arg(long, value_name = "LEVEL", conflicts_with_all = FROM_FILES)]
+    #[arg(long, value_name = "LEVEL", conflicts_with_all = FILE_OPTIONS)]
     attestation: Option<String>,
     /// Erase this number from all CDRs in the history, instead of searching. It covers the recordings of its calls and
     /// of linked calls, in any account. This cannot be undone.
-    #[arg(long, value_name = "NUMBER", conflicts_with_all = FROM_FILES, conflicts_with_all = FILTERS)]
+    #[arg(long, value_name = "NUMBER", conflicts_with_all = FILE_OPTIONS, conflicts_with_all = FILTER_OPTIONS)]
     erase: Option<String>,
     /// Only unanswered calls.
     #[arg(long)]
@@ -108,9 +108,9 @@ pub(crate) struct Arguments {
 }
 
 /// The options that read the CSV files instead of the history.
-const FROM_FILES: [&str; 4] = ["follow", "after", "cursor_file", "files"];
+const FILE_OPTIONS: [&str; 4] = ["follow", "after", "cursor_file", "files"];
 /// The options that select CDRs.
-const FILTERS: [&str; 19] = [
+const FILTER_OPTIONS: [&str; 19] = [
     "charged_to",
     "vendor",
     "ingress_trunk",
@@ -132,7 +132,7 @@ const FILTERS: [&str; 19] = [
     "failed",
 ];
 
-const SHOWN: [text_table::Column; 11] = [
+const STAFF_COLUMNS: [text_table::Column; 11] = [
     ("ENDED", "ended"),
     ("CALL", "call_id"),
     ("FROM", "ingress_trunk"),
@@ -146,7 +146,7 @@ const SHOWN: [text_table::Column; 11] = [
     ("REASON", "reason"),
 ];
 
-const SHOWN_TO_PAYER: [text_table::Column; 8] = [
+const PAYER_COLUMNS: [text_table::Column; 8] = [
     ("ENDED", "ended"),
     ("CALL", "call_id"),
     ("CALLER", "caller_in"),
@@ -157,7 +157,7 @@ const SHOWN_TO_PAYER: [text_table::Column; 8] = [
     ("CURRENCY", "currency"),
 ];
 
-const SHOWN_TO_CARRIER: [text_table::Column; 8] = [
+const CARRIER_COLUMNS: [text_table::Column; 8] = [
     ("ENDED", "ended"),
     ("CALL", "call_id"),
     ("CALLER", "caller_out"),
@@ -172,7 +172,7 @@ const SHOWN_TO_CARRIER: [text_table::Column; 8] = [
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<ExitCode> {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap_or_default();
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     if let Some(number) = &arguments.erase {
@@ -193,16 +193,16 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     let is_table = !client.json && !arguments.csv;
     let mut failover = arguments.follow.then(|| Failover::new(client));
     let get = |place: Option<&str>| match (&arguments.files, &mut failover) {
-        (Some(folder), _) => collected::answer(folder, &filter(arguments, now)?, place),
+        (Some(folder), _) => cdr_files::answer(folder, &filter(arguments, now)?, place),
         (None, Some(failover)) => failover.get(&path(arguments, now, place)),
         (None, None) if is_search => first_page.take().map_or_else(|| search(client, arguments, now, place), Ok),
         (None, None) => client.get(&path(arguments, now, place)),
     };
     let (payer, carrier) = (arguments.payer.clone(), arguments.carrier.clone());
     let table: &[text_table::Column] = match (&payer, &carrier) {
-        (Some(_), _) => &SHOWN_TO_PAYER,
-        (None, Some(_)) => &SHOWN_TO_CARRIER,
-        (None, None) => &SHOWN,
+        (Some(_), _) => &PAYER_COLUMNS,
+        (None, Some(_)) => &CARRIER_COLUMNS,
+        (None, None) => &STAFF_COLUMNS,
     };
     let columns = export::columns(&Filter { payer, carrier, ..Filter::default() });
     // The saved cursor must not pass rows that could not be written.
@@ -242,14 +242,14 @@ fn with_users(row: &Value) -> Value {
 
 /// The first page from the history; `None` if the CSV files must be read instead. The files also answer a query that
 /// they support while the history is switched off, unavailable or still being filled by an upgrade.
-fn first_of_search(client: &Client, arguments: &Arguments, now: Wall) -> anyhow::Result<Option<Value>> {
+fn first_of_search(client: &Client, arguments: &CdrArguments, now: Wall) -> anyhow::Result<Option<Value>> {
     if arguments.follow || arguments.after.is_some() || arguments.cursor_file.is_some() || arguments.files.is_some() {
         return Ok(None);
     }
     let page = search(client, arguments, now, None);
     let is_lacking = match &page {
         Ok(page) => page["incomplete_after"].as_str().and_then(parse_time) == Some(Wall(0)),
-        Err(error) => error.downcast_ref::<Refused>().is_some_and(|refused| matches!(refused.status, 404 | 503)),
+        Err(error) => error.downcast_ref::<ResponseError>().is_some_and(|refused| matches!(refused.status, 404 | 503)),
     };
     if !is_lacking || !history_filters(arguments).is_empty() {
         return page.map(Some);
@@ -261,7 +261,7 @@ fn first_of_search(client: &Client, arguments: &Arguments, now: Wall) -> anyhow:
 }
 
 /// One page from the history, with the oldest row first.
-fn search(client: &Client, arguments: &Arguments, now: Wall, after: Option<&str>) -> anyhow::Result<Value> {
+fn search(client: &Client, arguments: &CdrArguments, now: Wall, after: Option<&str>) -> anyhow::Result<Value> {
     let oldest_first = arguments.since.is_some() || arguments.all;
     let path = path(arguments, now, None).replacen("cdrs", "cdrs/search", 1) + &history_filters(arguments);
     let mut after = after.map(str::to_owned);
@@ -281,9 +281,9 @@ fn search(client: &Client, arguments: &Arguments, now: Wall, after: Option<&str>
 }
 
 /// The query parameters for the filters that only the history supports.
-fn history_filters(arguments: &Arguments) -> String {
-    let Arguments { prefix, user, destination, sip_code, call_id, .. } = arguments;
-    let Arguments { charged_to, vendor, ingress_trunk, egress_trunk, outcome, .. } = arguments;
+fn history_filters(arguments: &CdrArguments) -> String {
+    let CdrArguments { prefix, user, destination, sip_code, call_id, .. } = arguments;
+    let CdrArguments { charged_to, vendor, ingress_trunk, egress_trunk, outcome, .. } = arguments;
     let code = sip_code.map(|code| code.to_string());
     [
         ("prefix", prefix),
@@ -305,7 +305,7 @@ fn history_filters(arguments: &Arguments) -> String {
 
 /// Fetches and prints as many pages as requested. Returns the last response without its rows.
 fn each(
-    arguments: &Arguments,
+    arguments: &CdrArguments,
     mut get: impl FnMut(Option<&str>) -> anyhow::Result<Value>,
     show: impl Fn(&[Value], bool) -> anyhow::Result<()>,
 ) -> anyhow::Result<Value> {
@@ -345,7 +345,7 @@ fn each(
     }
 }
 
-fn first_cursor(arguments: &Arguments) -> anyhow::Result<Option<String>> {
+fn first_cursor(arguments: &CdrArguments) -> anyhow::Result<Option<String>> {
     let Some(file) = &arguments.cursor_file else { return Ok(arguments.after.clone()) };
     match std::fs::read_to_string(file) {
         Ok(text) => Ok(Some(text.trim().to_owned()).filter(|cursor| !cursor.is_empty())),
@@ -395,8 +395,8 @@ fn csv(columns: &[&str], rows: &[Value], with_header: bool) -> anyhow::Result<St
 }
 
 /// The query as a filter for collected files.
-fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
-    let Arguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
+fn filter(arguments: &CdrArguments, now: Wall) -> anyhow::Result<Filter> {
+    let CdrArguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
     let time = |text: &str| {
         let time = parse_time(&moment(text, now)).map(show_time);
         time.with_context(|| format!("`{text}` is not a valid time; write it as 2026-01-31T12:00:00Z"))
@@ -415,8 +415,8 @@ fn filter(arguments: &Arguments, now: Wall) -> anyhow::Result<Filter> {
     })
 }
 
-fn path(arguments: &Arguments, now: Wall, after: Option<&str>) -> String {
-    let Arguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
+fn path(arguments: &CdrArguments, now: Wall, after: Option<&str>) -> String {
+    let CdrArguments { since, until, trunk, account, payer, carrier, number, failed, limit, all, .. } = arguments;
     let mut path = format!("cdrs?limit={}", if *all { api::LIMIT_MAX } else { *limit });
     let begin = || all.then(|| "1970-01-01".to_owned());
     let [since, until] = [since, until].map(|time| time.as_deref().map(|time| moment(time, now)));
@@ -447,9 +447,10 @@ mod tests {
     use serde_json::json;
     use std::cell::RefCell;
 
-    fn arguments(words: &[&str]) -> Arguments {
-        let matches = Arguments::augment_args(clap::Command::new("cdr")).get_matches_from([&["cdr"], words].concat());
-        Arguments::from_arg_matches(&matches).expect("they are right")
+    fn arguments(words: &[&str]) -> CdrArguments {
+        let matches =
+            CdrArguments::augment_args(clap::Command::new("cdr")).get_matches_from([&["cdr"], words].concat());
+        CdrArguments::from_arg_matches(&matches).expect("they are right")
     }
 
     /// Pages through three responses. Returns the rows shown, the cursor of each request, and the last response.

@@ -163,7 +163,7 @@ pub(crate) fn rescue(client: &Client, lost: &[String]) -> anyhow::Result<ExitCod
 
 /// `tandem cluster certs`
 #[derive(Args)]
-pub(crate) struct Certs {
+pub(crate) struct CertsArguments {
     /// Node names, each with optional extra host names and addresses: `fra-1` or `fra-1=192.0.2.1,fra-1.example`.
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
@@ -176,7 +176,7 @@ pub(crate) struct Certs {
 ///
 /// # Errors
 /// Fails if a name is invalid in a certificate, a file exists, or the directory is not writable.
-pub(crate) fn certs(arguments: &Certs, json: bool) -> anyhow::Result<ExitCode> {
+pub(crate) fn certs(arguments: &CertsArguments, json: bool) -> anyhow::Result<ExitCode> {
     let subjects = arguments.nodes.iter().map(|node| subject(node)).collect::<anyhow::Result<Vec<Subject>>>()?;
     let written = certs::make(&arguments.out, &subjects)?;
     if json {

@@ -33,7 +33,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_a_yes_goes_on() {
+    fn only_yes_confirms() {
         assert!(["yes\n", " Y\r\n"].into_iter().all(is_yes));
         assert!(["", "\n", "no\n", "yesterday\n"].into_iter().all(|answer| !is_yes(answer)));
     }

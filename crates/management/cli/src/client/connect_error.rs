@@ -44,7 +44,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn obstacles_are_reported_with_a_hint() {
+    fn connection_errors_are_reported_with_a_hint() {
         let io = |kind: ErrorKind| ureq::Error::Io(kind.into());
         for (seen, words) in [
             (io(ErrorKind::ConnectionRefused), "start one"),

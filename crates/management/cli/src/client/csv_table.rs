@@ -31,7 +31,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn text_stays_text() {
+    fn spreadsheet_formulas_are_escaped() {
         let (mut csv, row) = (Vec::new(), serde_json::json!({ "name": "=1+1,2", "profit": "-0.5", "asr": 66.7 }));
         write(&mut csv, &["name", "profit", "mos", "asr"], &[row]).unwrap();
         assert_eq!(String::from_utf8(csv).unwrap(), "name,profit,mos,asr\n\"%3D1+1,2\",-0.5,,66.7\n");

@@ -1,7 +1,7 @@
 //! `tandem decks`: derive, export and compare rate decks, and write rate notices.
 
-use super::bar::grouped;
-use super::moment::moment;
+use super::progress_bar::grouped;
+use super::time_input::moment;
 use super::{Client, escape, rows, text_table, who};
 use crate::output::print_line;
 use anyhow::{Context as _, bail};
@@ -12,11 +12,11 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
-const INCOMPATIBLE: &str = "the node's response is from an incompatible release";
+const INCOMPATIBLE_RESPONSE: &str = "the node's response is from an incompatible release";
 
-const DECKS: [text_table::Column; 3] = [("DECK", "name"), ("CURRENCY", "currency"), ("BASE", "base")];
+const DECK_COLUMNS: [text_table::Column; 3] = [("DECK", "name"), ("CURRENCY", "currency"), ("BASE", "base")];
 
-const CHANGES: [text_table::Column; 7] = [
+const CHANGE_COLUMNS: [text_table::Column; 7] = [
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
     ("CHANGE", "change"),
@@ -26,7 +26,7 @@ const CHANGES: [text_table::Column; 7] = [
     ("REMARK", "remark"),
 ];
 
-const COMPARED: [text_table::Column; 7] = [
+const COMPARISON_COLUMNS: [text_table::Column; 7] = [
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
     ("DECK", "deck"),
@@ -38,9 +38,9 @@ const COMPARED: [text_table::Column; 7] = [
 
 /// The subcommands of `tandem decks`.
 #[derive(Subcommand)]
-pub(crate) enum Action {
+pub(crate) enum DecksCommand {
     /// Derive a sell deck from vendors' decks plus a markup, as one revision.
-    Derive(Derive),
+    Derive(DeriveArguments),
     /// Write a deck's current and future rates as CSV or XLSX, including those of its base deck.
     Export {
         /// The deck.
@@ -50,7 +50,7 @@ pub(crate) enum Action {
         #[arg(long, value_name = "DATE")]
         at: Option<String>,
         #[command(flatten)]
-        output: Output,
+        output: SheetOutput,
     },
     /// Write the rate notice for a deck's customers: new, increased, decreased and closed prefixes.
     Notice {
@@ -61,15 +61,15 @@ pub(crate) enum Action {
         #[arg(long, value_name = "DATE")]
         since: Option<String>,
         #[command(flatten)]
-        output: Output,
+        output: SheetOutput,
     },
     /// Compare vendors' decks by destination.
-    Compare(Compare),
+    Compare(CompareArguments),
 }
 
 /// `tandem decks derive`
 #[derive(Args)]
-pub(crate) struct Derive {
+pub(crate) struct DeriveArguments {
     /// The sell deck. It must exist, because it sets the currency.
     #[arg(value_name = "NAME")]
     name: String,
@@ -107,7 +107,7 @@ pub(crate) struct Derive {
 
 /// `tandem decks compare`
 #[derive(Args)]
-pub(crate) struct Compare {
+pub(crate) struct CompareArguments {
     /// The decks. By default the buy decks of all trunks.
     #[arg(value_name = "DECK")]
     decks: Vec<String>,
@@ -133,12 +133,12 @@ pub(crate) struct Compare {
     #[arg(long, value_name = "N")]
     limit: Option<usize>,
     #[command(flatten)]
-    output: Output,
+    output: SheetOutput,
 }
 
 /// Where a sheet is written.
 #[derive(Args)]
-pub(crate) struct Output {
+pub(crate) struct SheetOutput {
     /// Write to this file, whose name ends in .csv or .xlsx.
     #[arg(short, long, value_name = "FILE")]
     output: Option<PathBuf>,
@@ -151,25 +151,25 @@ pub(crate) struct Output {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request, or the file cannot be written.
-pub(crate) fn run(client: &Client, action: Option<Action>) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, action: Option<DecksCommand>) -> anyhow::Result<ExitCode> {
     let time = |text: Option<String>| text.map(|text| moment(&text, api::now()));
     match action {
         None => match client.get(&format!("decks?limit={}", api::LIMIT_MAX))? {
             answer if client.json => print_line(&answer.to_string()),
-            answer => text_table::print(&DECKS, &rows(answer, "decks")?, "no deck; apply a tables file"),
+            answer => text_table::print(&DECK_COLUMNS, &rows(answer, "decks")?, "no deck; apply a tables file"),
         },
-        Some(Action::Derive(arguments)) => derive(client, arguments)?,
-        Some(Action::Export { name, at, mut output }) => {
+        Some(DecksCommand::Derive(arguments)) => derive(client, arguments)?,
+        Some(DecksCommand::Export { name, at, mut output }) => {
             output.csv = !client.json;
             output.fetch(client, &format!("decks/{}/export?{}", escape(&name), query([("at", time(at))])))?;
         }
-        Some(Action::Notice { name, since, output }) => {
+        Some(DecksCommand::Notice { name, since, output }) => {
             let path = format!("decks/{}/notice?{}", escape(&name), query([("since", time(since))]));
             if let Some(answer) = output.fetch(client, &path)? {
-                print_notice(&serde_json::from_value(answer).context(INCOMPATIBLE)?);
+                print_notice(&serde_json::from_value(answer).context(INCOMPATIBLE_RESPONSE)?);
             }
         }
-        Some(Action::Compare(Compare {
+        Some(DecksCommand::Compare(CompareArguments {
             decks,
             prefix,
             by_prefix,
@@ -191,7 +191,7 @@ pub(crate) fn run(client: &Client, action: Option<Action>) -> anyhow::Result<Exi
                 ("limit", limit.map(|limit| limit.to_string())),
             ]);
             if let Some(answer) = output.fetch(client, &format!("deck-comparison?{query}"))? {
-                print_comparison(&serde_json::from_value(answer).context(INCOMPATIBLE)?);
+                print_comparison(&serde_json::from_value(answer).context(INCOMPATIBLE_RESPONSE)?);
             }
         }
     }
@@ -203,7 +203,7 @@ fn query<const N: usize>(pairs: [(&str, Option<String>); N]) -> String {
     pairs.into_iter().filter_map(|(name, value)| Some(format!("{name}={}&", escape(&value?)))).collect()
 }
 
-impl Output {
+impl SheetOutput {
     /// Fetches a sheet and writes it as requested. Returns its JSON if no format was requested.
     fn fetch(&self, client: &Client, path: &str) -> anyhow::Result<Option<Value>> {
         let download = |format: &str| -> anyhow::Result<Vec<u8>> {
@@ -237,8 +237,8 @@ impl Output {
     }
 }
 
-fn derive(client: &Client, arguments: Derive) -> anyhow::Result<()> {
-    let Derive { name, vendors, nth, markup, add, decimals, increment, notice_days, dry_run, expect, comment } =
+fn derive(client: &Client, arguments: DeriveArguments) -> anyhow::Result<()> {
+    let DeriveArguments { name, vendors, nth, markup, add, decimals, increment, notice_days, dry_run, expect, comment } =
         arguments;
     let (nth, decimals, notice_days, who) = (Some(nth), Some(decimals), Some(notice_days), who());
     let request =
@@ -249,7 +249,7 @@ fn derive(client: &Client, arguments: Derive) -> anyhow::Result<()> {
         return Ok(());
     }
     let DerivedDeck { revision, changed, rates, notice, omitted, omitted_prefixes, warnings, .. } =
-        serde_json::from_value(answer).context(INCOMPATIBLE)?;
+        serde_json::from_value(answer).context(INCOMPATIBLE_RESPONSE)?;
     if omitted > 0 {
         let more = if omitted > omitted_prefixes.len() as u64 { ", …" } else { "" };
         print_line(&format!(
@@ -310,7 +310,7 @@ fn print_changes(notice: &RateNotice) {
             "effective": short(&change.effective), "remark": remarks.join(", "),
         })
     };
-    text_table::print(&CHANGES, &notice.changes.iter().map(row).collect::<Vec<_>>(), "no changes");
+    text_table::print(&CHANGE_COLUMNS, &notice.changes.iter().map(row).collect::<Vec<_>>(), "no changes");
 }
 
 /// A price in one cell, such as `0.0120 60/1 fee 0.01`.
@@ -332,7 +332,7 @@ fn print_comparison(comparison: &DeckComparison) {
             "offered": format!("{} of {}", row.offered, row.prefixes), "cheapest": row.cheapest,
         })
     };
-    text_table::print(&COMPARED, &comparison.rows.iter().map(row).collect::<Vec<_>>(), "no rates");
+    text_table::print(&COMPARISON_COLUMNS, &comparison.rows.iter().map(row).collect::<Vec<_>>(), "no rates");
     print_line(&format!("amounts in {}; OFFERS and CHEAPEST count the destination's prefixes", comparison.currency));
     if comparison.more {
         print_line("there are more destinations; raise --limit, or choose some with --prefix");

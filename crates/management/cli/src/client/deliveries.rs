@@ -1,20 +1,20 @@
 //! `tandem deliveries`: the webhooks' delivery log.
 
-use super::lists::{Page, list};
+use super::lists::{PageArguments, list};
 use super::{Client, escape, text_table};
 use clap::Args;
 use std::process::ExitCode;
 
 /// `tandem deliveries`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct DeliveriesArguments {
     /// Only the requests to this webhook.
     webhook: Option<String>,
     /// Only the requests that failed.
     #[arg(long)]
     failed: bool,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
 }
 
 const COLUMNS: [text_table::Column; 9] = [
@@ -33,7 +33,7 @@ const COLUMNS: [text_table::Column; 9] = [
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &DeliveriesArguments) -> anyhow::Result<ExitCode> {
     let webhook = arguments.webhook.as_ref().map(|name| format!("&webhook={}", escape(name))).unwrap_or_default();
     let path = format!("{}&failed={}{webhook}", arguments.page.path("deliveries"), arguments.failed);
     list(client, &path, &COLUMNS, "no matching webhook request since the nodes started", |_| {})

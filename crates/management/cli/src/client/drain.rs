@@ -1,7 +1,7 @@
 //! `tandem cluster drain` and `undrain`: moves a node's calls and shards to other nodes, or returns it to service.
 
 use super::Client;
-use super::bar::{Bar, ProgressUpdate};
+use super::progress_bar::{ProgressBar, ProgressUpdate};
 use crate::output::print_line;
 use anyhow::bail;
 use serde_json::json;
@@ -9,11 +9,11 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// Polling interval.
-const LOOK: Duration = Duration::from_millis(300);
+const POLL_INTERVAL: Duration = Duration::from_millis(300);
 /// How long a drained node is given to count the other nodes' calls that still signal through it.
-const COUNTING: Duration = Duration::from_secs(3);
+const CALL_COUNT_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a drain waits for the node's data without `--until-copied`. A restart does not need the copies.
-const COPYING: Duration = Duration::from_secs(10);
+const REPLICATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// `tandem cluster drain NODE`: waits until the node has no calls or shards, and prints whether it can be stopped. With
 /// `until_unused`, also waits until no call of another node signals through it, and with `until_copied` for its data.
@@ -29,7 +29,7 @@ pub(crate) fn drain(
     until_copied: bool,
 ) -> anyhow::Result<ExitCode> {
     client.send("POST", "cluster/drain", &json!({ "node": name, "draining": true }))?;
-    let (began, mut bar, mut most, mut emptied) = (Instant::now(), Bar::new(), 0, None);
+    let (began, mut bar, mut most, mut emptied) = (Instant::now(), ProgressBar::new(), 0, None);
     let dependents = loop {
         let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
         let Some(member) = cluster.nodes.iter().find(|member| member.name == name) else {
@@ -39,7 +39,10 @@ pub(crate) fn drain(
         let is_done = is_empty
             && match member.dependent_calls {
                 Some(calls) => calls == 0 || !until_unused,
-                None => !until_unused && (is_late || emptied.get_or_insert_with(Instant::now).elapsed() > COUNTING),
+                None => {
+                    !until_unused
+                        && (is_late || emptied.get_or_insert_with(Instant::now).elapsed() > CALL_COUNT_TIMEOUT)
+                }
             };
         if is_done {
             bar.clear();
@@ -62,10 +65,10 @@ pub(crate) fn drain(
             }
             bail!("`{name}` still carries {left} calls after {seconds} s; it continues to drain");
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     };
     let (seconds, left) = (began.elapsed().as_secs_f64(), timeout.saturating_sub(began.elapsed()));
-    let at_risk = wait_for_copies(client, name, if until_copied { left } else { left.min(COPYING) })?;
+    let at_risk = wait_for_copies(client, name, if until_copied { left } else { left.min(REPLICATION_TIMEOUT) })?;
     if let Some(data) = at_risk.as_ref().filter(|_| until_copied) {
         bail!("`{name}` is drained, but may still have the only copy of {data}; keep it running and try again");
     }
@@ -86,7 +89,7 @@ pub(crate) fn drain(
 
 /// Shows the progress while a drained node hands over its data. Returns what is left when it stops or the time is up.
 pub(super) fn wait_for_copies(client: &Client, name: &str, timeout: Duration) -> anyhow::Result<Option<String>> {
-    let (began, mut bar, mut most) = (Instant::now(), Bar::new(), 0);
+    let (began, mut bar, mut most) = (Instant::now(), ProgressBar::new(), 0);
     loop {
         let cluster: api::Cluster = serde_json::from_value(client.get("cluster")?)?;
         let member = cluster.nodes.into_iter().find(|member| member.name == name).unwrap_or_default();
@@ -97,14 +100,14 @@ pub(super) fn wait_for_copies(client: &Client, name: &str, timeout: Duration) ->
         };
         let left: u64 = member.sole_copies.iter().map(|count| count.items).sum();
         most = left.max(most);
-        if left > 0 || began.elapsed() > COUNTING {
+        if left > 0 || began.elapsed() > CALL_COUNT_TIMEOUT {
             bar.draw(&ProgressUpdate {
                 stage: "copying".to_owned(),
                 detail: format!("left: {data}"),
                 ..step(left, most, 0)
             });
         }
-        std::thread::sleep(LOOK);
+        std::thread::sleep(POLL_INTERVAL);
     }
 }
 
@@ -160,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn the_bar_goes_by_the_calls_that_are_left() {
+    fn drain_progress_follows_the_remaining_calls() {
         assert_eq!(step(0, 0, 3).share, None, "nobody knows yet");
         assert_eq!((step(25, 100, 0).share, step(0, 100, 0).share), (Some(0.75), Some(1.0)));
         assert_eq!(step(2, 4, 1).detail, "2 calls and 1 shards left");

@@ -5,36 +5,36 @@ use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 /// The text before the tables' digest in the header line of an exported file.
-const BEGIN: &str = "# Exported from tables ";
-const REST: &str = ": by this line `tandem apply` sees what has changed since";
-const DIGITS: usize = 16;
+const HEADER_PREFIX: &str = "# Exported from tables ";
+const HEADER_SUFFIX: &str = ": by this line `tandem apply` sees what has changed since";
+const DIGEST_DIGITS: usize = 16;
 
 /// The header line, if the digest is known.
 pub(super) fn line(digest: &str) -> Option<String> {
-    (digest.len() == DIGITS).then(|| format!("{BEGIN}{digest}{REST}"))
+    (digest.len() == DIGEST_DIGITS).then(|| format!("{HEADER_PREFIX}{digest}{HEADER_SUFFIX}"))
 }
 
 /// The position and value of the digest in a file.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Mark {
+pub(super) struct HeaderDigest {
     file: PathBuf,
     at: usize,
     pub(super) digest: String,
 }
 
-impl Mark {
+impl HeaderDigest {
     /// Finds a file's header line, if any.
     pub(super) fn of(file: &Path, text: &str) -> Option<Self> {
-        let begin = if text.starts_with(BEGIN) { 0 } else { text.find(&format!("\n{BEGIN}"))? + 1 };
-        let at = begin + BEGIN.len();
-        let digest = text.get(at..at + DIGITS)?;
+        let begin = if text.starts_with(HEADER_PREFIX) { 0 } else { text.find(&format!("\n{HEADER_PREFIX}"))? + 1 };
+        let at = begin + HEADER_PREFIX.len();
+        let digest = text.get(at..at + DIGEST_DIGITS)?;
         let is_digest = digest.bytes().all(|byte| byte.is_ascii_hexdigit());
         is_digest.then(|| Self { file: file.to_owned(), at: at + before_text(file), digest: digest.to_owned() })
     }
 
     /// Overwrites the digest in place, now that the file matches the tables.
     pub(super) fn renew(&self, digest: &str) {
-        if digest.len() == DIGITS
+        if digest.len() == DIGEST_DIGITS
             && let Err(error) = self.write(digest)
         {
             let file = self.file.display();
@@ -48,7 +48,7 @@ impl Mark {
         let mut file = File::options().read(true).write(true).open(&self.file)?;
         let at = SeekFrom::Start(self.at as u64);
         file.seek(at)?;
-        let mut there = [0; DIGITS];
+        let mut there = [0; DIGEST_DIGITS];
         file.read_exact(&mut there)?;
         if there != self.digest.as_bytes() {
             return Err(io::Error::other("the file was edited while the command ran"));
@@ -75,29 +75,29 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_mark_is_found_and_renewed_where_it_stands() {
+    fn header_digest_is_found_and_updated_in_place() {
         let folder = tempfile::tempdir().expect("a folder");
         let file = folder.path().join("tables.toml");
         let text = |digest: &str| format!("# ours\n{}\n[[user]]\n", line(digest).expect("a digest"));
         std::fs::write(&file, text("0123456789abcdef")).expect("it writes");
-        let mark = Mark::of(&file, &text("0123456789abcdef")).expect("it is there");
+        let mark = HeaderDigest::of(&file, &text("0123456789abcdef")).expect("it is there");
         assert_eq!(mark.digest, "0123456789abcdef");
         mark.renew("fedcba9876543210");
         assert_eq!(std::fs::read_to_string(&file).expect("it reads"), text("fedcba9876543210"));
         assert!(mark.write("0000000000000000").is_err(), "somebody else has renewed it");
         let pipe = folder.path().join("pipe");
         assert!(std::process::Command::new("mkfifo").arg(&pipe).status().expect("it runs").success());
-        assert!(Mark::of(&pipe, &text("0123456789abcdef")).is_some());
+        assert!(HeaderDigest::of(&pipe, &text("0123456789abcdef")).is_some());
         let marked = |digest: &str| ["\u{feff}", &text(digest)].concat();
         std::fs::write(&file, marked("0123456789abcdef")).expect("it writes");
-        Mark::of(&file, &text("0123456789abcdef")).expect("it is there").renew("fedcba9876543210");
+        HeaderDigest::of(&file, &text("0123456789abcdef")).expect("it is there").renew("fedcba9876543210");
         assert_eq!(std::fs::read_to_string(&file).expect("it reads"), marked("fedcba9876543210"));
     }
 
     #[test]
-    fn a_file_without_it_has_none() {
+    fn file_without_export_header_has_no_digest() {
         for text in ["", "[[user]]\n", "x # Exported from tables 0123456789abcdef", "# Exported from tables 01234567"] {
-            assert_eq!(Mark::of(Path::new("x"), text), None, "{text}");
+            assert_eq!(HeaderDigest::of(Path::new("x"), text), None, "{text}");
         }
         assert_eq!(line(""), None);
     }

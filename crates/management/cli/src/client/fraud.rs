@@ -1,28 +1,28 @@
 //! `tandem fraud`: lists fraud incidents, and takes or undoes their actions.
 
 use super::Client;
-use super::lists::{Page, list};
+use super::lists::{PageArguments, list};
 use crate::output::print_line;
 use api::{Incident, IncidentAction};
 use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 
-const ACTIONS: [&str; 3] = ["block", "block_international", "hangup"];
+const FRAUD_ACTIONS: [&str; 3] = ["block", "block_international", "hangup"];
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct FraudArguments {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<FraudCommand>,
     /// Also list closed incidents.
     #[arg(long)]
     closed: bool,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum FraudCommand {
     /// Show an incident with its reason, destinations and actions.
     Show {
         /// The incident's ID.
@@ -33,7 +33,7 @@ enum Command {
         /// The incident's ID.
         id: u64,
         /// The action to take; may be repeated.
-        #[arg(long, value_parser = ACTIONS, default_values = ["block", "hangup"], value_name = "ACTION")]
+        #[arg(long, value_parser = FRAUD_ACTIONS, default_values = ["block", "hangup"], value_name = "ACTION")]
         action: Vec<String>,
     },
     /// Undo all actions of an incident and close it, or undo one action.
@@ -41,7 +41,7 @@ enum Command {
         /// The incident's ID.
         id: u64,
         /// Undo only this action, and leave the incident open.
-        #[arg(long, value_parser = ACTIONS, value_name = "ACTION")]
+        #[arg(long, value_parser = FRAUD_ACTIONS, value_name = "ACTION")]
         action: Option<String>,
     },
 }
@@ -50,7 +50,7 @@ enum Command {
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &FraudArguments) -> anyhow::Result<ExitCode> {
     let post = |id: &u64, verb: &str, action: &str| {
         client.send("POST", &format!("incidents/{id}/{verb}"), &json!({ "action": action }))
     };
@@ -61,9 +61,11 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             let path = format!("{}&closed={}", arguments.page.path("incidents"), arguments.closed);
             return list(client, &path, &columns, "no fraud incident", add_active);
         }
-        Some(Command::Show { id }) => client.get(&format!("incidents/{id}"))?,
-        Some(Command::Stop { id, action }) => action.iter().try_fold(Value::Null, |_, one| post(id, "actions", one))?,
-        Some(Command::Undo { id, action }) => post(id, "undo", action.as_deref().unwrap_or("alert"))?,
+        Some(FraudCommand::Show { id }) => client.get(&format!("incidents/{id}"))?,
+        Some(FraudCommand::Stop { id, action }) => {
+            action.iter().try_fold(Value::Null, |_, one| post(id, "actions", one))?
+        }
+        Some(FraudCommand::Undo { id, action }) => post(id, "undo", action.as_deref().unwrap_or("alert"))?,
     };
     match client.json {
         true => print_line(&incident.to_string()),

@@ -1,9 +1,9 @@
 //! `tandem import`: atomic import of rates, numbers, SIP users or rows of a table, with a progress bar.
 
-mod dialogue;
+mod interactive;
 mod profile;
 
-use super::bar::{Bar, ProgressUpdate, grouped};
+use super::progress_bar::{ProgressBar, ProgressUpdate, grouped};
 use super::{Client, confirm, escape, is_invalid, text_table, who};
 use crate::client::ClientArgs;
 use crate::output::print_line;
@@ -19,10 +19,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 /// Redraw interval of the progress bar.
-const FRAME: Duration = Duration::from_millis(200);
+const REDRAW_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The columns of sample rows, for all kinds of import.
-const SAMPLE: [text_table::Column; 18] = [
+const SAMPLE_COLUMNS: [text_table::Column; 18] = [
     ("NAME", "name"),
     ("PREFIX", "prefix"),
     ("DESTINATION", "destination"),
@@ -45,7 +45,7 @@ const SAMPLE: [text_table::Column; 18] = [
 
 /// `tandem import`
 #[derive(Subcommand)]
-pub(crate) enum Import {
+pub(crate) enum ImportCommand {
     /// Import a rate sheet into a deck.
     Rates {
         /// The deck. It must exist, because it sets the currency.
@@ -59,7 +59,7 @@ pub(crate) enum Import {
         simulate: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: Source,
+        file: ImportSource,
     },
     /// Create or change decks, without their rates.
     Decks(TableFile),
@@ -91,10 +91,10 @@ pub(crate) enum Import {
         country: Option<String>,
         /// Exceptions to ownership.
         #[command(flatten)]
-        ownership: Ownership,
+        ownership: OwnershipArguments,
         /// The file.
         #[command(flatten)]
-        file: Source,
+        file: ImportSource,
     },
     /// Import ported numbers with their LRN.
     Ported {
@@ -103,7 +103,7 @@ pub(crate) enum Import {
         country: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: Source,
+        file: ImportSource,
     },
     /// Import a do-not-originate list: numbers whose calls are blocked.
     Dno {
@@ -112,7 +112,7 @@ pub(crate) enum Import {
         country: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: Source,
+        file: ImportSource,
     },
     /// Import origin zones from a carrier's list of caller prefixes.
     Zones {
@@ -121,11 +121,11 @@ pub(crate) enum Import {
         deck: Option<String>,
         /// The file.
         #[command(flatten)]
-        file: Source,
+        file: ImportSource,
     },
     /// Import NPA-NXX codes with their state, for US jurisdiction.
     #[command(alias = "npanxx")]
-    States(super::states::Arguments),
+    States(super::states::StatesArguments),
     /// Import SIP users.
     Users {
         /// Account for rows without one.
@@ -136,10 +136,10 @@ pub(crate) enum Import {
         country: Option<String>,
         /// Exceptions to ownership.
         #[command(flatten)]
-        ownership: Ownership,
+        ownership: OwnershipArguments,
         /// The file.
         #[command(flatten)]
-        file: Source,
+        file: ImportSource,
     },
 }
 
@@ -155,14 +155,14 @@ pub(crate) struct TableFile {
     decimal: Option<String>,
     /// Exceptions to ownership.
     #[command(flatten)]
-    ownership: Ownership,
+    ownership: OwnershipArguments,
     /// The file.
     #[command(flatten)]
-    file: Source,
+    file: ImportSource,
 }
 
 impl TableFile {
-    fn request(&self, table: &str) -> (String, &Source) {
+    fn request(&self, table: &str) -> (String, &ImportSource) {
         let own = extra_query(&[("dates", self.dates.as_ref()), ("decimal", self.decimal.as_ref())]);
         (format!("import/{table}?{own}{}", self.ownership.query()), &self.file)
     }
@@ -170,7 +170,7 @@ impl TableFile {
 
 /// The arguments of an import of rows that belong to accounts.
 #[derive(Args)]
-pub(crate) struct Ownership {
+pub(crate) struct OwnershipArguments {
     /// Allow rows to move from one account to another.
     #[arg(long = "move")]
     moves: bool,
@@ -179,7 +179,7 @@ pub(crate) struct Ownership {
     allow_foreign: bool,
 }
 
-impl Ownership {
+impl OwnershipArguments {
     /// The URL query parameters for these options. Defaults are omitted, because older nodes do not know the
     /// parameters.
     fn query(&self) -> String {
@@ -190,7 +190,7 @@ impl Ownership {
 
 /// The arguments of every import.
 #[derive(Args)]
-pub(crate) struct Source {
+pub(crate) struct ImportSource {
     /// A CSV file, or an Excel or LibreOffice workbook.
     file: PathBuf,
     /// The sheet to import, if a workbook has several.
@@ -226,12 +226,12 @@ pub(crate) struct Source {
 ///
 /// # Errors
 /// Fails if the file cannot be read or the node rejects it. Nothing has changed then.
-pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(import: &ImportCommand) -> anyhow::Result<ExitCode> {
     let (path, source) = match import {
-        Import::Rates { deck, simulate, file, .. } => {
+        ImportCommand::Rates { deck, simulate, file, .. } => {
             (format!("import/rates?{}", extra_query(&[("deck", Some(deck)), ("simulate", simulate.as_ref())])), file)
         }
-        Import::Numbers { account, to, stock, label, country, ownership, file } => {
+        ImportCommand::Numbers { account, to, stock, label, country, ownership, file } => {
             let stock = stock.then(|| "true".to_owned());
             let own = [
                 ("account", account.as_ref()),
@@ -242,27 +242,29 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
             ];
             (format!("import/numbers?{}{}", extra_query(&own), ownership.query()), file)
         }
-        Import::Decks(file) => file.request("decks"),
-        Import::Plans(file) => file.request("plans"),
-        Import::Accounts(file) => file.request("accounts"),
-        Import::Trunks(file) => file.request("trunks"),
-        Import::Routes(file) => file.request("routes"),
-        Import::States(arguments) => return super::states::run(arguments),
-        Import::Ported { country, file } => {
+        ImportCommand::Decks(file) => file.request("decks"),
+        ImportCommand::Plans(file) => file.request("plans"),
+        ImportCommand::Accounts(file) => file.request("accounts"),
+        ImportCommand::Trunks(file) => file.request("trunks"),
+        ImportCommand::Routes(file) => file.request("routes"),
+        ImportCommand::States(arguments) => return super::states::run(arguments),
+        ImportCommand::Ported { country, file } => {
             (format!("import/ported?{}", extra_query(&[("country", country.as_ref())])), file)
         }
-        Import::Dno { country, file } => {
+        ImportCommand::Dno { country, file } => {
             (format!("import/dno?{}", extra_query(&[("country", country.as_ref())])), file)
         }
-        Import::Zones { deck, file } => (format!("import/zones?{}", extra_query(&[("deck", deck.as_ref())])), file),
-        Import::Users { account, country, ownership, file } => {
+        ImportCommand::Zones { deck, file } => {
+            (format!("import/zones?{}", extra_query(&[("deck", deck.as_ref())])), file)
+        }
+        ImportCommand::Users { account, country, ownership, file } => {
             let own = [("account", account.as_ref()), ("country", country.as_ref())];
             (format!("import/users?{}{}", extra_query(&own), ownership.query()), file)
         }
     };
     let client = source.reach.client()?;
-    let mut request = Request { client: &client, path, source, options: source.options() };
-    let is_rates = if let Import::Rates { profile, .. } = import {
+    let mut request = ImportRequest { client: &client, path, source, options: source.options() };
+    let is_rates = if let ImportCommand::Rates { profile, .. } = import {
         request.options.extend(profile.options());
         true
     } else {
@@ -270,10 +272,10 @@ pub(crate) fn run(import: &Import) -> anyhow::Result<ExitCode> {
     };
     let answer = match request.import(source.expect) {
         Err(error) if is_rates && is_invalid(&error) && confirm::is_asked(&client, source.yes) => {
-            dialogue::run(&mut request, error)?
+            interactive::run(&mut request, error)?
         }
         Err(error) if is_rates && is_invalid(&error) && !client.json => {
-            return Err(dialogue::suggest(&mut request, error));
+            return Err(interactive::suggest(&mut request, error));
         }
         answer => answer?,
     };
@@ -298,29 +300,29 @@ fn extra_query(own: &[(&str, Option<&String>)]) -> String {
 }
 
 /// The name and value of each option that says how to read a file.
-type Options = Vec<(String, String)>;
+type ImportOptions = Vec<(String, String)>;
 
-fn named<'v>(name: &'static str, values: impl IntoIterator<Item = &'v String>) -> Options {
+fn named<'v>(name: &'static str, values: impl IntoIterator<Item = &'v String>) -> ImportOptions {
     values.into_iter().map(|value| (name.to_owned(), value.clone())).collect()
 }
 
-impl Source {
-    fn options(&self) -> Options {
+impl ImportSource {
+    fn options(&self) -> ImportOptions {
         [named("sheet", &self.sheet), named("column", &self.column), named("ignore_column", &self.ignore_column)]
             .concat()
     }
 }
 
 /// An import that can be sent several times.
-struct Request<'r> {
+struct ImportRequest<'r> {
     client: &'r Client,
     /// The route, with the parameters of this kind of import.
     path: String,
-    source: &'r Source,
-    options: Options,
+    source: &'r ImportSource,
+    options: ImportOptions,
 }
 
-impl Request<'_> {
+impl ImportRequest<'_> {
     /// Uploads the file. `mode` is the query parameter for a dry run, a preview or an import.
     fn send(&self, mode: &str, expect: Option<u64>) -> anyhow::Result<Imported> {
         let (Self { client, path, source, options }, id) = (self, new_id());
@@ -344,7 +346,7 @@ impl Request<'_> {
 
     /// Imports the file, after asking for confirmation if that deletes rows.
     fn import(&self, expect: Option<u64>) -> anyhow::Result<Imported> {
-        let Source { replace, dry_run, yes, .. } = *self.source;
+        let ImportSource { replace, dry_run, yes, .. } = *self.source;
         if replace && !dry_run && confirm::is_asked(self.client, yes) {
             let would = self.send("dry_run=true", expect)?;
             if would.removed > 0 {
@@ -414,18 +416,18 @@ fn sample_lines(Imported { samples, .. }: &Imported) -> Vec<String> {
     let is_filled = |(_, field): &text_table::Column| {
         samples.iter().any(|row| row.get(*field).is_some_and(|value| !value.is_empty()))
     };
-    let shown: Vec<text_table::Column> = SAMPLE.into_iter().filter(is_filled).collect();
+    let shown: Vec<text_table::Column> = SAMPLE_COLUMNS.into_iter().filter(is_filled).collect();
     let rows: Vec<serde_json::Value> = samples.iter().map(|row| serde_json::json!(row)).collect();
     text_table::table(&shown, &rows, usize::MAX).iter().map(|line| format!("  {line}")).collect()
 }
 
 /// A file reader that counts bytes.
-struct Counted<'a> {
+struct CountingReader<'a> {
     file: File,
     read: &'a AtomicU64,
 }
 
-impl Read for Counted<'_> {
+impl Read for CountingReader<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> std::io::Result<usize> {
         let count = self.file.read(buffer)?;
         self.read.fetch_add(count as u64, Relaxed);
@@ -444,9 +446,9 @@ pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &st
     let (read, over) = (AtomicU64::new(0), AtomicBool::new(false));
     let answer = std::thread::scope(|scope| {
         scope.spawn(|| {
-            let mut bar = Bar::new();
+            let mut bar = ProgressBar::new();
             while !over.load(Relaxed) {
-                std::thread::park_timeout(FRAME);
+                std::thread::park_timeout(REDRAW_INTERVAL);
                 let state = state(client, id);
                 if let Some(step) = step(read.load(Relaxed), meta.len(), state.as_ref()) {
                     bar.draw(&step);
@@ -454,7 +456,7 @@ pub(super) fn send(client: &Client, path: &str, kind: &str, file: &Path, id: &st
             }
             bar.clear();
         });
-        let answer = client.upload(path, kind, Counted { file: opened, read: &read });
+        let answer = client.upload(path, kind, CountingReader { file: opened, read: &read });
         over.store(true, Relaxed);
         answer
     });
@@ -516,7 +518,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_made_is_distinguished_from_what_would_be() {
+    fn applied_import_is_distinguished_from_a_dry_run() {
         let made = Imported { revision: 4, added: 1_200, summary: "s".into(), ..Imported::default() };
         assert_eq!(summary_lines(&made)[1], "1,200 change(s) made; the tables are at revision 4");
         assert!(summary_lines(&Imported { dry_run: true, ..made.clone() })[1].contains("not made"));

@@ -12,9 +12,9 @@ use std::process::ExitCode;
 
 /// `tandem invoices`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct InvoicesArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<InvoicesCommand>,
     /// Only this account.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
@@ -29,7 +29,7 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum InvoicesCommand {
     /// Close a period and issue its invoices. Repeating it has no effect.
     Close {
         /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
@@ -71,7 +71,7 @@ enum Action {
     /// Refund a part of an invoice with a credit note.
     Credit {
         #[command(flatten)]
-        correction: Correction,
+        correction: CorrectionArguments,
         /// The amount without tax, such as 25.00.
         #[arg(allow_negative_numbers = true)]
         amount: String,
@@ -83,9 +83,9 @@ enum Action {
         line: Option<usize>,
     },
     /// Cancel an invoice with a credit note.
-    Cancel(Correction),
+    Cancel(CorrectionArguments),
     /// Cancel an invoice, and issue its charges again with the current details and taxes.
-    Reissue(Correction),
+    Reissue(CorrectionArguments),
     /// Print the postings of a period's documents and payments as CSV, for accounting.
     Journal {
         /// A month, a day or a range, such as 2026-12 or 2026-12-01..2026-12-15.
@@ -94,7 +94,7 @@ enum Action {
 }
 
 #[derive(Args)]
-struct Correction {
+struct CorrectionArguments {
     /// The invoice's number, such as INV-000042.
     number: String,
     /// The explanation that the customer sees.
@@ -144,7 +144,7 @@ pub(crate) struct RerateArguments {
     post: Option<String>,
 }
 
-const INVOICES: [Column; 10] = [
+const INVOICE_COLUMNS: [Column; 10] = [
     ("NUMBER", "number"),
     ("KIND", "kind"),
     ("ACCOUNT", "account"),
@@ -156,7 +156,7 @@ const INVOICES: [Column; 10] = [
     ("STATUS", "status"),
     ("UNPAID", "outstanding"),
 ];
-const CLOSED: [Column; 7] = [
+const CLOSING_COLUMNS: [Column; 7] = [
     ("ACCOUNT", "account"),
     ("RESULT", "result"),
     ("NUMBER", "number"),
@@ -165,7 +165,7 @@ const CLOSED: [Column; 7] = [
     ("TOTAL", "total"),
     ("CURRENCY", "currency"),
 ];
-const PRICED_LINES: [Column; 7] = [
+const PRICED_LINE_COLUMNS: [Column; 7] = [
     ("LINE", "line"),
     ("DESCRIPTION", "description"),
     ("CALLS", "calls"),
@@ -174,7 +174,7 @@ const PRICED_LINES: [Column; 7] = [
     ("PRICE", "unit_price"),
     ("AMOUNT", "amount"),
 ];
-const RERATED: [Column; 7] = [
+const RERATING_COLUMNS: [Column; 7] = [
     ("ACCOUNT", "account"),
     ("CALLS", "calls"),
     ("CHANGED", "changed"),
@@ -183,7 +183,7 @@ const RERATED: [Column; 7] = [
     ("AS", "posts"),
     ("POSTED", "posted"),
 ];
-const DESTINATIONS: [Column; 4] =
+const DESTINATION_COLUMNS: [Column; 4] =
     [("DESTINATION", "description"), ("CALLS", "calls"), ("CHARGED", "charged"), ("RERATED", "rerated")];
 
 /// Lists, issues, shows or corrects invoices.
@@ -192,7 +192,7 @@ const DESTINATIONS: [Column; 4] =
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn run(
     client: &Client,
-    Arguments { action, account, status, after, most }: Arguments,
+    InvoicesArguments { action, account, status, after, most }: InvoicesArguments,
 ) -> anyhow::Result<ExitCode> {
     match action {
         None => {
@@ -200,15 +200,15 @@ pub(crate) fn run(
             for (key, value) in [("account", account), ("status", status), ("after", after)] {
                 path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
             }
-            lists::list(client, &path, &INVOICES, "no invoice", add_status)
+            lists::list(client, &path, &INVOICE_COLUMNS, "no invoice", add_status)
         }
-        Some(Action::Close { period, account: named, dry_run }) => {
+        Some(InvoicesCommand::Close { period, account: named, dry_run }) => {
             close(client, &api::ClosePeriod { period, account: named.or(account), dry_run })
         }
-        Some(Action::Resume { last, none_issued }) => {
+        Some(InvoicesCommand::Resume { last, none_issued }) => {
             super::backup::resume_invoices(client, &api::ResumeInvoices { last, none_issued })
         }
-        Some(Action::Show { number, html, pdf, xml, calls }) => {
+        Some(InvoicesCommand::Show { number, html, pdf, xml, calls }) => {
             anyhow::ensure!(!pdf || !std::io::stdout().is_terminal(), "a PDF is not text; add `> {number}.pdf`");
             let path = format!("invoices/{}", escape(&number));
             match [("html", html), ("pdf", pdf), ("xml", xml), ("calls", calls)].into_iter().find(|(_, is_set)| *is_set)
@@ -217,12 +217,12 @@ pub(crate) fn run(
                 None => show(client, &path),
             }
         }
-        Some(Action::Credit { correction, amount, reference, line }) => {
+        Some(InvoicesCommand::Credit { correction, amount, reference, line }) => {
             amend(client, "credit", &correction, json!({ "amount": amount, "reference": reference, "line": line }))
         }
-        Some(Action::Cancel(correction)) => amend(client, "cancel", &correction, json!({})),
-        Some(Action::Reissue(correction)) => amend(client, "reissue", &correction, json!({})),
-        Some(Action::Journal { period }) => {
+        Some(InvoicesCommand::Cancel(correction)) => amend(client, "cancel", &correction, json!({})),
+        Some(InvoicesCommand::Reissue(correction)) => amend(client, "reissue", &correction, json!({})),
+        Some(InvoicesCommand::Journal { period }) => {
             anyhow::ensure!(account.is_none(), "the journal has all accounts; remove --account");
             download(client, &format!("journal?period={}", escape(&period)))
         }
@@ -259,7 +259,8 @@ fn show(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
 
 fn print_document(invoice: &Value) {
     let settlement = &invoice["settlement"];
-    let columns = if settlement.is_null() { &INVOICES[..INVOICES.len() - 2] } else { &INVOICES[..] };
+    let columns =
+        if settlement.is_null() { &INVOICE_COLUMNS[..INVOICE_COLUMNS.len() - 2] } else { &INVOICE_COLUMNS[..] };
     text_table::print(columns, std::slice::from_ref(invoice), "");
     let related = [
         ("corrects", &invoice["corrects"]),
@@ -289,7 +290,7 @@ fn print_lines(invoice: &Value) {
     }
     lines.push(sum("Total", &invoice["total"]));
     print_line("");
-    text_table::print(&PRICED_LINES, &lines, "");
+    text_table::print(&PRICED_LINE_COLUMNS, &lines, "");
     for line in &lines {
         if let Some(note) = line["note"].as_str() {
             print_line(&format!("line {}: {note}", line["line"]));
@@ -302,7 +303,7 @@ fn print_findings(answer: &Value) {
     uninvoiced.chain(items(&answer["warnings"])).filter_map(Value::as_str).for_each(remark);
 }
 
-fn amend(client: &Client, verb: &str, correction: &Correction, mut body: Value) -> anyhow::Result<ExitCode> {
+fn amend(client: &Client, verb: &str, correction: &CorrectionArguments, mut body: Value) -> anyhow::Result<ExitCode> {
     (body["reason"], body["dry_run"]) = (json!(correction.reason), json!(correction.dry_run));
     let answer = client.send("POST", &format!("invoices/{}/{verb}", escape(&correction.number)), &body)?;
     if client.json {
@@ -349,7 +350,7 @@ fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode
     if client.json {
         print_line(&answer.to_string());
     } else {
-        text_table::print(&CLOSED, &accounts, "no account has a `seller` in its [account.invoice]");
+        text_table::print(&CLOSING_COLUMNS, &accounts, "no account has a `seller` in its [account.invoice]");
         accounts.iter().filter(|row| row["lines"].get(0).is_some()).for_each(print_lines);
         print_findings(&answer);
     }
@@ -374,12 +375,12 @@ pub(crate) fn rerate(
     for row in accounts.iter_mut().filter(|row| row["credit_note"].is_string()) {
         row["posted"] = row["credit_note"].clone();
     }
-    text_table::print(&RERATED, &accounts, "no account has calls in the period");
+    text_table::print(&RERATING_COLUMNS, &accounts, "no account has calls in the period");
     if let [only] = &accounts[..]
         && let Some(destinations) = only["destinations"].as_array().filter(|list| !list.is_empty())
     {
         print_line("");
-        text_table::print(&DESTINATIONS, destinations, "");
+        text_table::print(&DESTINATION_COLUMNS, destinations, "");
     }
     for row in &accounts {
         warn_unless_zero(

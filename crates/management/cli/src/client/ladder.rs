@@ -8,20 +8,20 @@ use super::{Client, escape};
 use crate::output::{print_line, print_styled};
 use anyhow::{Context as _, bail};
 use clap::Args;
-pub(crate) use drawing::{Drawing, wrapped};
-use row::Paint;
-pub(crate) use row::{Colour, Row};
+pub(crate) use drawing::{LadderDiagram, wrapped};
+use row::ColourMode;
+pub(crate) use row::{Colour, StyledLine};
 use serde_json::{Value, json};
 use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 /// Output width if standard output is not a terminal.
-const USUAL: usize = 80;
+const DEFAULT_WIDTH: usize = 80;
 
 /// `tandem calls show ID`
 #[derive(Args)]
-pub(crate) struct Show {
+pub(crate) struct ShowCallArguments {
     /// The call ID, as shown by `tandem calls`.
     id: String,
     /// Also print each SIP message in full. Requires the scope `calls` or `records`.
@@ -36,8 +36,8 @@ pub(crate) struct Show {
 ///
 /// # Errors
 /// Fails if the node cannot be reached, there is no such call, or the file cannot be written.
-pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
-    let Show { id, messages, pcap } = asked;
+pub(crate) fn show(client: &Client, asked: &ShowCallArguments) -> anyhow::Result<ExitCode> {
+    let ShowCallArguments { id, messages, pcap } = asked;
     let with = if *messages || pcap.is_some() { "?messages=true" } else { "" };
     let answer = client.get(&format!("{}{with}", resource(id)))?;
     if let Some(path) = pcap {
@@ -57,10 +57,10 @@ pub(crate) fn show(client: &Client, asked: &Show) -> anyhow::Result<ExitCode> {
 
 /// Prints the ladder diagram of a call.
 pub(super) fn draw(call: &api::Call) {
-    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(USUAL);
+    let width = Some(terminal()).filter(|width| *width < usize::MAX).unwrap_or(DEFAULT_WIDTH);
     let paint =
-        Paint::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
-    Drawing::new(call, width).rows().iter().for_each(|row| print_styled(&paint.text(row)));
+        ColourMode::new(std::io::stdout().is_terminal() && std::env::var_os("NO_COLOR").is_none_or(|no| no.is_empty()));
+    LadderDiagram::new(call, width).rows().iter().for_each(|row| print_styled(&paint.text(row)));
 }
 
 /// Fetches a live or ended call with its SIP trace, merged from all nodes involved, without message text.

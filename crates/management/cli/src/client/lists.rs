@@ -16,7 +16,7 @@ pub(crate) struct CallFilter {
     #[arg(long, value_name = "NAME")]
     trunk: Option<String>,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
 }
 
 /// The row limit of a listing.
@@ -35,7 +35,7 @@ impl RowLimit {
 
 /// Selects one page of a listing.
 #[derive(Args)]
-pub(crate) struct Page {
+pub(crate) struct PageArguments {
     /// Only rows of this account.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
@@ -46,7 +46,7 @@ pub(crate) struct Page {
     most: RowLimit,
 }
 
-impl Page {
+impl PageArguments {
     pub(super) const fn has_account(&self) -> bool {
         self.account.is_some()
     }
@@ -224,7 +224,7 @@ fn number_row(number: &mut Value) {
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn registrations(client: &Client, page: &Page) -> anyhow::Result<ExitCode> {
+pub(crate) fn registrations(client: &Client, page: &PageArguments) -> anyhow::Result<ExitCode> {
     let columns = [
         ("NAME", "name"),
         ("CONTACT", "contact"),
@@ -298,7 +298,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_trunk_shows_who_uses_it_and_which_site_sees_a_gateway_otherwise() {
+    fn trunk_listing_shows_usage_and_sites_that_disagree_on_a_gateway() {
         let site = |site: &str, state: &str, why: Option<&str>| api::GatewaySite {
             site: site.into(),
             state: state.into(),

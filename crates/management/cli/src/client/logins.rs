@@ -1,6 +1,6 @@
 //! `tandem logins`: lists, creates, resets and deletes the logins of the console and the portal.
 
-use super::lists::{Page, list};
+use super::lists::{PageArguments, list};
 use super::tokens::role;
 use super::{Client, escape, text_table};
 use crate::output::{print_line, remark};
@@ -12,15 +12,15 @@ use std::process::ExitCode;
 
 /// `tandem logins`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct LoginsArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<LoginsCommand>,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum LoginsCommand {
     /// Create a login and print a one-time link with which its user chooses a password.
     Create {
         /// The login's name, such as an email address.
@@ -67,18 +67,18 @@ const COLUMNS: [text_table::Column; 7] = [
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &LoginsArguments) -> anyhow::Result<ExitCode> {
     match &arguments.action {
         None => {
             let none = "no login; create one with `tandem logins create`";
             return list(client, &arguments.page.path("logins"), &COLUMNS, none, |_| {});
         }
-        Some(Action::Create { name, role, account }) => {
+        Some(LoginsCommand::Create { name, role, account }) => {
             let request = api::NewLogin { name: name.clone(), role: *role, account: account.clone() };
             invite(client, "logins", &serde_json::to_value(request)?)?;
         }
-        Some(Action::Reset { name }) => invite(client, &format!("logins/{}/reset", escape(name)), &json!({}))?,
-        Some(Action::Policy { second_factor, no_second_factor }) => {
+        Some(LoginsCommand::Reset { name }) => invite(client, &format!("logins/{}/reset", escape(name)), &json!({}))?,
+        Some(LoginsCommand::Policy { second_factor, no_second_factor }) => {
             let answer = match second_factor.is_empty() && !no_second_factor {
                 true => client.get("login-policy")?,
                 false => client.send("PUT", "login-policy", &json!({ "second_factor": second_factor }))?,
@@ -91,7 +91,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
                 (false, false) => format!("a second factor is required of: {}", roles.join(", ")),
             });
         }
-        Some(Action::Delete { name }) => {
+        Some(LoginsCommand::Delete { name }) => {
             client.delete(&format!("logins/{}", escape(name)))?;
             print_line(&if client.json {
                 json!({ "deleted": name }).to_string()

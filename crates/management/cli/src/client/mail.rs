@@ -1,6 +1,6 @@
 //! `tandem mail`: lists, sends, retries and cancels outgoing mail.
 
-use super::lists::{self, Page};
+use super::lists::{self, PageArguments};
 use super::text_table::{self, Column, cell};
 use super::{Client, rows};
 use crate::output::{print_line, remark};
@@ -19,18 +19,18 @@ const COLUMNS: [Column; 6] = [
 ];
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct MailArguments {
     #[command(subcommand)]
-    command: Option<Command>,
+    command: Option<MailCommand>,
     /// Only mail that has failed or is being retried.
     #[arg(long)]
     failed: bool,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
 }
 
 #[derive(Subcommand)]
-enum Command {
+enum MailCommand {
     /// Send a test message from the node, and wait for the server's answer.
     Test {
         /// The recipient.
@@ -71,19 +71,19 @@ enum Command {
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, Arguments { command, failed, page }: Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, MailArguments { command, failed, page }: MailArguments) -> anyhow::Result<ExitCode> {
     // Otherwise `tandem mail --account acme notice retail` would write to every customer.
     anyhow::ensure!(command.is_none() || !page.has_account(), "--account only filters the listing; remove it");
     let post = |verb: &str, body| client.send("POST", &format!("mail/{verb}"), &body);
     let answer = match command {
         None => client.get(&format!("{}&failed={failed}", page.path("mail"))),
-        Some(Command::Test { address }) => post("test", json!(api::MailTest { to: address })),
-        Some(Command::Invoice { number, to }) => post("invoice", json!(api::MailInvoice { number, to })),
-        Some(Command::Notice { deck, since, dry_run }) => {
+        Some(MailCommand::Test { address }) => post("test", json!(api::MailTest { to: address })),
+        Some(MailCommand::Invoice { number, to }) => post("invoice", json!(api::MailInvoice { number, to })),
+        Some(MailCommand::Notice { deck, since, dry_run }) => {
             post("notice", json!(api::MailNotice { deck, since, dry_run }))
         }
-        Some(Command::Retry { id }) => post("retry", json!(api::MailRetry { id })),
-        Some(Command::Cancel { id }) => post("cancel", json!(api::MailCancel { id })),
+        Some(MailCommand::Retry { id }) => post("retry", json!(api::MailRetry { id })),
+        Some(MailCommand::Cancel { id }) => post("cancel", json!(api::MailCancel { id })),
     }?;
     if client.json {
         print_line(&answer.to_string());

@@ -1,6 +1,6 @@
 //! `tandem numbers`: lists DIDs, and takes many at once through their life cycle.
 
-use super::lists::{self, Page};
+use super::lists::{self, PageArguments};
 use super::{Client, confirm, query_string, text_table, who};
 use crate::output::print_line;
 use anyhow::{Context as _, ensure};
@@ -10,19 +10,19 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct NumbersArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<NumbersCommand>,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
     #[command(flatten)]
-    search: Search,
+    search: NumberFilter,
     #[command(flatten)]
-    revision: Revision,
+    revision: RevisionArguments,
 }
 
 #[derive(Args)]
-struct Search {
+struct NumberFilter {
     /// Only numbers with this status.
     #[arg(long, global = true, value_name = "STATUS", value_parser = schema::NumberStatus::WORDS.to_vec())]
     status: Option<String>,
@@ -35,7 +35,7 @@ struct Search {
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum NumbersCommand {
     /// Count the numbers by status.
     Stock,
     /// Put new numbers into stock.
@@ -53,7 +53,7 @@ enum Action {
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
         #[command(flatten)]
-        selection: Selection,
+        selection: SelectionArguments,
     },
     /// Activate free or reserved numbers, which starts their fees.
     Assign {
@@ -64,7 +64,7 @@ enum Action {
         #[arg(long, value_name = "DESTINATION")]
         to: String,
         #[command(flatten)]
-        selection: Selection,
+        selection: SelectionArguments,
     },
     /// Take active numbers from their account, and quarantine them.
     Release {
@@ -72,24 +72,24 @@ enum Action {
         #[arg(long, value_name = "TIME")]
         until: Option<String>,
         #[command(flatten)]
-        selection: Selection,
+        selection: SelectionArguments,
     },
     /// Return reserved, quarantined or ported-out numbers to stock now.
-    Free(Selection),
+    Free(SelectionArguments),
     /// Change fields of many numbers.
     Edit {
         /// A key of [[number]] and its value, such as label=Sales. An empty value removes it. Repeatable.
         #[arg(long, value_name = "KEY=VALUE", required = true)]
         set: Vec<String>,
         #[command(flatten)]
-        selection: Selection,
+        selection: SelectionArguments,
     },
     /// Delete numbers that are neither in service nor reserved.
-    Delete(Selection),
+    Delete(SelectionArguments),
 }
 
 #[derive(Args, Default)]
-struct Selection {
+struct SelectionArguments {
     /// Numbers, or ranges as FIRST..LAST. Without any, the options select up to 1000.
     #[arg(value_name = "NUMBER")]
     numbers: Vec<String>,
@@ -102,7 +102,7 @@ struct Selection {
 }
 
 #[derive(Args)]
-pub(super) struct Revision {
+pub(super) struct RevisionArguments {
     /// Only show what would change.
     #[arg(long, global = true)]
     dry_run: bool,
@@ -114,7 +114,7 @@ pub(super) struct Revision {
     comment: Option<String>,
 }
 
-impl Revision {
+impl RevisionArguments {
     /// Posts a change, once the user has confirmed what it takes away, and prints the changed rows.
     pub(super) fn submit(&self, client: &Client, resource: &str, body: &Value) -> anyhow::Result<ExitCode> {
         let query = query_string([("who", Some(&*who())), ("comment", self.comment.as_deref())]);
@@ -143,8 +143,8 @@ impl Revision {
 ///
 /// # Errors
 /// The input is invalid, or the node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { action, page, mut search, revision } = arguments;
+pub(crate) fn run(client: &Client, arguments: NumbersArguments) -> anyhow::Result<ExitCode> {
+    let NumbersArguments { action, page, mut search, revision } = arguments;
     let Some(action) = action else {
         let conditions = [("status", &search.status), ("prefix", &search.prefix), ("label", &search.label)];
         let query = query_string(conditions.map(|(name, value)| (name, value.as_deref())));
@@ -153,25 +153,29 @@ pub(crate) fn run(client: &Client, arguments: Arguments) -> anyhow::Result<ExitC
     // Ignoring a condition would change more numbers than the user has selected.
     ensure!(!page.has_account(), "write --account after the subcommand");
     let (action, selection, row) = match action {
-        Action::Stock => return stock(client),
-        Action::Add { numbers } => {
+        NumbersCommand::Stock => return stock(client),
+        NumbersCommand::Add { numbers } => {
             let label = search.label.take();
-            (NumberAction::Add, Selection { numbers, ..Selection::default() }, given(json!({ "label": label })))
+            (
+                NumberAction::Add,
+                SelectionArguments { numbers, ..SelectionArguments::default() },
+                given(json!({ "label": label })),
+            )
         }
-        Action::Reserve { customer, until, selection } => {
+        NumbersCommand::Reserve { customer, until, selection } => {
             (NumberAction::Reserve, selection, given(json!({ "account": customer, "until": future(until)? })))
         }
-        Action::Assign { customer, to, selection } => {
+        NumbersCommand::Assign { customer, to, selection } => {
             (NumberAction::Assign, selection, json!({ "account": customer, "to": to }))
         }
-        Action::Release { until, selection } => {
+        NumbersCommand::Release { until, selection } => {
             (NumberAction::Release, selection, given(json!({ "until": future(until)? })))
         }
-        Action::Free(selection) => (NumberAction::Free, selection, json!({})),
-        Action::Edit { set, selection } => (NumberAction::Edit, selection, patch(&set)?),
-        Action::Delete(selection) => (NumberAction::Delete, selection, json!({})),
+        NumbersCommand::Free(selection) => (NumberAction::Free, selection, json!({})),
+        NumbersCommand::Edit { set, selection } => (NumberAction::Edit, selection, patch(&set)?),
+        NumbersCommand::Delete(selection) => (NumberAction::Delete, selection, json!({})),
     };
-    let (Selection { numbers, account, count }, Search { status, prefix, label }) = (selection, search);
+    let (SelectionArguments { numbers, account, count }, NumberFilter { status, prefix, label }) = (selection, search);
     let matching =
         Some(NumberMatch { account, status, prefix, label, count }).filter(|it| *it != NumberMatch::default());
     let change = NumberChange { action, numbers, matching, row: serde_json::from_value(row)? };
@@ -219,7 +223,7 @@ fn patch(settings: &[String]) -> anyhow::Result<Value> {
         let column = column.with_context(|| format!("--set: a number has no key `{path}`"))?;
         let value = match text {
             "" => Value::Null,
-            _ if matches!(column.value.kind, schema::column::Type::Text) => Value::from(text),
+            _ if matches!(column.value.kind, schema::column::JsonType::Text) => Value::from(text),
             _ if column.nested().is_some() => anyhow::bail!("--set: write each key of `{path}` as {path}.KEY=VALUE"),
             _ => serde_json::from_str(text).unwrap_or_else(|_| Value::from(text)),
         };

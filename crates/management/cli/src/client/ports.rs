@@ -1,7 +1,7 @@
 //! `tandem ports`: lists port orders, and records their progress.
 
-use super::lists::{Page, list};
-use super::numbers::{Revision, future, given};
+use super::lists::{PageArguments, list};
+use super::numbers::{RevisionArguments, future, given};
 use super::{Client, escape};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
@@ -10,31 +10,31 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct PortsArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<PortsCommand>,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
     #[command(flatten)]
-    revision: Revision,
+    revision: RevisionArguments,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum PortsCommand {
     /// Open an order for numbers that come from another carrier.
     In {
         #[command(flatten)]
-        new: New,
+        new: NewPortOrder,
         /// Where their calls go, such as trunk:acme-pbx.
         #[arg(long, value_name = "DESTINATION")]
         to: String,
     },
     /// Open an order for numbers that leave for another carrier.
-    Out(New),
+    Out(NewPortOrder),
     /// Schedule the cut-over, or move it.
     Confirm {
         #[command(flatten)]
-        order: Order,
+        order: PortOrderName,
         /// The agreed time in RFC 3339, or a duration from now such as 2h.
         #[arg(long, value_name = "TIME")]
         at: String,
@@ -42,17 +42,17 @@ enum Action {
     /// Record a rejection, and call off the cut-over.
     Reject {
         #[command(flatten)]
-        order: Order,
+        order: PortOrderName,
         /// The reason, which the customer sees.
         #[arg(long, value_name = "TEXT")]
         reason: String,
     },
     /// Mark an order as requested again.
-    Resubmit(Order),
+    Resubmit(PortOrderName),
     /// Move some numbers to a new order, which is not confirmed yet.
     Split {
         #[command(flatten)]
-        order: Order,
+        order: PortOrderName,
         /// Numbers, or ranges as FIRST..LAST.
         #[arg(value_name = "NUMBER", required = true)]
         numbers: Vec<String>,
@@ -61,22 +61,22 @@ enum Action {
         into: String,
     },
     /// Make the cut-over now.
-    Complete(Order),
+    Complete(PortOrderName),
     /// Give up an order. The DIDs of a port-in are deleted.
-    Cancel(Order),
+    Cancel(PortOrderName),
 }
 
 #[derive(Args)]
-struct Order {
+struct PortOrderName {
     /// The order's name.
     #[arg(value_name = "NAME")]
     name: String,
 }
 
 #[derive(Args)]
-struct New {
+struct NewPortOrder {
     #[command(flatten)]
-    order: Order,
+    order: PortOrderName,
     /// Numbers, or ranges as FIRST..LAST.
     #[arg(value_name = "NUMBER", required = true)]
     numbers: Vec<String>,
@@ -95,7 +95,10 @@ struct New {
 ///
 /// # Errors
 /// The input is invalid, or the node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, Arguments { action, page, revision }: Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(
+    client: &Client,
+    PortsArguments { action, page, revision }: PortsArguments,
+) -> anyhow::Result<ExitCode> {
     let submit = |changes: &[Value]| revision.submit(client, "changes", &json!({ "changes": changes }));
     let (order, fields) = match action {
         None => {
@@ -111,27 +114,27 @@ pub(crate) fn run(client: &Client, Arguments { action, page, revision }: Argumen
             ];
             return list(client, &page.path("ports"), &columns, "no port order", summarise);
         }
-        Some(Action::In { new, to }) => return submit(&[open(new, Some(to))?]),
-        Some(Action::Out(new)) => return submit(&[open(new, None)?]),
-        Some(Action::Split { order, numbers, into }) => {
+        Some(PortsCommand::In { new, to }) => return submit(&[open(new, Some(to))?]),
+        Some(PortsCommand::Out(new)) => return submit(&[open(new, None)?]),
+        Some(PortsCommand::Split { order, numbers, into }) => {
             return submit(&split(client, &order, &read(&numbers)?, &into)?);
         }
-        Some(Action::Confirm { order, at }) => {
+        Some(PortsCommand::Confirm { order, at }) => {
             (order, json!({ "status": "confirmed", "confirmed_at": future(Some(at))?, "reason": null }))
         }
-        Some(Action::Reject { order, reason }) => {
+        Some(PortsCommand::Reject { order, reason }) => {
             (order, json!({ "status": "rejected", "confirmed_at": null, "reason": reason }))
         }
-        Some(Action::Resubmit(order)) => {
+        Some(PortsCommand::Resubmit(order)) => {
             (order, json!({ "status": "requested", "confirmed_at": null, "reason": null }))
         }
-        Some(Action::Complete(order)) => (order, json!({ "status": "completed", "reason": null })),
-        Some(Action::Cancel(order)) => (order, json!({ "status": "cancelled" })),
+        Some(PortsCommand::Complete(order)) => (order, json!({ "status": "completed", "reason": null })),
+        Some(PortsCommand::Cancel(order)) => (order, json!({ "status": "cancelled" })),
     };
     submit(&[order.patch(&fields)])
 }
 
-impl Order {
+impl PortOrderName {
     fn patch(&self, fields: &Value) -> Value {
         json!({ "action": "patch", "table": "ports", "key": self.name, "row": fields })
     }
@@ -142,11 +145,11 @@ fn create(row: Value) -> Value {
 }
 
 fn read(numbers: &[String]) -> anyhow::Result<Vec<E164>> {
-    schema::phone::read_list(numbers, PortOrder::MOST_NUMBERS).map_err(anyhow::Error::msg)
+    schema::phone::read_list(numbers, PortOrder::MAX_NUMBERS).map_err(anyhow::Error::msg)
 }
 
-fn open(new: New, to: Option<String>) -> anyhow::Result<Value> {
-    let New { order, numbers, account, carrier, requested } = new;
+fn open(new: NewPortOrder, to: Option<String>) -> anyhow::Result<Value> {
+    let NewPortOrder { order, numbers, account, carrier, requested } = new;
     let row = json!({
         "name": order.name,
         "direction": if to.is_some() { "in" } else { "out" },
@@ -159,7 +162,7 @@ fn open(new: New, to: Option<String>) -> anyhow::Result<Value> {
     Ok(create(row))
 }
 
-fn split(client: &Client, order: &Order, moved: &[E164], into: &str) -> anyhow::Result<[Value; 2]> {
+fn split(client: &Client, order: &PortOrderName, moved: &[E164], into: &str) -> anyhow::Result<[Value; 2]> {
     let old = client.get(&format!("ports/{}", escape(&order.name)))?;
     let mut kept: Vec<E164> = serde_json::from_value(old["numbers"].clone())?;
     if let Some(number) = moved.iter().find(|number| !kept.contains(number)) {
@@ -168,7 +171,7 @@ fn split(client: &Client, order: &Order, moved: &[E164], into: &str) -> anyhow::
     kept.retain(|number| !moved.contains(number));
     ensure!(!kept.is_empty(), "order {} must keep at least one number", order.name);
     let mut new = json!({ "name": into, "numbers": moved });
-    for key in PortOrder::SHARED_BY_PARTS {
+    for key in PortOrder::KEYS_COPIED_ON_SPLIT {
         new[key] = old[key].clone();
     }
     Ok([order.patch(&json!({ "numbers": kept })), create(new)])

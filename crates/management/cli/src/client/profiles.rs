@@ -8,10 +8,10 @@ use clap::Args;
 use serde_json::Value;
 use std::process::ExitCode;
 
-const CATALOGUE: &str = "catalogue/profiles";
+const CATALOGUE_PATH: &str = "catalogue/profiles";
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct ProfilesArguments {
     /// The profile to print as TOML.
     name: Option<String>,
     /// Print the version that ships with the node's release, not the stored one.
@@ -26,21 +26,21 @@ pub(crate) struct Arguments {
 ///
 /// # Errors
 /// The node is unreachable, or the profile or trunk does not exist.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &ProfilesArguments) -> anyhow::Result<ExitCode> {
     let (answer, lines) = if let Some(trunk) = &arguments.trunk {
         let row = client.get(&format!("trunks/{}", escape(trunk)))?;
         let lines = settings("", &row);
         (row, lines)
     } else if let Some(name) = &arguments.name {
         let (key, what) = if arguments.shipped { ("shipped_toml", "shipped profile") } else { ("toml", "profile") };
-        let all = rows(client.get(CATALOGUE)?, "profiles")?;
+        let all = rows(client.get(CATALOGUE_PATH)?, "profiles")?;
         let entry = all.into_iter().find(|entry| entry["name"] == *name && entry[key].is_string());
         let entry = entry.with_context(|| format!("there is no {what} `{name}`; `tandem profiles` lists them"))?;
         let lines = entry[key].as_str().unwrap_or_default().lines().map(str::to_owned).collect();
         (entry, lines)
     } else {
         let columns = [("PROFILE", "name"), ("ORIGIN", "origin"), ("TRUNKS", "trunks"), ("PEER", "description")];
-        return list(client, CATALOGUE, &columns, "there is no profile", |_| {});
+        return list(client, CATALOGUE_PATH, &columns, "there is no profile", |_| {});
     };
     match client.json {
         true => print_line(&answer.to_string()),

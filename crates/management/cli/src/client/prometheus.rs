@@ -14,7 +14,7 @@ macro_rules! shipped {
 }
 
 /// The alert rules, and the runbooks that they link to.
-const FILES: &[(&str, &str)] = shipped!(
+const SHIPPED_FILES: &[(&str, &str)] = shipped!(
     "tandem/" "rules/accounts.yml",
     "tandem/" "rules/alerts.yml",
     "tandem/" "rules/customers.yml",
@@ -32,7 +32,7 @@ const CA_FILE: &str = "tandem/ca.pem";
 pub(crate) fn run(client: &Client, directory: &Path) -> anyhow::Result<ExitCode> {
     let nodes: Vec<api::ScrapeTarget> = serde_json::from_value(client.get("prometheus-targets")?)?;
     let directory = std::path::absolute(directory)?;
-    for (name, text) in FILES.iter().copied().chain(client.ca_pem.as_deref().map(|pem| (CA_FILE, pem))) {
+    for (name, text) in SHIPPED_FILES.iter().copied().chain(client.ca_pem.as_deref().map(|pem| (CA_FILE, pem))) {
         let path = directory.join(name);
         let written =
             std::fs::create_dir_all(path.parent().unwrap_or(&directory)).and_then(|()| std::fs::write(&path, text));

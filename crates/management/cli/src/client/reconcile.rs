@@ -9,12 +9,12 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 /// The number of differences in the text output.
-const SHOWN: usize = 20;
+const MAX_SHOWN_DIFFERENCES: usize = 20;
 
 /// `tandem reconcile`
 #[derive(Args)]
 #[command(group = ArgGroup::new("partner").required(true).args(["payer", "vendor", "carrier", "simulate"]))]
-pub(crate) struct Arguments {
+pub(crate) struct ReconcileArguments {
     /// The partner's CDRs: a CSV file or workbook, optionally compressed.
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -65,10 +65,10 @@ pub(crate) struct Arguments {
     pub reach: ClientArgs,
 }
 
-const FINDINGS: [text_table::Column; 4] =
+const FINDING_COLUMNS: [text_table::Column; 4] =
     [("FINDING", "finding"), ("LIKELY CAUSE", "cause"), ("CALLS", "calls"), ("THEIRS - OURS", "difference")];
 
-const DIFFERENCES: [text_table::Column; 7] = [
+const DIFFERENCE_COLUMNS: [text_table::Column; 7] = [
     ("TIME", "time"),
     ("CALLED", "called"),
     ("FINDING", "finding"),
@@ -78,7 +78,7 @@ const DIFFERENCES: [text_table::Column; 7] = [
     ("AMOUNT", "difference"),
 ];
 
-const CSV: [&str; 12] = [
+const CSV_COLUMNS: [&str; 12] = [
     "finding",
     "cause",
     "time",
@@ -97,11 +97,11 @@ const CSV: [&str; 12] = [
 ///
 /// # Errors
 /// Fails if the file cannot be read, or the node is unreachable or rejects it.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &ReconcileArguments) -> anyhow::Result<ExitCode> {
     let name = arguments.file.display().to_string();
     let file = std::fs::File::open(&arguments.file).with_context(|| format!("cannot read {name}"))?;
     anyhow::ensure!(!arguments.file.is_dir(), "{name} is a directory; name one file");
-    let answer = super::bar::while_waiting(|| client.upload(&path(arguments, &name), "text/csv", file))?;
+    let answer = super::progress_bar::while_waiting(|| client.upload(&path(arguments, &name), "text/csv", file))?;
     if arguments.simulate {
         return print_simulation(client, arguments.csv, serde_json::from_value(answer)?);
     }
@@ -112,7 +112,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     if client.json {
         print_line(&answer.to_string());
     } else if arguments.csv {
-        csv_table::print(&CSV, differences)?;
+        csv_table::print(&CSV_COLUMNS, differences)?;
         notes.for_each(remark);
         if count > differences.len() as u64 {
             remark(&format!("only the first {} of {count} differences are listed", differences.len()));
@@ -121,21 +121,24 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
         notes.for_each(print_line);
         summary(&answer).iter().for_each(|line| print_line(line));
         if count > 0 {
-            for (columns, rows) in
-                [(&FINDINGS[..], findings), (&DIFFERENCES, &differences[..differences.len().min(SHOWN)])]
-            {
+            for (columns, rows) in [
+                (&FINDING_COLUMNS[..], findings),
+                (&DIFFERENCE_COLUMNS, &differences[..differences.len().min(MAX_SHOWN_DIFFERENCES)]),
+            ] {
                 print_line("");
                 text_table::print(columns, rows, "");
             }
         }
-        if count > SHOWN as u64 {
-            print_line(&format!("these are the first {SHOWN} of {count} differences; --csv lists the others"));
+        if count > MAX_SHOWN_DIFFERENCES as u64 {
+            print_line(&format!(
+                "these are the first {MAX_SHOWN_DIFFERENCES} of {count} differences; --csv lists the others"
+            ));
         }
     }
     Ok(if count == 0 { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-fn path(arguments: &Arguments, file: &str) -> String {
+fn path(arguments: &ReconcileArguments, file: &str) -> String {
     let single = [
         ("payer", &arguments.payer),
         ("vendor", &arguments.vendor),
@@ -151,7 +154,7 @@ fn path(arguments: &Arguments, file: &str) -> String {
     let ignored = arguments.ignore_column.iter().map(|value| ("ignore_column", Some(value.as_str())));
     let single = single.into_iter().map(|(name, value)| (name, value.as_deref()));
     let resource = match arguments {
-        Arguments { simulate: true, current_rates, csv, .. } => {
+        ReconcileArguments { simulate: true, current_rates, csv, .. } => {
             format!("reconcile/simulate?current_rates={current_rates}&differences={csv}&")
         }
         _ => "reconcile?".to_owned(),
@@ -171,7 +174,7 @@ fn summary(answer: &Value) -> [String; 5] {
     ]
 }
 
-const SIMULATED: [text_table::Column; 8] = [
+const SIMULATION_COLUMNS: [text_table::Column; 8] = [
     ("FINDING", "finding"),
     ("LIKELY CAUSE", "cause"),
     ("DECK OR PLAN", "table"),
@@ -182,7 +185,7 @@ const SIMULATED: [text_table::Column; 8] = [
     ("LINE", "line"),
 ];
 
-const SIMULATED_CSV: [&str; 8] =
+const SIMULATION_CSV_COLUMNS: [&str; 8] =
     ["line", "finding", "cause", "party", "called", "seconds", "their_amount", "our_amount"];
 
 fn print_simulation(client: &Client, is_csv: bool, check: api::MigrationCheck) -> anyhow::Result<ExitCode> {
@@ -202,12 +205,12 @@ fn print_simulation(client: &Client, is_csv: bool, check: api::MigrationCheck) -
         print_line(&serde_json::to_string(&check)?);
     } else if is_csv {
         let listed = check.differences.len();
-        csv_table::print(&SIMULATED_CSV, &Vec::from_iter(check.differences.into_iter().map(|it| json!(it))))?;
+        csv_table::print(&SIMULATION_CSV_COLUMNS, &Vec::from_iter(check.differences.into_iter().map(|it| json!(it))))?;
         check.notes.iter().for_each(|note| remark(note));
         remark(&format!("{verdict}; {listed} differences are listed"));
     } else {
         check.notes.iter().for_each(|note| print_line(note));
-        text_table::print(&SIMULATED, &Vec::from_iter(check.findings.iter().map(row)), "no differences");
+        text_table::print(&SIMULATION_COLUMNS, &Vec::from_iter(check.findings.iter().map(row)), "no differences");
         print_line(&verdict);
     }
     Ok(if check.matched == check.calls { ExitCode::SUCCESS } else { ExitCode::FAILURE })

@@ -6,7 +6,7 @@ use clap::Args;
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct RejectionsArguments {
     /// Only sources that claim to be this account.
     #[arg(long, value_name = "NAME")]
     account: Option<String>,
@@ -21,7 +21,7 @@ pub(crate) struct Arguments {
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &RejectionsArguments) -> anyhow::Result<ExitCode> {
     let columns = [
         ("ADDRESS", "address"),
         ("METHOD", "method"),

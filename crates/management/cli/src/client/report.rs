@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::process::ExitCode;
 
 #[derive(Clone, Copy, ValueEnum)]
-enum Kind {
+enum ReportKind {
     Traffic,
     Spend,
     Profit,
@@ -19,10 +19,10 @@ enum Kind {
 
 /// `tandem report`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct ReportArguments {
     /// The report: traffic, spend, profit, availability, outages, incoming or channels.
     #[arg(value_name = "KIND", hide_possible_values = true)]
-    kind: Kind,
+    kind: ReportKind,
     /// Group by a list of: account, ingress_trunk, vendor, trunk, destination, sip_code, did, user, hour, day or month.
     #[arg(long, value_name = "LIST")]
     by: Vec<String>,
@@ -108,7 +108,7 @@ const COLUMNS: [text_table::Column; 40] = [
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &ReportArguments) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(arguments))?;
     let report: api::Report = serde_json::from_value(answer.clone())?;
     if client.json {
@@ -124,15 +124,15 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-fn path(arguments: &Arguments) -> String {
+fn path(arguments: &ReportArguments) -> String {
     let kind = match arguments.kind {
-        Kind::Traffic => "traffic",
-        Kind::Spend => "spend",
-        Kind::Profit => "profit",
-        Kind::Availability => "availability",
-        Kind::Outages => "outages",
-        Kind::Incoming => "incoming",
-        Kind::Channels => "channels",
+        ReportKind::Traffic => "traffic",
+        ReportKind::Spend => "spend",
+        ReportKind::Profit => "profit",
+        ReportKind::Availability => "availability",
+        ReportKind::Outages => "outages",
+        ReportKind::Incoming => "incoming",
+        ReportKind::Channels => "channels",
     };
     let by = Some(arguments.by.join(",")).filter(|by| !by.is_empty());
     let parameters = [

@@ -11,7 +11,7 @@ use std::process::ExitCode;
 
 /// `tandem route TRUNK CALLED`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct RouteArguments {
     /// The trunk or SIP user that places the call.
     trunk: String,
     /// The dialled number.
@@ -43,7 +43,7 @@ pub(crate) struct Arguments {
 ///
 /// # Errors
 /// Fails if the node is unreachable, or the trunk does not exist.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &RouteArguments) -> anyhow::Result<ExitCode> {
     let mut path = format!(
         "route?trunk={}&called={}&caller={}",
         escape(&arguments.trunk),

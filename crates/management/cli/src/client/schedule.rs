@@ -9,9 +9,9 @@ use serde_json::{Value, json};
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct ScheduleArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<ScheduleCommand>,
     /// Continue the listing that printed this cursor.
     #[arg(long, value_name = "CURSOR")]
     after: Option<String>,
@@ -20,9 +20,9 @@ pub(crate) struct Arguments {
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum ScheduleCommand {
     /// Schedule changes of rows as one revision.
-    Add(Add),
+    Add(AddScheduleArguments),
     /// Delete a pending or failed schedule.
     Cancel {
         /// The schedule.
@@ -33,7 +33,7 @@ enum Action {
 
 #[derive(Args)]
 #[command(group = ArgGroup::new("changes").args(["delete", "create", "patch"]).required(true).multiple(true))]
-struct Add {
+struct AddScheduleArguments {
     /// A name for the schedule.
     #[arg(value_name = "NAME")]
     name: String,
@@ -61,7 +61,7 @@ struct Add {
 ///
 /// # Errors
 /// The input is invalid, or the node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &ScheduleArguments) -> anyhow::Result<ExitCode> {
     let (answer, text) = match &arguments.action {
         None => {
             let columns = [("SCHEDULE", "name"), ("AT", "at"), ("STATE", "state"), ("CHANGES", "changes")];
@@ -69,13 +69,13 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
             let query = query_string([("limit", Some(&*limit)), ("after", arguments.after.as_deref())]);
             return list(client, &format!("schedules?{query}"), &columns, "nothing is scheduled", summarise);
         }
-        Some(Action::Add(asked)) => {
+        Some(ScheduleCommand::Add(asked)) => {
             let query = query_string([("who", Some(&*who())), ("comment", asked.comment.as_deref())]);
             let row = client.send("POST", &format!("schedules?{query}"), &row_of(asked)?)?;
             let text = format!("{} is scheduled for {}", asked.name, row["at"].as_str().unwrap_or_default());
             (row, text)
         }
-        Some(Action::Cancel { name }) => {
+        Some(ScheduleCommand::Cancel { name }) => {
             client.delete(&format!("schedules/{}?who={}", escape(name), escape(&who())))?;
             (json!({ "cancelled": name }), format!("{name} is cancelled"))
         }
@@ -84,7 +84,7 @@ pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
-fn row_of(asked: &Add) -> anyhow::Result<Value> {
+fn row_of(asked: &AddScheduleArguments) -> anyhow::Result<Value> {
     let at = api::parse_future(&asked.at, api::now()).with_context(|| {
         format!(
             "--at: `{}` is not a duration, or a time in the future with its zone; write it as 2h or 2027-01-31T07:00:00Z",

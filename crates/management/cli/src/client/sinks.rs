@@ -1,6 +1,6 @@
 //! `tandem sinks`: sends CDRs to a sink again.
 
-use super::moment::moment;
+use super::time_input::moment;
 use super::{Client, escape};
 use crate::output::{print_line, remark};
 use api::{SinkReplay, SinkReplayed};
@@ -10,10 +10,10 @@ use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 /// The interval between the progress lines of a long replay.
-const PROGRESS: Duration = Duration::from_secs(10);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(10);
 
 #[derive(Subcommand)]
-pub(crate) enum Action {
+pub(crate) enum SinksCommand {
     /// Send a sink the CDRs that it rejected, or those of a period.
     Replay {
         /// The sink's name.
@@ -34,7 +34,10 @@ pub(crate) enum Action {
 ///
 /// # Errors
 /// The node is unreachable or rejects the request, or the sink is down.
-pub(crate) fn run(client: &Client, Action::Replay { name, since, until, after }: Action) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(
+    client: &Client,
+    SinksCommand::Replay { name, since, until, after }: SinksCommand,
+) -> anyhow::Result<ExitCode> {
     let [since, until] = [since, until].map(|time| time.map(|time| moment(&time, api::now())));
     let total = replay(client, &name, SinkReplay { since, until, after })?;
     if client.json {
@@ -58,7 +61,7 @@ fn replay(client: &Client, sink: &str, mut asked: SinkReplay) -> anyhow::Result<
         (format!("sinks/{}/replay", escape(sink)), SinkReplayed::default(), Instant::now());
     loop {
         let answer = client.send("POST", &path, &json!(asked));
-        let is_due = total.delivered + total.rejected > 0 && (answer.is_err() || shown.elapsed() >= PROGRESS);
+        let is_due = total.delivered + total.rejected > 0 && (answer.is_err() || shown.elapsed() >= PROGRESS_INTERVAL);
         if let Some(after) = asked.after.as_ref().filter(|_| is_due) {
             remark(&format!("so far {}; --after {after} continues from here", summary(&total)));
             shown = Instant::now();

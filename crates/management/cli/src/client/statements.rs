@@ -32,10 +32,10 @@ pub(crate) struct StatementArguments {
     invoiced: Option<String>,
 }
 
-const LINES: [Column; 3] = [("DESCRIPTION", "description"), ("CALLS", "calls"), ("AMOUNT", "amount")];
-const DESTINATIONS: [Column; 5] =
+const LINE_COLUMNS: [Column; 3] = [("DESCRIPTION", "description"), ("CALLS", "calls"), ("AMOUNT", "amount")];
+const DESTINATION_COLUMNS: [Column; 5] =
     [("DESTINATION", "description"), ("CALLS", "calls"), ("MINUTES", "minutes"), ("RATE", "rate"), ("COST", "amount")];
-const PERIODS: [Column; 6] = [
+const PERIOD_COLUMNS: [Column; 6] = [
     ("FROM", "from"),
     ("THROUGH", "through"),
     ("CALLS", "call_count"),
@@ -52,7 +52,7 @@ impl AccountPeriod {
 
 /// Prints a resource as JSON if that is asked for, or else with `print`.
 fn show<T: DeserializeOwned>(client: &Client, path: &str, print: impl FnOnce(T)) -> anyhow::Result<ExitCode> {
-    let answer = super::bar::while_waiting(|| client.get(path))?;
+    let answer = super::progress_bar::while_waiting(|| client.get(path))?;
     if client.json {
         print_line(&answer.to_string());
     } else {
@@ -85,7 +85,7 @@ fn print_lines(of: &Statement, lines: &[(&str, Option<u64>, &str)]) {
     print_line(&format!("{}, {} to {} ({}), in {}", of.account, of.from, of.through, of.timezone, of.currency));
     let rows =
         lines.iter().map(|(text, calls, amount)| json!({ "description": text, "calls": calls, "amount": amount }));
-    text_table::print(&LINES, &Vec::from_iter(rows), "");
+    text_table::print(&LINE_COLUMNS, &Vec::from_iter(rows), "");
     if !of.complete {
         print_line("the period has not ended, or some of its CDRs are not stored yet or were lost");
     }
@@ -122,7 +122,11 @@ fn print_vendor(VendorStatement { balance, closed, late, cost, difference, desti
         row["minutes"] = minutes(destination.billed_seconds).into();
         row
     };
-    text_table::print(&DESTINATIONS, &Vec::from_iter(destinations.iter().map(row)), "the vendor carried no calls");
+    text_table::print(
+        &DESTINATION_COLUMNS,
+        &Vec::from_iter(destinations.iter().map(row)),
+        "the vendor carried no calls",
+    );
     print_line("");
     print_balance(balance);
     closed.iter().for_each(|day| print_line(&format!("the period was closed on {day}")));
@@ -177,7 +181,7 @@ pub(crate) fn vendor_periods(client: &Client, name: &str) -> anyhow::Result<Exit
     show(client, &format!("accounts/{}/vendor-periods", escape(name)), |answer: Value| {
         let periods = rows(answer, "periods").unwrap_or_default();
         text_table::print(
-            &PERIODS,
+            &PERIOD_COLUMNS,
             &periods,
             "no period is closed; that needs a `billing_period` and a vendor balance",
         );

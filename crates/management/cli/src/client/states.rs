@@ -4,14 +4,14 @@
 
 mod table;
 
-use super::bar::grouped;
+use super::progress_bar::grouped;
 use super::{Client, ClientArgs, confirm, escape, rows, who};
 use crate::output::{print_line, remark};
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use schema::Prefix;
 use serde_json::{Value, json};
-use sheets::{Book, End, Unreadable};
+use sheets::{DetectedFile, ReadError, Workbook};
 use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -23,7 +23,7 @@ const MAX_BYTES: u64 = 512 << 20;
 
 /// `tandem import states`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct StatesArguments {
     /// CSV or tab-separated files, which may be compressed, or workbooks.
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
@@ -51,7 +51,7 @@ pub(crate) struct Arguments {
 ///
 /// # Errors
 /// Fails if a file cannot be read or the node rejects the result. Nothing has changed then.
-pub(crate) fn run(arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(arguments: &StatesArguments) -> anyhow::Result<ExitCode> {
     let mut table = StateTable::new(&arguments.column)?;
     for file in &arguments.files {
         for text in texts(file).with_context(|| file.display().to_string())? {
@@ -108,12 +108,12 @@ fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
 
 /// The decoded text of a file, or of each sheet of a workbook.
 fn texts(path: &Path) -> anyhow::Result<Vec<String>> {
-    let unreadable = |Unreadable { what, hint }: Unreadable| anyhow!("{what}; {hint}");
-    let (mut input, mut file) = (std::fs::File::open(path)?, sheets::File::new(MAX_BYTES));
+    let unreadable = |ReadError { what, hint }: ReadError| anyhow!("{what}; {hint}");
+    let (mut input, mut file) = (std::fs::File::open(path)?, sheets::FileDecoder::new(MAX_BYTES));
     let (mut text, mut chunk) = (String::new(), vec![0; 1 << 16]);
     let mut sink = |piece: &str| {
         text.push_str(piece);
-        Ok::<(), Unreadable>(())
+        Ok::<(), ReadError>(())
     };
     loop {
         match input.read(&mut chunk)? {
@@ -122,9 +122,9 @@ fn texts(path: &Path) -> anyhow::Result<Vec<String>> {
         }
     }
     Ok(match file.finish(&mut sink).map_err(unreadable)? {
-        End::Text => vec![text],
-        End::Workbook(bytes) => {
-            Book::read(&bytes).map_err(unreadable)?.sheets.into_iter().map(|sheet| sheet.text).collect()
+        DetectedFile::Text => vec![text],
+        DetectedFile::Workbook(bytes) => {
+            Workbook::read(&bytes).map_err(unreadable)?.sheets.into_iter().map(|sheet| sheet.text).collect()
         }
     })
 }

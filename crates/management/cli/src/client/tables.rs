@@ -1,14 +1,14 @@
 //! `apply`, `export`, `history`, `rollback`.
 
 use super::ClientArgs;
-use super::bar::grouped;
-use super::export_header::{self, Mark};
+use super::export_header::{self, HeaderDigest};
+use super::progress_bar::grouped;
 use super::{Client, confirm, escape, rows, text_table, who};
 use crate::output::{print_line, remark};
 use crate::toml_input;
 use anyhow::{Context as _, anyhow, bail};
 use clap::Args;
-use schema::document::{Preview, Wrong, embed_audio};
+use schema::document::{PrecheckError, StreamingValidator, embed_audio};
 use serde_json::{Value, json};
 use std::io::Read as _;
 use std::path::{Path, PathBuf};
@@ -47,7 +47,7 @@ pub(crate) struct ApplyArguments {
 }
 
 /// Maximum size of a tables file, matching the node's request limit.
-const MOST: u64 = 384 << 20;
+const MAX_TABLES_BYTES: u64 = 384 << 20;
 
 /// Uploads the files, and prints the diff and the revision.
 ///
@@ -58,7 +58,7 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
     for path in &arguments.paths {
         for file in toml_files(path)? {
             let text = read(&file, |rows| refuses(client, &file, rows))?;
-            marks.extend(Mark::of(&file, &text));
+            marks.extend(HeaderDigest::of(&file, &text));
             let text = embed_audio(text, |name| read_audio(&file.with_file_name(name)))
                 .map_err(|(line, why)| anyhow!("{}:{line}: {why}", file.display()))?;
             files.push(json!({ "name": file.display().to_string(), "text": text }));
@@ -112,9 +112,9 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
     let describe = |what: String| if what.starts_with(&begin) { anyhow!(what) } else { anyhow!("{begin} {what}") };
     // A pipe can be read only once.
     let comes_once = std::fs::metadata(file).is_ok_and(|file| !file.is_file());
-    let (mut text, mut preview) = (String::new(), Some(Preview::of(file)));
-    let unless_wrong = |looked: Result<(), Wrong>| {
-        let Err(Wrong { errors, rows, above }) = looked else { return Ok(true) };
+    let (mut text, mut preview) = (String::new(), Some(StreamingValidator::of(file)));
+    let unless_wrong = |looked: Result<(), PrecheckError>| {
+        let Err(PrecheckError { errors, rows, above }) = looked else { return Ok(true) };
         let message = errors.iter().map(ToString::to_string).collect::<Vec<_>>().join("\n");
         // Use the line at which the node would report the same error.
         let line = match errors.first() {
@@ -125,7 +125,7 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
         let is_wrong = rows.is_none_or(|rows| refuses(&rows).is_some_and(|by_node| by_node.starts_with(&here)));
         if is_wrong { Err(message) } else { Ok(false) }
     };
-    let looked = toml_input::each(file, MOST, |piece| {
+    let looked = toml_input::each(file, MAX_TABLES_BYTES, |piece| {
         if comes_once {
             text.push_str(piece);
         }
@@ -137,7 +137,7 @@ fn read(file: &Path, refuses: impl Fn(&str) -> Option<String>) -> anyhow::Result
         Ok(())
     });
     looked.and_then(|()| preview.map_or(Ok(true), |preview| unless_wrong(preview.finish()))).map_err(describe)?;
-    if comes_once { Ok(text) } else { toml_input::text(file, MOST).map_err(describe) }
+    if comes_once { Ok(text) } else { toml_input::text(file, MAX_TABLES_BYTES).map_err(describe) }
 }
 
 /// Decodes an announcement's file, but reads only enough of it to see that it is too large.
@@ -145,7 +145,7 @@ fn read_audio(path: &Path) -> Result<prompts::Sound, String> {
     let mut bytes = Vec::new();
     let read = std::fs::File::open(path)
         .and_then(|file| file.take(prompts::MAX_FILE_BYTES as u64 + 1).read_to_end(&mut bytes));
-    read.map_err(|error| crate::system::why(&error))?;
+    read.map_err(|error| crate::os_errors::why(&error))?;
     audio_file::decode(&bytes).map_err(|error| format!("{error}; {}", error.hint()))
 }
 
@@ -262,7 +262,7 @@ fn json_of(value: toml::Value) -> Value {
 
 /// `tandem rollback`
 #[derive(Args)]
-pub(crate) struct Rollback {
+pub(crate) struct RollbackArguments {
     /// The revision number.
     revision: u64,
     /// Undo only this revision and keep later changes.
@@ -338,8 +338,8 @@ pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCod
 ///
 /// # Errors
 /// Fails if the node is unreachable or rejects the request, for example because the revision is no longer retained.
-pub(crate) fn rollback(client: &Client, arguments: &Rollback) -> anyhow::Result<ExitCode> {
-    let Rollback { revision, only, dry_run, yes, comment, .. } = arguments;
+pub(crate) fn rollback(client: &Client, arguments: &RollbackArguments) -> anyhow::Result<ExitCode> {
+    let RollbackArguments { revision, only, dry_run, yes, comment, .. } = arguments;
     let body = |dry_run: bool| json!({ "revision": revision, "who": who(), "comment": comment, "dry_run": dry_run });
     // An older node rejects options that it does not support.
     let mut path = String::from(if *only { "rollback?only=true" } else { "rollback" });
@@ -370,13 +370,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rollback_is_that_of_the_tables_that_were_shown() {
+    fn rollback_is_conditional_on_the_previewed_tables() {
         assert_eq!(unless_moved("rollback", &json!({ "revision": 7, "changes": [] })), "rollback?expect=7");
         assert_eq!(unless_moved("rollback?only=true", &json!({ "revision": 7 })), "rollback?only=true&expect=7");
     }
 
     #[test]
-    fn a_folder_gives_its_files_and_a_large_file_of_another_kind_is_given_up() {
+    fn directory_yields_its_toml_files_and_a_large_non_toml_file_is_rejected() {
         let folder = tempfile::tempdir().expect("a folder");
         let write = |name: &str, text: &str| {
             let path = folder.path().join(name);

@@ -9,7 +9,7 @@ use serde_json::json;
 use std::process::ExitCode;
 
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct TestCallArguments {
     /// The trunk. It may be disabled.
     #[arg(value_name = "NAME")]
     name: String,
@@ -20,7 +20,7 @@ pub(crate) struct Arguments {
     #[arg(long, value_name = "NUMBER")]
     caller: Option<String>,
     /// How long to exchange audio after the answer.
-    #[arg(long, default_value_t = TestCall::SECONDS, value_name = "SECONDS")]
+    #[arg(long, default_value_t = TestCall::DEFAULT_SECONDS, value_name = "SECONDS")]
     seconds: u32,
     /// How long to wait for the answer.
     #[arg(long, default_value_t = TestCall::RING_SECONDS, value_name = "SECONDS")]
@@ -37,8 +37,8 @@ pub(crate) struct Arguments {
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
-    let Arguments { name, number, caller, seconds, ring, gateway, strict } = arguments;
+pub(crate) fn run(client: &Client, arguments: &TestCallArguments) -> anyhow::Result<ExitCode> {
+    let TestCallArguments { name, number, caller, seconds, ring, gateway, strict } = arguments;
     let mut body = json!({ "number": number, "caller": caller, "seconds": seconds, "ring_seconds": ring });
     // An older node rejects the key.
     if let Some(gateway) = gateway {

@@ -6,11 +6,11 @@ use serde_json::Value;
 use std::io::IsTerminal as _;
 
 /// A column is not made narrower than this to fit a terminal.
-const NARROWEST: usize = 8;
+const MIN_COLUMN_WIDTH: usize = 8;
 /// Spaces between columns.
-const GAP: u16 = 2;
+const COLUMN_GAP: u16 = 2;
 /// Placeholder for an unknown or missing value.
-const NOTHING: &str = "-";
+const MISSING_VALUE: &str = "-";
 
 /// A column: its heading, and the field that it shows.
 pub(super) type Column = (&'static str, &'static str);
@@ -41,8 +41,8 @@ pub(super) fn table(columns: &[Column], rows: &[Value], most: usize) -> Vec<Stri
     table.add_rows(rows.iter().flat_map(|row| lines(columns, row, most < usize::MAX)));
     let widths = fit(table.column_max_content_widths(), columns, rows, most);
     for ((column, (_, field)), width) in table.column_iter_mut().zip(columns).zip(widths) {
-        let fixed = |width: u16| ColumnConstraint::Absolute(Width::Fixed(width.saturating_add(GAP)));
-        column.set_padding((0, GAP)).set_constraint(width.map_or(ColumnConstraint::Hidden, fixed));
+        let fixed = |width: u16| ColumnConstraint::Absolute(Width::Fixed(width.saturating_add(COLUMN_GAP)));
+        column.set_padding((0, COLUMN_GAP)).set_constraint(width.map_or(ColumnConstraint::Hidden, fixed));
         let mut known = rows.iter().filter_map(|row| row.get(field)).filter(|value| !value.is_null()).peekable();
         if known.peek().is_some() && known.all(Value::is_number) {
             column.set_cell_alignment(CellAlignment::Right);
@@ -72,17 +72,17 @@ fn lines(columns: &[Column], row: &Value, terminal: bool) -> Vec<Row> {
 fn fit(content: Vec<u16>, columns: &[Column], rows: &[Value], most: usize) -> Vec<Option<u16>> {
     let mut widths: Vec<_> = content.into_iter().map(Some).collect();
     let too_wide = |widths: &[Option<u16>]| {
-        let gap = usize::from(GAP);
+        let gap = usize::from(COLUMN_GAP);
         widths.iter().flatten().map(|width| usize::from(*width) + gap).sum::<usize>().saturating_sub(gap) > most
     };
     if too_wide(&widths) {
         for (width, (_, field)) in widths.iter_mut().zip(columns).skip(1) {
-            *width = width.filter(|_| rows.iter().any(|row| cell(row.get(field)) != NOTHING));
+            *width = width.filter(|_| rows.iter().any(|row| cell(row.get(field)) != MISSING_VALUE));
         }
     }
     while too_wide(&widths) {
         let shrinkable = widths.iter_mut().zip(columns).skip(1).filter_map(|(width, (heading, _))| {
-            width.as_mut().filter(|width| usize::from(**width) > heading.chars().count().max(NARROWEST))
+            width.as_mut().filter(|width| usize::from(**width) > heading.chars().count().max(MIN_COLUMN_WIDTH))
         });
         let Some(widest) = shrinkable.max() else { break };
         *widest -= 1;
@@ -98,8 +98,8 @@ pub(super) fn harmless(text: &str) -> String {
 /// One value as text.
 pub(super) fn cell(value: Option<&Value>) -> String {
     match value {
-        None | Some(Value::Null) => NOTHING.to_owned(),
-        Some(Value::String(text)) if text.is_empty() => NOTHING.to_owned(),
+        None | Some(Value::Null) => MISSING_VALUE.to_owned(),
+        Some(Value::String(text)) if text.is_empty() => MISSING_VALUE.to_owned(),
         Some(Value::String(text)) => harmless(text),
         Some(Value::Bool(true)) => "yes".to_owned(),
         Some(Value::Bool(false)) => "no".to_owned(),
@@ -119,14 +119,14 @@ mod tests {
     const COLUMNS: [Column; 3] = [("ID", "id"), ("SECS", "secs"), ("CONTACT", "contact")];
 
     #[test]
-    fn numbers_stand_to_the_right_and_nothing_is_cut_where_there_is_room() {
+    fn numbers_are_right_aligned_and_cells_that_fit_are_not_truncated() {
         let rows = [json!({ "id": "a", "secs": 5, "contact": "x" }), json!({ "id": "bc", "secs": 12 })];
         let lines = table(&COLUMNS, &rows, usize::MAX);
         assert_eq!(lines, ["ID  SECS  CONTACT", "a      5  x", "bc    12  -"]);
     }
 
     #[test]
-    fn what_is_too_wide_is_cut_but_for_the_first_column() {
+    fn wide_columns_are_truncated_except_the_first() {
         let (id, contact) = ("i".repeat(30), "c".repeat(30));
         let rows = [json!({ "id": id, "secs": 5, "contact": contact })];
         let lines = table(&COLUMNS, &rows, 50);
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn on_a_terminal_a_list_takes_several_lines_and_a_column_without_anything_gives_way_first() {
+    fn on_a_terminal_lists_wrap_and_empty_columns_are_dropped_first() {
         let rows = [json!({ "id": "a", "contact": ["one", "two"] }), json!({ "id": "b", "contact": ["three"] })];
         assert_eq!(table(&COLUMNS, &rows, usize::MAX)[1], "a   -     one, two", "a pipe gets a line a row");
         assert_eq!(

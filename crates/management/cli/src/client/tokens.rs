@@ -1,6 +1,6 @@
 //! `tandem tokens`: creates, lists and revokes the cluster's API tokens.
 
-use super::lists::{Page, list};
+use super::lists::{PageArguments, list};
 use super::{Client, escape, text_table};
 use crate::output::{print_line, remark};
 use anyhow::Context as _;
@@ -12,18 +12,18 @@ use std::process::ExitCode;
 
 /// `tandem tokens`
 #[derive(Args)]
-pub(crate) struct Arguments {
+pub(crate) struct TokensArguments {
     #[command(subcommand)]
-    action: Option<Action>,
+    action: Option<TokensCommand>,
     /// Also list revoked tokens.
     #[arg(long)]
     revoked: bool,
     #[command(flatten)]
-    page: Page,
+    page: PageArguments,
 }
 
 #[derive(Subcommand)]
-enum Action {
+enum TokensCommand {
     /// Create a token and print its secret, which cannot be shown again.
     Create {
         /// The token's name in the audit trail.
@@ -63,17 +63,17 @@ const COLUMNS: [text_table::Column; 7] = [
 ///
 /// # Errors
 /// The node is unreachable or rejects the request.
-pub(crate) fn run(client: &Client, arguments: &Arguments) -> anyhow::Result<ExitCode> {
+pub(crate) fn run(client: &Client, arguments: &TokensArguments) -> anyhow::Result<ExitCode> {
     match &arguments.action {
         None => {
             let path = format!("{}&revoked={}", arguments.page.path("tokens"), arguments.revoked);
             return list(client, &path, &COLUMNS, "no token; create one with `tandem tokens create`", |_| {});
         }
-        Some(Action::Create { name, role, account, expires }) => {
+        Some(TokensCommand::Create { name, role, account, expires }) => {
             let (name, account, expires) = (name.clone(), account.clone(), expires.clone());
             create(client, &api::NewToken { name, role: *role, account, expires })?;
         }
-        Some(Action::Revoke { name }) => {
+        Some(TokensCommand::Revoke { name }) => {
             client.delete(&format!("tokens/{}", escape(name)))?;
             print_line(&if client.json {
                 json!({ "revoked": name }).to_string()

@@ -1,11 +1,11 @@
 //! Renders the view as lines of text that fit the area, in a wide or narrow layout.
 
-use super::ladder::Ladder;
-use super::rates::Figures;
+use super::ladder::TraceView;
+use super::rates::TrafficStats;
 use super::screen::Screen;
-use super::trouble::Trouble;
+use super::trunk_issues::TrunkIssue;
 use super::view::{View, ids};
-use crate::client::ladder::{Colour, Row};
+use crate::client::ladder::{Colour, StyledLine};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Style, Stylize as _};
@@ -14,16 +14,16 @@ use ratatui::widgets::Widget as _;
 use std::time::Instant;
 
 /// The trunk table's headings after the name column.
-const TRUNKS: &str = " USED  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GW  TROUBLE";
+const TRUNK_HEADINGS: &str = " USED  LIMIT   IN/s   ASR  MOS  OUT/s   ASR   PDD  MOS  GW  TROUBLE";
 
 /// The columns kept free for the detail of a trunk's trouble, if the terminal is wide enough.
-const DETAIL: usize = 18;
+const DETAIL_WIDTH: usize = 18;
 
 /// Number of header and footer rows.
-const FRAME: u16 = 3;
+const HEADER_FOOTER_ROWS: u16 = 3;
 
 /// Minimum width at which call IDs are shown in full.
-const WIDE: usize = 100;
+const WIDE_LAYOUT_WIDTH: usize = 100;
 
 /// Draws the view.
 pub(super) fn draw(view: &View, now: Instant, area: Rect, buffer: &mut Buffer) {
@@ -43,13 +43,13 @@ pub(super) fn draw(view: &View, now: Instant, area: Rect, buffer: &mut Buffer) {
 
 /// The columns and rows available for content within this area.
 pub(super) fn inner(area: Rect) -> (usize, usize) {
-    (usize::from(area.width), usize::from(area.height.saturating_sub(FRAME)))
+    (usize::from(area.width), usize::from(area.height.saturating_sub(HEADER_FOOTER_ROWS)))
 }
 
 /// The height needed to show everything.
 pub(super) fn height(view: &View) -> u16 {
     let lines = body(view, 200, usize::from(u16::MAX)).len();
-    u16::try_from(lines).unwrap_or(u16::MAX).saturating_add(FRAME)
+    u16::try_from(lines).unwrap_or(u16::MAX).saturating_add(HEADER_FOOTER_ROWS)
 }
 
 fn body(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
@@ -108,7 +108,7 @@ fn footer(view: &View, now: Instant, width: usize, room: usize) -> Line<'static>
 }
 
 /// The scroll position in a ladder.
-fn position(ladder: &Ladder, width: usize, room: usize) -> String {
+fn position(ladder: &TraceView, width: usize, room: usize) -> String {
     let (above, rows) = ladder.rows(width);
     let window = ladder.window(rows.len(), room.saturating_sub(above.len()));
     if window.len() == rows.len() {
@@ -152,7 +152,7 @@ fn overview(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
     }
     lines.push(Line::default());
     let name = name_width(width);
-    lines.push(head(&format!(" {:<name$} {TRUNKS}", "TRUNK")));
+    lines.push(head(&format!(" {:<name$} {TRUNK_HEADINGS}", "TRUNK")));
     let names = view.trunk_names();
     let marked = view.trunk.index(&names);
     let room = room.saturating_sub(lines.len());
@@ -168,7 +168,7 @@ fn overview(view: &View, width: usize, room: usize) -> Vec<Line<'static>> {
 
 /// The width left for the trunk name.
 fn name_width(width: usize) -> usize {
-    width.saturating_sub(TRUNKS.len() + DETAIL).clamp(10, 30)
+    width.saturating_sub(TRUNK_HEADINGS.len() + DETAIL_WIDTH).clamp(10, 30)
 }
 
 /// The range of rows that fit, including the selected one.
@@ -200,7 +200,7 @@ fn colour(state: &str) -> Color {
 fn trunk_line(view: &View, trunk: &api::Trunk, name: usize) -> Line<'static> {
     let [ingress, egress] = view.rates.of(&trunk.name);
     let limit = trunk.channels_limit.map_or_else(|| "-".to_owned(), |limit| limit.to_string());
-    let Figures { cps, asr, mos: heard, .. } = ingress;
+    let TrafficStats { cps, asr, mos: heard, .. } = ingress;
     let up = trunk.gateways.iter().filter(|gateway| gateway.state == "up").count();
     let full = trunk.channels_limit.is_some_and(|limit| trunk.channels_used >= limit);
     let used = Span::from(format!("{:>5}", trunk.channels_used));
@@ -211,7 +211,7 @@ fn trunk_line(view: &View, trunk: &api::Trunk, name: usize) -> Line<'static> {
         Span::from(format!("{:>7}{:>6}{:>6}", rate(egress.cps), percent(egress.asr), seconds(egress.pdd))),
         Span::from(format!("{:>5}  ", mos(egress.mos))),
         gateways(up, trunk.gateways.len()),
-        Trouble::of(trunk, &view.rates).map_or_else(Span::default, |trouble| {
+        TrunkIssue::of(trunk, &view.rates).map_or_else(Span::default, |trouble| {
             let text = Span::from(format!(" {trouble}"));
             if trouble.is_outage() { text.red().bold() } else { text.yellow() }
         }),
@@ -236,7 +236,7 @@ fn of_trunk(view: &View, name: &str, width: usize, room: usize) -> Vec<Line<'sta
         return vec![Line::default(), Line::from(format!(" {name} is no longer in the tables"))];
     };
     let columns = name_width(width);
-    let mut lines = vec![head(&format!(" {:<columns$} {TRUNKS}", "TRUNK")), trunk_line(view, trunk, columns)];
+    let mut lines = vec![head(&format!(" {:<columns$} {TRUNK_HEADINGS}", "TRUNK")), trunk_line(view, trunk, columns)];
     let share = |share: &api::Share| {
         let free = share.channels_leased.map_or_else(String::new, |leased| format!(" of {leased} lent"));
         format!("{} {}{free}", share.node, share.channels_used)
@@ -260,7 +260,7 @@ fn of_calls(
     (width, room): (usize, usize),
 ) -> Vec<Line<'static>> {
     lines.push(Line::default());
-    let id = if width < WIDE { 10 } else { 26 };
+    let id = if width < WIDE_LAYOUT_WIDTH { 10 } else { 26 };
     lines.push(head(&format!(
         " {:<id$} {:<9} {:<10} {:<14} {:<14}{:>5} CODEC NODE",
         "CALL", "STATE", "FROM", "CALLER", "CALLED", "SECS"
@@ -305,14 +305,14 @@ fn call_line(call: &api::Call, id: usize) -> Line<'static> {
 }
 
 /// One call with its ladder.
-fn of_call(ladder: &Ladder, width: usize, room: usize) -> Vec<Line<'static>> {
+fn of_call(ladder: &TraceView, width: usize, room: usize) -> Vec<Line<'static>> {
     let (above, rows) = ladder.rows(width);
     let window = ladder.window(rows.len(), room.saturating_sub(above.len()));
     above.iter().chain(rows.get(window).unwrap_or_default()).map(row).collect()
 }
 
 /// Styles a ladder row as in `tandem calls show`.
-fn row(row: &Row) -> Line<'static> {
+fn row(row: &StyledLine) -> Line<'static> {
     let style = |colour| match colour {
         Colour::Plain => Style::new(),
         Colour::Bold => Style::new().bold(),

@@ -1,10 +1,10 @@
 //! The state of the call screen: the last trace received and the scroll position. Pure.
 
-use crate::client::ladder::{Colour, Drawing, Row, wrapped};
+use crate::client::ladder::{Colour, LadderDiagram, StyledLine, wrapped};
 
 /// One call's trace and scroll position.
 #[derive(Debug, Default)]
-pub(super) struct Ladder {
+pub(super) struct TraceView {
     /// The call ID.
     id: String,
     /// The last trace received, kept if a later poll fails.
@@ -15,7 +15,7 @@ pub(super) struct Ladder {
     first: Option<usize>,
 }
 
-impl Ladder {
+impl TraceView {
     /// Creates the state for a call with no trace yet.
     pub(super) fn of(id: &str) -> Self {
         Self { id: id.to_owned(), ..Self::default() }
@@ -38,14 +38,14 @@ impl Ladder {
     }
 
     /// The fixed rows (title and error) and the scrollable rows, for this width.
-    pub(super) fn rows(&self, columns: usize) -> (Vec<Row>, Vec<Row>) {
+    pub(super) fn rows(&self, columns: usize) -> (Vec<StyledLine>, Vec<StyledLine>) {
         let Self { call, trouble, .. } = self;
-        let mut above = call.as_ref().map(|call| Drawing::new(call, columns).rows()).unwrap_or_default();
+        let mut above = call.as_ref().map(|call| LadderDiagram::new(call, columns).rows()).unwrap_or_default();
         let scrolled = above.split_off(above.len().min(1));
         let lines = trouble.iter().flat_map(|why| wrapped(why, columns));
-        above.extend(lines.map(|line| Row::default().and(Colour::Red, line)));
+        above.extend(lines.map(|line| StyledLine::default().and(Colour::Red, line)));
         if above.is_empty() {
-            above.push(Row::default().and(Colour::Dim, " …"));
+            above.push(StyledLine::default().and(Colour::Dim, " …"));
         }
         (above, scrolled)
     }

@@ -5,13 +5,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::{Duration, Instant};
 
 /// The time window over which calls per second are computed.
-const BRIEF: Duration = Duration::from_secs(10);
+const CPS_WINDOW: Duration = Duration::from_secs(10);
 /// The time window over which ASR, post-dial delay and MOS are computed.
-const LONG: Duration = Duration::from_secs(300);
+const QUALITY_WINDOW: Duration = Duration::from_secs(300);
 
 /// The statistics of one direction of a trunk, over all nodes.
 #[derive(Clone, Copy, PartialEq, Debug, Default)]
-pub(super) struct Figures {
+pub(super) struct TrafficStats {
     /// Answered calls that are up.
     pub(super) active: i64,
     /// Calls or attempts per second; `None` until there are two samples.
@@ -28,7 +28,7 @@ pub(super) struct Figures {
 
 /// One sample of all counters.
 #[derive(Debug)]
-struct Look {
+struct CounterSample {
     at: Instant,
     /// The nodes that responded.
     nodes: BTreeSet<String>,
@@ -38,11 +38,11 @@ struct Look {
 
 /// The samples of the last few minutes.
 #[derive(Debug, Default)]
-pub(super) struct Rates {
-    looks: VecDeque<Look>,
+pub(super) struct CounterHistory {
+    looks: VecDeque<CounterSample>,
 }
 
-impl Rates {
+impl CounterHistory {
     pub(super) fn take(&mut self, at: Instant, trunks: &[Trunk]) {
         let nodes: BTreeSet<&str> = trunks.iter().flat_map(|trunk| &trunk.nodes).map(|share| &*share.node).collect();
         let is_used = |share: &&Share| {
@@ -53,8 +53,8 @@ impl Rates {
         };
         let used = |trunk: &Trunk| (trunk.name.clone(), trunk.nodes.iter().filter(is_used).cloned().collect());
         let nodes = nodes.into_iter().map(str::to_owned).collect();
-        self.looks.push_back(Look { at, nodes, trunks: trunks.iter().map(used).collect() });
-        while self.looks.get(1).is_some_and(|second| at.duration_since(second.at) >= LONG) {
+        self.looks.push_back(CounterSample { at, nodes, trunks: trunks.iter().map(used).collect() });
+        while self.looks.get(1).is_some_and(|second| at.duration_since(second.at) >= QUALITY_WINDOW) {
             self.looks.pop_front();
         }
     }
@@ -67,13 +67,13 @@ impl Rates {
     }
 
     /// A trunk's ingress and egress statistics.
-    pub(super) fn of(&self, trunk: &str) -> [Figures; 2] {
-        WAYS.map(|way| self.way(way, Some(trunk)))
+    pub(super) fn of(&self, trunk: &str) -> [TrafficStats; 2] {
+        DIRECTIONS.map(|way| self.way(way, Some(trunk)))
     }
 
     /// The ingress and egress statistics of all trunks combined.
-    pub(super) fn total(&self) -> [Figures; 2] {
-        WAYS.map(|way| self.way(way, None))
+    pub(super) fn total(&self) -> [TrafficStats; 2] {
+        DIRECTIONS.map(|way| self.way(way, None))
     }
 
     /// The most frequent reason for which a trunk's recent calls were rejected.
@@ -90,13 +90,17 @@ impl Rates {
     }
 
     /// The sample at the start of the window; `None` until there are two.
-    fn oldest(&self) -> Option<&Look> {
+    fn oldest(&self) -> Option<&CounterSample> {
         self.looks.front().filter(|_| self.window().is_some())
     }
 
     /// The current counters of one trunk or of all, each with its value in `then`. A node that did not respond then is
     /// left out, because its counters cover an unknown time.
-    fn pairs<'a>(&'a self, then: Option<&'a Look>, trunk: Option<&str>) -> Vec<(&'a Share, Option<&'a Share>)> {
+    fn pairs<'a>(
+        &'a self,
+        then: Option<&'a CounterSample>,
+        trunk: Option<&str>,
+    ) -> Vec<(&'a Share, Option<&'a Share>)> {
         let Some(last) = self.looks.back() else { return Vec::new() };
         let trunks: Vec<_> = match trunk {
             Some(name) => last.trunks.get_key_value(name).into_iter().collect(),
@@ -108,19 +112,19 @@ impl Rates {
         known.map(|(name, share)| (share, before(name, &share.node))).collect()
     }
 
-    fn way(&self, way: TrafficSelector, trunk: Option<&str>) -> Figures {
-        let Some(last) = self.looks.back() else { return Figures::default() };
+    fn way(&self, way: TrafficSelector, trunk: Option<&str>) -> TrafficStats {
+        let Some(last) = self.looks.back() else { return TrafficStats::default() };
         let mut former = self.looks.iter().rev().skip(1);
         let before = former.next().unwrap_or(last);
-        let brief = former.take_while(|look| last.at.duration_since(look.at) <= BRIEF).last().unwrap_or(before);
-        let since = |then: Option<&Look>| {
+        let brief = former.take_while(|look| last.at.duration_since(look.at) <= CPS_WINDOW).last().unwrap_or(before);
+        let since = |then: Option<&CounterSample>| {
             let increases = self.pairs(then, trunk).into_iter().map(|(now, then)| minus(way(now), then.map(way)));
             increases.fold(Traffic::default(), |sum, increase| plus(sum, &increase))
         };
         let elapsed = last.at.duration_since(brief.at).as_secs_f64();
         let long = since(self.oldest());
         let finished = long.answered + failed(&long);
-        Figures {
+        TrafficStats {
             active: since(None).active,
             cps: (elapsed > 0.0).then(|| since(Some(brief)).attempts as f64 / elapsed),
             finished,
@@ -134,7 +138,7 @@ impl Rates {
 /// Selects one direction of a trunk's counters.
 type TrafficSelector = fn(&Share) -> &Traffic;
 
-const WAYS: [TrafficSelector; 2] = [|share| &share.ingress, |share| &share.egress];
+const DIRECTIONS: [TrafficSelector; 2] = [|share| &share.ingress, |share| &share.egress];
 
 /// The unanswered calls. For a node of an older release they include those in setup.
 fn failed(traffic: &Traffic) -> u64 {
@@ -200,20 +204,20 @@ mod tests {
     }
 
     #[test]
-    fn a_first_look_shows_what_was_since_the_start_and_no_rate() {
-        let mut rates = Rates::default();
+    fn first_sample_shows_totals_since_start_and_no_rate() {
+        let mut rates = CounterHistory::default();
         rates.take(Instant::now(), &[trunk("fra-1", traffic(100, 40))]);
         let [ingress, egress] = rates.of("alpha");
         assert_eq!(
             (egress.active, egress.cps, egress.asr, egress.pdd, egress.mos),
             (3, None, Some(40.0), Some(1.5), Some(4.2))
         );
-        assert_eq!((ingress.asr, rates.of("beta")[1]), (None, Figures::default()));
+        assert_eq!((ingress.asr, rates.of("beta")[1]), (None, TrafficStats::default()));
     }
 
     #[test]
-    fn rates_are_of_the_last_ten_seconds_and_shares_of_the_last_minutes() {
-        let (mut rates, began) = (Rates::default(), Instant::now());
+    fn cps_covers_ten_seconds_and_ratios_the_last_minutes() {
+        let (mut rates, began) = (CounterHistory::default(), Instant::now());
         let at = |seconds| began + Duration::from_secs(seconds);
         rates.take(at(0), &[trunk("fra-1", traffic(1_000, 0))]);
         for step in 1..=10 {
@@ -231,7 +235,7 @@ mod tests {
 
     #[test]
     fn answers_to_earlier_attempts_do_not_raise_asr_above_100_percent() {
-        let (mut rates, began) = (Rates::default(), Instant::now());
+        let (mut rates, began) = (CounterHistory::default(), Instant::now());
         rates.take(began, &[trunk("fra-1", Traffic { failed: Some(0), ..traffic(3, 0) })]);
         rates.take(began + Duration::from_secs(2), &[trunk("fra-1", Traffic { failed: Some(1), ..traffic(4, 3) })]);
         assert_eq!(rates.of("alpha")[1].asr, Some(75.0));
@@ -239,7 +243,7 @@ mod tests {
 
     #[test]
     fn a_restarted_node_counts_from_zero_and_others_go_on() {
-        let (mut rates, began) = (Rates::default(), Instant::now());
+        let (mut rates, began) = (CounterHistory::default(), Instant::now());
         let both = |one, other| {
             let mut all = trunk("fra-1", traffic(one, one));
             all.nodes.extend(trunk("lon-1", traffic(other, 0)).nodes);

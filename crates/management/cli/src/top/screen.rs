@@ -14,13 +14,13 @@ pub(super) enum Screen {
 
 /// A selection tracked by name, so that it survives rows being added and removed.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Mark {
+pub(super) struct SelectedRow {
     name: Option<String>,
     /// The row's last known index.
     index: usize,
 }
 
-impl Mark {
+impl SelectedRow {
     /// The selected row's index, or its former position if it is gone.
     pub(super) fn index(&self, rows: &[&str]) -> Option<usize> {
         let last = rows.len().checked_sub(1)?;
@@ -46,8 +46,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_row_stays_marked_when_others_come_and_go() {
-        let mut mark = Mark::default();
+    fn selection_survives_added_and_removed_rows() {
+        let mut mark = SelectedRow::default();
         assert_eq!((mark.index(&[]), mark.name(&["a", "b"])), (None, Some("a")));
         mark.step(&["a", "b", "c"], 1);
         assert_eq!(mark.name(&["0", "a", "b", "c"]), Some("b"));

@@ -1,9 +1,9 @@
 //! The view and its frames, out of answers that are written here.
 
-use super::ask::{Answer, Wanted};
+use super::poller::{PollResult, PollTarget};
 use super::view::{Key, View};
 use super::{draw, frame, text};
-use crate::client::ladder::{Drawing, Row};
+use crate::client::ladder::{LadderDiagram, StyledLine};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::layout::Rect;
@@ -73,7 +73,7 @@ fn call(number: usize) -> api::Call {
     }
 }
 
-fn answer(trunks: usize) -> Answer {
+fn answer(trunks: usize) -> PollResult {
     let nodes = vec![member("lon", 1, "down"), member("fra", 1, "up"), member("ams", 1, "draining")];
     let cluster = api::Cluster {
         id: "0123456789abcdef".into(),
@@ -85,11 +85,11 @@ fn answer(trunks: usize) -> Answer {
         ..api::Cluster::default()
     };
     let trunks = (0..trunks).map(|number| trunk(&format!("trunk-{number:02}"))).collect();
-    Answer { cluster, trunks: api::Trunks { trunks, ..api::Trunks::default() }, ..Answer::default() }
+    PollResult { cluster, trunks: api::Trunks { trunks, ..api::Trunks::default() }, ..PollResult::default() }
 }
 
 /// A view that has received this poll result.
-fn view(answer: Answer) -> View {
+fn view(answer: PollResult) -> View {
     let mut view = View::default();
     view.hear(Instant::now(), Ok(answer));
     view
@@ -168,14 +168,14 @@ fn trunks_in_trouble_come_first_among_a_thousand() {
 }
 
 #[test]
-fn the_marked_row_is_always_in_sight() {
+fn selected_row_is_always_visible() {
     let mut view = view(answer(40));
     for _ in 0..39 {
         assert_eq!(view.press(Key::Down), ControlFlow::Continue(()));
     }
     assert!(shown(&view, 80, 24).iter().any(|line| line.contains("trunk-39")));
     let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), Wanted::Trunk("trunk-39".into()));
+    assert_eq!(view.wanted(), PollTarget::Trunk("trunk-39".into()));
 }
 
 #[test]
@@ -185,7 +185,7 @@ fn keys_lead_down_to_a_call_and_back() {
     let _ = view.press(Key::Enter);
     assert!(shown(&view, 80, 24).iter().any(|line| line.trim() == "…"), "its calls are not told yet");
     let calls = api::Calls { calls: (0..50).map(call).collect(), ..api::Calls::default() };
-    view.hear(Instant::now(), Ok(Answer { calls: Some(("trunk-01".into(), calls)), ..answer(3) }));
+    view.hear(Instant::now(), Ok(PollResult { calls: Some(("trunk-01".into(), calls)), ..answer(3) }));
     let lines = shown(&view, 80, 24);
     assert!(line(&lines, "192.0.2.10").contains("down from lon"), "{lines:#?}");
     assert!(line(&lines, "channels:").contains("fra-1 5 of 6 lent"), "{lines:#?}");
@@ -193,17 +193,17 @@ fn keys_lead_down_to_a_call_and_back() {
     assert!(shown(&view, 120, 24).iter().any(|line| line.contains("1a.2.00000000")));
     let _ = view.press(Key::PageDown);
     let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), Wanted::Call("1a.2.0000000a".into()));
+    assert_eq!(view.wanted(), PollTarget::Call("1a.2.0000000a".into()));
     assert_eq!(shown(&view, 80, 24)[2], " …", "its ladder is not told yet");
     hear_call(&mut view, Ok(call(10)));
     assert!(line(&shown(&view, 80, 24), "from").contains("acme-pbx  +442071230000"));
     let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), Wanted::Call("1a.2.0000000a".into()), "nothing is below it");
+    assert_eq!(view.wanted(), PollTarget::Call("1a.2.0000000a".into()), "nothing is below it");
     let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), Wanted::Trunk("trunk-01".into()));
+    assert_eq!(view.wanted(), PollTarget::Trunk("trunk-01".into()));
     let _ = view.press(Key::Back);
     let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), Wanted::Overview, "no further than to the overview");
+    assert_eq!(view.wanted(), PollTarget::Overview, "no further than to the overview");
     let _ = view.press(Key::Help);
     let help = shown(&view, 80, 24);
     assert!(
@@ -213,7 +213,7 @@ fn keys_lead_down_to_a_call_and_back() {
         "{help:#?}"
     );
     let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), Wanted::Overview, "the key closed the help, and did nothing else");
+    assert_eq!(view.wanted(), PollTarget::Overview, "the key closed the help, and did nothing else");
     assert_eq!(view.press(Key::Quit), ControlFlow::Break(()));
 }
 
@@ -221,22 +221,22 @@ fn keys_lead_down_to_a_call_and_back() {
 fn calls_of_phones_are_among_all_calls() {
     let mut view = view(answer(3));
     let _ = view.press(Key::Calls);
-    assert_eq!(view.wanted(), Wanted::Trunk(String::new()));
+    assert_eq!(view.wanted(), PollTarget::Trunk(String::new()));
     let calls = api::Calls { calls: vec![call(7)], ..api::Calls::default() };
-    view.hear(Instant::now(), Ok(Answer { calls: Some((String::new(), calls)), ..answer(3) }));
+    view.hear(Instant::now(), Ok(PollResult { calls: Some((String::new(), calls)), ..answer(3) }));
     assert!(line(&shown(&view, 120, 24), "1a.2.00000007").contains("PCMA"));
     let _ = view.press(Key::Calls);
     let _ = view.press(Key::Enter);
-    assert_eq!(view.wanted(), Wanted::Call("1a.2.00000007".into()));
+    assert_eq!(view.wanted(), PollTarget::Call("1a.2.00000007".into()));
     let _ = view.press(Key::Back);
     let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), Wanted::Overview);
+    assert_eq!(view.wanted(), PollTarget::Overview);
 }
 
 /// What the nodes say of the call that is on the screen.
 fn hear_call(view: &mut View, trace: Result<api::Call, String>) {
-    let Wanted::Call(id) = view.wanted() else { panic!("no call is on the screen") };
-    view.hear(Instant::now(), Ok(Answer { call: Some((id, trace)), ..answer(1) }));
+    let PollTarget::Call(id) = view.wanted() else { panic!("no call is on the screen") };
+    view.hear(Instant::now(), Ok(PollResult { call: Some((id, trace)), ..answer(1) }));
 }
 
 /// A call of which so many messages have passed.
@@ -263,7 +263,7 @@ fn at_call() -> View {
 /// From the screen of the first trunk into its only call.
 fn into_call(view: &mut View) {
     let calls = api::Calls { calls: vec![call(0)], ..api::Calls::default() };
-    view.hear(Instant::now(), Ok(Answer { calls: Some(("trunk-00".into(), calls)), ..answer(1) }));
+    view.hear(Instant::now(), Ok(PollResult { calls: Some(("trunk-00".into(), calls)), ..answer(1) }));
     let _ = view.press(Key::Enter);
 }
 
@@ -313,20 +313,20 @@ fn a_ladder_follows_its_end_unless_scrolled_away() {
 }
 
 #[test]
-fn a_ladder_is_as_calls_show_draws_it_and_keeps_to_the_terminal() {
+fn ladder_matches_calls_show_and_fits_the_terminal() {
     let mut view = at_call();
     hear_call(&mut view, Ok(traced_call(3)));
     for width in [40, 60, 66, 80, 100, 200] {
         let lines = shown(&view, width, 40);
         let expected: Vec<String> =
-            Drawing::new(&traced_call(3), usize::from(width)).rows().iter().map(plain).collect();
+            LadderDiagram::new(&traced_call(3), usize::from(width)).rows().iter().map(plain).collect();
         let cut = |line: &String| line.chars().take(width.into()).collect::<String>().trim_end().to_owned();
         assert_eq!(lines[2..2 + expected.len()], expected.iter().map(cut).collect::<Vec<_>>(), "{width}");
     }
     assert!(seen(&mut view, &[Key::Up, Key::PageDown], 4).is_empty(), "there is room for its name only");
 }
 
-fn plain(row: &Row) -> String {
+fn plain(row: &StyledLine) -> String {
     row.pieces().map(|(_, text)| text).collect()
 }
 
@@ -343,7 +343,7 @@ fn an_unavailable_trace_shows_the_reason_and_keeps_its_known_entries() {
     let lines = shown(&view, 80, 40);
     assert_eq!(lines[3..5].join(" "), gone, "on as many lines as it takes: {lines:#?}");
     assert!(lines.iter().any(|line| line.contains("INFO-04")), "{lines:#?}");
-    let other = Answer { call: Some(("1a.2.00000001".into(), Ok(traced_call(9)))), ..answer(1) };
+    let other = PollResult { call: Some(("1a.2.00000001".into(), Ok(traced_call(9)))), ..answer(1) };
     view.hear(Instant::now(), Ok(other));
     assert!(!shown(&view, 80, 40).iter().any(|line| line.contains("INFO-08")), "that is another call");
     let forgotten = api::Call { ladder: Vec::new(), ..traced_call(0) };
@@ -353,7 +353,7 @@ fn an_unavailable_trace_shows_the_reason_and_keeps_its_known_entries() {
     hear_call(&mut view, Ok(api::Call { missing: vec![missing], ..traced_call(2) }));
     assert!(shown(&view, 80, 40).iter().any(|line| line.contains("lon-1 also carried it but does not respond: down")));
     let _ = view.press(Key::Back);
-    assert_eq!(view.wanted(), Wanted::Trunk("trunk-00".into()), "nobody asks for it any more");
+    assert_eq!(view.wanted(), PollTarget::Trunk("trunk-00".into()), "nobody asks for it any more");
     into_call(&mut view);
     assert_eq!(shown(&view, 80, 24)[2], " …", "it is asked for anew");
 }
@@ -377,6 +377,6 @@ fn a_frame_of_text_shows_everything() {
     let lines = frame(&view(answer(100)), 80);
     assert!(line(&lines, "trunk-99").ends_with("1/2 at limit"));
     assert!(lines.iter().all(|line| line.chars().count() <= 80));
-    assert!(shown(&view(Answer::default()), 80, 24).iter().any(|line| line.contains("no trunk")));
+    assert!(shown(&view(PollResult::default()), 80, 24).iter().any(|line| line.contains("no trunk")));
     shown(&view(answer(3)), 10, 2);
 }

@@ -1,15 +1,15 @@
 //! The view state, derived from responses and keys. Pure.
 
-use super::ask::{Answer, Wanted};
-use super::ladder::Ladder;
-use super::rates::Rates;
-use super::screen::{Mark, Screen};
-use super::trouble::Trouble;
+use super::ladder::TraceView;
+use super::poller::{PollResult, PollTarget};
+use super::rates::CounterHistory;
+use super::screen::{Screen, SelectedRow};
+use super::trunk_issues::TrunkIssue;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 /// Rows per page.
-const PAGE: isize = 10;
+const PAGE_ROWS: isize = 10;
 
 /// A key command.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -42,19 +42,19 @@ pub(super) enum Key {
 #[derive(Debug, Default)]
 pub(super) struct View {
     /// The last poll result.
-    pub(super) answer: Answer,
+    pub(super) answer: PollResult,
     /// Since when the node has not responded, and why.
     pub(super) silent: Option<(Instant, String)>,
-    pub(super) rates: Rates,
+    pub(super) rates: CounterHistory,
     /// The help is open.
     pub(super) help: bool,
     /// The stack of previous screens, with the overview at the bottom.
     below: Vec<Screen>,
     pub(super) screen: Screen,
-    pub(super) trunk: Mark,
-    pub(super) call: Mark,
+    pub(super) trunk: SelectedRow,
+    pub(super) call: SelectedRow,
     /// The SIP trace of the displayed call.
-    pub(super) ladder: Ladder,
+    pub(super) ladder: TraceView,
     /// The screen size, excluding header and footer.
     size: (usize, usize),
 }
@@ -66,13 +66,13 @@ impl View {
     }
 
     /// Applies a poll result or error.
-    pub(super) fn hear(&mut self, now: Instant, heard: Result<Answer, String>) {
+    pub(super) fn hear(&mut self, now: Instant, heard: Result<PollResult, String>) {
         match heard {
             Ok(mut answer) => {
                 self.rates.take(now, &answer.trunks.trunks);
                 // The sort is stable, so trunks with the same trouble stay in the order of their names.
                 answer.trunks.trunks.sort_by_cached_key(|trunk| {
-                    let trouble = Trouble::of(trunk, &self.rates);
+                    let trouble = TrunkIssue::of(trunk, &self.rates);
                     (trouble.is_none(), trouble)
                 });
                 if let Some((id, trace)) = &answer.call {
@@ -89,11 +89,11 @@ impl View {
     }
 
     /// The detail to fetch for the current screen.
-    pub(super) fn wanted(&self) -> Wanted {
+    pub(super) fn wanted(&self) -> PollTarget {
         match &self.screen {
-            Screen::Overview => Wanted::Overview,
-            Screen::Trunk(name) => Wanted::Trunk(name.clone()),
-            Screen::Call(id) => Wanted::Call(id.clone()),
+            Screen::Overview => PollTarget::Overview,
+            Screen::Trunk(name) => PollTarget::Trunk(name.clone()),
+            Screen::Call(id) => PollTarget::Call(id.clone()),
         }
     }
 
@@ -173,8 +173,8 @@ impl View {
     /// Rows per page. In a ladder, pages overlap by one row.
     fn page(&self) -> isize {
         match self.screen {
-            Screen::Overview | Screen::Trunk(_) => PAGE,
-            Screen::Call(_) => isize::try_from(self.ladder_size().1).map_or(PAGE, |room| (room - 1).max(1)),
+            Screen::Overview | Screen::Trunk(_) => PAGE_ROWS,
+            Screen::Call(_) => isize::try_from(self.ladder_size().1).map_or(PAGE_ROWS, |room| (room - 1).max(1)),
         }
     }
 
@@ -204,8 +204,8 @@ impl View {
         }
         match &next {
             Screen::Overview => {}
-            Screen::Trunk(_) => self.call = Mark::default(),
-            Screen::Call(id) => self.ladder = Ladder::of(id),
+            Screen::Trunk(_) => self.call = SelectedRow::default(),
+            Screen::Call(id) => self.ladder = TraceView::of(id),
         }
         self.below.push(std::mem::replace(&mut self.screen, next));
     }

@@ -3,13 +3,13 @@
 use crate::ui;
 use raft_store::EditReply;
 use schema::Tables;
-use schema::column::{Column, Refers, Section};
-use schema::resource::{Action, Audience, Edits, Shown};
+use schema::column::{Column, ReferenceKind, Section};
+use schema::resource::{Audience, EditAction, Edits, JsonRow};
 use serde_json::Value;
 use std::collections::HashMap;
 
 /// The most characters of one value.
-const SHOWN: usize = 4000;
+const MAX_VALUE_CHARS: usize = 4000;
 
 /// One line per changed row. A customer gets only the rows that it has edited, as it sees them, because the leader's
 /// lines may name a carrier as an old value.
@@ -17,14 +17,14 @@ pub(super) fn lines(before: &Tables, edits: &Edits, reply: &EditReply) -> Vec<St
     let mut described = HashMap::new();
     for (edit, shown) in edits.edits.iter().zip(&reply.rows) {
         let sent = match &edit.action {
-            Action::Create { row, .. } | Action::Patch(_, row) => row,
-            Action::Entries { .. } => &Value::Null,
-            Action::Delete { key, .. } => {
+            EditAction::Create { row, .. } | EditAction::Patch(_, row) => row,
+            EditAction::Entries { .. } => &Value::Null,
+            EditAction::Delete { key, .. } => {
                 described.insert(format!("- {key}"), Vec::new());
                 continue;
             }
         };
-        let Some(Shown { key, row, .. }) = shown else { continue };
+        let Some(JsonRow { key, row, .. }) = shown else { continue };
         let old = before.get(key).map(|old| before.to_json(&old, &edits.audience)).unwrap_or_default();
         let (kind, mut row) = (key.kind(), row.as_object().cloned().unwrap_or_default());
         // The key begins the line, and rates and routes have lines of their own.
@@ -52,7 +52,7 @@ fn differences(section: &Section, above: &str, [old, new, sent]: [&Value; 3], is
         let path = || format!("{above}.{}", column.key);
         let shown = |value: &Value| {
             let value = column.default.as_ref().filter(|_| value.is_null()).unwrap_or(value);
-            ui::shortened(&text(column, value), SHOWN)
+            ui::shortened(&text(column, value), MAX_VALUE_CHARS)
         };
         match column.nested().filter(|_| !column.is_list) {
             _ if column.key == "audio" => found.extend((!sent.is_null()).then(|| "a new recording".to_owned())),
@@ -78,7 +78,7 @@ pub(crate) fn new_values(section: &Section, above: &str, patch: &Value) -> Strin
         let (value, path) = (patch.get(column.key)?, format!("{above}.{}", column.key));
         Some(match column.nested().filter(|_| value.is_object()) {
             Some(inner) => format!("{} ({})", ui::label(&path), new_values(inner, &path, value)),
-            None => format!("{}: {}", ui::label(&path), ui::shortened(&text(column, value), SHOWN)),
+            None => format!("{}: {}", ui::label(&path), ui::shortened(&text(column, value), MAX_VALUE_CHARS)),
         })
     };
     section.columns.iter().filter_map(set).collect::<Vec<_>>().join("; ")
@@ -91,7 +91,7 @@ fn text(column: &Column, value: &Value) -> String {
         }
         Value::Null | Value::Array(_) => "none".to_owned(),
         Value::Bool(is_set) => if *is_set { "yes" } else { "no" }.to_owned(),
-        Value::String(to) if column.value.refers == Some(Refers::Destination) => ui::destination(to),
+        Value::String(to) if column.value.refers == Some(ReferenceKind::Destination) => ui::destination(to),
         Value::String(text) if !text.is_empty() && text == text.trim() => text.clone(),
         Value::String(_) | Value::Number(_) => value.to_string(),
         Value::Object(fields) => {
@@ -112,7 +112,7 @@ mod tests {
     use schema::{Kind, RowKey};
     use serde_json::json;
 
-    fn apply(tables: &mut Tables, audience: Audience, action: Action) -> String {
+    fn apply(tables: &mut Tables, audience: Audience, action: EditAction) -> String {
         let edits = Edits { edits: vec![Edit { action, if_match: None }], audience, ..Edits::default() };
         let edited = edits.apply(tables).unwrap();
         let (rows, all) = (edits.shown(&edited.after), edited.change.lines(tables));
@@ -123,7 +123,8 @@ mod tests {
     #[test]
     fn preview_has_labels_and_neither_secrets_nor_carriers() {
         let mut tables = Tables::default();
-        let mut create = |kind, row| apply(&mut tables, Audience::Provider, Action::Create { kind, parent: None, row });
+        let mut create =
+            |kind, row| apply(&mut tables, Audience::Provider, EditAction::Create { kind, parent: None, row });
         create(Kind::Account, json!({ "name": "acme", "currency": "EUR" }));
         let user = create(Kind::User, json!({ "name": "acme", "account": "acme", "password": "twelve and more" }));
         assert!(user.starts_with("+ user acme: Account acme; a new password"), "{user}");
@@ -132,9 +133,9 @@ mod tests {
         create(Kind::Number, json!({ "number": "+442071230000", "account": "acme", "to": "trunk:carrier" }));
 
         let patch =
-            Action::Patch(RowKey::User("acme".into()), json!({ "password": "another long one", "channels": 3 }));
+            EditAction::Patch(RowKey::User("acme".into()), json!({ "password": "another long one", "channels": 3 }));
         assert_eq!(apply(&mut tables, Audience::Provider, patch), "~ user acme: a new password; Channels 10 -> 3");
-        let patch = Action::Patch(RowKey::Number("+442071230000".parse().unwrap()), json!({ "to": "user:acme" }));
+        let patch = EditAction::Patch(RowKey::Number("+442071230000".parse().unwrap()), json!({ "to": "user:acme" }));
         let line = apply(&mut tables, Audience::Customer("acme".into()), patch);
         assert!(line.contains("Calls go to Set by your provider -> Phone acme") && !line.contains("carrier"), "{line}");
     }

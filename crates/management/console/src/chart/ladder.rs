@@ -8,10 +8,10 @@ use api::{Call, TraceStep};
 use maud::{Markup, html};
 
 /// The most lifelines. Further attempts share the last one.
-const LANES: usize = 6;
+const MAX_LIFELINES: usize = 6;
 
 /// The party at one lifeline.
-struct Lane<'c> {
+struct Lifeline<'c> {
     /// The leg; empty for the switch itself.
     leg: &'c str,
     name: &'c str,
@@ -19,7 +19,7 @@ struct Lane<'c> {
 }
 
 struct Ladder<'c> {
-    lanes: Vec<Lane<'c>>,
+    lanes: Vec<Lifeline<'c>>,
     /// The index of the switch's own lane.
     switch: usize,
     began_us: u64,
@@ -53,20 +53,20 @@ pub(crate) fn draw(call: &Call, own_name: &str) -> Markup {
 impl<'c> Ladder<'c> {
     fn new(call: &'c Call, own_name: &'c str) -> Self {
         let messages = || call.ladder.iter().filter(|step| step.way != "note");
-        let mut lanes: Vec<Lane<'c>> = Vec::new();
+        let mut lanes: Vec<Lifeline<'c>> = Vec::new();
         for step in messages().filter(|step| step.leg != "?") {
             if lanes.iter().all(|lane| lane.leg != step.leg) {
                 let address = step.remote.as_deref().unwrap_or_default();
-                lanes.push(Lane { leg: &step.leg, name: party(call, &step.leg), address });
+                lanes.push(Lifeline { leg: &step.leg, name: party(call, &step.leg), address });
             }
         }
         lanes.sort_by_key(|lane| lane.leg != "a");
         let switch = lanes.iter().filter(|lane| lane.leg == "a").count();
         let node = messages().next().map_or("", |step| &*step.node);
-        lanes.insert(switch, Lane { leg: "", name: own_name, address: node });
-        if lanes.len() > LANES {
-            lanes.truncate(LANES - 1);
-            lanes.push(Lane { leg: "?", name: "Later attempts", address: "" });
+        lanes.insert(switch, Lifeline { leg: "", name: own_name, address: node });
+        if lanes.len() > MAX_LIFELINES {
+            lanes.truncate(MAX_LIFELINES - 1);
+            lanes.push(Lifeline { leg: "?", name: "Later attempts", address: "" });
         }
         Self { lanes, switch, began_us: call.ladder.first().map_or(0, |step| step.unix_us) }
     }

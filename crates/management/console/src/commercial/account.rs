@@ -4,35 +4,35 @@ use super::amount;
 use crate::chart::{Chart, Colour};
 use crate::list::{Cell, Column, List, ROWS_MAX};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt};
+use crate::{Cx, EarlyReturn};
 use api::{Problem, ReportQuery};
-use control::reports::Kind;
+use control::reports::ReportKind;
 use jiff::ToSpan as _;
 use ledger::credit::Day;
 use maud::{Markup, html};
 
 /// The share of a limit from which an account counts as near it.
-pub(super) const NEAR: f64 = 0.8;
-/// A balance that lasts this many hours at today's spending rate counts as [`NEAR`] its limit.
-const NEAR_HOURS: f64 = 48.0;
+pub(super) const NEAR_LIMIT_SHARE: f64 = 0.8;
+/// A balance that lasts this many hours at today's spending rate counts as [`NEAR_LIMIT_SHARE`] its limit.
+const NEAR_LIMIT_HOURS: f64 = 48.0;
 /// The warning for a prepaid account that has had neither an opening balance nor a payment.
-pub(super) const UNFUNDED: &str = "No balance: unlimited credit";
+pub(super) const UNFUNDED_WARNING: &str = "No balance: unlimited credit";
 /// The days of the spend chart.
-const DAYS: i64 = 30;
+const SPEND_CHART_DAYS: i64 = 30;
 
 /// How much of one of its limits an account uses.
 #[derive(Debug, PartialEq)]
-pub(super) struct Usage {
+pub(super) struct LimitUsage {
     /// From 1 on, calls are refused.
     pub(super) share: f64,
     pub(super) text: String,
 }
 
-impl Usage {
+impl LimitUsage {
     pub(super) fn tone(&self) -> Tone {
         match self.share {
             1.0.. => Tone::Bad,
-            NEAR.. => Tone::Warn,
+            NEAR_LIMIT_SHARE.. => Tone::Warn,
             _ => Tone::Good,
         }
     }
@@ -53,14 +53,14 @@ pub(super) fn percent(share: f64) -> f64 {
 }
 
 /// The spending limit that an account is closest to; `None` if it has none.
-pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decimal::Decimal>) -> Option<Usage> {
+pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decimal::Decimal>) -> Option<LimitUsage> {
     let (balance, mut usages) = (amount::float(&account.balance), Vec::new());
     let tax = account.tax_reserve.as_deref().unwrap_or("0");
     let mut of_limit = |used: f64, limit: &Option<String>, name: &str| {
         let Some(limit) = limit.as_deref().map(amount::float) else { return };
         let share = share_of(used, limit);
         let text = if share >= 1.0 { format!("At its {name}") } else { format!("{} % of {name}", percent(share)) };
-        usages.push(Usage { share, text });
+        usages.push(LimitUsage { share, text });
     };
     of_limit(amount::float(&account.spent_today), &account.daily_spend_limit, "daily limit");
     if account.billing != "prepaid" {
@@ -68,23 +68,25 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
     } else if account.unfunded {
         // No balance limits its calls, so none runs out either.
         usages.retain(|daily| daily.share >= 1.0);
-        return usages.pop().or_else(|| Some(Usage { share: NEAR, text: UNFUNDED.to_owned() }));
+        return usages
+            .pop()
+            .or_else(|| Some(LimitUsage { share: NEAR_LIMIT_SHARE, text: UNFUNDED_WARNING.to_owned() }));
     } else if balance > amount::float(tax) {
-        usages.push(Usage { share: 0.0, text: "In credit".to_owned() });
+        usages.push(LimitUsage { share: 0.0, text: "In credit".to_owned() });
     } else {
-        usages.push(Usage { share: 1.0, text: "Out of credit".to_owned() });
+        usages.push(LimitUsage { share: 1.0, text: "Out of credit".to_owned() });
     }
     if let Some(hours) = account.lasts_hours {
-        let share = (1.0 - (1.0 - NEAR) * crate::chart::float(hours) / NEAR_HOURS).min(0.99);
+        let share = (1.0 - (1.0 - NEAR_LIMIT_SHARE) * crate::chart::float(hours) / NEAR_LIMIT_HOURS).min(0.99);
         let time = match hours {
             0 => "within an hour".to_owned(),
             1..=48 => format!("in {hours} h"),
             _ => format!("in {} days", hours / 24),
         };
-        usages.push(Usage { share, text: format!("Runs out {time}") });
+        usages.push(LimitUsage { share, text: format!("Runs out {time}") });
     }
     if warn_below.is_some_and(|threshold| amount::decimal(&account.balance) - amount::decimal(tax) < threshold) {
-        usages.push(Usage { share: NEAR, text: "Low balance".to_owned() });
+        usages.push(LimitUsage { share: NEAR_LIMIT_SHARE, text: "Low balance".to_owned() });
     }
     usages.into_iter().max_by(|a, b| a.share.total_cmp(&b.share))
 }
@@ -92,7 +94,8 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
 /// The balance of an account that the viewer may see.
 pub(crate) fn find(cx: &Cx, name: &str) -> Result<api::Account, Problem> {
     let view = cx.view();
-    let mut found = control::visible::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |it| it == name);
+    let mut found =
+        control::visibility::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |it| it == name);
     found.pop().ok_or_else(|| Problem::new(404, format!("there is no account `{name}`")))
 }
 
@@ -126,9 +129,9 @@ pub(crate) fn stats(cx: &Cx, account: &api::Account) -> Markup {
         (ui::stat("Spent today", amount::markup(&account.spent_today, currency), daily, Tone::Neutral))
         // The portal does not invite the customer to use that credit.
         @if account.unfunded && cx.principal().account.is_none() {
-            (ui::stat("Warning", html! { span.words { (UNFUNDED) } }, "Post a payment, or set the balance to 0", Tone::Warn))
+            (ui::stat("Warning", html! { span.words { (UNFUNDED_WARNING) } }, "Post a payment, or set the balance to 0", Tone::Warn))
         }
-        @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR && usage.text != UNFUNDED) {
+        @if let Some(usage) = usage.filter(|usage| usage.share >= NEAR_LIMIT_SHARE && usage.text != UNFUNDED_WARNING) {
             @let note = if usage.share >= 1.0 { "Chargeable calls are refused" } else { "Calls stop at the limit" };
             (ui::stat("Warning", html! { span.words { (usage.text) } }, note, usage.tone()))
         }
@@ -147,18 +150,19 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
     let view = cx.view();
     let zone = view.account(&account.name).and_then(|row| row.timezone.as_deref()).unwrap_or("UTC");
     let now = cx.local(api::now());
-    let first = now.in_tz(zone).unwrap_or(now).date().saturating_sub((DAYS - 1).days());
+    let first = now.in_tz(zone).unwrap_or(now).date().saturating_sub((SPEND_CHART_DAYS - 1).days());
     let query = ReportQuery {
         by: Some("day".to_owned()),
         since: Some(first.to_string()),
         account: Some(account.name.clone()),
         ..ReportQuery::default()
     };
-    let body = match control::reports::report(cx.control(), cx.tables(), cx.principal(), Kind::Spend, query).await {
+    let body = match control::reports::report(cx.control(), cx.tables(), cx.principal(), ReportKind::Spend, query).await
+    {
         Err(problem) => ui::problem(&problem),
         Ok(report) if report.rows.is_empty() => ui::empty("No charged calls", "Charges appear here when calls end."),
         Ok(report) => {
-            let days: Vec<_> = (0..DAYS).map(|day| first.saturating_add(day.days())).collect();
+            let days: Vec<_> = (0..SPEND_CHART_DAYS).map(|day| first.saturating_add(day.days())).collect();
             let spend = days.iter().map(|day| {
                 let day = Some(day.to_string());
                 let row = report.rows.iter().find(|row| row.day == day && row.currency == account.currency);
@@ -174,11 +178,11 @@ pub(crate) async fn spend_chart(cx: &Cx, account: &api::Account) -> Markup {
 }
 
 /// A card with the changes of the balance other than calls.
-pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, Halt> {
+pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, EarlyReturn> {
     // The store reads all of an account's entries for any limit. One too many shows the list that it is incomplete.
     let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, ROWS_MAX + 1).await?;
     let rows = entries.iter().map(|entry| {
-        let entry = control::entries::entry(entry, currency(account).parse().ok());
+        let entry = control::ledger_entries::entry(entry, currency(account).parse().ok());
         let details: Vec<_> =
             [Some(entry.name), entry.reason].into_iter().flatten().filter(|it| !it.is_empty()).collect();
         vec![
@@ -213,7 +217,7 @@ mod tests {
                 daily_spend_limit,
                 ..api::Account::default()
             };
-            credit_usage(&account, None).map(|usage| (usage.text, usage.share >= NEAR))
+            credit_usage(&account, None).map(|usage| (usage.text, usage.share >= NEAR_LIMIT_SHARE))
         };
         let is = |text: &str, is_near| Some((text.to_owned(), is_near));
         assert_eq!(usage("postpaid", "-500", [None, None], None), None);

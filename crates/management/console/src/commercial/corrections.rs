@@ -6,7 +6,7 @@ use crate::change::Review;
 use crate::ui::Field;
 use crate::{Cx, Reply};
 use api::Problem;
-use documents::content::Content;
+use documents::content::InvoiceContent;
 use invoicing::{Amendment, Invoice, OneOffCharge};
 use maud::html;
 
@@ -107,7 +107,7 @@ pub(super) async fn amend(cx: Cx, amendment: Amendment) -> Reply {
     };
     Review::new(format!("Correct {number}"))
         .lines(drafts.documents.iter().map(line).collect())
-        .effect(html! { @if let Some(last) = drafts.documents.last() { (document(&Content::of(last))) } })
+        .effect(html! { @if let Some(last) = drafts.documents.last() { (document(&InvoiceContent::of(last))) } })
         .warnings(drafts.warnings)
         .without_comment()
         .button("Issue")

@@ -8,7 +8,7 @@ use crate::{Cx, Reply};
 use api::Scope;
 use maud::html;
 use schema::Account;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use std::collections::BTreeSet;
 
 /// Everything that keeps an account from normal service.
@@ -30,7 +30,7 @@ fn state(row: &Account, balance: &api::Account, has_incident: bool) -> Cell {
 pub(super) async fn list(cx: Cx) -> Reply {
     let view = cx.view();
     let tables = view.tables();
-    let balances = control::visible::accounts(tables, &cx.tables().ledger(), cx.principal(), |_| true);
+    let balances = control::visibility::accounts(tables, &cx.tables().ledger(), cx.principal(), |_| true);
     let open = api::IncidentFilter { limit: Some(api::LIMIT_MAX), ..api::IncidentFilter::default() };
     let suspected: BTreeSet<String> =
         control::incidents::list(cx.tables(), &open).incidents.into_iter().map(|incident| incident.account).collect();
@@ -42,9 +42,9 @@ pub(super) async fn list(cx: Cx) -> Reply {
             row.invoice.as_ref().map_or_else(Cell::none, |invoice| Cell::text(&*invoice.name)),
             state(row, balance, suspected.contains(&balance.name)),
             deck.map_or_else(Cell::none, |deck| Cell::text(deck).link(page_url(&cx, "rates", deck))),
-            Cell::count(tables.trunks().count(Term::Account(&row.name)) as u64),
+            Cell::count(tables.trunks().count(IndexTerm::Account(&row.name)) as u64),
             Cell::count(view.users_of_account(&row.name).len() as u64),
-            Cell::text(if balance.unfunded { account::UNFUNDED } else { &balance.billing }),
+            Cell::text(if balance.unfunded { account::UNFUNDED_WARNING } else { &balance.billing }),
             amount::cell(&balance.spent_today, currency(balance)),
             amount::cell(&balance.balance, currency(balance)),
         ])

@@ -1,6 +1,6 @@
 //! Derives a sell deck from vendors' decks.
 
-use super::rates::{self, Usage};
+use super::rates::{self, DeckUsage};
 use super::{form_card, page_url};
 use crate::change::{Change, Review};
 use crate::ui::{self, Field, Tone};
@@ -20,7 +20,7 @@ pub(super) async fn choose_deck(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.param("name"));
     let account = view.account(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
     let deck = account.sell_deck.as_deref();
-    let mut others = deck.map(|deck| Usage::of(view.tables()).customers(deck)).unwrap_or_default();
+    let mut others = deck.map(|deck| DeckUsage::of(view.tables()).customers(deck)).unwrap_or_default();
     others.retain(|other| *other != name);
     let has_base = deck.and_then(|deck| view.deck(deck)).is_some_and(|deck| deck.head.base.is_some());
     let is_base = view.tables().decks().values().any(|other| other.head.base.as_deref() == deck);
@@ -61,7 +61,7 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let change = Change::new(&title).create(Kind::Deck, None, row);
     let change = change.patch(keys[1].clone(), json!({ "sell_deck": deck }), cx.value("etag"));
     let (after, edits) = (change.view_after(&cx)?, change.edits(&cx));
-    let warnings = control::advice::Advice::on_edits(cx.tables(), &edits).await.warnings;
+    let warnings = control::advice::ChangeAdvice::on_edits(cx.tables(), &edits).await.warnings;
     let rates = old.map_or("no rates".to_owned(), |old| format!("the current and future rates of {old}"));
     let lines = vec![
         format!("+ deck {deck}: {rates}"),
@@ -72,7 +72,8 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let rows = keys.iter().filter_map(|key| after.tables().get(key)).collect();
     let sources = control::decks::sources(view.tables(), account.sell_deck.as_deref());
     let rebase = Some(raft_store::Rebase { sources, ..raft_store::Rebase::default() });
-    let import = raft_store::Import { by, expect: Some(after.revision), rebase, ..raft_store::Import::default() };
+    let import =
+        raft_store::ImportOptions { by, expect: Some(after.revision), rebase, ..raft_store::ImportOptions::default() };
     control::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
     cx.redirect(derive_url(&cx, deck), &format!("{name} now pays by the deck {deck}."))
 }
@@ -92,7 +93,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
             ui::empty("No vendor's prices yet", "Give a carrier's trunk a buy deck, and import its rate sheet."),
         );
     }
-    let (chosen, customers) = (cx.values("vendors"), Usage::of(view.tables()).customers(name));
+    let (chosen, customers) = (cx.values("vendors"), DeckUsage::of(view.tables()).customers(name));
     let nth = [("1", "The cheapest vendor"), ("2", "The second cheapest"), ("3", "The third cheapest")];
     let fields = html! {
         (ui::fieldset("Vendors' decks", html! {

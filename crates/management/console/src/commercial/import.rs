@@ -4,22 +4,22 @@
 
 mod mapping;
 
-use super::rates::{NEW_DECK, Usage, first_changes};
+use super::rates::{DeckUsage, NEW_DECK, first_changes};
 use super::{form_card, page_url};
 use crate::change::Review;
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{Imported, Problem};
-use control::{ImportOf, Past};
-use importer::Profile;
+use control::{ImportTarget, RecentCalls};
+use importer::ImportOptions;
 use maud::{Markup, html};
-use raft_store::Signature;
+use raft_store::Authorship;
 
 /// The bytes at the start of a file that show whether it is text.
-const SAMPLE: usize = 4 << 10;
+const SNIFF_BYTES: usize = 4 << 10;
 
 /// The importer's phrases that name command-line options, and what the console says instead.
-const REWORDED: [(&str, &str); 6] = [
+const REWORDED_PHRASES: [(&str, &str); 6] = [
     ("neither the file nor --increment gives an increment", "the sheet gives no increment and you entered none"),
     ("of which --duplicates chose one", "of which one was chosen as you answered"),
     (" (with `--deleted removed` they fall back to a shorter prefix)", ""),
@@ -29,27 +29,27 @@ const REWORDED: [(&str, &str); 6] = [
 ];
 
 /// The names and values of import options, in the order in which they were given.
-type Options = Vec<(String, String)>;
+type ImportForm = Vec<(String, String)>;
 
 /// How the file is read.
-enum Pass {
+enum ImportPass {
     /// Only report, with a simulation on these calls.
-    Preview(Option<Past>),
-    Apply(Signature),
+    Preview(Option<RecentCalls>),
+    Apply(Authorship),
 }
 
 pub(super) async fn form(mut cx: Cx) -> Reply {
     if cx.form.is_empty() && cx.value("file").is_some() && cx.value("mapped").is_none() {
         // The sheet came with a new carrier. Nothing is applied before it is mapped.
         match submit(cx.clone()).await {
-            Err(Halt::Problem(problem)) => cx.problem = Some(*problem),
+            Err(EarlyReturn::Problem(problem)) => cx.problem = Some(*problem),
             reply => return reply,
         }
     }
     if cx.value("mapped").is_some() && cx.problem.is_none() {
         // The user has gone back from the review.
         let (_, options) = mapping::options(&cx);
-        let draft = read(&cx, &options, Pass::Preview(None)).await?;
+        let draft = read(&cx, &options, ImportPass::Preview(None)).await?;
         return mapping::page(&cx, &draft, &options, &mapping::offered(&cx), None);
     }
     let view = cx.view();
@@ -57,7 +57,7 @@ pub(super) async fn form(mut cx: Cx) -> Reply {
         let empty = ui::empty("No rate decks yet", "A sheet is imported into a deck, which sets its currency.");
         return cx.page_with("Import a rate sheet", ui::primary_link(NEW_DECK, "New deck"), empty);
     }
-    let (usage, mut decks) = (Usage::of(view.tables()), Vec::from_iter(view.tables().decks().values()));
+    let (usage, mut decks) = (DeckUsage::of(view.tables()), Vec::from_iter(view.tables().decks().values()));
     decks.sort_by_key(|deck| !usage.is_bought(&deck.head.name));
     let decks =
         decks.iter().map(|deck| (deck.head.name.to_string(), format!("{} ({})", deck.head.name, deck.head.currency)));
@@ -87,20 +87,20 @@ pub(super) async fn submit(cx: Cx) -> Reply {
         let what = format!("`{}` is neither text nor a workbook", file.name);
         return Err(Problem::parameter("file", what).hint("upload the rate sheet as CSV, XLSX, XLS or ODS").into());
     }
-    let past = Past::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
+    let past = RecentCalls::asked(cx.control(), (is_mapped && !cx.is_confirmed()).then_some("1h"), true).await?;
     let mut proposed = mapping::offered(&cx);
-    let mut draft = match read(&cx, &options, Pass::Preview(past)).await {
+    let mut draft = match read(&cx, &options, ImportPass::Preview(past)).await {
         Ok(draft) => draft,
         // A mistyped answer must not lose the earlier ones.
         Err(problem) if options != earlier => {
-            let draft = read(&cx, &earlier, Pass::Preview(None)).await?;
+            let draft = read(&cx, &earlier, ImportPass::Preview(None)).await?;
             return mapping::page(&cx, &draft, &earlier, &proposed, Some(&problem));
         }
         Err(problem) => return Err(problem.into()),
     };
     if !is_mapped || draft.preview.as_ref().is_some_and(|preview| !preview.questions.is_empty()) {
         while proposed.adopt(&draft, &mut options) {
-            draft = read(&cx, &options, Pass::Preview(None)).await?;
+            draft = read(&cx, &options, ImportPass::Preview(None)).await?;
         }
         return mapping::page(&cx, &draft, &options, &proposed, None);
     }
@@ -110,29 +110,29 @@ pub(super) async fn submit(cx: Cx) -> Reply {
         .effect(effect(&cx, &draft))
         .button("Apply rates")
         .confirm(&cx)?;
-    let Imported { revision, added, changed, removed, .. } = read(&cx, &options, Pass::Apply(by)).await?;
+    let Imported { revision, added, changed, removed, .. } = read(&cx, &options, ImportPass::Apply(by)).await?;
     cx.audit(format!("Import rates into {deck}: revision {revision}"));
     let notice = format!("Imported as revision {revision}: {added} rates added, {changed} changed, {removed} removed.");
     let next = if cx.value("setup").is_some() { "/setup/next".to_owned() } else { page_url(&cx, "rates", deck) };
     cx.redirect(next, &notice)
 }
 
-async fn read(cx: &Cx, options: &Options, pass: Pass) -> Result<Imported, Problem> {
-    let (deck, mut profile) = (cx.required("deck")?.to_owned(), Profile::default());
+async fn read(cx: &Cx, options: &ImportForm, pass: ImportPass) -> Result<Imported, Problem> {
+    let (deck, mut profile) = (cx.required("deck")?.to_owned(), ImportOptions::default());
     for (option, value) in options {
         profile.set(option, value).map_err(|error| Problem::new(400, error.what).hint(error.hint))?;
     }
     let (past, by) = match pass {
-        Pass::Preview(past) => (past, None),
-        Pass::Apply(by) => (None, Some(by)),
+        ImportPass::Preview(past) => (past, None),
+        ImportPass::Apply(by) => (None, Some(by)),
     };
-    let what = ImportOf::Rates { deck, preview: by.is_none(), past };
+    let what = ImportTarget::Rates { deck, preview: by.is_none(), past };
     let result = crate::importing::run(cx, what, profile, cx.value("replace").is_some(), by).await;
     result.map_err(|problem| Problem { error: reworded(&problem.error), ..problem })
 }
 
 fn reworded(message: &str) -> String {
-    REWORDED.iter().fold(message.to_owned(), |message, (phrase, instead)| message.replace(phrase, instead))
+    REWORDED_PHRASES.iter().fold(message.to_owned(), |message, (phrase, instead)| message.replace(phrase, instead))
 }
 
 /// Whether a file would be read as text although it is an image or the like. Any bytes are text in some encoding, but
@@ -142,10 +142,10 @@ fn is_binary(bytes: &[u8]) -> bool {
     let mut count = |text: &str| {
         signs += text.chars().count();
         controls += text.chars().filter(|sign| sign.is_control() && !sign.is_whitespace()).count();
-        Ok::<_, sheets::Unreadable>(())
+        Ok::<_, sheets::ReadError>(())
     };
     // The importer reports a file that cannot be decoded at all.
-    let _ = sheets::File::new(u64::MAX).feed(&bytes[..bytes.len().min(SAMPLE)], &mut count);
+    let _ = sheets::FileDecoder::new(u64::MAX).feed(&bytes[..bytes.len().min(SNIFF_BYTES)], &mut count);
     controls * 20 > signs
 }
 

@@ -4,10 +4,10 @@ use super::{amount, customer_url, form_card, page_url};
 use crate::change::Review;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{ClosePeriod, ClosedAccount, Problem, Scope};
 use control::invoices::Invoicing;
-use documents::content::{Content, Party, Table};
+use documents::content::{InvoiceContent, Party, Table};
 use invoicing::{Invoice, InvoiceStatus, Settlement};
 use jiff::ToSpan as _;
 use maud::{Markup, html};
@@ -15,7 +15,7 @@ use rust_decimal::Decimal;
 use std::collections::BTreeMap;
 
 /// The invoices that a page loads.
-const BATCH: usize = 1_000;
+const INVOICES_PER_PAGE: usize = 1_000;
 
 pub(crate) fn invoicing(cx: &Cx) -> Invoicing {
     Invoicing::new(cx.tables(), cx.control(), cx.principal().clone())
@@ -47,8 +47,8 @@ const fn status_badge(status: InvoiceStatus) -> (Tone, &'static str) {
 }
 
 /// The list of one account's invoices, or of all that the viewer may see.
-pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup, Halt> {
-    let most = batch(cx, "invoices", BATCH);
+pub(crate) async fn of_account(cx: &Cx, account: Option<&str>) -> Result<Markup, EarlyReturn> {
+    let most = batch(cx, "invoices", INVOICES_PER_PAGE);
     let status: Option<InvoiceStatus> = serde_json::from_value(cx.value("status").into()).ok();
     let invoices = invoicing(cx).list(account.map(str::to_owned), status, cx.value("after"), most).await?;
     let more = invoices.get(most - 1).map(|last| last.number.to_string());
@@ -156,7 +156,7 @@ fn statement_table(statement: &invoicing::Statement) -> Markup {
 pub(crate) async fn show(cx: Cx) -> Reply {
     let invoice = invoicing(&cx).get(cx.param("number")).await?;
     let settlement = invoicing(&cx).settlement(&invoice.number).await?;
-    let (here, content) = (page_url(&cx, "invoices", &invoice.number), Content::of(&invoice));
+    let (here, content) = (page_url(&cx, "invoices", &invoice.number), InvoiceContent::of(&invoice));
     let button = |path: &str, label: &str| ui::link_button(format!("{here}/{path}"), label);
     let actions = html! {
         @if invoice.summary.is_some() || !invoice.is_credit_note() { (button("calls", "Itemised calls")) }
@@ -195,7 +195,7 @@ fn standing(cx: &Cx, invoice: &Invoice, settlement: &Settlement) -> Markup {
 }
 
 /// An invoice in the words of its PDF.
-pub(super) fn document(content: &Content) -> Markup {
+pub(super) fn document(content: &InvoiceContent) -> Markup {
     let facts: Vec<_> = content.facts.iter().map(|(name, value)| (*name, html! { (value) })).collect();
     html! {
         div.card.letterhead { (party("From", &content.seller)) (party("To", &content.customer)) (ui::facts(&facts)) }

@@ -5,13 +5,13 @@ use super::{customer_url, form_card};
 use crate::change::Review;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply, url};
+use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Mail, MailFilter, MailNotice, Problem, Scope};
 use control::mail;
 use maud::{Markup, html};
 
 /// The mails that a page loads.
-const BATCH: usize = 1_000;
+const MAILS_PER_PAGE: usize = 1_000;
 
 pub(super) async fn list(cx: Cx) -> Reply {
     let has_mailer = !cx.view().tables().mailers().is_empty();
@@ -31,8 +31,8 @@ pub(super) async fn list(cx: Cx) -> Reply {
     cx.page_with("Mail", actions, body)
 }
 
-fn table(cx: &Cx, filter: MailFilter) -> Result<Markup, Halt> {
-    let filter = MailFilter { after: cx.parsed("after")?, limit: Some(batch(cx, "mail", BATCH)), ..filter };
+fn table(cx: &Cx, filter: MailFilter) -> Result<Markup, EarlyReturn> {
+    let filter = MailFilter { after: cx.parsed("after")?, limit: Some(batch(cx, "mail", MAILS_PER_PAGE)), ..filter };
     let page = mail::list(cx.tables(), &filter);
     let columns = [
         Column::text("Mail"),

@@ -8,8 +8,8 @@ use api::Problem;
 use control::logins::random_secret;
 use control::setup;
 use maud::{Markup, html};
-use schema::tables::Term;
-use schema::{Invoicing, Kind, NumberStatus, Tables, Tax, Withheld};
+use schema::tables::IndexTerm;
+use schema::{Invoicing, Kind, NumberStatus, Tables, Tax, VersionGate};
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -17,9 +17,9 @@ use std::net::{IpAddr, SocketAddr};
 /// The hexadecimal digits of a proposed SIP password.
 const PASSWORD_LENGTH: usize = 24;
 /// The choice of no prices, which differs from not having chosen. No deck can have this name.
-const FREE: &str = "-";
+const NO_DECK_CHOICE: &str = "-";
 /// The most phones of a customer that manages its own service, until the provider allows more.
-const PHONES: u32 = 50;
+const DEFAULT_MAX_PHONES: u32 = 50;
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let view = cx.view();
@@ -30,7 +30,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let lists = lists.map(|deck| (&*deck.name, format!("{} ({})", deck.name, deck.currency)));
     let prices = Field::select(&cx, "sell_deck", "Prices", [("", String::new())].into_iter().chain(lists));
     let billing = [("postpaid", "Postpaid, up to a credit limit"), ("prepaid", "Prepaid, from an opening balance")];
-    let stock = tables.numbers().find(Term::Status(NumberStatus::Free)).take(20).map(|did| did.number);
+    let stock = tables.numbers().find(IndexTerm::Status(NumberStatus::Free)).take(20).map(|did| did.number);
     let devices = [("pbx", "A PBX (SIP trunk)"), ("phone", "A phone or softphone")];
     let fields = html! {
         (ui::fieldset("Customer", html! {
@@ -43,7 +43,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 .hint("For its invoices and daily limits."))
         }))
         (ui::fieldset("Prices and invoices", html! {
-            (prices.choice(FREE, "None: calls are free").required()
+            (prices.choice(NO_DECK_CHOICE, "None: calls are free").required()
                 .value(setup::standard_prices(tables).map_or("", |deck| &*deck.head.name)))
             (Field::select(&cx, "kind", "Kind", [("business", "Business with phones or a PBX"), ("carrier", "Wholesale carrier")]))
             (Field::select(&cx, "billing", "Billing", billing))
@@ -67,7 +67,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
                 .hint("The customer receives its calls, and presents it as caller ID. \
                     Add its emergency location afterwards, under Numbers."))
         }))
-        @if !Withheld::from(&cx.tables().cluster()).has("self_service") {
+        @if !VersionGate::from(&cx.tables().cluster()).has("self_service") {
             (Field::checkbox(&cx, "self_service", "The customer manages its own service").value("true")
                 .hint("In the portal: phones, groups, menus, recordings, allowed countries, API keys and colleagues."))
         }
@@ -113,7 +113,7 @@ fn unusual_fields(cx: &Cx, tables: &Tables) -> Markup {
 fn amount<'c>(cx: &'c Cx, field: &str, label: &str, currency: schema::Currency) -> Result<Option<&'c str>, Problem> {
     let Some(text) = cx.value(field) else { return Ok(None) };
     match ledger::amount(text, Some(currency), false) {
-        Ok(_) | Err(ledger::BadPayment::Nothing) => Ok(Some(text)),
+        Ok(_) | Err(ledger::PaymentError::Nothing) => Ok(Some(text)),
         Err(_) => Err(Problem::new(422, format!("the {label} `{text}` is not an amount in {currency}"))
             .field(field)
             .hint("write it with a decimal point and without a thousands separator, as 1000 or 1000.50")),
@@ -141,7 +141,7 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
     let (view, billing, country) = (cx.view(), cx.required("billing")?, cx.required("country")?);
     let lacks_limit = billing != "prepaid" && cx.value("limit").is_none();
 
-    let deck = Some(cx.required("sell_deck")?).filter(|deck| *deck != FREE);
+    let deck = Some(cx.required("sell_deck")?).filter(|deck| *deck != NO_DECK_CHOICE);
     let seller = cx.value("seller").and_then(|name| view.account(name));
     let currency = match cx.value("currency") {
         Some(text) => text.to_uppercase().parse().ok(),
@@ -163,7 +163,7 @@ fn account(cx: &Cx, name: &str) -> Result<Value, Problem> {
             .cloned(),
     )?;
     let rights = json!({
-        "phones": PHONES, "recordings": true, "call_flows": true, "allowed_countries": true,
+        "phones": DEFAULT_MAX_PHONES, "recordings": true, "call_flows": true, "allowed_countries": true,
         "notifications": true, "api_keys": true, "colleagues": true,
     });
     let invoice = json!({
@@ -250,5 +250,5 @@ pub(super) async fn create(cx: Cx) -> Reply {
     }
     let revision = change.commit(&cx).await?;
     // No redirect: only this response can show the password, of which the tables keep a hash.
-    settings::render(&cx, name, Some(settings::Added { revision, password }))
+    settings::render(&cx, name, Some(settings::AddedCustomer { revision, password }))
 }

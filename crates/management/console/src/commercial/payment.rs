@@ -9,7 +9,7 @@ use api::{Pay, Problem};
 use maud::html;
 
 /// The balance that the form is for.
-struct Target {
+struct PaymentTarget {
     account: api::Account,
     /// The balance's name in the ledger.
     book: String,
@@ -17,7 +17,7 @@ struct Target {
     title: String,
 }
 
-fn target(cx: &Cx) -> Result<Target, Problem> {
+fn target(cx: &Cx) -> Result<PaymentTarget, Problem> {
     let account = account::find(cx, cx.param("name"))?;
     let name = &account.name;
     let (book, balance, title) = match cx.value("vendor") {
@@ -27,11 +27,11 @@ fn target(cx: &Cx) -> Result<Target, Problem> {
             (ledger::vendor::book_name(name).to_string(), balance.to_owned(), format!("Payment to {name}"))
         }
     };
-    Ok(Target { account, book, balance, title })
+    Ok(PaymentTarget { account, book, balance, title })
 }
 
 pub(super) async fn form(cx: Cx) -> Reply {
-    let Target { account, balance, title, .. } = target(&cx)?;
+    let PaymentTarget { account, balance, title, .. } = target(&cx)?;
     let fields = html! {
         @if let Some(vendor) = cx.value("vendor") { (ui::hidden("vendor", vendor)) }
         (Field::text(&cx, "amount", &format!("Amount in {}", currency(&account))).required().placeholder("100.00"))
@@ -50,7 +50,7 @@ pub(super) async fn form(cx: Cx) -> Reply {
 }
 
 pub(super) async fn post(cx: Cx) -> Reply {
-    let Target { account, book, balance, title } = target(&cx)?;
+    let PaymentTarget { account, book, balance, title } = target(&cx)?;
     let (currency, reference) = (currency(&account), cx.required("reference")?);
     let (written, correction) = (cx.required("amount")?, cx.value("correction"));
     let money = ledger::amount(written, currency.parse().ok(), correction.is_some());

@@ -4,9 +4,9 @@ use super::amount;
 use crate::chart::{self, Bar, Chart, Colour};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Reply, dates, url};
+use crate::{Cx, EarlyReturn, Reply, dates, url};
 use api::{Problem, Report, ReportQuery, ReportRow};
-use control::reports::Kind;
+use control::reports::ReportKind;
 use jiff::ToSpan as _;
 use jiff::civil::Date;
 use maud::{Markup, html};
@@ -14,9 +14,9 @@ use maud::{Markup, html};
 /// The parameter and label of each dimension.
 const DIMENSIONS: [(&str, &str); 3] = [("account", "Customer"), ("vendor", "Vendor"), ("destination", "Destination")];
 /// The rows of the ranking.
-const RANKED: usize = 8;
+const RANKING_ROWS: usize = 8;
 /// The longest range that the chart shows by day.
-const DAYS: usize = 92;
+const MAX_DAILY_CHART_DAYS: usize = 92;
 
 fn key<'r>(row: &'r ReportRow, dimension: &str) -> &'r str {
     let value = match dimension {
@@ -40,7 +40,7 @@ async fn report(cx: &Cx, range: (Date, Date), by: &str) -> Result<Report, Proble
         destination: filter("destination"),
         ..dates::query(cx, range)
     };
-    control::reports::report(cx.control(), cx.tables(), cx.principal(), Kind::Profit, query).await
+    control::reports::report(cx.control(), cx.tables(), cx.principal(), ReportKind::Profit, query).await
 }
 
 pub(super) async fn page(cx: Cx) -> Reply {
@@ -55,9 +55,9 @@ pub(super) async fn page(cx: Cx) -> Reply {
         open.push(DIMENSIONS[2]);
     }
     let by = open.iter().copied().find(|(name, _)| cx.value("by") == Some(name)).unwrap_or(open[0]);
-    let unit = match range.0.series(1.day()).take_while(|day| *day <= range.1).take(DAYS + 1).count() {
+    let unit = match range.0.series(1.day()).take_while(|day| *day <= range.1).take(MAX_DAILY_CHART_DAYS + 1).count() {
         0 | 1 => "hour",
-        2..=DAYS => "day",
+        2..=MAX_DAILY_CHART_DAYS => "day",
         _ => "month",
     };
     let (mut groups, course) = tokio::try_join!(report(&cx, range, by.0), report(&cx, range, unit))?;
@@ -170,9 +170,9 @@ fn group(cx: &Cx, row: &ReportRow, dimension: &str, can_narrow: bool) -> (String
 
 /// The best rows, and the worst of those that lose money. `rows` are sorted by descending profit.
 fn ranking(cx: &Cx, rows: &[&ReportRow], (dimension, label): (&str, &str), can_narrow: bool) -> Markup {
-    let losing = rows.iter().rev().take(RANKED / 2).take_while(|row| float(row.profit.as_ref()) < 0.0).count();
+    let losing = rows.iter().rev().take(RANKING_ROWS / 2).take_while(|row| float(row.profit.as_ref()) < 0.0).count();
     let (others, worst) = rows.split_at(rows.len() - losing);
-    let bars = others.iter().take(RANKED - losing).chain(worst).map(|row| {
+    let bars = others.iter().take(RANKING_ROWS - losing).chain(worst).map(|row| {
         let ((label, href), value) = (group(cx, row, dimension, can_narrow), float(row.profit.as_ref()));
         let text = amount::text(row.profit.as_deref().unwrap_or_default(), row.currency.as_deref().unwrap_or_default());
         Bar { label, href, value, text, colour: if value < 0.0 { Colour::Bad } else { Colour::Good } }
@@ -186,7 +186,7 @@ fn list(
     rows: &[&ReportRow],
     (dimension, label): (&str, &'static str),
     can_narrow: bool,
-) -> Result<Markup, Halt> {
+) -> Result<Markup, EarlyReturn> {
     let row = |row: &&ReportRow| {
         let ((name, narrowed), currency) =
             (group(cx, row, dimension, can_narrow), row.currency.as_deref().unwrap_or_default());

@@ -3,7 +3,7 @@
 use super::{amount, page_url};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply, row_url, url};
+use crate::{Cx, EarlyReturn, Reply, row_url, url};
 use api::{
     ExportQuery, ExportedRate, NoticeQuery, Problem, RateChange, RateNotice, RateQualifiers, Scope, SheetFormat,
 };
@@ -14,21 +14,21 @@ use std::collections::{BTreeMap, BTreeSet};
 
 pub(super) const NEW_DECK: &str = "/config/new/deck";
 /// The most prefixes that a page loads. A deck may have millions.
-const PREFIXES: usize = 1_000;
+const PREFIXES_PER_PAGE: usize = 1_000;
 
-type Users<'t> = BTreeMap<&'t str, BTreeSet<&'t str>>;
+type DeckUsers<'t> = BTreeMap<&'t str, BTreeSet<&'t str>>;
 
 /// Who uses each deck.
-pub(super) struct Usage<'t> {
+pub(super) struct DeckUsage<'t> {
     /// The accounts that pay by a deck.
-    customers: Users<'t>,
+    customers: DeckUsers<'t>,
     /// The trunks for which we pay by a deck.
-    carriers: Users<'t>,
+    carriers: DeckUsers<'t>,
 }
 
-impl<'t> Usage<'t> {
+impl<'t> DeckUsage<'t> {
     pub(super) fn of(tables: &'t Tables) -> Self {
-        let (mut customers, mut carriers) = (Users::new(), Users::new());
+        let (mut customers, mut carriers) = (DeckUsers::new(), DeckUsers::new());
         for account in tables.accounts().values() {
             for deck in [&account.sell_deck, &account.inbound_deck].into_iter().flatten() {
                 customers.entry(deck).or_default().insert(&account.name);
@@ -65,7 +65,7 @@ pub(super) fn some_of(names: &[&str]) -> String {
 
 pub(super) async fn list(cx: Cx) -> Reply {
     let view = cx.view();
-    let usage = Usage::of(view.tables());
+    let usage = DeckUsage::of(view.tables());
     let rows = view.tables().decks().values().map(|deck| {
         let name = &*deck.head.name;
         let (here, mut users) = (page_url(&cx, "rates", name), usage.customers(name));
@@ -118,7 +118,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         (downloads(&cx, name))
         @if cx.may(Scope::Tables) {
             (ui::link_button(row_url(&RowKey::Deck(name.into())), "Edit"))
-            @if !Usage::of(cx.view().tables()).is_bought(name) {
+            @if !DeckUsage::of(cx.view().tables()).is_bought(name) {
                 (ui::link_button(format!("{}/derive", page_url(&cx, "rates", name)), "Derive prices"))
             }
             (ui::primary_link(url("/rates/import", &[("deck", name)]), "Import a rate sheet"))
@@ -138,9 +138,9 @@ pub(crate) fn downloads(cx: &Cx, deck: &str) -> Markup {
 }
 
 /// A search form, and the rates of a deck that it finds.
-pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
+pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, EarlyReturn> {
     let search = cx.value("search").unwrap_or_default();
-    let (deck, more) = decks::browse(cx.view().tables(), cx.principal(), (name, search), PREFIXES)?;
+    let (deck, more) = decks::browse(cx.view().tables(), cx.principal(), (name, search), PREFIXES_PER_PAGE)?;
     let now = api::show_time(api::now());
     // With equally many decimals, the decimal points line up.
     let places = deck.rates.iter().map(|rate| amount::decimal(&rate.price.rate).scale() as usize).max().unwrap_or(0);
@@ -186,7 +186,7 @@ pub(crate) fn rates(cx: &Cx, name: &str) -> Result<Markup, Halt> {
         }))
         @if more {
             p.muted {
-                "These are the first " (ui::count(PREFIXES as u64)) " prefixes. Search for others, or download all."
+                "These are the first " (ui::count(PREFIXES_PER_PAGE as u64)) " prefixes. Search for others, or download all."
             }
         }
         div.searched { (ui::card(format!("Rates in {}", deck.currency), list)) }

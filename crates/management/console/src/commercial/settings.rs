@@ -4,14 +4,14 @@ use super::customer_url;
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use maud::html;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{Account, Tables};
 
 /// The most trunks, phones and numbers that are named.
-const NAMED: usize = 20;
+const MAX_LISTED_NAMES: usize = 20;
 
 /// What is known only at the moment when a customer is added.
-pub(super) struct Added<'p> {
+pub(super) struct AddedCustomer<'p> {
     pub(super) revision: u64,
     pub(super) password: Option<&'p str>,
 }
@@ -20,13 +20,13 @@ pub(super) async fn page(cx: Cx) -> Reply {
     render(&cx, cx.param("name"), None)
 }
 
-pub(super) fn render(cx: &Cx, name: &str, added: Option<Added<'_>>) -> Reply {
+pub(super) fn render(cx: &Cx, name: &str, added: Option<AddedCustomer<'_>>) -> Reply {
     let view = cx.view();
     let account = view.account(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
     let password = added.as_ref().and_then(|added| added.password);
     let text = text(view.tables(), account, &cx.control().sip_addresses().addresses, password);
     let body = html! {
-        @if let Some(Added { revision, .. }) = added {
+        @if let Some(AddedCustomer { revision, .. }) = added {
             (ui::notice(Tone::Good, html! {
                 "Customer " (name) " was added as " a href={ "/history/" (revision) } { "revision " (revision) } "."
                 @if password.is_some() { " Copy the password now: it is not shown again." }
@@ -45,7 +45,7 @@ pub(super) fn render(cx: &Cx, name: &str, added: Option<Added<'_>>) -> Reply {
 
 /// `password` is that of the account's only trunk or phone, if it has just been set.
 pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddress], password: Option<&str>) -> String {
-    let (mut lines, own) = (Vec::new(), Term::Account(&account.name));
+    let (mut lines, own) = (Vec::new(), IndexTerm::Account(&account.name));
     let mut section = |title: &str, entries: Vec<(&str, String)>| {
         let entries: Vec<_> = entries.into_iter().filter(|(_, value)| !value.is_empty()).collect();
         if !entries.is_empty() {
@@ -58,7 +58,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
     let limit = |limit: u32| if limit == 0 { String::new() } else { limit.to_string() };
     let server = |it: &api::SipAddress| format!("{} ({})", it.address, it.transport.to_uppercase());
     section("SIP servers", servers.iter().map(|it| (&*it.site, server(it))).collect());
-    for trunk in tables.trunks().find(own).take(NAMED) {
+    for trunk in tables.trunks().find(own).take(MAX_LISTED_NAMES) {
         let Some(ingress) = &trunk.ingress else { continue };
         let sources: Vec<_> = ingress.from.iter().map(ToString::to_string).collect();
         let gateways: Vec<_> = trunk.egress.iter().flat_map(|it| &it.gateways).map(|it| &*it.address).collect();
@@ -68,7 +68,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             vec![
                 ("User name", for_digest(ingress.username.as_deref().unwrap_or_default())),
                 ("Password", for_digest(password)),
-                ("Realm", for_digest(schema::REALM)),
+                ("Realm", for_digest(schema::DEFAULT_REALM)),
                 ("Registration", if ingress.registers { "required" } else { "not needed" }.to_owned()),
                 ("Send calls from", sources.join(", ")),
                 ("Calls arrive at", gateways.join(", ")),
@@ -78,7 +78,7 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
             ],
         );
     }
-    for user in tables.users().find(own).take(NAMED) {
+    for user in tables.users().find(own).take(MAX_LISTED_NAMES) {
         let (name, domain) = user.name.split_once('@').unwrap_or((&*user.name, ""));
         section(
             &format!("Phone {}", user.name),
@@ -93,8 +93,9 @@ pub(crate) fn text(tables: &Tables, account: &Account, servers: &[api::SipAddres
     }
     let country = account.numbering.as_ref().filter(|it| it.dials.is_empty()).and_then(|it| it.country);
     let national = country.map(|it| format!(", or as usual in your country ({})", it.name())).unwrap_or_default();
-    let mut numbers: Vec<_> = tables.numbers().find(own).take(NAMED + 1).map(|it| it.number.to_string()).collect();
-    if let Some(last) = numbers.get_mut(NAMED) {
+    let mut numbers: Vec<_> =
+        tables.numbers().find(own).take(MAX_LISTED_NAMES + 1).map(|it| it.number.to_string()).collect();
+    if let Some(last) = numbers.get_mut(MAX_LISTED_NAMES) {
         "and others".clone_into(last);
     }
     section(

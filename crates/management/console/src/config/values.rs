@@ -4,16 +4,16 @@ use crate::list::Cell;
 use crate::row_url;
 use crate::ui::{label, shortened};
 use maud::{Markup, html};
-use schema::column::{Column, Section, Type};
+use schema::column::{Column, JsonType, Section};
 use schema::{Kind, RowKey};
 use serde_json::Value;
 
 /// The most characters of a value in a list, and on a row's page.
-const BRIEF: usize = 60;
-const FULL: usize = 2000;
+const MAX_LIST_CHARS: usize = 60;
+const MAX_DETAIL_CHARS: usize = 2000;
 
 pub(super) fn is_number(column: &Column) -> bool {
-    !column.is_list && (matches!(column.kind(), Type::Integer) || column.value.unit.is_some())
+    !column.is_list && (matches!(column.kind(), JsonType::Integer) || column.value.unit.is_some())
 }
 
 /// The table whose rows a column names.
@@ -43,8 +43,8 @@ pub(super) fn cell(column: &Column, value: &Value) -> Cell {
     let text = text(if value.is_null() { column.default.as_ref().unwrap_or(value) } else { value });
     let cell = match text.len() {
         _ if is_number(column) => Cell::number(text),
-        ..=BRIEF => Cell::text(text),
-        _ => Cell::markup(&text, html! { (shortened(&text, BRIEF)) }),
+        ..=MAX_LIST_CHARS => Cell::text(text),
+        _ => Cell::markup(&text, html! { (shortened(&text, MAX_LIST_CHARS)) }),
     };
     link(column, value).into_iter().fold(cell, Cell::link)
 }
@@ -64,7 +64,7 @@ pub(super) fn facts(section: &Section, path: &str, row: &Value, with_nested: boo
                         (Value::Array(items), _) if items.iter().any(Value::is_object) => {
                             @for item in items { div { (text(item)) } }
                         }
-                        _ => { (shortened(&text(value), FULL)) }
+                        _ => { (shortened(&text(value), MAX_DETAIL_CHARS)) }
                     }
                 }
             }

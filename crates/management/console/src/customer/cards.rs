@@ -2,13 +2,13 @@
 
 use crate::commercial::{amount, customer_url, page_url};
 use crate::list::{Cell, Column, List};
-use crate::pbx::Registered;
+use crate::pbx::RegisteredNames;
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, row_url, segment, test_call, url};
+use crate::{Cx, EarlyReturn, row_url, segment, test_call, url};
 use api::Scope;
 use maud::{Markup, html};
 use rust_decimal::Decimal;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{Account, Country, NumberStatus, RowKey, Trunk};
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) fn terms(cx: &Cx, account: &Account, is_customer: bool) -> Markup {
     let (view, name, here, none) = (cx.view(), &*account.name, customer_url(&account.name), || muted("None"));
     let deck = |name: &str| html! { a href=(page_url(cx, "rates", name)) { (name) } };
     let plan = |name: &schema::Name| html! { a href=(row_url(&RowKey::Plan(name.clone()))) { (name) } };
-    let trunks = view.tables().trunks().find(Term::Account(name));
+    let trunks = view.tables().trunks().find(IndexTerm::Account(name));
     let bought: BTreeSet<&str> = trunks.filter_map(|trunk| trunk.egress.as_ref()?.buy_deck.as_deref()).collect();
     let mut facts = vec![
         ("Company", account.invoice.as_ref().map_or_else(none, |invoice| html! { (invoice.name) })),
@@ -99,10 +99,10 @@ pub(super) fn limits(cx: &Cx, account: &Account, is_customer: bool) -> Markup {
     ui::card_with("Limits", actions, ui::facts(&facts))
 }
 
-pub(super) async fn trunks(cx: &Cx, account: &str, registered: &Registered) -> Result<Markup, Halt> {
+pub(super) async fn trunks(cx: &Cx, account: &str, registered: &RegisteredNames) -> Result<Markup, EarlyReturn> {
     let view = cx.view();
     let live = crate::operations::trunk_states(cx).await.map(|(trunks, _)| trunks).unwrap_or_default();
-    let rows = view.tables().trunks().find(Term::Account(account)).map(|trunk| {
+    let rows = view.tables().trunks().find(IndexTerm::Account(account)).map(|trunk| {
         let live = live.iter().find(|live| *live.name == *trunk.name);
         let links = html! {
             span.row {
@@ -123,7 +123,7 @@ pub(super) async fn trunks(cx: &Cx, account: &str, registered: &Registered) -> R
     Ok(ui::card_with("Trunks", html! { @if cx.may(Scope::Tables) { (add) } }, list.render(cx, rows)?))
 }
 
-fn trunk_state(trunk: &Trunk, live: Option<&api::Trunk>, registered: &Registered) -> Cell {
+fn trunk_state(trunk: &Trunk, live: Option<&api::Trunk>, registered: &RegisteredNames) -> Cell {
     let down = live.iter().flat_map(|live| &live.gateways).filter(|gateway| gateway.state == "down").count();
     match live {
         _ if trunk.is_disabled(api::now()) => Cell::badge(Tone::Warn, "out of service"),
@@ -136,9 +136,9 @@ fn trunk_state(trunk: &Trunk, live: Option<&api::Trunk>, registered: &Registered
     }
 }
 
-pub(super) fn numbers(cx: &Cx, account: &Account) -> Result<Markup, Halt> {
+pub(super) fn numbers(cx: &Cx, account: &Account) -> Result<Markup, EarlyReturn> {
     let (view, name) = (cx.view(), &*account.name);
-    let rows = view.tables().numbers().find(Term::Account(name)).map(|row| {
+    let rows = view.tables().numbers().find(IndexTerm::Account(name)).map(|row| {
         let to = ui::destination(&row.to.to_string());
         vec![
             Cell::mono(row.number).link(editor(&RowKey::Number(row.number))),
@@ -155,7 +155,7 @@ pub(super) fn numbers(cx: &Cx, account: &Account) -> Result<Markup, Halt> {
     let columns = [Column::text("Number"), Column::text("Label").wide_only(), Column::text("Calls go to")];
     let list = List::new("numbers", columns).searched_briefly().page_size(10);
     let list = list.empty("No numbers", "Add a new one, or assign one from stock.");
-    let (own, count) = ([("account", name)], view.tables().numbers().count(Term::Account(name)));
+    let (own, count) = ([("account", name)], view.tables().numbers().count(IndexTerm::Account(name)));
     let divert = if account.divert.is_some() { "Change or end diversion" } else { "Divert all" };
     let actions = html! {
         @if cx.may(Scope::Tables) {

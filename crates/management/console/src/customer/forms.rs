@@ -18,10 +18,14 @@ fn requested(cx: &Cx) -> Result<(RowKey, Arc<Account>), Problem> {
 }
 
 fn limits_form(cx: &Cx) -> Result<RowForm, Problem> {
-    const LIMITS: [&str; 8] =
+    const LIMIT_COLUMNS: [&str; 8] =
         ["credit_limit", "daily_spend_limit", "warn_below", "max_rate", "channels", "cps", "countries", "fraud"];
     let (key, account) = requested(cx)?;
-    Ok(RowForm::edit(cx, &key)?.only(if account.billing == Billing::Prepaid { &LIMITS[1..] } else { &LIMITS }))
+    Ok(RowForm::edit(cx, &key)?.only(if account.billing == Billing::Prepaid {
+        &LIMIT_COLUMNS[1..]
+    } else {
+        &LIMIT_COLUMNS
+    }))
 }
 
 pub(super) async fn limits(cx: Cx) -> Reply {

@@ -7,7 +7,7 @@ use primitives::clock::Wall;
 use std::cmp::Ordering;
 use std::fmt::Display;
 
-enum Look {
+enum CellStyle {
     Text,
     Mono,
     Number,
@@ -22,7 +22,7 @@ pub(crate) struct Cell {
     /// What is filtered and exported.
     pub(super) text: String,
     pub(super) unit: Option<String>,
-    look: Look,
+    look: CellStyle,
     /// What is sorted, if not the text.
     key: Option<f64>,
     link: Option<String>,
@@ -30,12 +30,12 @@ pub(crate) struct Cell {
 }
 
 impl Cell {
-    fn new(text: String, look: Look) -> Self {
+    fn new(text: String, look: CellStyle) -> Self {
         Self { text, unit: None, look, key: None, link: None, tone: Tone::Neutral }
     }
 
     pub(crate) fn text(text: impl Display) -> Self {
-        Self::new(text.to_string(), Look::Text)
+        Self::new(text.to_string(), CellStyle::Text)
     }
 
     /// A cell without a value. It sorts last.
@@ -45,13 +45,13 @@ impl Cell {
 
     /// A phone number, address or ID.
     pub(crate) fn mono(text: impl Display) -> Self {
-        Self::new(text.to_string(), Look::Mono)
+        Self::new(text.to_string(), CellStyle::Mono)
     }
 
     /// A decimal, with exactly the digits that it displays.
     pub(crate) fn number(number: impl Display) -> Self {
         let text = number.to_string();
-        Self { key: text.parse().ok(), ..Self::new(text, Look::Number) }
+        Self { key: text.parse().ok(), ..Self::new(text, CellStyle::Number) }
     }
 
     pub(crate) fn count(count: u64) -> Self {
@@ -65,21 +65,21 @@ impl Cell {
 
     /// Exported in seconds.
     pub(crate) fn duration(ms: u64) -> Self {
-        Self { look: Look::Duration(ms), ..Self::number(format!("{}.{:03}", ms / 1000, ms % 1000)) }
+        Self { look: CellStyle::Duration(ms), ..Self::number(format!("{}.{:03}", ms / 1000, ms % 1000)) }
     }
 
     /// Shown in the user's zone, and exported in UTC.
     pub(crate) fn time(at: Wall) -> Self {
-        Self::new(api::show_time(at), Look::Time(at)).sort_key(at.0 as f64)
+        Self::new(api::show_time(at), CellStyle::Time(at)).sort_key(at.0 as f64)
     }
 
     pub(crate) fn badge(tone: Tone, text: impl Display) -> Self {
-        Self::new(text.to_string(), Look::Badge).tone(tone)
+        Self::new(text.to_string(), CellStyle::Badge).tone(tone)
     }
 
     /// Any content. `text` is sorted, filtered and exported in its place.
     pub(crate) fn markup(text: impl Display, markup: Markup) -> Self {
-        Self::new(text.to_string(), Look::Markup(markup))
+        Self::new(text.to_string(), CellStyle::Markup(markup))
     }
 
     pub(crate) fn link(self, url: impl Into<String>) -> Self {
@@ -113,16 +113,16 @@ impl Cell {
 
     pub(super) fn render(&self, cx: &Cx) -> Markup {
         let content = match &self.look {
-            Look::Markup(markup) => markup.clone(),
+            CellStyle::Markup(markup) => markup.clone(),
             _ if self.text.is_empty() => return html! { span.muted { "–" } },
-            Look::Text => html! { (self.text) },
-            Look::Mono => html! { span.mono { (self.text) } },
-            Look::Number => html! { (ui::grouped(&self.text)) },
-            Look::Duration(ms) => html! { (ui::duration(*ms)) },
-            Look::Time(at) => ui::time(cx, *at),
-            Look::Badge => ui::badge(self.tone, &self.text),
+            CellStyle::Text => html! { (self.text) },
+            CellStyle::Mono => html! { span.mono { (self.text) } },
+            CellStyle::Number => html! { (ui::grouped(&self.text)) },
+            CellStyle::Duration(ms) => html! { (ui::duration(*ms)) },
+            CellStyle::Time(at) => ui::time(cx, *at),
+            CellStyle::Badge => ui::badge(self.tone, &self.text),
         };
-        let is_toned = self.tone != Tone::Neutral && !matches!(self.look, Look::Badge);
+        let is_toned = self.tone != Tone::Neutral && !matches!(self.look, CellStyle::Badge);
         let content = if is_toned {
             html! { span.toned.(self.tone.class()) { (content) } }
         } else {

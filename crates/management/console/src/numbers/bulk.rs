@@ -10,19 +10,19 @@ use schema::E164;
 use serde_json::{Map, Value};
 
 /// An action as the console presents it.
-pub(super) struct Task {
+pub(super) struct BulkAction {
     action: NumberAction,
     pub(super) word: &'static str,
     pub(super) button: &'static str,
     about: &'static str,
 }
 
-const fn task(action: NumberAction, word: &'static str, button: &'static str, about: &'static str) -> Task {
-    Task { action, word, button, about }
+const fn task(action: NumberAction, word: &'static str, button: &'static str, about: &'static str) -> BulkAction {
+    BulkAction { action, word, button, about }
 }
 
 /// All but the first apply to existing DIDs.
-pub(super) static TASKS: [Task; 7] = [
+pub(super) static BULK_ACTIONS: [BulkAction; 7] = [
     task(NumberAction::Add, "add", "Add", "Numbers in stock take no calls until you assign them."),
     task(NumberAction::Assign, "assign", "Assign", "The numbers take calls at once, and their fees start."),
     task(NumberAction::Reserve, "reserve", "Reserve", "No other customer can get the numbers. No fees are charged."),
@@ -37,7 +37,7 @@ pub(super) static TASKS: [Task; 7] = [
     task(NumberAction::Delete, "delete", "Delete", "For unused numbers that you no longer hold."),
 ];
 
-const DESTINATIONS: [&str; 6] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure", "texts_to"];
+const DESTINATION_FIELDS: [&str; 6] = ["to", "on_busy", "on_no_answer", "on_unreachable", "on_failure", "texts_to"];
 
 /// The search of the list. Its text is a label if it has a letter, and otherwise the start of a number.
 pub(crate) fn search(cx: &Cx) -> NumberSearch {
@@ -66,8 +66,8 @@ pub(super) fn entries(cx: &Cx) -> Vec<String> {
         .collect()
 }
 
-fn requested(cx: &Cx) -> Result<&'static Task, Problem> {
-    TASKS
+fn requested(cx: &Cx) -> Result<&'static BulkAction, Problem> {
+    BULK_ACTIONS
         .iter()
         .find(|task| cx.value("do") == Some(task.word))
         .ok_or_else(|| Problem::new(404, "there is no such action"))
@@ -113,11 +113,11 @@ fn settings(cx: &Cx, action: NumberAction, account: Option<&str>) -> Markup {
         NumberAction::Reserve => html! { (customer()) (until("Reserved until", RESERVATION_DAYS)) },
         NumberAction::Release => html! { (until("Quarantined until", QUARANTINE_DAYS)) },
         NumberAction::Edit => {
-            let removable = std::iter::once(&"label").chain(&DESTINATIONS[1..]).map(|key| (*key, name(key)));
+            let removable = std::iter::once(&"label").chain(&DESTINATION_FIELDS[1..]).map(|key| (*key, name(key)));
             let removable = std::iter::once(("", "Nothing".to_owned())).chain(removable);
             html! {
                 (label())
-                @for key in DESTINATIONS { (Field::destination(cx, key, &name(key), account)) }
+                @for key in DESTINATION_FIELDS { (Field::destination(cx, key, &name(key), account)) }
                 (Field::select(cx, "remove", "Remove", removable))
             }
         }
@@ -132,7 +132,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     let posted = |key: &str| cx.posted(key).and(cx.value(key));
     let mut values = Vec::from(["account", "label"].map(|key| (key, posted(key).map(str::to_owned))));
     values.push(("until", cx.time("until")?.map(api::show_time)));
-    for key in DESTINATIONS {
+    for key in DESTINATION_FIELDS {
         values.push((key, cx.destination(key)?));
     }
     row.extend(values.into_iter().filter_map(|(key, value)| Some((key.to_owned(), Value::from(value?)))));

@@ -4,11 +4,11 @@ use crate::change::Review;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply, importing};
 use api::{Imported, Problem};
-use control::ImportOf;
-use importer::{NumberOptions, Profile};
+use control::ImportTarget;
+use importer::{ImportOptions, NumberOptions};
 use maud::html;
 use schema::Destination;
-use schema::resource::Permits;
+use schema::resource::EditPermissions;
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let uses = [("stock", "Stock, to assign them later"), ("service", "Service, with a customer and destination")];
@@ -44,13 +44,13 @@ pub(super) async fn submit(cx: Cx) -> Reply {
         label: cx.value("label").map(Into::into),
     };
     control::numbers::check_import(&options)?;
-    let mut profile = Profile::default();
+    let mut profile = ImportOptions::default();
     let skipped = cx.value("skip").into_iter().flat_map(|headers| headers.split(','));
     let mapped = cx.value("column").map(|header| ("column", format!("{header}=number")));
     for (option, value) in skipped.map(|header| ("ignore_column", header.trim().to_owned())).chain(mapped) {
         profile.set(option, &value).map_err(|error| Problem::new(400, error.what).hint(error.hint))?;
     }
-    let what = ImportOf::Numbers(options, Permits::default());
+    let what = ImportTarget::Numbers(options, EditPermissions::default());
     let draft = importing::run(&cx, what.clone(), profile.clone(), false, None).await?;
     let by = Review::new(format!("Import {}", cx.file("file")?.name))
         .lines(vec![format!("~ numbers: {}", draft.summary)])

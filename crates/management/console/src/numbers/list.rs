@@ -6,11 +6,11 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply, row_url, segment, url};
 use api::Scope;
 use maud::{Markup, html};
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{E164, Number, NumberStatus, RowKey};
 
 /// The ID of the form that the rows' checkboxes belong to.
-const SELECTION: &str = "selection";
+const SELECTION_FORM_ID: &str = "selection";
 
 pub(super) async fn show(cx: Cx) -> Reply {
     let (view, search, may_change) = (cx.view(), bulk::search(&cx), cx.may(Scope::Tables));
@@ -34,7 +34,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     };
     let list = list.render(&cx, rows.iter().map(|row| cells(row, may_change)))?;
     let statuses = NumberStatus::WORDS.iter().filter_map(|word| NumberStatus::of_word(word)).map(|status| {
-        let count = ui::count(tables.numbers().count(Term::Status(status)) as u64);
+        let count = ui::count(tables.numbers().count(IndexTerm::Status(status)) as u64);
         (status.as_str(), format!("{} ({count})", status_name(status)))
     });
     let statuses = std::iter::once(("", "Any".to_owned())).chain(statuses);
@@ -64,7 +64,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
 
 fn actions(cx: &Cx) -> Markup {
     html! {
-        form.row id=(SELECTION) action="/numbers/change" {
+        form.row id=(SELECTION_FORM_ID) action="/numbers/change" {
             @for name in ["q", "status", "account", "for"] {
                 @if let Some(value) = cx.value(name) { (ui::hidden(name, value)) }
             }
@@ -72,7 +72,7 @@ fn actions(cx: &Cx) -> Markup {
                 option value="" { "Ticked numbers" }
                 option value="true" { "All that match" }
             }
-            @for task in &bulk::TASKS[1..] { button.small name="do" value=(task.word) { (task.button) } }
+            @for task in &bulk::BULK_ACTIONS[1..] { button.small name="do" value=(task.word) { (task.button) } }
         }
     }
 }
@@ -81,7 +81,7 @@ fn cells(row: &Number, may_change: bool) -> Vec<Cell> {
     let number = row.number.to_string();
     let first = html! {
         @if may_change {
-            input type="checkbox" name="n" value=(number) form=(SELECTION) aria-label={ "Select " (number) };
+            input type="checkbox" name="n" value=(number) form=(SELECTION_FORM_ID) aria-label={ "Select " (number) };
             "\u{2002}"
         }
         a href=(row_url(&RowKey::Number(row.number))) { (number) @if row.open_length { "…" } }

@@ -95,14 +95,14 @@ pub(super) async fn form(cx: Cx) -> Reply {
 }
 
 fn numbers(cx: &Cx) -> Result<Vec<E164>, Problem> {
-    schema::phone::read_list(&entries(cx), PortOrder::MOST_NUMBERS)
+    schema::phone::read_list(&entries(cx), PortOrder::MAX_NUMBERS)
         .map_err(|what| Problem::new(422, what).field("numbers"))
 }
 
 /// The first name such as `acme-1` that no order has.
 fn next_name(cx: &Cx, account: &str) -> String {
     let view = cx.view();
-    let mut names = (1..=PortOrder::MOST + 1).map(|serial| format!("{account:.50}-{serial}"));
+    let mut names = (1..=PortOrder::MAX_ROWS + 1).map(|serial| format!("{account:.50}-{serial}"));
     names.find(|name| !view.tables().ports().contains_key(name.as_str())).unwrap_or_default()
 }
 
@@ -218,7 +218,7 @@ fn split(cx: &Cx, order: &Arc<PortOrder>) -> Result<(Value, Value), Problem> {
     let kept: Vec<&E164> = order.numbers.iter().filter(|number| !moved.contains(number)).collect();
     let old = cx.view().tables().to_json(&Row::Port(Arc::clone(order)), &Audience::Provider);
     let mut new = json!({ "name": next_name(cx, &order.account), "numbers": moved });
-    for key in PortOrder::SHARED_BY_PARTS {
+    for key in PortOrder::KEYS_COPIED_ON_SPLIT {
         new[key] = old[key].clone();
     }
     Ok((json!({ "numbers": kept }), new))

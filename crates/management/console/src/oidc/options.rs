@@ -63,7 +63,7 @@ impl std::fmt::Debug for Secret {
 }
 
 /// The roles that a provider can grant, in order of precedence.
-const ROLES: [Role; 4] = [Role::Admin, Role::Operator, Role::Commercial, Role::Viewer];
+const GRANTABLE_ROLES: [Role; 4] = [Role::Admin, Role::Operator, Role::Commercial, Role::Viewer];
 
 impl OidcOptions {
     /// Validates the settings without contacting the provider.
@@ -77,7 +77,7 @@ impl OidcOptions {
             ("http.oidc.issuer", "must end before /.well-known/")
         } else if self.client_id.is_empty() {
             ("http.oidc.client_id", "is empty; copy it from the identity provider")
-        } else if self.roles.keys().any(|name| ROLES.iter().all(|role| role.as_str() != name)) {
+        } else if self.roles.keys().any(|name| GRANTABLE_ROLES.iter().all(|role| role.as_str() != name)) {
             ("http.oidc.roles", "can have only the keys admin, operator, commercial and viewer")
         } else if self.roles.values().all(Vec::is_empty) {
             ("http.oidc.roles", "grants no role; write for example { admin = [\"tandem-admins\"] }")
@@ -133,7 +133,7 @@ impl OidcOptions {
             ));
         }
         let granting = |role: Role| self.roles.get(role.as_str()).into_iter().flatten();
-        let role = ROLES.into_iter().find(|role| granting(*role).any(|value| contains(held, value)));
+        let role = GRANTABLE_ROLES.into_iter().find(|role| granting(*role).any(|value| contains(held, value)));
         Ok(Identity { subject: format!("{} {}", self.issuer, text("sub")?), name, role })
     }
 }

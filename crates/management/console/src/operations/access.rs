@@ -1,17 +1,17 @@
 //! Who gets in and who does not: registrations, rejected sources and bans.
 
 use super::snapshots::{self, known};
-use super::words::{account_url, moment, trunk_url};
+use super::snippets::{account_url, moment, trunk_url};
 use crate::change::Review;
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply, url};
+use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Ban, Listing, Registration, RejectedSource, Scope};
 use maud::{Markup, html};
 use schema::Destination;
 
 /// The registrations that one page reads.
-const BATCH: usize = 1_000;
+const REGISTRATIONS_PER_PAGE: usize = 1_000;
 
 fn account(name: Option<&str>) -> Cell {
     name.map_or_else(Cell::none, |name| Cell::text(name).link(account_url(name)))
@@ -24,7 +24,7 @@ fn button(cx: &Cx, url: &str, label: &str) -> Cell {
 
 pub(super) async fn registrations(cx: Cx) -> Reply {
     let [only, after] = ["account", "after"].map(|name| cx.value(name).map(str::to_owned));
-    let listing = Listing { account: only, after, limit: Some(batch(&cx, "registrations", BATCH)) };
+    let listing = Listing { account: only, after, limit: Some(batch(&cx, "registrations", REGISTRATIONS_PER_PAGE)) };
     let page = cx.control().registrations(listing.clone()).await?;
     let row = |one: &Registration| {
         vec![
@@ -119,7 +119,7 @@ pub(super) async fn rejections(cx: Cx) -> Reply {
     cx.page("Rejected sources", body)
 }
 
-fn bans(cx: &Cx) -> Result<Markup, Halt> {
+fn bans(cx: &Cx) -> Result<Markup, EarlyReturn> {
     let row = |Ban { subject, reason, expires }: Ban| {
         let lift = button(cx, &url("/rejections/unban", &[("subject", &subject)]), "Lift");
         let reason = if reason == "guessing" { "Guessing passwords".to_owned() } else { ui::capitalised(&reason) };

@@ -1,21 +1,21 @@
 //! Approves or rejects the source addresses that a customer has added to its trunk.
 
-use super::trouble::{Severity, Trouble};
-use super::words::trunk_url;
+use super::issue::{HealthIssue, Severity};
+use super::snippets::trunk_url;
 use crate::change::Change;
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply, url};
 use api::{Problem, Scope};
 use maud::{Markup, html};
 use schema::Trunk;
-use schema::resource::Decision;
+use schema::resource::AddressVerdict;
 
 /// A notice for each trunk whose customer waits for a decision.
-pub(super) fn troubles(cx: &Cx) -> Vec<Trouble> {
+pub(super) fn troubles(cx: &Cx) -> Vec<HealthIssue> {
     let trouble = |trunk: &std::sync::Arc<Trunk>| {
         let detail = format!("Its customer wants to call from {}.", trunk.ingress.as_ref()?.requested.first()?);
         let title = format!("Trunk {} has an address to approve", trunk.name);
-        Some(Trouble::new(Severity::Notice, title, detail).link(trunk_url(&trunk.name)))
+        Some(HealthIssue::new(Severity::Notice, title, detail).link(trunk_url(&trunk.name)))
     };
     cx.view().trunks().filter_map(trouble).collect()
 }
@@ -40,20 +40,20 @@ pub(super) fn card(cx: &Cx, trunk: &Trunk) -> Markup {
 }
 
 pub(super) async fn approve(cx: Cx) -> Reply {
-    decide(cx, Decision::Approve, ("Approve", "approved")).await
+    decide(cx, AddressVerdict::Approve, ("Approve", "approved")).await
 }
 
 pub(super) async fn reject(cx: Cx) -> Reply {
-    decide(cx, Decision::Reject, ("Reject", "rejected")).await
+    decide(cx, AddressVerdict::Reject, ("Reject", "rejected")).await
 }
 
-async fn decide(cx: Cx, decision: Decision, (verb, done): (&str, &str)) -> Reply {
+async fn decide(cx: Cx, decision: AddressVerdict, (verb, done): (&str, &str)) -> Reply {
     let (name, address, view) = (cx.param("name"), cx.required("address")?, cx.view());
     let edit = view.tables().decide_sources(name, &[address], decision).map_err(|all| Problem::of_refusals(&all))?;
     let other = address.parse().ok().and_then(|block| view.tables().other_trunk_at(view.trunk(name)?, &block));
     let effect = html! {
         @if let Some(other) = other { (ui::notice(Tone::Warn, format!("Trunk {} also uses this address.", other.name))) }
-        @if decision == Decision::Approve { p { "Calls from this address will count as the trunk's, also from unknown devices." } }
+        @if decision == AddressVerdict::Approve { p { "Calls from this address will count as the trunk's, also from unknown devices." } }
     };
     Change::new(format!("{verb} {address} for {name}")).edit(edit).effect(effect).commit(&cx).await?;
     cx.redirect(trunk_url(name), &format!("{address} is {done}."))

@@ -4,8 +4,8 @@
 
 use super::recording;
 use super::snapshots;
+use super::snippets::{DASH, account_url, call_url, counted, figure, trunk_link};
 use super::summary;
-use super::words::{DASH, account_url, call_url, counted, figure, trunk_link};
 use crate::change::Review;
 use crate::chart::{float, ladder};
 use crate::ui::{self, Tone};
@@ -16,7 +16,7 @@ use control::cdr_search;
 use maud::{Markup, html};
 
 /// The most attempts that are shown.
-const ATTEMPTS: usize = 50;
+const MAX_SHOWN_ATTEMPTS: usize = 50;
 /// For how long after its end a call's page waits for its CDR, in milliseconds.
 const CDR_DELAY_MS: u64 = 30_000;
 
@@ -58,7 +58,7 @@ async fn trace(cx: &Cx) -> Result<Option<api::Call>, Problem> {
 fn attempts(cx: &Cx) -> Result<Vec<Cdr>, Problem> {
     let (store, id) = (snapshots::store(cx.control())?, cx.param("id"));
     let filter = Filter { call_id: Some(id.to_owned()), ..Filter::default() };
-    let page = cx.blocking(|| store.search(&Search { filter, limit: ATTEMPTS, ..Search::default() }));
+    let page = cx.blocking(|| store.search(&Search { filter, limit: MAX_SHOWN_ATTEMPTS, ..Search::default() }));
     let mut rows = page.map_err(cdr_search::problem)?.rows;
     // A caller can choose a SIP Call-ID that equals another call's ID.
     rows.retain(|row| row.get(Column::CallId) == id);
@@ -168,7 +168,7 @@ fn routing(cx: &Cx, steps: &[api::TraceStep], earlier: &[Cdr], last: &Cdr) -> Ma
                     @if !row.get(Column::CalledOut).is_empty() {
                         p { "Sent as " span.mono { (row.get(Column::CalledOut)) } }
                     }
-                    @if !row.is_answered() && !summary::REFUSED.contains(&row.get(Column::Reason)) {
+                    @if !row.is_answered() && !summary::GENERIC_REASONS.contains(&row.get(Column::Reason)) {
                         p { (ui::capitalised(row.get(Column::Reason))) }
                     }
                 }

@@ -1,21 +1,21 @@
 //! The search in past calls, and the list of live ones.
 
-use super::snapshots::{self, LIVE_CALLS};
+use super::snapshots::{self, MAX_LIVE_CALLS};
+use super::snippets::{call_url, clock, counted, moment};
 use super::summary;
-use super::words::{call_url, clock, counted, moment};
 use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{CdrSearch, Problem, show_time};
 use cdr::{Cdr, Column as Of};
 use control::cdr_search;
 use maud::{Markup, html};
 
 /// The CDRs that one page reads.
-const BATCH: usize = 50;
+const CDRS_PER_PAGE: usize = 50;
 
 /// The conditions that links from other pages may add, with their labels.
-const FURTHER: [(&str, &str); 8] = [
+const EXTRA_FILTERS: [(&str, &str); 8] = [
     ("charged_to", "Paid by"),
     ("vendor", "Vendor"),
     ("ingress_trunk", "From trunk"),
@@ -87,7 +87,7 @@ fn party_fields(cx: &Cx) -> Markup {
 }
 
 fn search_form(cx: &Cx) -> Markup {
-    let further = || FURTHER.into_iter().filter_map(|(name, label)| Some((name, label, cx.value(name)?)));
+    let further = || EXTRA_FILTERS.into_iter().filter_map(|(name, label)| Some((name, label, cx.value(name)?)));
     let fields = html! {
         (Field::text(cx, "number", "Number or Call-ID").placeholder("946000 or +4420*"))
         (party_fields(cx))
@@ -113,7 +113,7 @@ fn search_form(cx: &Cx) -> Markup {
 pub(super) async fn search(cx: Cx) -> Reply {
     let found = query(&cx).and_then(|query| {
         let store = snapshots::store(cx.control())?;
-        cx.blocking(|| cdr_search::page(&*store, &query, batch(&cx, "calls", BATCH), None))
+        cx.blocking(|| cdr_search::page(&*store, &query, batch(&cx, "calls", CDRS_PER_PAGE), None))
     });
     let results = match found {
         Ok(page) => results(&cx, &page)?,
@@ -123,7 +123,7 @@ pub(super) async fn search(cx: Cx) -> Reply {
     cx.page_with("Calls", ui::link_button("/live", "Live calls"), body)
 }
 
-fn results(cx: &Cx, page: &api::CdrPage) -> Result<Markup, Halt> {
+fn results(cx: &Cx, page: &api::CdrPage) -> Result<Markup, EarlyReturn> {
     let row = |row: Cdr| {
         let (tone, outcome) = summary::outcome(&row);
         let talked = row.integer(Of::DurationMs).filter(|_| row.is_answered());
@@ -152,7 +152,7 @@ fn results(cx: &Cx, page: &api::CdrPage) -> Result<Markup, Halt> {
         price,
     ];
     let list = List::new("calls", columns)
-        .page_size(BATCH)
+        .page_size(CDRS_PER_PAGE)
         .more(page.next.clone())
         .empty(
             "No calls found",
@@ -224,7 +224,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
         (ui::missing(&live.missing))
         @if live.more {
             (ui::notice(Tone::Info, html! {
-                "Only " (counted(LIVE_CALLS, "call")) " are listed. Choose an account or a trunk to see its calls."
+                "Only " (counted(MAX_LIVE_CALLS, "call")) " are listed. Choose an account or a trunk to see its calls."
             }))
         }
     };

@@ -1,11 +1,11 @@
 //! Fraud while the calls are up: incidents, what each account spends now, and the ways to stop it.
 
-use super::snapshots::{self, LIVE_CALLS, Spending};
-use super::words::{account_url, clock, counted, moment, money, rounded, spending_url};
+use super::snapshots::{self, MAX_LIVE_CALLS, Spending};
+use super::snippets::{account_url, clock, counted, moment, money, rounded, spending_url};
 use crate::change::{Change, Review};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Reply, url};
+use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Incident, IncidentFilter, Problem, Scope};
 use control::exposure::Exposure;
 use control::{incidents, operations};
@@ -17,9 +17,9 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The actions that stop an incident's calls, with what each does.
-const STOP: [(&str, &str); 2] = [("block", "reject new calls"), ("hangup", "end the live calls")];
+const STOP_ACTIONS: [(&str, &str); 2] = [("block", "reject new calls"), ("hangup", "end the live calls")];
 /// The most incidents that are listed.
-const INCIDENTS: usize = 200;
+const MAX_LISTED_INCIDENTS: usize = 200;
 
 fn is_active(incident: &Incident, action: &str) -> bool {
     incident.actions.iter().any(|taken| taken.action == action && taken.undone.is_none())
@@ -27,7 +27,7 @@ fn is_active(incident: &Incident, action: &str) -> bool {
 
 /// Whether an incident's calls are both blocked and ended.
 pub(super) fn is_stopped(incident: &Incident) -> bool {
-    STOP.iter().all(|(action, _)| is_active(incident, action))
+    STOP_ACTIONS.iter().all(|(action, _)| is_active(incident, action))
 }
 
 fn destinations(incident: &Incident) -> String {
@@ -46,7 +46,8 @@ fn author(action: &api::IncidentAction) -> &str {
 }
 
 fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
-    let filter = IncidentFilter { account: account.map(str::to_owned), limit: Some(INCIDENTS), ..Default::default() };
+    let filter =
+        IncidentFilter { account: account.map(str::to_owned), limit: Some(MAX_LISTED_INCIDENTS), ..Default::default() };
     let mut open = incidents::list(cx.tables(), &filter).incidents;
     open.sort_by_key(is_stopped);
     if open.is_empty() {
@@ -95,7 +96,7 @@ fn open_incidents(cx: &Cx, account: Option<&str>) -> Markup {
 
 /// The sums of an account's exposures.
 #[derive(Default)]
-struct Sums<'s> {
+struct ExposureTotals<'s> {
     calls: u64,
     high_risk: u64,
     per_minute: Money,
@@ -103,14 +104,15 @@ struct Sums<'s> {
     top: Option<&'s Exposure>,
 }
 
-impl Sums<'_> {
+impl ExposureTotals<'_> {
     const fn tone(&self) -> Tone {
         if self.high_risk > 0 { Tone::Bad } else { Tone::Neutral }
     }
 }
 
-fn by_account(spending: &Spending) -> BTreeMap<&str, Sums<'_>> {
-    let mut all: BTreeMap<&str, Sums<'_>> = spending.running.keys().map(|name| (&**name, Sums::default())).collect();
+fn by_account(spending: &Spending) -> BTreeMap<&str, ExposureTotals<'_>> {
+    let mut all: BTreeMap<&str, ExposureTotals<'_>> =
+        spending.running.keys().map(|name| (&**name, ExposureTotals::default())).collect();
     for exposure in &spending.exposures {
         let sums = all.entry(&exposure.account).or_default();
         sums.calls += exposure.calls;
@@ -132,7 +134,7 @@ fn amount(amount: Money, currency: Currency) -> Cell {
 fn caveats(spending: &Spending) -> Markup {
     let sample = format!(
         "Calls and prices per minute are those of a sample of {}. The cost so far is that of all.",
-        counted(LIVE_CALLS, "call")
+        counted(MAX_LIVE_CALLS, "call")
     );
     html! { (ui::missing(&spending.missing)) @if spending.is_sample { (ui::notice(Tone::Info, sample)) } }
 }
@@ -142,7 +144,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let running = |name: &str| spending.running.get(name).copied().unwrap_or_default();
     let mut accounts: Vec<_> = by_account(&spending).into_iter().collect();
     accounts.sort_by_key(|(name, sums)| Reverse((sums.high_risk, running(name))));
-    let row = |(name, sums): (&str, Sums<'_>)| {
+    let row = |(name, sums): (&str, ExposureTotals<'_>)| {
         let currency = view.account(name)?.currency;
         Some(vec![
             Cell::text(name).link(spending_url(name)),
@@ -174,8 +176,8 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page("Fraud", body)
 }
 
-fn closed_incidents(cx: &Cx) -> Result<Markup, Halt> {
-    let filter = IncidentFilter { closed: true, limit: Some(INCIDENTS), ..IncidentFilter::default() };
+fn closed_incidents(cx: &Cx) -> Result<Markup, EarlyReturn> {
+    let filter = IncidentFilter { closed: true, limit: Some(MAX_LISTED_INCIDENTS), ..IncidentFilter::default() };
     let mut closed = incidents::list(cx.tables(), &filter).incidents;
     closed.retain(|incident| incident.state == "closed");
     let row = |incident: &Incident| {
@@ -266,7 +268,7 @@ pub(super) async fn stop(cx: Cx) -> Reply {
     let incident = incident(&cx)?;
     let Incident { id, account, .. } = &incident;
     // The destinations are not among the lines, because they grow while the thief dials.
-    let lines = STOP.map(|(_, effect)| format!("{effect} of {account} to the incident's destinations"));
+    let lines = STOP_ACTIONS.map(|(_, effect)| format!("{effect} of {account} to the incident's destinations"));
     let effect = html! { p { "The destinations are " (destinations(&incident)) ", and all other high-risk ones." } };
     Review::new(format!("Stop the fraud at {account}"))
         .lines(lines.into())
@@ -274,7 +276,7 @@ pub(super) async fn stop(cx: Cx) -> Reply {
         .button("Block and hang up")
         .without_comment()
         .confirm(&cx)?;
-    for (action, _) in STOP {
+    for (action, _) in STOP_ACTIONS {
         incidents::take(cx.tables(), *id, action, cx.principal()).await?;
     }
     cx.audit(format!("stopped fraud incident {id} at {account}"));
@@ -323,7 +325,7 @@ pub(super) async fn hangup(cx: Cx) -> Reply {
 
 /// The page whose button was pressed.
 fn origin(cx: &Cx, account: &str) -> String {
-    if cx.value("from") == Some("customer") { super::words::account_url(account) } else { spending_url(account) }
+    if cx.value("from") == Some("customer") { super::snippets::account_url(account) } else { spending_url(account) }
 }
 
 pub(super) async fn suspend(cx: Cx) -> Reply {

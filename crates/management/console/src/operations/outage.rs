@@ -1,15 +1,15 @@
 //! Takes a trunk out of service for a time, after showing the effect on the last hour's calls, and returns it.
 
 use super::snapshots::{self, HOUR_MS};
+use super::snippets::{clock, counted, trunk_url};
 use super::trunks::named;
-use super::words::{clock, counted, trunk_url};
 use crate::change::Change;
 use crate::chart::{self, Bar, Colour, float};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{Problem, show_time};
 use cdr::{Cdr, Filter, Search};
-use control::{Past, cdr_search};
+use control::{RecentCalls, cdr_search};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 use routing::View;
@@ -19,9 +19,9 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// The most attempts that are routed again.
-const REPLAYED: usize = 1_000;
+const MAX_REPLAYED_ATTEMPTS: usize = 1_000;
 /// The most customers that the preview names.
-const CUSTOMERS: usize = 6;
+const MAX_LISTED_CUSTOMERS: usize = 6;
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let trunk = named(&cx)?;
@@ -67,7 +67,8 @@ fn last_hour(cx: &Cx, trunk: &str) -> Result<cdr::Page, Problem> {
     let since = Some(Wall(api::now().0.saturating_sub(HOUR_MS)));
     let filter = Filter { since, egress_trunk: Some(trunk.to_owned()), ..Filter::default() };
     let store = snapshots::store(cx.control())?;
-    cx.blocking(|| store.search(&Search { filter, limit: REPLAYED, ..Search::default() })).map_err(cdr_search::problem)
+    cx.blocking(|| store.search(&Search { filter, limit: MAX_REPLAYED_ATTEMPTS, ..Search::default() }))
+        .map_err(cdr_search::problem)
 }
 
 /// A failure to read the CDRs is only shown, because a carrier may have to be taken out during any outage.
@@ -77,7 +78,7 @@ fn effect(cx: &Cx, trunk: &str, after: &View) -> Markup {
         Ok(page) => page,
         Err(problem) => return ui::notice(Tone::Warn, format!("The effect is unknown: {}.", problem.error)),
     };
-    let lines = Past::of_attempts(cx.control(), &page.rows).lines(&cx.view(), after, api::now());
+    let lines = RecentCalls::of_attempts(cx.control(), &page.rows).lines(&cx.view(), after, api::now());
     let (refused, others): (Vec<_>, Vec<_>) = lines.iter().partition(|line| line.contains("would be refused"));
     let (losses, others): (Vec<_>, Vec<_>) = others.into_iter().partition(|line| line.contains("below cost"));
     let which = if page.next.is_some() { "The newest" } else { "All" };
@@ -104,7 +105,7 @@ fn customers(rows: &[Cdr]) -> Markup {
     }
     let mut counts: Vec<_> = counts.into_iter().collect();
     counts.sort_by_key(|(_, count)| Reverse(*count));
-    chart::bars(counts.into_iter().take(CUSTOMERS).map(|(name, count)| Bar {
+    chart::bars(counts.into_iter().take(MAX_LISTED_CUSTOMERS).map(|(name, count)| Bar {
         label: name.to_owned(),
         href: None,
         value: float(count),

@@ -1,21 +1,21 @@
 //! The overview: the cluster's load, its sites and nodes, and what is wrong now.
 
-use super::snapshots::{self, Day, HOUR_MS, known, shown};
-use super::status::Status;
-use super::trouble::{self, Trouble};
-use super::troubles::{self, is_down};
-use super::words::{DASH, clock, counted, figure};
+use super::current_issues::{self, is_down};
+use super::issue::{self, HealthIssue};
+use super::snapshots::{self, DayTotals, HOUR_MS, known, shown};
+use super::snippets::{DASH, clock, counted, figure};
+use super::status::ClusterSnapshot;
 use crate::chart::{self, Chart, Colour, float};
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use cdr::Measures;
 use cdr_reports::{Figures, Side};
-use control::degradation::{RECENT, Survey, recent};
+use control::degradation::{FIRST_RECENT_QUARTER, Survey, recent};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 
 /// The troubles that are shown before the operator asks for all.
-const TROUBLES: usize = 6;
+const MAX_SHOWN_ISSUES: usize = 6;
 
 pub(super) async fn page(cx: Cx) -> Reply {
     let (status, survey, day, customers, findings) = tokio::join!(
@@ -26,7 +26,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
         snapshots::findings(&cx)
     );
     let (status, survey) = (status?, known(survey.as_ref()));
-    let troubles = troubles::all(&cx, &status, survey, known(customers.as_ref()), known(findings.as_ref()));
+    let troubles = current_issues::all(&cx, &status, survey, known(customers.as_ref()), known(findings.as_ref()));
     let body = html! {
         // Until the cluster declares a silent node down, nothing else explains why its calls are not counted.
         @if !status.cluster.nodes.iter().any(is_down) { (ui::missing(&status.cluster.missing)) }
@@ -43,10 +43,10 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page("Overview", html! { (crate::checklist::while_unused(&cx)) (ui::live("overview", body)) })
 }
 
-fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
+fn stats(cx: &Cx, status: &ClusterSnapshot, survey: Option<&Survey>) -> Markup {
     let nodes = &status.cluster.nodes;
     let up = nodes.iter().filter(|node| !is_down(node)).count();
-    let sites = troubles::sites(&status.cluster);
+    let sites = current_issues::sites(&status.cluster);
     let sites_up = sites.values().filter(|nodes| nodes.iter().any(|node| !is_down(node))).count();
     let calls = ui::count(nodes.iter().filter_map(|node| node.calls).sum());
     let registered = counted(nodes.iter().filter_map(|node| node.registrations).sum::<u64>(), "registration");
@@ -54,7 +54,9 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
     let cps_trend = chart::sparkline("CPS", Colour::Series(0), status.samples.iter().filter_map(|sample| sample.cps));
     let hour = Figures { side: Side::Customer, sums: survey.map(|survey| recent(&survey.total)).unwrap_or_default() };
     let ended = match survey {
-        Some(survey) => format!("{} since {}", counted(hour.attempts(), "call"), clock(cx, survey.quarter(RECENT))),
+        Some(survey) => {
+            format!("{} since {}", counted(hour.attempts(), "call"), clock(cx, survey.quarter(FIRST_RECENT_QUARTER)))
+        }
         None => "CDRs not read yet".to_owned(),
     };
     let pdd = figure(hour.pdd_ms().map(|ms| float(ms) / 1_000.0), 1, " s");
@@ -72,7 +74,7 @@ fn stats(cx: &Cx, status: &Status, survey: Option<&Survey>) -> Markup {
     })
 }
 
-fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool, has_findings: bool) -> Markup {
+fn attention(cx: &Cx, troubles: &[HealthIssue], has_cdrs: bool, has_findings: bool) -> Markup {
     if troubles.is_empty() && !has_findings {
         return ui::empty("Checking the nodes", "Trunks and accounts are in order.");
     }
@@ -80,7 +82,7 @@ fn attention(cx: &Cx, troubles: &[Trouble], has_cdrs: bool, has_findings: bool) 
         let checked = if has_cdrs { "trunks, accounts and the calls of the last hour" } else { "trunks and accounts" };
         return ui::empty("Nothing is wrong", format!("Checked: nodes, {checked}."));
     }
-    trouble::shortlist(cx, troubles, TROUBLES)
+    issue::shortlist(cx, troubles, MAX_SHOWN_ISSUES)
 }
 
 fn sites(cluster: &api::Cluster) -> Markup {
@@ -97,7 +99,7 @@ fn sites(cluster: &api::Cluster) -> Markup {
     };
     html! {
         ul.sites {
-            @for (index, (site, nodes)) in troubles::sites(cluster).into_iter().enumerate() {
+            @for (index, (site, nodes)) in current_issues::sites(cluster).into_iter().enumerate() {
                 li {
                     strong class={ "key " (Colour::Series(index).class()) } { (site) }
                     ul {
@@ -117,17 +119,18 @@ fn sites(cluster: &api::Cluster) -> Markup {
     }
 }
 
-fn live_chart(cx: &Cx, status: &Status) -> Markup {
+fn live_chart(cx: &Cx, status: &ClusterSnapshot) -> Markup {
     let labels = status.samples.iter().map(|sample| cx.local(sample.at).strftime("%H:%M:%S").to_string()).collect();
     let add = |chart: Chart, (index, site): (usize, &str)| {
         let calls = status.samples.iter().map(|sample| float(sample.calls.get(site).copied().unwrap_or(0)));
         chart.series(site, Colour::Series(index), calls)
     };
-    let chart = troubles::sites(&status.cluster).into_keys().enumerate().fold(Chart::new("Live calls", labels), add);
+    let chart =
+        current_issues::sites(&status.cluster).into_keys().enumerate().fold(Chart::new("Live calls", labels), add);
     if status.samples.len() < 2 { chart.columns() } else { chart.areas() }
 }
 
-fn day_chart(cx: &Cx, Day { since, totals }: &Day) -> Markup {
+fn day_chart(cx: &Cx, DayTotals { since, totals }: &DayTotals) -> Markup {
     let starts: Vec<Wall> = (0..24).map(|hour| Wall(since.0 + hour * HOUR_MS)).collect();
     let sums = |start: &Wall| totals.groups.iter().find(|group| group.start == Some(*start)).map(|it| it.measures);
     let hours: Vec<Measures> = starts.iter().map(|start| sums(start).unwrap_or_default()).collect();

@@ -1,26 +1,28 @@
 //! Which customers, carriers and destinations went bad in the last hour, since when, and their figures.
 
+use super::issue::{self, HealthIssue, Severity, Sparkline};
 use super::snapshots::{self, known, shown};
+use super::snippets::{account_url, clock, counted, figure, sip_status, trunk_url};
 use super::summary;
-use super::trouble::{self, Severity, Sparkline, Trouble};
-use super::words::{account_url, clock, counted, figure, sip_status, trunk_url};
 use crate::chart::{self, Chart, Colour, float};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Reply, url};
+use crate::{Cx, EarlyReturn, Reply, url};
 use api::Problem;
 use cdr::Measures;
 use cdr_reports::{Figures, Side};
-use control::degradation::{Degradation, Kind, QUARTERS, RECENT, Subject, Survey, Symptom, Trend, recent};
+use control::degradation::{
+    Degradation, FIRST_RECENT_QUARTER, SURVEY_QUARTERS, Subject, SubjectKind, Survey, Symptom, Trend, recent,
+};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 
 /// The troubles that are listed above the ranking, unless the user asks for all.
-const TROUBLES: usize = 20;
+const MAX_SHOWN_ISSUES: usize = 20;
 
 /// How a kind of subject is named.
-struct Names {
-    kind: Kind,
+struct SubjectLabels {
+    kind: SubjectKind,
     /// In URLs.
     slug: &'static str,
     one: &'static str,
@@ -29,24 +31,30 @@ struct Names {
     filter: &'static str,
 }
 
-const KINDS: [Names; 4] = [
-    Names { kind: Kind::Account, slug: "customers", one: "Customer", many: "Customers", filter: "charged_to" },
-    Names {
-        kind: Kind::Destination,
+const SUBJECT_LABELS: [SubjectLabels; 4] = [
+    SubjectLabels {
+        kind: SubjectKind::Account,
+        slug: "customers",
+        one: "Customer",
+        many: "Customers",
+        filter: "charged_to",
+    },
+    SubjectLabels {
+        kind: SubjectKind::Destination,
         slug: "destinations",
         one: "Destination",
         many: "Destinations",
         filter: "destination",
     },
-    Names {
-        kind: Kind::EgressTrunk,
+    SubjectLabels {
+        kind: SubjectKind::EgressTrunk,
         slug: "egress",
         one: "Egress trunk",
         many: "Egress trunks",
         filter: "egress_trunk",
     },
-    Names {
-        kind: Kind::IngressTrunk,
+    SubjectLabels {
+        kind: SubjectKind::IngressTrunk,
         slug: "ingress",
         one: "Ingress trunk",
         many: "Ingress trunks",
@@ -54,8 +62,8 @@ const KINDS: [Names; 4] = [
     },
 ];
 
-fn names(kind: Kind) -> &'static Names {
-    KINDS.iter().find(|names| names.kind == kind).expect("every kind has names")
+fn names(kind: SubjectKind) -> &'static SubjectLabels {
+    SUBJECT_LABELS.iter().find(|names| names.kind == kind).expect("every kind has names")
 }
 
 /// The name is a parameter, because a destination's may be any text, even `..`.
@@ -64,9 +72,9 @@ fn subject_url(subject: &Subject) -> String {
 }
 
 /// The selected degradations as troubles, the worst first.
-pub(super) fn troubles(cx: &Cx, survey: &Survey, selects: impl Fn(&Degradation) -> bool) -> Vec<Trouble> {
+pub(super) fn troubles(cx: &Cx, survey: &Survey, selects: impl Fn(&Degradation) -> bool) -> Vec<HealthIssue> {
     let selected = survey.degradations.iter().filter(|found| selects(found));
-    let mut all: Vec<Trouble> = selected.map(|found| trouble(cx, survey, found)).collect();
+    let mut all: Vec<HealthIssue> = selected.map(|found| trouble(cx, survey, found)).collect();
     all.sort_by_key(|trouble| trouble.severity);
     all
 }
@@ -74,9 +82,9 @@ pub(super) fn troubles(cx: &Cx, survey: &Survey, selects: impl Fn(&Degradation) 
 /// Whether an operator has already stopped the subject's calls. No good ones will then follow to end its bad period.
 fn is_taken_out(cx: &Cx, Subject { kind, name }: &Subject) -> bool {
     match kind {
-        Kind::Account => cx.view().account(name).is_some_and(|account| account.suspended),
-        Kind::EgressTrunk => cx.view().trunk(name).is_some_and(|trunk| trunk.is_disabled(api::now())),
-        Kind::IngressTrunk | Kind::Destination => false,
+        SubjectKind::Account => cx.view().account(name).is_some_and(|account| account.suspended),
+        SubjectKind::EgressTrunk => cx.view().trunk(name).is_some_and(|trunk| trunk.is_disabled(api::now())),
+        SubjectKind::IngressTrunk | SubjectKind::Destination => false,
     }
 }
 
@@ -87,23 +95,25 @@ pub(super) fn is_blocked(found: &Degradation) -> bool {
 
 /// `from acme`, or `to alpha`.
 fn directed(Subject { kind, name }: &Subject) -> String {
-    format!("{} {name}", if matches!(kind, Kind::Account | Kind::IngressTrunk) { "from" } else { "to" })
+    format!("{} {name}", if matches!(kind, SubjectKind::Account | SubjectKind::IngressTrunk) { "from" } else { "to" })
 }
 
 /// A sentence on the degradation that explains this one, or on those that this one explains.
 fn related(survey: &Survey, found: &Degradation) -> String {
-    const NAMED: usize = 4;
+    const MAX_LISTED_NAMES: usize = 4;
     let explained = survey.degradations.iter().filter(|other| other.due_to.as_ref() == Some(&found.subject));
     let names: Vec<&str> = explained.map(|other| &*other.subject.name).collect();
     match (&found.due_to, names.len()) {
         (Some(cause), _) => format!(" These are mostly calls {}.", directed(cause)),
         (None, 0) => String::new(),
-        (None, ..=NAMED) => format!(" Also affects {}.", names.join(", ")),
-        (None, count) => format!(" Also affects {} and {} more.", names[..NAMED].join(", "), count - NAMED),
+        (None, ..=MAX_LISTED_NAMES) => format!(" Also affects {}.", names.join(", ")),
+        (None, count) => {
+            format!(" Also affects {} and {} more.", names[..MAX_LISTED_NAMES].join(", "), count - MAX_LISTED_NAMES)
+        }
     }
 }
 
-fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
+fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> HealthIssue {
     let Degradation { subject, symptom, since, is_exact, until, value, usual, calls, cause, due_to } = found;
     let (what, name, decimals, unit) = match symptom {
         Symptom::Failures => ("Failed calls", "NER", 0, " %"),
@@ -121,7 +131,7 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
     };
     let usually = usual.map(|usual| format!(", usually {usual:.decimals$}{unit}")).unwrap_or_default();
     let cause = cause.as_ref().map(|(code, reason)| match &**reason {
-        reason if summary::REFUSED.contains(&reason) => format!(" Mostly {}.", sip_status(*code)),
+        reason if summary::GENERIC_REASONS.contains(&reason) => format!(" Mostly {}.", sip_status(*code)),
         reason => format!(" Mostly {}: {reason}.", sip_status(*code)),
     });
     let detail = match symptom {
@@ -142,20 +152,21 @@ fn trouble(cx: &Cx, survey: &Survey, found: &Degradation) -> Trouble {
         colour,
         values: trend.map(|sums| symptom.figure(&subject.figures(sums))).into(),
     };
-    let trouble = Trouble::new(severity, format!("{what} {} {period}", directed(subject)), detail);
-    Trouble { trend: survey.trends.get(subject).map(course), ..trouble.link(subject_url(subject)) }
+    let trouble = HealthIssue::new(severity, format!("{what} {} {period}", directed(subject)), detail);
+    HealthIssue { trend: survey.trends.get(subject).map(course), ..trouble.link(subject_url(subject)) }
 }
 
 pub(super) async fn page(cx: Cx) -> Reply {
     let reading = snapshots::survey(&cx).await;
-    let names = KINDS.iter().find(|names| cx.value("by") == Some(names.slug)).unwrap_or(&KINDS[0]);
+    let names = SUBJECT_LABELS.iter().find(|names| cx.value("by") == Some(names.slug)).unwrap_or(&SUBJECT_LABELS[0]);
     let went_bad = shown(reading.as_ref(), |survey| match &troubles(&cx, survey, |_| true)[..] {
         [] => ui::empty("Nothing went bad", "NER, ASR, MOS, PDD and call volume are as in the hours before."),
-        troubles => trouble::shortlist(&cx, troubles, TROUBLES),
+        troubles => issue::shortlist(&cx, troubles, MAX_SHOWN_ISSUES),
     });
     let survey = known(reading.as_ref());
-    let title = survey.map_or_else(|| "Last hour".to_owned(), |it| format!("Since {}", clock(&cx, it.quarter(RECENT))));
-    let tabs = ui::tabs(&cx, "by", &KINDS.each_ref().map(|names| (names.slug, names.many)));
+    let title = survey
+        .map_or_else(|| "Last hour".to_owned(), |it| format!("Since {}", clock(&cx, it.quarter(FIRST_RECENT_QUARTER))));
+    let tabs = ui::tabs(&cx, "by", &SUBJECT_LABELS.each_ref().map(|names| (names.slug, names.many)));
     let ranking = ranking(&cx, survey, names)?;
     let body = html! {
         (ui::live("went-bad", ui::card("Went bad in the last hour", went_bad)))
@@ -164,7 +175,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     cx.page("Quality", body)
 }
 
-fn ranking(cx: &Cx, survey: Option<&Survey>, names: &Names) -> Result<Markup, Halt> {
+fn ranking(cx: &Cx, survey: Option<&Survey>, names: &SubjectLabels) -> Result<Markup, EarlyReturn> {
     let trends = survey.iter().flat_map(|survey| &survey.trends).filter(|(subject, _)| subject.kind == names.kind);
     let row = |(subject, trend): (&Subject, &Trend)| {
         let figures = Some(subject.figures(recent(trend))).filter(|figures| figures.attempts() > 0)?;
@@ -215,27 +226,27 @@ fn pdd_seconds(figures: &Figures) -> Option<f64> {
 }
 
 pub(super) async fn subject(cx: Cx) -> Reply {
-    let names = KINDS.iter().find(|names| names.slug == cx.param("kind"));
+    let names = SUBJECT_LABELS.iter().find(|names| names.slug == cx.param("kind"));
     let names = names.ok_or_else(|| Problem::new(404, "there is no such page"))?;
     let subject = Subject { kind: names.kind, name: cx.required("name")?.to_owned() };
     let reading = snapshots::survey(&cx).await;
     let body = shown(reading.as_ref(), |survey| {
         let troubles = troubles(&cx, survey, |found| found.subject == subject);
         html! {
-            @if !troubles.is_empty() { (ui::card("Went bad in the last hour", trouble::list(&troubles))) }
+            @if !troubles.is_empty() { (ui::card("Went bad in the last hour", issue::list(&troubles))) }
             (figures(&cx, survey, &subject))
         }
     });
     let search = |outcome| url("/calls", &[(names.filter, &subject.name), ("outcome", outcome)]);
     let actions = html! {
         @match subject.kind {
-            Kind::Account => (ui::link_button(account_url(&subject.name), "Account")),
-            Kind::IngressTrunk | Kind::EgressTrunk => (ui::link_button(trunk_url(&subject.name), "Trunk")),
-            Kind::Destination => {},
+            SubjectKind::Account => (ui::link_button(account_url(&subject.name), "Account")),
+            SubjectKind::IngressTrunk | SubjectKind::EgressTrunk => (ui::link_button(trunk_url(&subject.name), "Trunk")),
+            SubjectKind::Destination => {},
         }
         (ui::link_button(search(""), "All calls"))
         // The search knows only calls that failed in the end, and would hide the attempts that failed over.
-        @if subject.kind != Kind::EgressTrunk { (ui::primary_link(search("failed"), "Unanswered calls")) }
+        @if subject.kind != SubjectKind::EgressTrunk { (ui::primary_link(search("failed"), "Unanswered calls")) }
     };
     cx.page_with(format!("{} {}", names.one, subject.name), actions, ui::live("subject", body))
 }
@@ -246,7 +257,7 @@ pub(super) fn figures(cx: &Cx, survey: &Survey, subject: &Subject) -> Markup {
         return ui::empty("No calls in the last three hours", "Calls are counted when they end.");
     };
     let hour = subject.figures(recent(trend));
-    let starts: Vec<Wall> = (0..QUARTERS).map(|index| survey.quarter(index)).collect();
+    let starts: Vec<Wall> = (0..SURVEY_QUARTERS).map(|index| survey.quarter(index)).collect();
     let course = |symptom: Symptom| trend.map(|sums| symptom.figure(&subject.figures(sums)));
     let ratios = Chart::new("NER and ASR", labels(cx, &starts))
         .series("NER", Colour::Series(0), course(Symptom::Failures))
@@ -254,7 +265,7 @@ pub(super) fn figures(cx: &Cx, survey: &Survey, subject: &Subject) -> Markup {
         .unit(" %");
     let spark = |name, symptom| chart::sparkline(name, Colour::Series(0), course(symptom));
     let acd = hour.sums.duration_ms.checked_div(hour.answered()).map_or_else(|| figure(None, 0, ""), ui::duration);
-    let since = format!("since {}", clock(cx, survey.quarter(RECENT)));
+    let since = format!("since {}", clock(cx, survey.quarter(FIRST_RECENT_QUARTER)));
     html! {
         (ui::stats(html! {
             (ui::stat("Calls", ui::count(hour.attempts()), since, Tone::Neutral))

@@ -3,7 +3,7 @@
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use api::Scope;
-use control::recordings::{self, WAV};
+use control::recordings::{self, WAV_MEDIA_TYPE};
 use maud::{Markup, html};
 
 /// The card of an ended call's recording, for the call's page.
@@ -44,5 +44,5 @@ pub(crate) async fn card(cx: &Cx, id: &str) -> Markup {
 
 pub(crate) async fn audio(cx: Cx) -> Reply {
     let recording = recordings::find(cx.control(), &cx.view(), cx.principal(), cx.param("id")).await?;
-    Ok(recording.download(cx.auditor(), &cx.headers, WAV).await)
+    Ok(recording.download(cx.auditor(), &cx.headers, WAV_MEDIA_TYPE).await)
 }

@@ -1,6 +1,6 @@
 //! The route tester: where a call would go, why, and what it would earn.
 
-use super::words::{DASH, sip_status, trunk_link};
+use super::snippets::{DASH, sip_status, trunk_link};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{Attempt, Candidate, Charge, Problem, Route, RouteQuery, show_time};

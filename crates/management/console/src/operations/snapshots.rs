@@ -1,7 +1,7 @@
 //! The readings of live state and of the CDR store that all open consoles share.
 
-use super::status::Status;
-use super::watched::{Pace, Reader, Reading, Watched};
+use super::poll_cache::{PollCache, PollFn, PollResult, PollTiming};
+use super::status::ClusterSnapshot;
 use crate::{Cx, ui};
 use api::Problem;
 use cdr::{Period, Store, Totals, TotalsQuery};
@@ -17,38 +17,38 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most live calls in one reading. Each is asked for its state, so this bounds the work of the nodes.
-pub(super) const LIVE_CALLS: usize = 2_000;
+pub(super) const MAX_LIVE_CALLS: usize = 2_000;
 pub(super) const HOUR_MS: u64 = 3_600_000;
 
-const fn pace(shortest: u64, longest: u64, linger: u64, wait_ms: u64) -> Pace {
+const fn pace(shortest: u64, longest: u64, linger: u64, wait_ms: u64) -> PollTiming {
     let rest = (Duration::from_secs(shortest), Duration::from_secs(longest));
-    Pace { rest, linger: Duration::from_secs(linger), wait: Duration::from_millis(wait_ms) }
+    PollTiming { rest, linger: Duration::from_secs(linger), wait: Duration::from_millis(wait_ms) }
 }
 
 /// It lingers so that the overview's chart has no gap after a look at another page.
-const STATUS: Pace = pace(2, 3, 600, 8_000);
-const CALLS: Pace = pace(1, 5, 10, 8_000);
+const STATUS_POLLING: PollTiming = pace(2, 3, 600, 8_000);
+const CALLS_POLLING: PollTiming = pace(1, 5, 10, 8_000);
 /// For what a page can show later, rather than wait for.
-const AUXILIARY: Pace = pace(3, 30, 120, 40);
+const AUXILIARY_POLLING: PollTiming = pace(3, 30, 120, 40);
 
 /// The state that the operator's pages keep between requests.
 #[derive(Default)]
-struct Shared {
-    status: Watched<Status>,
-    survey: Watched<Survey>,
-    day: Watched<Day>,
-    calls: Watched<api::Calls>,
-    spending: Watched<Spending>,
-    customers: Watched<Customers>,
-    findings: Watched<api::Findings>,
+struct SnapshotCache {
+    status: PollCache<ClusterSnapshot>,
+    survey: PollCache<Survey>,
+    day: PollCache<DayTotals>,
+    calls: PollCache<api::Calls>,
+    spending: PollCache<Spending>,
+    customers: PollCache<CustomerSnapshot>,
+    findings: PollCache<api::Findings>,
 }
 
-fn shared(cx: &Cx) -> Arc<Shared> {
-    Arc::clone(cx.app.page_state.lock().get_or_insert_default::<Arc<Shared>>())
+fn shared(cx: &Cx) -> Arc<SnapshotCache> {
+    Arc::clone(cx.app.page_state.lock().get_or_insert_default::<Arc<SnapshotCache>>())
 }
 
 /// Shows a reading, or why there is none. The rest of the page works either way.
-pub(super) fn shown<T>(reading: Option<&Reading<T>>, show: impl FnOnce(&T) -> Markup) -> Markup {
+pub(super) fn shown<T>(reading: Option<&PollResult<T>>, show: impl FnOnce(&T) -> Markup) -> Markup {
     match reading {
         Some(Ok(value)) => show(value),
         Some(Err(problem)) => ui::notice(ui::Tone::Warn, ui::sentence(&problem.error)),
@@ -57,11 +57,11 @@ pub(super) fn shown<T>(reading: Option<&Reading<T>>, show: impl FnOnce(&T) -> Ma
 }
 
 /// The value of a reading, if there is one.
-pub(super) fn known<T>(reading: Option<&Reading<T>>) -> Option<&T> {
+pub(super) fn known<T>(reading: Option<&PollResult<T>>) -> Option<&T> {
     reading?.as_deref().ok()
 }
 
-fn required<T>(reading: Option<Reading<T>>) -> Reading<T> {
+fn required<T>(reading: Option<PollResult<T>>) -> PollResult<T> {
     reading.unwrap_or_else(|| Err(Problem::new(503, "the nodes have not responded yet").hint("reload the page")))
 }
 
@@ -69,14 +69,14 @@ pub(super) fn store(control: &dyn ControlPlane) -> Result<Arc<dyn Store>, Proble
     control.cdr_store().ok_or_else(cdr_search::switched_off)
 }
 
-pub(super) async fn status(cx: &Cx) -> Reading<Status> {
+pub(super) async fn status(cx: &Cx) -> PollResult<ClusterSnapshot> {
     let control = cx.control_arc();
-    let reader: Reader<Status> = Arc::new(move |runtime, previous| {
+    let reader: PollFn<ClusterSnapshot> = Arc::new(move |runtime, previous| {
         let at = api::now();
         let (cluster, trunks) = runtime.block_on(async { tokio::join!(control.cluster(), control.trunks()) });
-        Ok(Status::new(at, cluster?, trunks?.trunks, previous))
+        Ok(ClusterSnapshot::new(at, cluster?, trunks?.trunks, previous))
     });
-    required(shared(cx).status.get("", STATUS, reader).await)
+    required(shared(cx).status.get("", STATUS_POLLING, reader).await)
 }
 
 /// The trunks of the latest reading, and the nodes that it omits.
@@ -85,40 +85,40 @@ pub(crate) async fn trunk_states(cx: &Cx) -> Result<(Arc<Vec<api::Trunk>>, Vec<a
     Ok((Arc::clone(&status.trunks), status.cluster.missing.clone()))
 }
 
-pub(super) async fn survey(cx: &Cx) -> Option<Reading<Survey>> {
+pub(super) async fn survey(cx: &Cx) -> Option<PollResult<Survey>> {
     let control = cx.control_arc();
-    let reader: Reader<Survey> = Arc::new(move |_, previous| {
+    let reader: PollFn<Survey> = Arc::new(move |_, previous| {
         let _low = raft_store::LowPriority::begin();
         Survey::take(&*store(&*control)?, api::now(), previous).map_err(cdr_search::problem)
     });
-    shared(cx).survey.get("", AUXILIARY, reader).await
+    shared(cx).survey.get("", AUXILIARY_POLLING, reader).await
 }
 
 /// All calls of the last 24 hours, by hour.
-pub(super) struct Day {
+pub(super) struct DayTotals {
     pub(super) since: Wall,
     pub(super) totals: Totals,
 }
 
-pub(super) async fn day(cx: &Cx) -> Option<Reading<Day>> {
+pub(super) async fn day(cx: &Cx) -> Option<PollResult<DayTotals>> {
     let control = cx.control_arc();
-    let reader: Reader<Day> = Arc::new(move |_, _| {
+    let reader: PollFn<DayTotals> = Arc::new(move |_, _| {
         let _low = raft_store::LowPriority::begin();
         let until = Wall((api::now().0 / HOUR_MS + 1) * HOUR_MS);
         let since = Wall(until.0.saturating_sub(24 * HOUR_MS));
         let query = TotalsQuery { since, until, period: Some(Period::Hour), ..TotalsQuery::default() };
-        Ok(Day { since, totals: store(&*control)?.totals(&query).map_err(cdr_search::problem)? })
+        Ok(DayTotals { since, totals: store(&*control)?.totals(&query).map_err(cdr_search::problem)? })
     });
-    shared(cx).day.get("", AUXILIARY, reader).await
+    shared(cx).day.get("", AUXILIARY_POLLING, reader).await
 }
 
-/// Up to [`LIVE_CALLS`] live calls.
-pub(super) async fn calls(cx: &Cx, account: Option<&str>, trunk: Option<&str>) -> Reading<api::Calls> {
+/// Up to [`MAX_LIVE_CALLS`] live calls.
+pub(super) async fn calls(cx: &Cx, account: Option<&str>, trunk: Option<&str>) -> PollResult<api::Calls> {
     let (control, key) = (cx.control_arc(), format!("{account:?} {trunk:?}"));
     let (account, trunk) = (account.map(str::to_owned), trunk.map(str::to_owned));
-    let filter = api::CallFilter { account, trunk, limit: Some(LIVE_CALLS), ..api::CallFilter::default() };
-    let reader: Reader<api::Calls> = Arc::new(move |runtime, _| runtime.block_on(control.calls(filter.clone())));
-    required(shared(cx).calls.get(&key, CALLS, reader).await)
+    let filter = api::CallFilter { account, trunk, limit: Some(MAX_LIVE_CALLS), ..api::CallFilter::default() };
+    let reader: PollFn<api::Calls> = Arc::new(move |runtime, _| runtime.block_on(control.calls(filter.clone())));
+    required(shared(cx).calls.get(&key, CALLS_POLLING, reader).await)
 }
 
 /// What live calls cost.
@@ -134,7 +134,7 @@ pub(super) struct Spending {
 /// Live calls, with as many as possible of those that `account` pays for. The nodes' filter by account misses the calls
 /// that it only forwards, so that filter is used only to add to an incomplete listing.
 async fn paid_calls(control: &dyn ControlPlane, account: Option<&str>) -> Result<api::Calls, Problem> {
-    let filter = api::CallFilter { limit: Some(LIVE_CALLS), ..api::CallFilter::default() };
+    let filter = api::CallFilter { limit: Some(MAX_LIVE_CALLS), ..api::CallFilter::default() };
     let mut page = control.calls(filter.clone()).await?;
     if let Some(account) = account.filter(|_| page.more) {
         page.calls.retain(|call| !call.involves(account));
@@ -144,9 +144,9 @@ async fn paid_calls(control: &dyn ControlPlane, account: Option<&str>) -> Result
 }
 
 /// The spending of one account, or of all.
-pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> Reading<Spending> {
+pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> PollResult<Spending> {
     let (control, tables, only) = (cx.control_arc(), cx.tables().clone(), account.map(str::to_owned));
-    let reader: Reader<Spending> = Arc::new(move |runtime, _| {
+    let reader: PollFn<Spending> = Arc::new(move |runtime, _| {
         let is_wanted = |name: &str| only.as_deref().is_none_or(|only| only == name);
         let view = tables.view();
         let names = view.tables().accounts().values().map(|account| account.name.clone());
@@ -158,35 +158,35 @@ pub(super) async fn spending(cx: &Cx, account: Option<&str>) -> Reading<Spending
         exposures.retain(|exposure| is_wanted(&exposure.account));
         Ok(Spending { exposures, is_sample: more, running: running?.costs, missing })
     });
-    required(shared(cx).spending.get(account.unwrap_or_default(), CALLS, reader).await)
+    required(shared(cx).spending.get(account.unwrap_or_default(), CALLS_POLLING, reader).await)
 }
 
 /// What keeps customers from calling.
-pub(super) struct Customers {
+pub(super) struct CustomerSnapshot {
     pub(super) accounts: Vec<api::Account>,
     pub(super) rejections: api::Rejections,
 }
 
-pub(super) async fn customers(cx: &Cx) -> Option<Reading<Customers>> {
+pub(super) async fn customers(cx: &Cx) -> Option<PollResult<CustomerSnapshot>> {
     let (control, tables) = (cx.control_arc(), cx.tables().clone());
-    let reader: Reader<Customers> = Arc::new(move |runtime, _| {
+    let reader: PollFn<CustomerSnapshot> = Arc::new(move |runtime, _| {
         let accounts = control::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
-        Ok(Customers { accounts, rejections: runtime.block_on(control.rejections())? })
+        Ok(CustomerSnapshot { accounts, rejections: runtime.block_on(control.rejections())? })
     });
-    shared(cx).customers.get("", AUXILIARY, reader).await
+    shared(cx).customers.get("", AUXILIARY_POLLING, reader).await
 }
 
 /// The findings of `tandem doctor`, if they are already there.
-pub(super) async fn findings(cx: &Cx) -> Option<Reading<api::Findings>> {
-    read_findings(cx, AUXILIARY).await
+pub(super) async fn findings(cx: &Cx) -> Option<PollResult<api::Findings>> {
+    read_findings(cx, AUXILIARY_POLLING).await
 }
 
-pub(super) async fn awaited_findings(cx: &Cx) -> Reading<api::Findings> {
-    required(read_findings(cx, Pace { wait: STATUS.wait, ..AUXILIARY }).await)
+pub(super) async fn awaited_findings(cx: &Cx) -> PollResult<api::Findings> {
+    required(read_findings(cx, PollTiming { wait: STATUS_POLLING.wait, ..AUXILIARY_POLLING }).await)
 }
 
-async fn read_findings(cx: &Cx, pace: Pace) -> Option<Reading<api::Findings>> {
+async fn read_findings(cx: &Cx, pace: PollTiming) -> Option<PollResult<api::Findings>> {
     let control = cx.control_arc();
-    let reader: Reader<api::Findings> = Arc::new(move |runtime, _| runtime.block_on(control.doctor()));
+    let reader: PollFn<api::Findings> = Arc::new(move |runtime, _| runtime.block_on(control.doctor()));
     shared(cx).findings.get("", pace, reader).await
 }

@@ -6,13 +6,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 /// The readings that are kept for the overview's charts.
-const SAMPLES: usize = 150;
+const CHART_SAMPLES: usize = 150;
 /// The earlier readings over which calls per second are averaged.
-const AVERAGED: usize = 5;
+const CPS_WINDOW_SAMPLES: usize = 5;
 
 /// The cluster's load at one time.
 #[derive(Clone)]
-pub(super) struct Sample {
+pub(super) struct LoadSample {
     pub(super) at: Wall,
     /// The live calls of each site that responded.
     pub(super) calls: BTreeMap<String, u64>,
@@ -20,12 +20,12 @@ pub(super) struct Sample {
     pub(super) cps: Option<f64>,
 }
 
-pub(super) struct Status {
+pub(super) struct ClusterSnapshot {
     pub(super) cluster: api::Cluster,
     /// Sorted by name. It includes the accounts that have limits, under the names of their pools.
     pub(super) trunks: Arc<Vec<api::Trunk>>,
     /// Oldest first, ending with this reading.
-    pub(super) samples: VecDeque<Sample>,
+    pub(super) samples: VecDeque<LoadSample>,
     at: Wall,
     /// Oldest first.
     earlier: VecDeque<(Wall, Arc<Vec<api::Trunk>>)>,
@@ -35,11 +35,11 @@ fn named<'t>(trunks: &'t [api::Trunk], name: &str) -> Option<&'t api::Trunk> {
     trunks.get(trunks.binary_search_by(|trunk| trunk.name.as_str().cmp(name)).ok()?)
 }
 
-impl Status {
+impl ClusterSnapshot {
     pub(super) fn new(at: Wall, cluster: api::Cluster, trunks: Vec<api::Trunk>, previous: Option<&Self>) -> Self {
         let mut earlier = previous.map(|previous| previous.earlier.clone()).unwrap_or_default();
         earlier.extend(previous.map(|previous| (previous.at, Arc::clone(&previous.trunks))));
-        earlier.drain(..earlier.len().saturating_sub(AVERAGED));
+        earlier.drain(..earlier.len().saturating_sub(CPS_WINDOW_SAMPLES));
         let samples = previous.map(|previous| previous.samples.clone()).unwrap_or_default();
         let mut status = Self { cluster, trunks: Arc::new(trunks), samples, at, earlier };
         let mut calls = BTreeMap::new();
@@ -48,8 +48,8 @@ impl Status {
         }
         let rates = status.real_trunks().filter_map(|trunk| status.rate(trunk, |share| share.ingress.attempts));
         let cps = previous.map(|_| rates.fold(0.0, |sum, rate| sum + rate));
-        status.samples.push_back(Sample { at, calls, cps });
-        status.samples.drain(..status.samples.len().saturating_sub(SAMPLES));
+        status.samples.push_back(LoadSample { at, calls, cps });
+        status.samples.drain(..status.samples.len().saturating_sub(CHART_SAMPLES));
         status
     }
 
@@ -87,14 +87,19 @@ mod tests {
 
     #[test]
     fn cps_ignores_pools_and_nodes_that_return_or_restart() {
-        let read = |second: u64, attempts: &[(&str, u64)], previous: Option<&Status>| {
+        let read = |second: u64, attempts: &[(&str, u64)], previous: Option<&ClusterSnapshot>| {
             let share = |(node, attempts): &(&str, u64)| {
                 let ingress = api::Traffic { attempts: *attempts, ..api::Traffic::default() };
                 api::Share { node: (*node).to_owned(), ingress, ..api::Share::default() }
             };
             let nodes: Vec<_> = attempts.iter().map(share).collect();
             let trunk = |name: &str| api::Trunk { name: name.to_owned(), nodes: nodes.clone(), ..Default::default() };
-            Status::new(Wall(second * 1_000), api::Cluster::default(), vec![trunk("account:a"), trunk("b")], previous)
+            ClusterSnapshot::new(
+                Wall(second * 1_000),
+                api::Cluster::default(),
+                vec![trunk("account:a"), trunk("b")],
+                previous,
+            )
         };
         let first = read(1, &[("steady", 100), ("restarts", 900)], None);
         let second = read(3, &[("steady", 110), ("restarts", 1), ("returns", 5_000)], Some(&first));

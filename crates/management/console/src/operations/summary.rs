@@ -1,11 +1,11 @@
 //! Says in one line how a call went, or why it failed.
 
-use super::words::sip_status;
+use super::snippets::sip_status;
 use crate::ui::{self, Tone};
 use cdr::{Amount, Cdr, Column, Fact};
 
 /// The CDR reasons that add nothing to the status code.
-pub(super) const REFUSED: [&str; 2] = ["the carrier refused the call", "the phone refused the call"];
+pub(super) const GENERIC_REASONS: [&str; 2] = ["the carrier refused the call", "the phone refused the call"];
 /// The MOS below which most listeners complain.
 const POOR_MOS: Amount = Amount(3_100_000);
 
@@ -49,7 +49,7 @@ pub(super) fn of_ended(earlier: &[Cdr], last: &Cdr) -> (Tone, String) {
             let waited = last.ended().0.saturating_sub(last.time(Column::Started).unwrap_or_default().0) / 1_000;
             format!("The caller gave up after waiting {waited} s for an answer{at}.")
         }
-        "callee" if REFUSED.contains(&reason) => format!("Rejected{at} with {status}."),
+        "callee" if GENERIC_REASONS.contains(&reason) => format!("Rejected{at} with {status}."),
         _ if to.is_empty() => format!("Tandem rejected the call with {status}: {reason}."),
         _ => format!("Failed{at} with {status}: {reason}."),
     };

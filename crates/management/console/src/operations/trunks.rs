@@ -1,18 +1,18 @@
 //! The state and traffic of all trunks, and of one.
 
+use super::current_issues;
+use super::issue::{self, Severity};
 use super::quality;
 use super::snapshots::{self, known, shown};
-use super::status::Status;
-use super::trouble::{self, Severity};
-use super::troubles;
-use super::words::{DASH, account_url, figure, trunk_url};
+use super::snippets::{DASH, account_url, figure, trunk_url};
+use super::status::ClusterSnapshot;
 use crate::chart::{self, Bar, Colour, float};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply, row_url, url};
 use api::{Problem, Scope};
 use cdr_reports::Figures;
-use control::degradation::{Kind, Subject, Survey, recent};
+use control::degradation::{Subject, SubjectKind, Survey, recent};
 use maud::{Markup, html};
 use schema::RowKey;
 use std::cmp::Reverse;
@@ -28,7 +28,7 @@ pub(super) fn named(cx: &Cx) -> Result<Arc<schema::Trunk>, Problem> {
 /// A trunk's state in a word or two.
 fn state(cx: &Cx, survey: Option<&Survey>, row: &schema::Trunk, trunk: &api::Trunk) -> (Tone, String) {
     let gateways = |state: &str| trunk.gateways.iter().filter(|gateway| gateway.state == state).count();
-    let (tone, state) = match troubles::outage(cx, row) {
+    let (tone, state) = match current_issues::outage(cx, row) {
         Some(until) => return (Tone::Info, format!("Out until {until}")),
         None if gateways("down") > 0 && gateways("down") == trunk.gateways.len() => (Tone::Bad, "Down"),
         None if trunk.registered == Some(false) => (Tone::Bad, "Not registered"),
@@ -48,7 +48,7 @@ fn is_degraded(survey: Option<&Survey>, name: &str) -> bool {
 }
 
 fn subjects(name: &str) -> [Subject; 2] {
-    [Kind::EgressTrunk, Kind::IngressTrunk].map(|kind| Subject { kind, name: name.to_owned() })
+    [SubjectKind::EgressTrunk, SubjectKind::IngressTrunk].map(|kind| Subject { kind, name: name.to_owned() })
 }
 
 /// The last hour's figures of a trunk's busier direction.
@@ -69,7 +69,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let unread = api::Trunk::default();
     let mut trunks: Vec<_> = view.trunks().map(|row| (row, status.trunk(&row.name).unwrap_or(&unread))).collect();
     trunks.sort_by_cached_key(|(row, trunk)| {
-        let worst = troubles::of_trunk(&cx, trunk).first().map(|trouble| trouble.severity);
+        let worst = current_issues::of_trunk(&cx, trunk).first().map(|trouble| trouble.severity);
         let worst = worst.or(is_degraded(survey, &row.name).then_some(Severity::Warning));
         (worst.is_none(), worst, Reverse(trunk.channels_used), row.name.clone())
     });
@@ -124,7 +124,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let (status, name) = (status?, &*row.name);
     let unread = api::Trunk { name: name.to_owned(), ..api::Trunk::default() };
     let (trunk, subjects) = (status.trunk(name).unwrap_or(&unread), subjects(name));
-    let mut troubles = troubles::of_trunk(&cx, trunk);
+    let mut troubles = current_issues::of_trunk(&cx, trunk);
     if let Some(survey) = known(reading.as_ref()) {
         troubles.extend(quality::troubles(&cx, survey, |found| subjects.contains(&found.subject)));
     }
@@ -133,7 +133,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
     let is_urgent = troubles.iter().any(|trouble| trouble.severity < Severity::Notice);
     let body = html! {
         @if !troubles.is_empty() {
-            (ui::card(if is_urgent { "Needs attention" } else { "Notices" }, trouble::list(&troubles)))
+            (ui::card(if is_urgent { "Needs attention" } else { "Notices" }, issue::list(&troubles)))
         }
         (super::addresses::card(&cx, &row))
         (ui::columns(html! {
@@ -165,7 +165,7 @@ fn traffic(cx: &Cx, survey: &Survey, subjects: &[Subject; 2]) -> Markup {
     }
 }
 
-fn now(cx: &Cx, status: &Status, survey: Option<&Survey>, row: &schema::Trunk, trunk: &api::Trunk) -> Markup {
+fn now(cx: &Cx, status: &ClusterSnapshot, survey: Option<&Survey>, row: &schema::Trunk, trunk: &api::Trunk) -> Markup {
     let (tone, state) = state(cx, survey, row, trunk);
     let channels = html! {
         a href=(url("/live", &[("trunk", &row.name)])) { (channels(trunk)) " in use" }

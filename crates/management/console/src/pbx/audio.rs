@@ -11,19 +11,19 @@ use schema::{Kind, RowKey};
 use serde_json::json;
 
 /// The name of the file's field.
-pub(super) const FIELD: &str = "audio";
+pub(super) const AUDIO_FIELD: &str = "audio";
 
 /// A browser cannot refill a file field, so a form that is shown again carries the ticket of its file.
 pub(super) fn field(cx: &Cx, label: &str) -> Markup {
-    let is_refused = cx.problem.as_ref().is_some_and(|problem| problem.field.as_deref() == Some(FIELD));
-    let kept = cx.file(FIELD).ok().zip(cx.value(FIELD)).filter(|_| !is_refused);
+    let is_refused = cx.problem.as_ref().is_some_and(|problem| problem.field.as_deref() == Some(AUDIO_FIELD));
+    let kept = cx.file(AUDIO_FIELD).ok().zip(cx.value(AUDIO_FIELD)).filter(|_| !is_refused);
     let hint = match &kept {
         Some((file, _)) => format!("{} is used unless you choose another file.", file.name),
         None => "WAV, MP3, M4A, Ogg or FLAC, up to 5 minutes. A voice memo from a mobile phone works.".to_owned(),
     };
     html! {
-        (Field::file(cx, FIELD, label).hint(hint))
-        @if let Some((_, ticket)) = kept { (ui::hidden(FIELD, ticket)) }
+        (Field::file(cx, AUDIO_FIELD, label).hint(hint))
+        @if let Some((_, ticket)) = kept { (ui::hidden(AUDIO_FIELD, ticket)) }
     }
 }
 
@@ -35,7 +35,7 @@ pub(super) async fn store(
     name: &str,
     replaces: bool,
 ) -> Result<Change, Problem> {
-    let audio = announcements::convert(cx.file(FIELD)?.bytes.clone(), cx.principal().account.as_deref()).await?;
+    let audio = announcements::convert(cx.file(AUDIO_FIELD)?.bytes.clone(), cx.principal().account.as_deref()).await?;
     if replaces {
         return Ok(change.patch(RowKey::Announcement(name.into()), json!({ "audio": audio }), None));
     }
@@ -54,5 +54,5 @@ pub(super) fn player(owner: &Owner, key: &RowKey) -> Markup {
 pub(super) async fn download(cx: Cx) -> Reply {
     let name = Owner::requested(&cx)?.row(&cx, Kind::Announcement, cx.param("id"))?.key().id();
     let file = announcements::wav(cx.view().tables(), &cx.audience(), &name)?;
-    cx.download(&format!("{name}.wav"), control::recordings::WAV, file)
+    cx.download(&format!("{name}.wav"), control::recordings::WAV_MEDIA_TYPE, file)
 }

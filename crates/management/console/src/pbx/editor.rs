@@ -10,14 +10,14 @@ use crate::{Cx, Reply, row_url};
 use api::{Problem, Scope};
 use control::logins::random_secret;
 use maud::{Markup, html};
-use schema::{Kind, NumberFilter, NumberStatus, Right, RowKey};
+use schema::{CustomerRight, Kind, NumberFilter, NumberStatus, RowKey};
 use serde_json::{Value, json};
 
 /// The columns of a group's and a menu's form, with the list first. Opening hours have a page of their own.
-const GROUP: &[&str] = &["members", "ring", "ring_seconds", "on_failure"];
-const MENU: &[&str] = &["options", "on_failure", "timeout_seconds", "retries", "invalid_prompt"];
+const GROUP_COLUMNS: &[&str] = &["members", "ring", "ring_seconds", "on_failure"];
+const MENU_COLUMNS: &[&str] = &["options", "on_failure", "timeout_seconds", "retries", "invalid_prompt"];
 /// The same for a queue and a room. Agents log in and pause on the queue's live page.
-const QUEUE: &[&str] = &[
+const QUEUE_COLUMNS: &[&str] = &[
     "extension",
     "ring",
     "ring_seconds",
@@ -27,7 +27,7 @@ const QUEUE: &[&str] = &[
     "max_wait_seconds",
     "on_overflow",
 ];
-const ROOM: &[&str] = &["extension", "pin", "moderator_pin", "wait_for_moderator", "max_participants"];
+const ROOM_COLUMNS: &[&str] = &["extension", "pin", "moderator_pin", "wait_for_moderator", "max_participants"];
 
 struct Editor<'c> {
     cx: &'c Cx,
@@ -54,8 +54,8 @@ impl<'c> Editor<'c> {
     }
 
     fn columns(&self) -> &'static [&'static str] {
-        let own = [(Kind::Menu, MENU), (Kind::Queue, QUEUE), (Kind::Room, ROOM)];
-        own.into_iter().find(|(kind, _)| *kind == self.kind).map_or(GROUP, |(_, columns)| columns)
+        let own = [(Kind::Menu, MENU_COLUMNS), (Kind::Queue, QUEUE_COLUMNS), (Kind::Room, ROOM_COLUMNS)];
+        own.into_iter().find(|(kind, _)| *kind == self.kind).map_or(GROUP_COLUMNS, |(_, columns)| columns)
     }
 
     fn form(&self) -> Result<RowForm, Problem> {
@@ -134,7 +134,7 @@ impl<'c> Editor<'c> {
                 row[column] = Value::Null;
             }
         }
-        if *kind == Kind::Menu && cx.value(audio::FIELD).is_some() {
+        if *kind == Kind::Menu && cx.value(audio::AUDIO_FIELD).is_some() {
             let greeting = owner.new_name(cx, Kind::Announcement, &format!("{name}-greeting"));
             let replaces = owner.row(cx, Kind::Announcement, &greeting).is_ok();
             change = audio::store(cx, owner, change, &greeting, replaces).await?;
@@ -180,7 +180,9 @@ pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
         }
     };
     let may_edit = kind != Kind::User
-        || [Right::Passwords, Right::Phones, Right::Countries, Right::Forwarding].iter().any(|it| cx.has(*it));
+        || [CustomerRight::Passwords, CustomerRight::Phones, CustomerRight::Countries, CustomerRight::Forwarding]
+            .iter()
+            .any(|it| cx.has(*it));
     let body = html! {
         @if may_edit { div.card { (ui::form(&cx, "", if key.is_some() { "Preview" } else { "Save" }, editor.fields()?)) } }
         @if let Some(key @ RowKey::User(_)) = key { (super::provisioning::card(&cx, owner, key)) }

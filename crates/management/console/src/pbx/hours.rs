@@ -12,9 +12,9 @@ use schema::hours::Hours;
 use schema::{Kind, RowKey};
 use serde_json::{Value, json};
 
-const DAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
+const WEEKDAYS: [&str; 7] = ["Monday", "Tuesday", "Wednesday", "Thursday", "Friday", "Saturday", "Sunday"];
 /// The most entries of holidays that a form has, including removed ones.
-const ENTRIES: usize = 300;
+const MAX_HOLIDAY_ENTRIES: usize = 300;
 
 /// The row in the path, as the user may see it.
 fn requested(cx: &Cx, kind: Kind) -> Result<(Owner, RowKey, Value), Problem> {
@@ -43,7 +43,7 @@ pub(super) async fn page(cx: Cx, kind: Kind) -> Reply {
                 "Empty the whole week to stay open around the clock."
             }
             div.week {
-                @for (day, periods) in DAYS.into_iter().zip(&week) {
+                @for (day, periods) in WEEKDAYS.into_iter().zip(&week) {
                     (Field::text(&cx, &day.to_lowercase(), day).value(periods.join(", ")))
                 }
             }
@@ -67,7 +67,9 @@ fn names(at: usize) -> [String; 3] {
 fn holiday_fields(cx: &Cx, row: &Value) -> Markup {
     let listed = row["holidays"].as_array().into_iter().flatten();
     let stored: Vec<Holiday> = listed.filter_map(|text| text.as_str()?.parse().ok()).collect();
-    let posted = (0..ENTRIES).rfind(|at| names(*at).iter().any(|name| cx.value(name).is_some())).map_or(0, |at| at + 1);
+    let posted = (0..MAX_HOLIDAY_ENTRIES)
+        .rfind(|at| names(*at).iter().any(|name| cx.value(name).is_some()))
+        .map_or(0, |at| at + 1);
     let year = cx.local(api::now()).year();
     html! {
         div.entries {
@@ -100,7 +102,7 @@ fn shown(holiday: &Holiday, year: i16) -> [String; 3] {
 
 fn posted_holidays(cx: &Cx) -> Result<Vec<String>, Problem> {
     let mut all = Vec::new();
-    for [first_field, last_field, repeats] in (0..ENTRIES).map(names) {
+    for [first_field, last_field, repeats] in (0..MAX_HOLIDAY_ENTRIES).map(names) {
         let (first, last) = match (cx.parsed::<Date>(&first_field)?, cx.parsed::<Date>(&last_field)?) {
             (Some(first), last) => (first, last.unwrap_or(first)),
             (None, Some(_)) => return Err(Problem::new(422, "a holiday has no first day").field(first_field)),
@@ -150,7 +152,7 @@ fn periods(typed: &str) -> Option<Vec<String>> {
 fn written(week: &[Vec<String>], zone: &str) -> Option<String> {
     let (mut parts, mut day) = (Vec::new(), 0);
     for equal in week.chunk_by(|one, other| one == other) {
-        let (first, last) = (&DAYS[day][..3], &DAYS[day + equal.len() - 1][..3]);
+        let (first, last) = (&WEEKDAYS[day][..3], &WEEKDAYS[day + equal.len() - 1][..3]);
         let days = if first == last { first.to_owned() } else { format!("{first}-{last}") };
         parts.extend(equal[0].iter().map(|period| format!("{days} {period}")));
         day += equal.len();
@@ -166,7 +168,7 @@ pub(super) async fn submit(cx: Cx, kind: Kind) -> Reply {
             Problem::new(422, format!("the hours of {day} are not clear")).field(day.to_lowercase()).hint(hint)
         })
     };
-    let week = DAYS.into_iter().map(of_day).collect::<Result<Vec<_>, _>>()?;
+    let week = WEEKDAYS.into_iter().map(of_day).collect::<Result<Vec<_>, _>>()?;
     let (zone, holidays) = (cx.required("zone")?, Some(posted_holidays(&cx)?).filter(|all| !all.is_empty()));
     let always = format!("Daily 00:00-24:00 {zone}");
     if !always.parse::<Hours>().is_ok_and(|hours| hours.zone_name() == zone) {

@@ -4,7 +4,7 @@ use super::audio;
 use super::owner::{Owner, manages, noun, word};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::Listing;
 use maud::{Markup, html};
 use schema::{Kind, OpeningHours, Row};
@@ -12,19 +12,20 @@ use serde_json::Value;
 use std::collections::HashSet;
 
 /// The most characters of a group's members or a menu's options.
-const BRIEF: usize = 80;
+const MAX_SUMMARY_CHARS: usize = 80;
 
 /// A list as a page.
 pub(crate) async fn list(cx: Cx, kind: Kind) -> Reply {
     let owner = Owner::requested(&cx)?;
     let add =
         html! { @if manages(&cx, kind) { (ui::primary_link(owner.new_url(kind), format!("Add {}", noun(kind)))) } };
-    let registered = if kind == Kind::User { Registered::of(&cx, owner.name()).await } else { Registered::default() };
+    let registered =
+        if kind == Kind::User { RegisteredNames::of(&cx, owner.name()).await } else { RegisteredNames::default() };
     cx.page_with(title(kind), add, table(&cx, &owner, kind, &registered, 50)?)
 }
 
 /// A list as a card on the page of the account in the path.
-pub(crate) fn card(cx: &Cx, kind: Kind, registered: &Registered) -> Result<Markup, Halt> {
+pub(crate) fn card(cx: &Cx, kind: Kind, registered: &RegisteredNames) -> Result<Markup, EarlyReturn> {
     let owner = Owner::requested(cx)?;
     let add = html! { @if manages(cx, kind) { (ui::link_button(owner.new_url(kind), format!("Add {}", noun(kind)))) } };
     Ok(ui::card_with(
@@ -39,7 +40,13 @@ fn title(kind: Kind) -> String {
 }
 
 #[allow(clippy::wildcard_enum_match_arm, reason = "no other table has a list here")]
-fn table(cx: &Cx, owner: &Owner, kind: Kind, registered: &Registered, page_size: usize) -> Result<Markup, Halt> {
+fn table(
+    cx: &Cx,
+    owner: &Owner,
+    kind: Kind,
+    registered: &RegisteredNames,
+    page_size: usize,
+) -> Result<Markup, EarlyReturn> {
     let (view, audience) = (cx.view(), cx.audience());
     let (text, wide) = (|title: &str| Column::text(title), |title: &str| Column::text(title).wide_only());
     let (columns, purpose) = match kind {
@@ -57,7 +64,7 @@ fn table(cx: &Cx, owner: &Owner, kind: Kind, registered: &Registered, page_size:
         let listed = |column: &str, show: &dyn Fn(&Value) -> String| {
             let fields = view.tables().to_json(&row, &audience);
             let all = fields[column].as_array().into_iter().flatten().map(show).collect::<Vec<_>>().join(", ");
-            Cell::markup(&all, html! { span.wrapped { (ui::shortened(&all, BRIEF)) } })
+            Cell::markup(&all, html! { span.wrapped { (ui::shortened(&all, MAX_SUMMARY_CHARS)) } })
         };
         let option = |it: &Value| format!("{}: {}", it["digits"].as_str().unwrap_or_default(), destination(&it["to"]));
         let hours = |opening: Option<&OpeningHours>| {
@@ -100,16 +107,16 @@ fn state_now(opening: &OpeningHours) -> &'static str {
 
 /// The phones and trunks of an account that are registered.
 #[derive(Default)]
-pub(crate) struct Registered {
+pub(crate) struct RegisteredNames {
     names: HashSet<String>,
     /// Whether all nodes have listed all their registrations.
     is_complete: bool,
 }
 
-impl Registered {
+impl RegisteredNames {
     pub(crate) async fn of(cx: &Cx, account: Option<&str>) -> Self {
         let listing = Listing { account: account.map(str::to_owned), after: None, limit: Some(api::LIMIT_MAX) };
-        let Ok(page) = control::visible::registrations(cx.control(), listing).await else { return Self::default() };
+        let Ok(page) = control::visibility::registrations(cx.control(), listing).await else { return Self::default() };
         let is_complete = !page.more && page.missing.is_empty();
         Self { names: page.registrations.into_iter().map(|it| it.name).collect(), is_complete }
     }

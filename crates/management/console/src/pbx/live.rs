@@ -4,7 +4,7 @@ use super::owner::{Owner, manages};
 use crate::change::Change;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{Problem, QueueWaits, Scope};
 use control::queues::{self, RoomAction};
 use maud::{Markup, html};
@@ -33,7 +33,7 @@ fn buttons(cx: &Cx, who: &str, actions: &[&str]) -> Cell {
     Cell::markup("", forms)
 }
 
-async fn queue(cx: &Cx, owner: &Owner, name: &str) -> Result<Markup, Halt> {
+async fn queue(cx: &Cx, owner: &Owner, name: &str) -> Result<Markup, EarlyReturn> {
     // The figures read a day of CDRs, which must not happen with every refresh.
     let tabs = ui::tabs(cx, "show", &[("now", "Now"), ("figures", "Last 24 hours")]);
     if cx.value("show") == Some("figures") {
@@ -87,7 +87,7 @@ fn figures(cx: &Cx, name: &str) -> Markup {
     }
 }
 
-async fn room(cx: &Cx, name: &str) -> Result<Markup, Halt> {
+async fn room(cx: &Cx, name: &str) -> Result<Markup, EarlyReturn> {
     let status = queues::room(cx.control(), &cx.view(), cx.principal(), name).await?;
     let rows = status.participants.iter().map(|it| {
         let state = match (it.waiting, it.muted) {

@@ -7,7 +7,7 @@ use crate::{Cx, Reply};
 use control::logins::portal_url;
 use control::provisioning;
 use maud::{Markup, html};
-use schema::{Kind, Right, RowKey};
+use schema::{CustomerRight, Kind, RowKey};
 
 /// The card on a phone's page.
 pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
@@ -31,7 +31,7 @@ pub(super) fn card(cx: &Cx, owner: &Owner, key: &RowKey) -> Markup {
             (ui::action(cx, format!("{url}/resync"), "Reload settings on the phone", Tone::Neutral))
         }
     };
-    html! { @if cx.has(Right::Passwords) { (ui::card("Automatic setup", body)) } }
+    html! { @if cx.has(CustomerRight::Passwords) { (ui::card("Automatic setup", body)) } }
 }
 
 pub(super) fn phone_settings(cx: &Cx, name: &str, password: &str) -> Markup {

@@ -5,13 +5,13 @@ use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::row_form::RowForm;
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt, Page, Reply};
+use crate::{Cx, EarlyReturn, Page, Reply};
 use api::{Problem, Scope, VoiceMessage};
-use control::recordings::WAV;
+use control::recordings::WAV_MEDIA_TYPE;
 use control::voicemail::Mailbox;
 use maud::{Markup, html};
-use schema::tables::Term;
-use schema::{Kind, Right, RowKey, Trunk};
+use schema::tables::IndexTerm;
+use schema::{CustomerRight, Kind, RowKey, Trunk};
 
 pub(super) fn mailbox_pages(path: &'static str) -> Vec<Page> {
     vec![Page::get(path, show).scope(Scope::Recordings), Page::post(path, change_settings)]
@@ -34,7 +34,7 @@ fn settings(cx: &Cx) -> Result<RowForm, Problem> {
 
 pub(crate) async fn list(cx: Cx) -> Reply {
     let (owner, view) = (Owner::requested(&cx)?, cx.view());
-    let rows = view.tables().users().find(Term::Account(cx.account()?)).filter_map(|user| {
+    let rows = view.tables().users().find(IndexTerm::Account(cx.account()?)).filter_map(|user| {
         let ((new, heard), mailbox) = (cx.tables().voicemail_counts(&user.name)?, user.voicemail.as_ref()?);
         Some(vec![
             Cell::text(&user.name).link(owner.mailbox_url(&user.name)),
@@ -58,7 +58,7 @@ fn button(cx: &Cx, url: &str, message: &VoiceMessage, action: &str, label: &str)
     ui::action(cx, format!("{url}/{}?action={action}", message.id), label, tone)
 }
 
-fn messages(cx: &Cx, url: &str, messages: &[VoiceMessage]) -> Result<Markup, Halt> {
+fn messages(cx: &Cx, url: &str, messages: &[VoiceMessage]) -> Result<Markup, EarlyReturn> {
     let cells = |it: &VoiceMessage| {
         let (action, label) = if it.heard { ("new", "Mark as new") } else { ("heard", "Mark as heard") };
         let buttons = html! {
@@ -108,7 +108,7 @@ async fn show(cx: Cx) -> Reply {
         }
         (ui::card("Messages", messages(&cx, &url, &mailbox.messages)?))
         (ui::card("Greeting", greeting))
-        @if cx.has(Right::Passwords) || cx.has(Right::Forwarding) {
+        @if cx.has(CustomerRight::Passwords) || cx.has(CustomerRight::Forwarding) {
             (ui::card("Settings", ui::form(&cx, "", "Preview", settings(&cx)?.fields(&cx))))
         }
     };
@@ -128,7 +128,7 @@ async fn audio(cx: Cx) -> Reply {
     if cx.value("action").is_some() && cx.problem.is_none() {
         return cx.redirect(url, "");
     }
-    Ok(mailbox.download(cx.control(), cx.param("message"), cx.auditor(), &cx.headers, WAV).await?)
+    Ok(mailbox.download(cx.control(), cx.param("message"), cx.auditor(), &cx.headers, WAV_MEDIA_TYPE).await?)
 }
 
 async fn change_message(cx: Cx) -> Reply {

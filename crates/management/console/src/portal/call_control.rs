@@ -5,7 +5,7 @@ use crate::commercial::page_url;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{CallAction, CallActionKind as Kind, CallActionState as State, CallParty, NewCall, NewCallAction, Problem};
-use control::{call_control, visible};
+use control::{call_control, visibility};
 use maud::{Markup, html};
 
 /// The choice among the account's SIP users; `None` if it has none.
@@ -42,7 +42,7 @@ pub(super) async fn dial(cx: Cx) -> Reply {
 
 pub(super) async fn show(cx: Cx) -> Reply {
     let (id, view) = (cx.param("id"), cx.view());
-    let call = visible::call(cx.control(), &view, cx.principal(), id, false).await?;
+    let call = visibility::call(cx.control(), &view, cx.principal(), id, false).await?;
     let actions = call_control::actions(cx.control(), &view, cx.principal(), id).await.map(|it| it.actions);
     let results: Vec<_> = actions.iter().flatten().map(result).collect();
     let is_live = call.ended.is_none();
@@ -119,7 +119,7 @@ pub(super) async fn act(cx: Cx) -> Reply {
         }
         // The action would wait for the answer, and for the actions before it.
         Kind::Hangup => {
-            visible::call(cx.control(), &view, cx.principal(), id, false).await?;
+            visibility::call(cx.control(), &view, cx.principal(), id, false).await?;
             cx.control().hangup(id.to_owned()).await?;
             "Ended the call."
         }

@@ -5,24 +5,24 @@ use crate::commercial::{amount, page_url};
 use crate::list::{Cell, Column, List, batch};
 use crate::operations::recording;
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
-use control::visible;
+use control::visibility;
 use maud::{Markup, html};
-use schema::Right;
+use schema::CustomerRight;
 
 /// The calls that a page loads.
-const BATCH: usize = 500;
+const CALLS_PER_PAGE: usize = 500;
 /// The calls on the overview.
-const LATEST: usize = 8;
+const OVERVIEW_CALLS: usize = 8;
 
 pub(super) async fn live(cx: Cx) -> Reply {
     let filter = CallFilter {
-        limit: Some(batch(&cx, "live", BATCH)),
+        limit: Some(batch(&cx, "live", CALLS_PER_PAGE)),
         after: cx.value("after").map(str::to_owned),
         ..CallFilter::default()
     };
-    let page = visible::calls(cx.control(), &cx.view(), cx.principal(), filter).await?;
+    let page = visibility::calls(cx.control(), &cx.view(), cx.principal(), filter).await?;
     let rows = page.calls.iter().map(|call| {
         let is_outbound = call.ingress_account.is_some();
         let (trunk, user) = if is_outbound {
@@ -64,7 +64,7 @@ pub(super) async fn live(cx: Cx) -> Reply {
 }
 
 async fn search(cx: &Cx, search: CdrSearch, limit: usize) -> Result<CdrPage, Problem> {
-    visible::cdrs(cx.control(), &cx.view(), cx.principal(), search, limit).await
+    visibility::cdrs(cx.control(), &cx.view(), cx.principal(), search, limit).await
 }
 
 fn time(text: &str) -> Cell {
@@ -140,7 +140,7 @@ fn called(cdr: &Cdr) -> &str {
     column(cdr, &["did", "called_in", "called_out"])
 }
 
-fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Markup, Halt> {
+fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Markup, EarlyReturn> {
     let rows = cdrs.iter().map(|cdr| {
         let (tone, result) = outcome(cdr);
         let charge = match column(cdr, &["sell_amount"]) {
@@ -176,8 +176,8 @@ fn list(cx: &Cx, cdrs: &[Cdr], more: Option<String>, hint: &str) -> Result<Marku
 }
 
 /// The last few calls. A failure of the CDR store is shown in their place.
-pub(super) async fn latest(cx: &Cx) -> Result<Markup, Halt> {
-    match search(cx, CdrSearch { call_log: Some("all".to_owned()), ..CdrSearch::default() }, LATEST).await {
+pub(super) async fn latest(cx: &Cx) -> Result<Markup, EarlyReturn> {
+    match search(cx, CdrSearch { call_log: Some("all".to_owned()), ..CdrSearch::default() }, OVERVIEW_CALLS).await {
         Ok(page) => Ok(
             html! { div.searched { (list(cx, &page.cdrs, None, "Calls appear here a few seconds after they end.")?) } },
         ),
@@ -202,7 +202,7 @@ pub(super) async fn recorded(cx: Cx) -> Reply {
 }
 
 /// The search form with further `fields`, and the matching calls of one kind.
-async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Markup, Halt> {
+async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Markup, EarlyReturn> {
     let text = |name: &str| cx.value(name).map(str::to_owned);
     let asked = CdrSearch {
         number: text("number"),
@@ -214,7 +214,7 @@ async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Mar
         ..CdrSearch::default()
     };
     // The form must stay, because a search that takes too long is narrowed there.
-    let found = match search(cx, asked, batch(cx, "calls", BATCH)).await {
+    let found = match search(cx, asked, batch(cx, "calls", CALLS_PER_PAGE)).await {
         Err(problem) if problem.status != 400 || cx.value("export").is_some() => return Err(problem.into()),
         Err(problem) => ui::problem(&problem),
         Ok(page) => html! {
@@ -236,9 +236,9 @@ async fn searched(cx: &Cx, kind: &str, fields: Markup, hint: &str) -> Result<Mar
 pub(super) async fn show(cx: Cx) -> Reply {
     let id = cx.param("id");
     // A trace expires long before its CDR, and a live call has CDRs only of its earlier parts.
-    let call = visible::call(cx.control(), &cx.view(), cx.principal(), id, true).await.ok();
+    let call = visibility::call(cx.control(), &cx.view(), cx.principal(), id, true).await.ok();
     let asked = CdrSearch { call_id: Some(id.to_owned()), ..CdrSearch::default() };
-    let rows = search(&cx, asked, BATCH).await.map(|page| page.cdrs).unwrap_or_default();
+    let rows = search(&cx, asked, CALLS_PER_PAGE).await.map(|page| page.cdrs).unwrap_or_default();
     let with = |name: &str| rows.iter().find(|cdr| !column(cdr, &[name]).is_empty());
     let answered = rows.iter().filter(|cdr| !column(cdr, &["answered"]).is_empty());
     let longest = answered.max_by_key(|cdr| column(cdr, &["duration_ms"]).parse::<u64>().ok());
@@ -265,10 +265,10 @@ pub(super) async fn show(cx: Cx) -> Reply {
     let body = html! {
         (ui::card("Summary", facts))
         @if let Some(parts) = &parts { (ui::card("Parts of this call", html! { div.searched { (parts) } })) }
-        @if with("answered").is_some() && cx.has(Right::Recordings) { (recording::card(&cx, id).await) }
+        @if with("answered").is_some() && cx.has(CustomerRight::Recordings) { (recording::card(&cx, id).await) }
         (ui::card_with("SIP messages of your equipment", pcap, trace))
     };
-    let may_control = is_live && cx.has(Right::CallControl);
+    let may_control = is_live && cx.has(CustomerRight::CallControl);
     cx.page_with(
         title,
         html! { @if may_control { (ui::primary_link(page_url(&cx, "live", id), "Control this call")) } },
@@ -335,7 +335,7 @@ pub(super) fn call_facts(cx: &Cx, call: &api::Call) -> Markup {
 }
 
 pub(super) async fn pcap(cx: Cx) -> Reply {
-    let call = visible::call(cx.control(), &cx.view(), cx.principal(), cx.param("id"), true).await;
+    let call = visibility::call(cx.control(), &cx.view(), cx.principal(), cx.param("id"), true).await;
     let call = call.map_err(|_| Problem::new(404, "there is no SIP trace of this call"))?;
     cx.download(&format!("{}.pcap", call.id), "application/vnd.tcpdump.pcap", api::pcap::write(&call.ladder).0)
 }

@@ -5,20 +5,20 @@ use crate::change::Change;
 use crate::commercial::{form_card, page_url, settings};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{Listing, Registration};
 use maud::{Markup, html};
-use schema::tables::Term;
-use schema::{Kind, Right};
+use schema::tables::IndexTerm;
+use schema::{CustomerRight, Kind};
 use serde_json::{Value, json};
 use std::collections::HashSet;
 
-const HERE: &str = "/portal/equipment";
+const EQUIPMENT_PATH: &str = "/portal/equipment";
 
 pub(super) async fn list(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.account()?);
     let listing = Listing { account: Some(name.to_owned()), after: None, limit: Some(api::LIMIT_MAX) };
-    let page = control::visible::registrations(cx.control(), listing).await?;
+    let page = control::visibility::registrations(cx.control(), listing).await?;
     let registered: HashSet<&str> = page.registrations.iter().map(|it| &*it.name).collect();
     let state = |name: &str| match registered.contains(name) {
         true => Cell::badge(Tone::Good, "registered"),
@@ -27,14 +27,14 @@ pub(super) async fn list(cx: Cx) -> Reply {
     };
     let change = |name: &str| {
         let url = page_url(&cx, "equipment/trunks", name);
-        match cx.has(Right::Addresses) || cx.has(Right::Passwords) {
+        match cx.has(CustomerRight::Addresses) || cx.has(CustomerRight::Passwords) {
             true => {
                 Cell::markup("", html! { a href=(url) aria-label={ "Change access of " (name) } { "Change access" } })
             }
             false => Cell::none(),
         }
     };
-    let trunks = view.tables().trunks().find(Term::Account(name)).filter_map(|trunk| {
+    let trunks = view.tables().trunks().find(IndexTerm::Account(name)).filter_map(|trunk| {
         let ingress = trunk.ingress.as_ref()?;
         let listed = ingress.from.iter().map(|block| match ingress.unverified.contains(block) {
             true => format!("{block} (unverified)"),
@@ -70,7 +70,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     cx.page("Trunks and devices", body)
 }
 
-fn devices(cx: &Cx, registrations: &[Registration]) -> Result<Markup, Halt> {
+fn devices(cx: &Cx, registrations: &[Registration]) -> Result<Markup, EarlyReturn> {
     let rows = registrations.iter().map(|device| {
         vec![
             Cell::text(&device.name),
@@ -103,14 +103,14 @@ pub(super) async fn trunk_form(cx: Cx) -> Reply {
     let hint = "One address or block per line, such as 192.0.2.10 or 192.0.2.0/28. Calls from elsewhere are refused.";
     let fields = html! {
         (ui::etag(&cx, &shown.key))
-        @if cx.has(Right::Addresses) {
+        @if cx.has(CustomerRight::Addresses) {
             (Field::area(&cx, "ingress.from", "Source addresses").value(sources.join("\n")).hint(hint))
             p.muted { (note) }
             @if shown.row["egress"]["gateways"].is_array() {
                 p.muted { "If you replace the address that receives your calls by one other, they go there instead." }
             }
         }
-        @if ingress["username"].is_string() && cx.has(Right::Passwords) {
+        @if ingress["username"].is_string() && cx.has(CustomerRight::Passwords) {
             (Field::secret(&cx, "ingress.password", "New password")
                 .hint("At least 12 characters. Leave it empty to keep the password."))
         }
@@ -130,7 +130,7 @@ pub(super) async fn change_trunk(cx: Cx) -> Reply {
     }
     let change = Change::new(format!("Change access of trunk {name}"));
     change.patch(own_row(&cx, Kind::Trunk, name)?.key, patch, cx.value("etag")).commit(&cx).await?;
-    cx.redirect(HERE, &format!("Trunk {name} is changed."))
+    cx.redirect(EQUIPMENT_PATH, &format!("Trunk {name} is changed."))
 }
 
 /// For bookmarks of a phone's former page.

@@ -3,7 +3,7 @@
 use crate::change::Review;
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
-use crate::{Cx, Halt, Reply};
+use crate::{Cx, EarlyReturn, Reply};
 use api::{NewTextMessage, UserPresence};
 use control::messages;
 use maud::{Markup, html};
@@ -25,7 +25,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
     cx.page("Presence and texts", body)
 }
 
-fn presence(cx: &Cx, users: &[UserPresence]) -> Result<Markup, Halt> {
+fn presence(cx: &Cx, users: &[UserPresence]) -> Result<Markup, EarlyReturn> {
     let rows = users.iter().map(|user| {
         let tone = match &*user.status {
             "available" => Tone::Good,
@@ -39,7 +39,7 @@ fn presence(cx: &Cx, users: &[UserPresence]) -> Result<Markup, Halt> {
     List::new("phones", columns).empty("No phones", "Your phones appear here.").render(cx, rows)
 }
 
-fn waiting(cx: &Cx) -> Result<Markup, Halt> {
+fn waiting(cx: &Cx) -> Result<Markup, EarlyReturn> {
     let texts = messages::list(cx.tables(), cx.principal(), cx.account()?)?.messages;
     let rows = texts.iter().map(|text| {
         vec![

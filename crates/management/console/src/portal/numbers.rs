@@ -7,17 +7,17 @@ use crate::list::{Cell, Column, List, batch};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply, service_state};
 use maud::html;
-use schema::resource::MASKED;
-use schema::tables::Term;
-use schema::{Destination, E164, Kind, Number, Right, Row};
+use schema::resource::MASKED_DESTINATION;
+use schema::tables::IndexTerm;
+use schema::{CustomerRight, Destination, E164, Kind, Number, Row};
 use serde_json::{Map, json};
 use std::sync::Arc;
 
 /// The DIDs that a page loads.
-const BATCH: usize = 2_000;
+const DIDS_PER_PAGE: usize = 2_000;
 
 /// The fields with a destination, and their labels.
-const DESTINATIONS: [(&str, &str); 6] = [
+const DESTINATION_FIELDS: [(&str, &str); 6] = [
     ("to", "Send calls to"),
     ("on_busy", "If busy"),
     ("on_no_answer", "If not answered"),
@@ -28,17 +28,17 @@ const DESTINATIONS: [(&str, &str); 6] = [
 
 /// A destination in words. `other` is what the tables show of one that is not the customer's.
 fn describe(destination: &str) -> String {
-    if destination == MASKED { "Set by your provider".to_owned() } else { ui::destination(destination) }
+    if destination == MASKED_DESTINATION { "Set by your provider".to_owned() } else { ui::destination(destination) }
 }
 
 pub(super) async fn list(cx: Cx) -> Reply {
     let (view, audience) = (cx.view(), cx.audience());
-    let (tables, search, most) = (view.tables(), crate::numbers::search(&cx), batch(&cx, "numbers", BATCH));
+    let (tables, search, most) = (view.tables(), crate::numbers::search(&cx), batch(&cx, "numbers", DIDS_PER_PAGE));
     let (filter, from) = (control::numbers::filter(&search, Some(cx.account()?)), cx.parsed::<E164>("after")?);
     let numbers: Vec<_> = filter.iter().flat_map(|filter| tables.find_numbers(filter, from)).take(most + 1).collect();
     let more = numbers.get(most).map(|row| row.number.to_string());
     let diversion = view.account(cx.account()?).and_then(|account| service_state::diversion(&cx, account));
-    let may_change = cx.has(Right::Forwarding);
+    let may_change = cx.has(CustomerRight::Forwarding);
     let cells = |did: &Arc<Number>| {
         let row = tables.to_json(&Row::Number(Arc::clone(did)), &audience);
         let number = row["number"].as_str().unwrap_or_default();
@@ -75,7 +75,7 @@ pub(super) async fn list(cx: Cx) -> Reply {
     let list = List::new("numbers", columns).more(more).empty("No numbers", "Ask your provider for one.");
     let body = html! {
         // The list's own filter covers one batch.
-        @if tables.numbers().count(Term::Account(cx.account()?)) > BATCH {
+        @if tables.numbers().count(IndexTerm::Account(cx.account()?)) > DIDS_PER_PAGE {
             (ui::filters(&cx, "Search", html! { (Field::text(&cx, "q", "Number or label").placeholder("+4420")) }))
         }
         @if let Err(problem) = &filter { (ui::problem(problem)) }
@@ -88,12 +88,12 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let (view, account) = (cx.view(), cx.account()?);
     let shown = own_row(&cx, Kind::Number, cx.param("number"))?;
     let own = own_destinations(view.tables(), account);
-    let original = (shown.row["original_to"] == MASKED).then(|| MASKED.to_owned());
+    let original = (shown.row["original_to"] == MASKED_DESTINATION).then(|| MASKED_DESTINATION.to_owned());
     let own_or_original: Vec<String> = own.iter().cloned().chain(original).collect();
     let ring_seconds = shown.row["ring_seconds"].as_u64().map(|seconds| seconds.to_string()).unwrap_or_default();
     let fields = html! {
         (ui::etag(&cx, &shown.key))
-        @for (field, label) in DESTINATIONS {
+        @for (field, label) in DESTINATION_FIELDS {
             @let current = shown.row[field].as_str().unwrap_or_default();
             @let choices = match field {
                 "to" => choices(&own_or_original, current, None),
@@ -121,10 +121,10 @@ pub(super) async fn form(cx: Cx) -> Reply {
 }
 
 fn own_destinations(tables: &schema::Tables, account: &str) -> Vec<String> {
-    let trunks = tables.trunks().find(Term::Account(account)).filter(|trunk| trunk.takes_calls());
+    let trunks = tables.trunks().find(IndexTerm::Account(account)).filter(|trunk| trunk.takes_calls());
     let mut all: Vec<_> = trunks.map(|trunk| Destination::Trunk(trunk.name.clone())).collect();
-    all.extend(tables.users().find(Term::Account(account)).map(|user| Destination::User(user.name.clone())));
-    let with_mailbox = tables.users().find(Term::Account(account)).filter(|user| user.voicemail.is_some());
+    all.extend(tables.users().find(IndexTerm::Account(account)).map(|user| Destination::User(user.name.clone())));
+    let with_mailbox = tables.users().find(IndexTerm::Account(account)).filter(|user| user.voicemail.is_some());
     all.extend(with_mailbox.map(|user| Destination::Voicemail(user.name.clone())));
     all.extend(tables.groups().keys().cloned().map(Destination::Group));
     all.extend(tables.menus().keys().cloned().map(Destination::Menu));
@@ -145,7 +145,7 @@ fn choices(own: &[String], current: &str, none: Option<&str>) -> Vec<(String, St
 
 pub(super) async fn forward(cx: Cx) -> Reply {
     let (shown, mut patch) = (own_row(&cx, Kind::Number, cx.param("number"))?, Map::new());
-    for (field, _) in DESTINATIONS {
+    for (field, _) in DESTINATION_FIELDS {
         let wanted = match cx.phone_number(&format!("{field}_number"))? {
             None => cx.value(field).map(str::to_owned),
             Some(number) => Some(format!("number:{number}")),

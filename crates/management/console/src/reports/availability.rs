@@ -3,18 +3,18 @@
 use super::{count, report};
 use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
-use crate::{Cx, Halt};
+use crate::{Cx, EarlyReturn};
 use api::{ReportQuery, ReportRow};
-use control::reports::Kind;
+use control::reports::ReportKind;
 use maud::{Markup, html};
 
 fn downtime_ms(row: &ReportRow) -> Option<u64> {
     row.downtime_seconds.map(|seconds| (seconds * 1_000.0).round() as u64)
 }
 
-pub(super) async fn of_all(cx: &Cx, query: ReportQuery, of_customers: bool) -> Result<Markup, Halt> {
+pub(super) async fn of_all(cx: &Cx, query: ReportQuery, of_customers: bool) -> Result<Markup, EarlyReturn> {
     let (by, label) = if of_customers { ("account", "Customer") } else { ("trunk", "Trunk") };
-    let times = report(cx, Kind::Availability, query.clone(), Some(by)).await?;
+    let times = report(cx, ReportKind::Availability, query.clone(), Some(by)).await?;
     let row = |row: &ReportRow| {
         let name = match row.account.as_deref() {
             Some(name) => Cell::text(name).link(cx.url_with(&[("account", name), ("report", "outages")])),
@@ -39,15 +39,15 @@ pub(super) async fn of_all(cx: &Cx, query: ReportQuery, of_customers: bool) -> R
         .sorted_by("In service")
         .empty("Nothing to measure yet", "Add a carrier and a customer first.")
         .render(cx, times.rows.iter().map(row))?;
-    let mut all = report(cx, Kind::Outages, query, None).await?.rows;
+    let mut all = report(cx, ReportKind::Outages, query, None).await?.rows;
     all.retain(|row| if of_customers { row.trunk.is_none() } else { row.trunk.is_some() || row.account.is_none() });
     Ok(html! { (ui::card("Availability", list)) (ui::card("Outages", outages(cx, "outages", &all)?)) })
 }
 
-pub(super) async fn of_customer(cx: &Cx, query: ReportQuery) -> Result<Markup, Halt> {
-    let all = report(cx, Kind::Outages, query.clone(), None).await?.rows;
+pub(super) async fn of_customer(cx: &Cx, query: ReportQuery) -> Result<Markup, EarlyReturn> {
+    let all = report(cx, ReportKind::Outages, query.clone(), None).await?.rows;
     let (of_trunks, of_service): (Vec<_>, Vec<_>) = all.into_iter().partition(|row| row.trunk.is_some());
-    let total = report(cx, Kind::Availability, query, None).await?.totals.pop().unwrap_or_default();
+    let total = report(cx, ReportKind::Availability, query, None).await?.totals.pop().unwrap_or_default();
     let Some((percent, down_ms)) = total.availability.zip(downtime_ms(&total)) else {
         return Ok(ui::empty("Not measured in this period", "Choose another period."));
     };
@@ -62,7 +62,7 @@ pub(super) async fn of_customer(cx: &Cx, query: ReportQuery) -> Result<Markup, H
     })
 }
 
-fn outages(cx: &Cx, id: &str, rows: &[ReportRow]) -> Result<Markup, Halt> {
+fn outages(cx: &Cx, id: &str, rows: &[ReportRow]) -> Result<Markup, EarlyReturn> {
     let row = |row: &ReportRow| {
         let time = |text: &Option<String>| text.as_deref().and_then(api::parse_time).map(Cell::time);
         let cause = match row.cause.as_deref().unwrap_or_default() {

@@ -1,30 +1,30 @@
 //! Renders the fields of a row.
 
-use super::layout::{Layout, has_entries, is_country};
+use super::layout::{FormLayout, has_entries, is_country};
 use super::reader::{entries, index_in, typed};
 use crate::Cx;
-use crate::ui::{self, Field, Wording};
+use crate::ui::{self, Field, MessageContext};
 use maud::{Markup, Render as _, html};
 use schema::Kind;
-use schema::column::{Column, Refers, Section, Type, plain};
+use schema::column::{Column, JsonType, ReferenceKind, Section, plain};
 use serde_json::Value;
 use std::collections::BTreeSet;
 
 /// The most entries of a list that are shown, which bounds the size of a page. Further ones stay as they are.
-const ENTRIES: usize = 300;
-const QUOTES: &str = "Write \"\" for empty text, and use quotes to keep a leading or trailing space.";
+const MAX_SHOWN_ENTRIES: usize = 300;
+const QUOTING_HINT: &str = "Write \"\" for empty text, and use quotes to keep a leading or trailing space.";
 
 /// A column with the name of its field, and its value.
-type Item<'v> = (&'static Column, String, &'v Value);
+type ColumnField<'v> = (&'static Column, String, &'v Value);
 
-pub(super) struct Fields<'f> {
+pub(super) struct FieldRenderer<'f> {
     pub(super) cx: &'f Cx,
-    pub(super) layout: Layout<'f>,
+    pub(super) layout: FormLayout<'f>,
     /// The account whose rows the pickers offer.
     pub(super) account: Option<&'f str>,
 }
 
-impl<'f> Fields<'f> {
+impl<'f> FieldRenderer<'f> {
     pub(super) fn all(&self, row: &Value) -> Markup {
         let usual = self.layout.usual();
         let value = |path: &str| path.split('.').fold(row, |table, key| &table[key]);
@@ -45,8 +45,8 @@ impl<'f> Fields<'f> {
         self.group(items.collect(), shown, false)
     }
 
-    fn group(&self, items: Vec<Item<'_>>, shown: &[&str], is_usual: bool) -> Markup {
-        let (compound, simple): (Vec<Item<'_>>, Vec<Item<'_>>) =
+    fn group(&self, items: Vec<ColumnField<'_>>, shown: &[&str], is_usual: bool) -> Markup {
+        let (compound, simple): (Vec<ColumnField<'_>>, Vec<ColumnField<'_>>) =
             items.into_iter().partition(|(column, ..)| column.nested().is_some() || has_entries(column));
         html! {
             @if !simple.is_empty() {
@@ -92,9 +92,9 @@ impl<'f> Fields<'f> {
             }
         };
         html! {
-            p.hint { (self.hint(column, name)) @if column.key == "rules" { " " (QUOTES) } }
+            p.hint { (self.hint(column, name)) @if column.key == "rules" { " " (QUOTING_HINT) } }
             div.entries {
-                @for at in used.into_iter().take(ENTRIES).chain([spare]) {
+                @for at in used.into_iter().take(MAX_SHOWN_ENTRIES).chain([spare]) {
                     div.entry role="group" aria-label={ (label) " " (at + 1) } data-entry={ (name) "[" (at) "]" } {
                         (entry(at))
                         button.small type="button" data-remove { "Remove" }
@@ -114,7 +114,7 @@ impl<'f> Fields<'f> {
         let fields: Vec<_> =
             keys.filter(|it| section.column(it).is_some()).map(|it| (it.clone(), self.label(&it))).collect();
         html! {
-            (ui::sentence(&Wording { fields: &fields, field: name }.statement(first)))
+            (ui::sentence(&MessageContext { fields: &fields, field: name }.statement(first)))
             @if let Some(zero) = meaning.split(". ").skip(1).find(|it| it.starts_with("0 ")) { " " (ui::sentence(zero)) }
             @if column.unset == "all" { " Leave it empty for all." }
             @if name == "prefix" { " Leave it empty for the default, which matches every number." }
@@ -144,7 +144,7 @@ impl<'f> Fields<'f> {
             _ if column.is_secret() => Field::secret(cx, name, label).placeholder("Unchanged if empty"),
             (_, _, Some(refers)) => self.picker(column, refers, name, label),
             (_, Some(words), _) => select(words.into_iter().map(|word| (word, word.replace('_', " "))).collect()),
-            (Type::Boolean, ..) => select(vec![("true", "yes".to_owned()), ("false", "no".to_owned())]),
+            (JsonType::Boolean, ..) => select(vec![("true", "yes".to_owned()), ("false", "no".to_owned())]),
             _ if is_country(column) => Field::country(cx, name, label),
             _ if column.key == "content" => Field::area(cx, name, label),
             _ if column.key == "timezone" => Field::zone(cx, name, label),
@@ -154,15 +154,15 @@ impl<'f> Fields<'f> {
         }
     }
 
-    fn picker(&self, column: &Column, refers: Refers, name: &str, label: &str) -> Field<'f> {
+    fn picker(&self, column: &Column, refers: ReferenceKind, name: &str, label: &str) -> Field<'f> {
         let Self { cx, account, layout } = *self;
         match refers {
-            Refers::Destination => Field::destination_among(cx, name, label, account, |kind| match column.key {
+            ReferenceKind::Destination => Field::destination_among(cx, name, label, account, |kind| match column.key {
                 "members" => matches!(kind, Kind::User | Kind::Trunk),
                 _ => kind != Kind::Plan || !matches!(layout.kind, Kind::User | Kind::Group | Kind::Menu | Kind::Queue),
             }),
-            Refers::CallerId | Refers::Number => Field::row(cx, name, label, Kind::Number, account),
-            Refers::Table(table) => match Kind::of_word(table) {
+            ReferenceKind::CallerId | ReferenceKind::Number => Field::row(cx, name, label, Kind::Number, account),
+            ReferenceKind::Table(table) => match Kind::of_word(table) {
                 Some(Kind::Zone) => {
                     Field::row(cx, name, label, Kind::Zone, None).choice("invalid", "An invalid caller ID")
                 }

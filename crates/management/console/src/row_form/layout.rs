@@ -1,13 +1,13 @@
 //! Which columns a form has, and which of them it shows first.
 
 use schema::column::Column;
-use schema::{Kind, Right, SelfService};
+use schema::{CustomerRight, Kind, SelfService};
 
 /// The keys that forms leave alone: hashes follow the password, and Tandem or imports write the others.
-const OMITTED: [&str; 8] = ["device", "logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
+const OMITTED_KEYS: [&str; 8] = ["device", "logo", "ha1", "ha1_sha256", "import", "audio", "file", "overrides"];
 
 /// The columns that most rows of a table need. Any other table shows its required and its first few columns.
-const USUAL: &[(Kind, &str)] = &[
+const PRIMARY_COLUMNS: &[(Kind, &str)] = &[
     (
         Kind::Account,
         "name kind currency billing credit_limit daily_spend_limit channels sell_deck plan numbering.country timezone email",
@@ -34,11 +34,11 @@ const USUAL: &[(Kind, &str)] = &[
     (Kind::Plan, "name order margin health"),
     (Kind::Route, "prefix trunks"),
 ];
-const FIRST_FEW: usize = 8;
+const DEFAULT_COLUMN_COUNT: usize = 8;
 
 /// Whether any form has this column.
 pub(crate) fn is_editable(kind: Kind, column: &Column) -> bool {
-    !OMITTED.contains(&column.key) && kind.child().is_none_or(|child| child.as_str() != column.key)
+    !OMITTED_KEYS.contains(&column.key) && kind.child().is_none_or(|child| child.as_str() != column.key)
 }
 
 /// Whether each item of a list has its own fields. Other lists are typed with one item per line.
@@ -56,7 +56,7 @@ fn is_within(path: &str, outer: &str) -> bool {
 }
 
 #[derive(Clone, Copy)]
-pub(super) struct Layout<'f> {
+pub(super) struct FormLayout<'f> {
     pub(super) kind: Kind,
     pub(super) only: Option<&'f [String]>,
     pub(super) is_new: bool,
@@ -66,7 +66,7 @@ pub(super) struct Layout<'f> {
     pub(super) rights: Option<SelfService>,
 }
 
-impl<'f> Layout<'f> {
+impl<'f> FormLayout<'f> {
     /// Whether the form has the column at `path`, or a part of it.
     pub(super) fn has(self, column: &Column, path: &str) -> bool {
         let is_key = self.kind.section().columns[0].key == path && matches!(path, "name" | "number");
@@ -81,7 +81,7 @@ impl<'f> Layout<'f> {
         // A list is changed as a whole.
         let changed = path.split('[').next().unwrap_or(path);
         let mut inner = column.nested().into_iter().flat_map(|section| &section.columns);
-        Right::of_column(self.kind, changed).is_some_and(|right| rights.grants(right))
+        CustomerRight::of_column(self.kind, changed).is_some_and(|right| rights.grants(right))
             || inner.any(|inner| self.is_granted(rights, inner, &format!("{path}.{}", inner.key)))
             || (self.is_new && matches!(path, "name" | "password"))
     }
@@ -89,11 +89,12 @@ impl<'f> Layout<'f> {
     /// The columns that are shown first, with their paths.
     pub(super) fn usual(self) -> Vec<(&'static Column, &'f str)> {
         let section = self.kind.section();
-        let paths: Vec<&'f str> = match (self.only, USUAL.iter().find(|(kind, _)| *kind == self.kind)) {
+        let paths: Vec<&'f str> = match (self.only, PRIMARY_COLUMNS.iter().find(|(kind, _)| *kind == self.kind)) {
             (Some(only), _) => only.iter().map(String::as_str).collect(),
             (None, Some((_, paths))) => paths.split(' ').collect(),
             (None, None) => {
-                let first = section.columns.iter().enumerate().filter(|(at, it)| *at < FIRST_FEW || it.is_required);
+                let first =
+                    section.columns.iter().enumerate().filter(|(at, it)| *at < DEFAULT_COLUMN_COUNT || it.is_required);
                 first.map(|(_, column)| column.key).collect()
             }
         };
@@ -108,7 +109,7 @@ mod tests {
 
     #[test]
     fn usual_columns_exist_and_include_the_required_ones() {
-        for (kind, paths) in USUAL {
+        for (kind, paths) in PRIMARY_COLUMNS {
             let (section, paths) = (kind.section(), Vec::from_iter(paths.split(' ')));
             assert!(paths.iter().all(|path| section.column(path).is_some()), "{kind}");
             assert!(section.columns.iter().all(|it| !it.is_required || paths.contains(&it.key)), "{kind}");
@@ -117,7 +118,7 @@ mod tests {
 
     #[test]
     fn customer_gets_only_the_columns_that_it_may_change() {
-        let layout = Layout {
+        let layout = FormLayout {
             kind: Kind::Trunk,
             only: None,
             is_new: false,

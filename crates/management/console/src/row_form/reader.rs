@@ -1,9 +1,9 @@
 //! Reads a posted form as a JSON Merge Patch (RFC 7396).
 
-use super::layout::{Layout, has_entries};
+use super::layout::{FormLayout, has_entries};
 use crate::ui;
 use api::Problem;
-use schema::column::{Column, CustomerAccess, Refers, Section, Type};
+use schema::column::{Column, CustomerAccess, JsonType, ReferenceKind, Section};
 use serde_json::{Map, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -65,14 +65,14 @@ pub(super) fn index_in(field: &str, list: &str) -> Option<usize> {
     field.strip_prefix(list)?.strip_prefix('[')?.split_once(']')?.0.parse::<u16>().ok().map(usize::from)
 }
 
-pub(super) struct Reader<'f> {
+pub(super) struct FormReader<'f> {
     /// The country of national numbers.
     pub(super) country: Option<schema::Country>,
-    pub(super) layout: Layout<'f>,
+    pub(super) layout: FormLayout<'f>,
     pub(super) posted: BTreeMap<&'f str, &'f str>,
 }
 
-impl Reader<'_> {
+impl FormReader<'_> {
     /// The fields that the user has changed from `original`. `path` is empty or ends with a dot.
     pub(super) fn changes(
         &self,
@@ -128,7 +128,7 @@ impl Reader<'_> {
     fn simple(&self, column: &Column, old: &Value, name: &str) -> Result<Option<Value>, Problem> {
         let posted = match self.posted.get(name) {
             None => return Ok(None),
-            Some(_) if column.value.refers == Some(Refers::Destination) => {
+            Some(_) if column.value.refers == Some(ReferenceKind::Destination) => {
                 ui::read_destination(name, self.country, |name| self.posted.get(name).copied())?
             }
             Some(text) => (*text).to_owned(),
@@ -145,14 +145,14 @@ impl Reader<'_> {
             return Ok(None);
         }
         let parse = |item: &&str| match column.kind() {
-            Type::Integer => item.parse::<u64>().map(Value::from).map_err(|_| {
+            JsonType::Integer => item.parse::<u64>().map(Value::from).map_err(|_| {
                 Problem::new(422, format!("`{item}` is not a whole number")).field(name).hint("use digits only")
             }),
-            Type::Boolean => Ok((*item == "true").into()),
-            Type::Text if column.value.format == Some("e164") => Ok(importer::typed_number(item, self.country)
+            JsonType::Boolean => Ok((*item == "true").into()),
+            JsonType::Text if column.value.format == Some("e164") => Ok(importer::typed_number(item, self.country)
                 .map_or_else(|| (*item).into(), |number| number.to_string().into())),
-            Type::Text if column.key == "timezone" => Ok(ui::zone_of_city(item).into()),
-            Type::Text | Type::Object(_) => Ok(unquoted(item).into()),
+            JsonType::Text if column.key == "timezone" => Ok(ui::zone_of_city(item).into()),
+            JsonType::Text | JsonType::Object(_) => Ok(unquoted(item).into()),
         };
         let mut values: Vec<Value> = items.iter().map(parse).collect::<Result<_, _>>()?;
         Ok(Some(if is_list && !values.is_empty() { values.into() } else { values.pop().unwrap_or_default() }))
@@ -166,8 +166,8 @@ mod tests {
     use serde_json::json;
 
     fn read(kind: Kind, original: &Value, form: &[(&'static str, &'static str)]) -> Result<Value, Problem> {
-        let layout = Layout { kind, only: None, is_new: original.is_null(), has_account: false, rights: None };
-        Reader { country: None, layout, posted: form.iter().copied().collect() }
+        let layout = FormLayout { kind, only: None, is_new: original.is_null(), has_account: false, rights: None };
+        FormReader { country: None, layout, posted: form.iter().copied().collect() }
             .changes(kind.section(), original, "")
             .map(Value::Object)
     }

@@ -7,7 +7,7 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply, url};
 use api::Problem;
 use maud::{Markup, html};
-use schema::profiles::Listed;
+use schema::profiles::CatalogueEntry;
 use schema::resource::Audience;
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
@@ -15,10 +15,10 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 
 /// The plan and the screen that the first carrier brings.
-const PLAN: &str = "standard";
-const SCREEN: &str = "emergency";
+const DEFAULT_PLAN: &str = "standard";
+const DEFAULT_SCREEN: &str = "emergency";
 
-fn profile_notes(cx: &Cx, catalogue: &[Listed]) -> Markup {
+fn profile_notes(cx: &Cx, catalogue: &[CatalogueEntry]) -> Markup {
     html! {
         @for profile in catalogue.iter().map(|listed| &listed.profile).filter(|it| !it.notes.is_empty()) {
             div data-profile=(&*profile.name) hidden[cx.value("profile") != Some(&*profile.name)] {
@@ -156,8 +156,8 @@ fn items<'c>(cx: &'c Cx, field: &str) -> impl Iterator<Item = &'c str> + use<'c>
 fn routed(cx: &Cx, tables: &Tables, name: &str, change: Change) -> Change {
     let route = json!({ "prefix": "", "trunks": [name] });
     if tables.plans().is_empty() {
-        let change = change.create(Kind::Plan, None, json!({ "name": PLAN, "order": "cost" }));
-        return change.create(Kind::Route, Some(PLAN), route);
+        let change = change.create(Kind::Plan, None, json!({ "name": DEFAULT_PLAN, "order": "cost" }));
+        return change.create(Kind::Route, Some(DEFAULT_PLAN), route);
     }
     let Some(key) = RowKey::of_id(Kind::Route, cx.value("plan"), "default") else { return change };
     let Some(shown) = tables.show(&key, &Audience::Provider) else {
@@ -186,10 +186,11 @@ fn emergency_screens(cx: &Cx, tables: &Tables, trunk: &str) -> Result<BTreeMap<S
             entry.number.to_string() == number && entry.country.or(home) == country.or(home)
         };
         let listed = tables.screens().values().find_map(|it| Some((&*it.name, it.emergency.iter().position(is_same)?)));
-        let entries = screens.entry(listed.map_or(SCREEN, |(name, _)| name).to_owned()).or_insert_with_key(|name| {
-            let shown = tables.show(&RowKey::Screen(name.as_str().into()), &Audience::Provider);
-            shown.and_then(|it| it.row["emergency"].as_array().cloned()).unwrap_or_default()
-        });
+        let entries =
+            screens.entry(listed.map_or(DEFAULT_SCREEN, |(name, _)| name).to_owned()).or_insert_with_key(|name| {
+                let shown = tables.show(&RowKey::Screen(name.as_str().into()), &Audience::Provider);
+                shown.and_then(|it| it.row["emergency"].as_array().cloned()).unwrap_or_default()
+            });
         match listed.and_then(|(_, at)| entries.get_mut(at)?["trunks"].as_array_mut()) {
             Some(trunks) => trunks.push(trunk.into()),
             None => entries

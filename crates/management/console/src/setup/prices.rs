@@ -15,7 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const TITLE: &str = "Your prices";
 
 /// What the prices are derived from.
-struct Basis {
+struct PriceBasis {
     decks: Vec<String>,
     /// The currency of the prices.
     currency: Currency,
@@ -23,19 +23,19 @@ struct Basis {
     unconverted: BTreeSet<Currency>,
 }
 
-fn basis(tables: &Tables) -> Option<Basis> {
+fn basis(tables: &Tables) -> Option<PriceBasis> {
     let priced = setup::carriers(tables).filter(|(_, deck)| !deck.is_empty());
     let decks: BTreeMap<_, _> = priced.map(|(_, deck)| (deck.head.name.to_string(), deck.head.currency)).collect();
     let currency = setup::company(tables).map_or(*decks.values().next()?, |company| company.currency);
     let has_rate = |from, to| from == to || tables.exchange(from, to, api::now()).is_some();
     let unconverted =
         decks.values().copied().filter(|it| !has_rate(*it, currency) && !has_rate(currency, *it)).collect();
-    Some(Basis { decks: decks.into_keys().collect(), currency, unconverted })
+    Some(PriceBasis { decks: decks.into_keys().collect(), currency, unconverted })
 }
 
 pub(super) async fn form(cx: Cx) -> Reply {
     let view = cx.view();
-    let Some(Basis { decks, currency, unconverted }) = basis(view.tables()) else {
+    let Some(PriceBasis { decks, currency, unconverted }) = basis(view.tables()) else {
         let hint = html! { "Prices are a markup on them, so " a href="/setup" { "add a carrier" } " first." };
         return step_page(&cx, TITLE, ui::empty("No carrier's rates yet", hint));
     };

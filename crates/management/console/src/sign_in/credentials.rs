@@ -15,19 +15,19 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use totp_rs::{Builder, Secret};
 
 /// The fewest characters of a password.
-pub(super) const PASSWORD_MIN: usize = 12;
+pub(super) const MIN_PASSWORD_CHARS: usize = 12;
 
 /// A hash takes 19 MB and most of a tenth of a second, so there is one at a time.
-static HASHING: Semaphore = Semaphore::const_new(1);
-/// Limits how many of the threads that render pages may wait for [`HASHING`].
-static WAITING: Semaphore = Semaphore::const_new(6);
+static HASH_PERMIT: Semaphore = Semaphore::const_new(1);
+/// Limits how many of the threads that render pages may wait for [`HASH_PERMIT`].
+static HASH_WAITERS: Semaphore = Semaphore::const_new(6);
 /// The same for the portal's own listener, whose clients must not take the places of staff.
-static PORTAL_WAITING: Semaphore = Semaphore::const_new(4);
+static PORTAL_HASH_WAITERS: Semaphore = Semaphore::const_new(4);
 
 async fn turn(cx: &Cx) -> Result<[SemaphorePermit<'static>; 2], Problem> {
     let busy = || Problem::new(503, "too many people are signing in").hint("try again in a moment");
-    let waiting = if cx.peer.is_portal { &PORTAL_WAITING } else { &WAITING };
-    Ok([waiting.try_acquire().map_err(|_| busy())?, HASHING.acquire().await.map_err(|_| busy())?])
+    let waiting = if cx.peer.is_portal { &PORTAL_HASH_WAITERS } else { &HASH_WAITERS };
+    Ok([waiting.try_acquire().map_err(|_| busy())?, HASH_PERMIT.acquire().await.map_err(|_| busy())?])
 }
 
 fn hash(password: &str) -> Result<String, Problem> {
@@ -39,8 +39,8 @@ fn hash(password: &str) -> Result<String, Problem> {
 /// The hash of the form's `new_password`.
 pub(super) async fn new_password(cx: &Cx) -> Result<String, Problem> {
     let password = cx.raw("new_password").unwrap_or_default();
-    if password.chars().count() < PASSWORD_MIN {
-        let hint = format!("use at least {PASSWORD_MIN} characters");
+    if password.chars().count() < MIN_PASSWORD_CHARS {
+        let hint = format!("use at least {MIN_PASSWORD_CHARS} characters");
         return Err(Problem::new(422, "the password is too short").field("new_password").hint(hint));
     }
     if cx.raw("repeated") != Some(password) {

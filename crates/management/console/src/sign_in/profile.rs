@@ -3,7 +3,7 @@
 use super::{credentials, new_password_fields, renew};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Page, Reply, segment};
-use access::logins::{Login, Operation, Totp};
+use access::logins::{Login, LoginOperation, Totp};
 use api::Problem;
 use maud::html;
 
@@ -66,7 +66,7 @@ async fn show(cx: Cx) -> Reply {
 async fn change_password(cx: Cx) -> Reply {
     let (Login { name, version, .. }, _) = credentials::verify(&cx, &own_login(&cx)?.name, false).await?;
     let password = credentials::new_password(&cx).await?;
-    let operation = |session| Operation::SetPassword { version, password, session };
+    let operation = |session| LoginOperation::SetPassword { version, password, session };
     renew(&cx, &name, operation, ("/profile", "Password changed.")).await
 }
 
@@ -110,5 +110,5 @@ async fn change_totp(cx: Cx) -> Reply {
         })?;
         (Some(Totp { secret, last_step }), "Second factor turned on.")
     };
-    renew(&cx, &name, |session| Operation::SetTotp { version, totp, session }, ("/profile", done)).await
+    renew(&cx, &name, |session| LoginOperation::SetTotp { version, totp, session }, ("/profile", done)).await
 }

@@ -4,7 +4,7 @@ use super::{credentials, new_password_fields};
 use crate::session::find_login;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
-use access::logins::{Login, Operation};
+use access::logins::{Login, LoginOperation};
 use api::Problem;
 use control::logins::ticket;
 use control::self_service::{mail_origin, offer_recovery};
@@ -25,7 +25,7 @@ pub(super) async fn request_form(cx: Cx) -> Reply {
 }
 
 pub(super) async fn request(cx: Cx) -> Reply {
-    let name = cx.required("name")?.chars().take(access::tokens::NAME_MAX + 1).collect::<String>().to_lowercase();
+    let name = cx.required("name")?.chars().take(access::tokens::MAX_NAME_BYTES + 1).collect::<String>().to_lowercase();
     let (origin, auditor, now) = (origin(&cx)?, cx.auditor_as(""), Instant::now());
     let mut throttle = cx.app.reset_throttle.lock();
     if !throttle.wait(&name, cx.peer.address, now).is_zero() {
@@ -63,7 +63,7 @@ pub(super) async fn reset(cx: Cx) -> Reply {
     let Login { name, version, .. } = recovering(&cx)?;
     let password = credentials::new_password(&cx).await?;
     // All sessions end and none starts, so access to the mailbox does not replace a second factor.
-    let operation = Operation::SetPassword { version, password, session: ticket(Duration::ZERO).1 };
+    let operation = LoginOperation::SetPassword { version, password, session: ticket(Duration::ZERO).1 };
     cx.auditor_as(&name).change(&name, operation, "Set a new password with a mailed link").await?;
     cx.skip_audit();
     cx.redirect("/login", "Your password is changed. Sign in with it.")

@@ -3,43 +3,44 @@
 //! All state of an attempt is in one cookie, so another node may finish it.
 
 use super::{is_local_path, next, start_session, with_session};
-use crate::oidc::{Attempt, Identity, Provider};
-use crate::session::SESSION;
+use crate::oidc::{Identity, IdentityProvider, SignInAttempt};
+use crate::session::SESSION_LIFETIME;
 use crate::{Cx, Reply};
-use access::logins::Operation;
+use access::logins::LoginOperation;
 use api::{Code, Problem};
 use control::logins::{random_secret, ticket};
 
-pub(super) const START: &str = "/login/oidc";
-pub(super) const CALLBACK: &str = "/login/oidc/callback";
+pub(super) const START_PATH: &str = "/login/oidc";
+pub(super) const CALLBACK_PATH: &str = "/login/oidc/callback";
 
 /// The cookie that holds the attempt's secret, a colon and the page to continue on.
-const COOKIE: &str = "tandem_oidc";
+const OIDC_COOKIE: &str = "tandem_oidc";
 /// How long a user may take at the provider.
 const ATTEMPT_SECONDS: u64 = 900;
 /// The longest path to continue on, in bytes, so that the escaped cookie fits a proxy's buffer for response headers.
-const NEXT_MAX: usize = 700;
+const MAX_NEXT_PATH_BYTES: usize = 700;
 
-pub(super) fn provider(cx: &Cx) -> Result<&Provider, Problem> {
+pub(super) fn provider(cx: &Cx) -> Result<&IdentityProvider, Problem> {
     let provider = cx.app.provider.as_ref().filter(|_| !cx.peer.is_portal);
     provider.ok_or_else(|| Problem::new(404, "single sign-on is not available here").hint("sign in with a password"))
 }
 
 /// The Host header can be used, because the provider accepts only registered redirect URIs (OIDC Core §3.1.2.1).
-fn attempt(cx: &Cx, secret: &str) -> Attempt {
+fn attempt(cx: &Cx, secret: &str) -> SignInAttempt {
     let host = cx.headers.get("host").and_then(|host| host.to_str().ok()).unwrap_or_default();
-    Attempt::new(secret, format!("{}://{host}{CALLBACK}", if cx.peer.is_https { "https" } else { "http" }))
+    SignInAttempt::new(secret, format!("{}://{host}{CALLBACK_PATH}", if cx.peer.is_https { "https" } else { "http" }))
 }
 
 pub(super) async fn start(cx: Cx) -> Reply {
-    let (secret, next) = (random_secret(), Some(next(&cx)).filter(|next| next.len() <= NEXT_MAX).unwrap_or("/"));
+    let (secret, next) =
+        (random_secret(), Some(next(&cx)).filter(|next| next.len() <= MAX_NEXT_PATH_BYTES).unwrap_or("/"));
     let mut response = cx.redirect(provider(&cx)?.authorization_url(&attempt(&cx, &secret))?, "")?;
-    cx.set_cookie(&mut response, COOKIE, &format!("{secret}:{next}"), ATTEMPT_SECONDS);
+    cx.set_cookie(&mut response, OIDC_COOKIE, &format!("{secret}:{next}"), ATTEMPT_SECONDS);
     Ok(response)
 }
 
 pub(super) async fn finish(cx: Cx) -> Reply {
-    let (provider, cookie) = (provider(&cx)?, cx.cookie(COOKIE).unwrap_or_default());
+    let (provider, cookie) = (provider(&cx)?, cx.cookie(OIDC_COOKIE).unwrap_or_default());
     let started = cookie.split_once(':').map(|(secret, next)| (attempt(&cx, secret), next));
     let (attempt, next) = started
         .filter(|(attempt, next)| cx.raw("state") == Some(attempt.state.as_str()) && is_local_path(next))
@@ -49,7 +50,7 @@ pub(super) async fn finish(cx: Cx) -> Reply {
         return Err(problem.hint(cx.value("error_description").unwrap_or("sign in again")).into());
     }
     let mut response = sign_in(&cx, provider.identify(&attempt, cx.required("code")?)?, next).await?;
-    cx.set_cookie(&mut response, COOKIE, "", 0);
+    cx.set_cookie(&mut response, OIDC_COOKIE, "", 0);
     Ok(response)
 }
 
@@ -60,13 +61,15 @@ async fn sign_in(cx: &Cx, Identity { subject, name, role }: Identity, next: &str
     let Some(role) = role.map(api::Role::as_str) else {
         tracing::warn!(login = name, address = %cx.peer.address, "console: rejected a single sign-on that matches none of [http.oidc] roles");
         if known.is_some() {
-            cx.auditor_as(&name).change(&name, Operation::Delete, "Lost its role at the identity provider").await?;
+            cx.auditor_as(&name)
+                .change(&name, LoginOperation::Delete, "Lost its role at the identity provider")
+                .await?;
         }
         let problem = Problem::new(403, format!("the identity provider gives `{name}` no role in this console"));
         return Err(problem.hint("ask an administrator").into());
     };
-    let (secret, session) = ticket(SESSION);
-    let operation = Operation::SingleSignOn { subject, role: role.to_owned(), session };
+    let (secret, session) = ticket(SESSION_LIFETIME);
+    let operation = LoginOperation::SingleSignOn { subject, role: role.to_owned(), session };
     // A session that starts without a quorum has the stored role.
     let (known, action) = (known.filter(|login| login.role == role), format!("Signed in by single sign-on as {role}"));
     match start_session(cx, &name, known, operation, &action).await {

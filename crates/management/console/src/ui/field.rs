@@ -65,7 +65,7 @@ pub(crate) fn etag(cx: &Cx, key: &RowKey) -> Markup {
     hidden("etag", cx.value("etag").filter(|_| !is_shown).map_or_else(current, str::to_owned))
 }
 
-enum Control {
+enum FieldControl {
     /// An `input` element of this type.
     Input(&'static str),
     Number,
@@ -78,7 +78,7 @@ pub(crate) struct Field<'c> {
     cx: &'c Cx,
     name: String,
     label: String,
-    control: Control,
+    control: FieldControl,
     default: String,
     hint: Option<Markup>,
     placeholder: Option<String>,
@@ -95,7 +95,7 @@ pub(crate) struct Field<'c> {
 }
 
 impl<'c> Field<'c> {
-    fn new(cx: &'c Cx, name: &str, label: &str, control: Control) -> Self {
+    fn new(cx: &'c Cx, name: &str, label: &str, control: FieldControl) -> Self {
         Self {
             cx,
             name: name.to_owned(),
@@ -115,17 +115,17 @@ impl<'c> Field<'c> {
     }
 
     pub(crate) fn text(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Input("text"))
+        Self::new(cx, name, label, FieldControl::Input("text"))
     }
 
     /// A text field for a decimal. Browsers would localise the value of a number field.
     pub(crate) fn number(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Number)
+        Self::new(cx, name, label, FieldControl::Number)
     }
 
     /// Never shows a submitted value again.
     pub(crate) fn password(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Input("password")).autocomplete("new-password")
+        Self::new(cx, name, label, FieldControl::Input("password")).autocomplete("new-password")
     }
 
     /// A password in the tables. Empty means unchanged there, so a form that is shown again must still hold it.
@@ -134,24 +134,24 @@ impl<'c> Field<'c> {
     }
 
     pub(crate) fn area(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Area)
+        Self::new(cx, name, label, FieldControl::Area)
     }
 
     /// Submits `true` if it is ticked. Any default other than `false` ticks it.
     pub(crate) fn checkbox(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Input("checkbox"))
+        Self::new(cx, name, label, FieldControl::Input("checkbox"))
     }
 
     pub(crate) fn datetime(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Input("datetime-local"))
+        Self::new(cx, name, label, FieldControl::Input("datetime-local"))
     }
 
     pub(crate) fn date(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Input("date"))
+        Self::new(cx, name, label, FieldControl::Input("date"))
     }
 
     pub(crate) fn file(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self::new(cx, name, label, Control::Input("file"))
+        Self::new(cx, name, label, FieldControl::Input("file"))
     }
 
     /// `choices` are values with their labels.
@@ -162,12 +162,12 @@ impl<'c> Field<'c> {
         choices: impl IntoIterator<Item = (impl ToString, impl ToString)>,
     ) -> Self {
         let choices = choices.into_iter().map(|(value, label)| (value.to_string(), label.to_string())).collect();
-        Self::new(cx, name, label, Control::Select(choices))
+        Self::new(cx, name, label, FieldControl::Select(choices))
     }
 
     /// Adds a choice to a select, or renames the one with this value.
     pub(crate) fn choice(mut self, value: impl ToString, label: impl ToString) -> Self {
-        if let Control::Select(choices) = &mut self.control {
+        if let FieldControl::Select(choices) = &mut self.control {
             let new = (value.to_string(), label.to_string());
             match choices.iter_mut().find(|(own, _)| *own == new.0) {
                 Some(known) => *known = new,
@@ -207,12 +207,12 @@ impl<'c> Field<'c> {
 impl Render for Field<'_> {
     fn render(&self) -> Markup {
         let Self { cx, name, label, control, hint, placeholder, is_required, source, role, .. } = self;
-        let is_checkbox = matches!(control, Control::Input("checkbox"));
+        let is_checkbox = matches!(control, FieldControl::Input("checkbox"));
         // A browser omits a checkbox that is not ticked.
         let default = if is_checkbox && !cx.form.is_empty() { "" } else { &self.default };
         let value = cx.raw(name).unwrap_or(default);
         let number = value.strip_prefix("number:").filter(|_| self.is_destination);
-        let value = if number.is_some() { picker::TYPED } else { value };
+        let value = if number.is_some() { picker::TYPED_NUMBER_CHOICE } else { value };
         cx.drawn.lock().labels.push((name.clone(), label.clone()));
         let problems = cx.problem.iter().flat_map(|first| std::iter::once(first).chain(&first.more));
         let is_named = |field: &str| {
@@ -242,13 +242,13 @@ impl Render for Field<'_> {
             div.field.check[is_checkbox] {
                 label for=(id) { (label) }
                 @match control {
-                    Control::Input(kind) => { (input(kind, None)) }
-                    Control::Number => { (input("text", Some("decimal"))) }
-                    Control::Area => {
+                    FieldControl::Input(kind) => { (input(kind, None)) }
+                    FieldControl::Number => { (input("text", Some("decimal"))) }
+                    FieldControl::Area => {
                         textarea id=(id) name=(name) rows=(value.lines().count().clamp(2, 12) + 1) placeholder=[placeholder]
                             required[*is_required] aria-invalid=[invalid] aria-describedby=[described] { (value) }
                     }
-                    Control::Select(choices) => {
+                    FieldControl::Select(choices) => {
                         select id=(id) name=(name) required[*is_required] aria-invalid=[invalid] aria-describedby=[described]
                             data-role=[role] {
                             @for (own, label) in choices { option value=(own) selected[own == value] { (label) } }

@@ -1,7 +1,7 @@
 //! What forms, previews and messages call the columns of the tables, and their values.
 
 use schema::Kind;
-use schema::resource::MASKED;
+use schema::resource::MASKED_DESTINATION;
 
 /// The words of keys that are written in capitals.
 const ACRONYMS: &str = "api bic cdr cps dtmf iban id isup lrn mwi pin prack sdp sip siprec srtp tls udp uri url";
@@ -70,7 +70,7 @@ const LABELS: &[(&str, &str)] = &[
 ];
 
 /// The tables whose rows can be destinations.
-pub(super) const DESTINATIONS: [(Kind, &str); 9] = [
+pub(super) const DESTINATION_TABLES: [(Kind, &str); 9] = [
     (Kind::User, "Phone"),
     (Kind::Trunk, "Trunk"),
     (Kind::Group, "Ring group"),
@@ -107,11 +107,11 @@ pub(crate) fn label(path: &str) -> String {
 
 /// `Ring group sales` for `group:sales`.
 pub(crate) fn destination(value: &str) -> String {
-    if value == MASKED {
+    if value == MASKED_DESTINATION {
         return "Set by your provider".to_owned();
     }
     let Some((table, name)) = value.split_once(':') else { return value.to_owned() };
-    match DESTINATIONS.iter().find(|(kind, _)| kind.as_str() == table) {
+    match DESTINATION_TABLES.iter().find(|(kind, _)| kind.as_str() == table) {
         Some((_, noun)) => format!("{noun} {name}"),
         None if table == "number" => name.to_owned(),
         None if table == "voicemail" => format!("Voicemail of {name}"),

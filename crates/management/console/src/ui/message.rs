@@ -7,13 +7,13 @@ use schema::column::Section;
 use std::sync::LazyLock;
 
 /// What marks a clause as advice for the command line or the API.
-const FOR_OTHER_CLIENTS: [&str; 5] = ["`--", "=true`", "/api/", "PATCH", "see `tandem "];
+const CLI_ADVICE_MARKERS: [&str; 5] = ["`--", "=true`", "/api/", "PATCH", "see `tandem "];
 /// Where such advice begins in a clause that is otherwise of use.
-const TAILS: [&str; 4] = [" (`--", ": `--", ", in one request to /api/", ", without quotes"];
-const SHELL_FOR_SECRET: &str = "generate one with `echo whsec_$(openssl rand -base64 32)`";
+const CLI_ADVICE_PREFIXES: [&str; 4] = [" (`--", ": `--", ", in one request to /api/", ", without quotes"];
+const SECRET_SHELL_HINT: &str = "generate one with `echo whsec_$(openssl rand -base64 32)`";
 
 /// The paths of all columns, such as `trunk.ingress.from`.
-static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
+static COLUMN_PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
     fn collect(section: &Section, above: &str, paths: &mut Vec<String>) {
         for column in &section.columns {
             let path = format!("{above}.{}", column.key);
@@ -32,14 +32,14 @@ static PATHS: LazyLock<Vec<String>> = LazyLock::new(|| {
 
 /// What a message is about.
 #[derive(Clone, Copy, Default)]
-pub(crate) struct Wording<'f> {
+pub(crate) struct MessageContext<'f> {
     /// The names and labels of the page's fields.
     pub(crate) fields: &'f [(String, String)],
     /// The path of the field in question; empty if it is unknown.
     pub(crate) field: &'f str,
 }
 
-impl Wording<'_> {
+impl MessageContext<'_> {
     /// An error, warning or description. Its first clause always stays.
     pub(crate) fn statement(self, message: &str) -> String {
         self.labelled(&for_browser(message, 1))
@@ -48,7 +48,7 @@ impl Wording<'_> {
     /// How to fix an error. It is empty if a page offers no such way.
     pub(crate) fn hint(self, hint: &str) -> String {
         // Hexadecimal digits are also Base64.
-        let offered = hint.replace(SHELL_FOR_SECRET, &format!("you can use `whsec_{}`", random_secret()));
+        let offered = hint.replace(SECRET_SHELL_HINT, &format!("you can use `whsec_{}`", random_secret()));
         let text = self.labelled(&for_browser(&offered, 0));
         match self.on_form("across").filter(|_| hint.contains("`move=") || hint.contains("`allow_foreign=")) {
             Some(label) if text.is_empty() => format!("if that is intended, tick “{label}”"),
@@ -67,12 +67,13 @@ impl Wording<'_> {
     /// The label for a word in backticks, unless it is more likely a value. `table` is the message's first word.
     fn of_key(self, key: &str, table: &str) -> Option<String> {
         let is_near = |path: &&String| key.contains(['_', '.']) || path.split('.').next() == Some(table);
-        let known = || PATHS.iter().filter(is_near).find(|path| ends_with(path, key)).map(|path| label(path));
+        let known = || COLUMN_PATHS.iter().filter(is_near).find(|path| ends_with(path, key)).map(|path| label(path));
         self.on_form(key).or_else(known)
     }
 
     fn labelled(self, message: &str) -> String {
-        let is_table = |word: &str| Kind::of_word(word).is_some() || PATHS.iter().any(|path| ends_with(path, word));
+        let is_table =
+            |word: &str| Kind::of_word(word).is_some() || COLUMN_PATHS.iter().any(|path| ends_with(path, word));
         // The readers of rows name the key and its table.
         let (mut text, rest) = match message.splitn(5, '`').collect::<Vec<_>>()[..] {
             ["", key, " of ", table, rest] if is_table(table) => {
@@ -113,9 +114,10 @@ impl Wording<'_> {
 
 /// Removes the clauses that are for other clients, except among the first `kept`.
 fn for_browser(message: &str, kept: usize) -> String {
-    let is_useful = |part: &str| !part.starts_with("`tandem ") && !FOR_OTHER_CLIENTS.iter().any(|it| part.contains(it));
+    let is_useful =
+        |part: &str| !part.starts_with("`tandem ") && !CLI_ADVICE_MARKERS.iter().any(|it| part.contains(it));
     let clause = |(at, clause): (usize, &str)| {
-        let end = TAILS.iter().filter_map(|tail| clause.find(tail)).min().unwrap_or(clause.len());
+        let end = CLI_ADVICE_PREFIXES.iter().filter_map(|tail| clause.find(tail)).min().unwrap_or(clause.len());
         clause[..end].split(", or ").filter(|part| at < kept || is_useful(part)).collect::<Vec<_>>().join(", or ")
     };
     message.split("; ").enumerate().map(clause).filter(|clause| !clause.is_empty()).collect::<Vec<_>>().join("; ")
@@ -128,7 +130,7 @@ fn without_headings(text: &str) -> String {
         let rest = rest.trim_start_matches(']');
         match Kind::of_word(path) {
             Some(kind) => Some(format!("{kind}{rest}")),
-            None => PATHS.iter().any(|known| known == path).then(|| format!("“{}”{rest}", label(path))),
+            None => COLUMN_PATHS.iter().any(|known| known == path).then(|| format!("“{}”{rest}", label(path))),
         }
     };
     text.split(' ').map(|it| word(it).unwrap_or_else(|| it.to_owned())).collect::<Vec<_>>().join(" ")
@@ -149,7 +151,7 @@ mod tests {
             ("`test` is not [2001:db8::1]:5060", "`test` is not [2001:db8::1]:5060"),
             ("`--1` is not a number", "`--1` is not a number"),
         ] {
-            assert_eq!(Wording::default().statement(message), expected);
+            assert_eq!(MessageContext::default().statement(message), expected);
         }
     }
 
@@ -157,7 +159,7 @@ mod tests {
     fn hints_name_only_what_the_page_offers() {
         let fields = [("ingress.password", "Theirs"), ("egress.password", "Ours"), ("across", "Allow")];
         let fields = fields.map(|(name, label)| (name.to_owned(), label.to_owned()));
-        let form = Wording { fields: &fields, field: "egress.username" };
+        let form = MessageContext { fields: &fields, field: "egress.username" };
         let foreign = "use another, or add `allow_foreign=true` (`--allow-foreign` on the command line)";
         for (hint, expected) in [
             ("write `password = \"…\"`", "set “Ours”"),
@@ -170,7 +172,7 @@ mod tests {
         ] {
             assert_eq!(form.hint(hint), expected);
         }
-        assert_eq!(Wording::default().hint(foreign), "use another");
-        assert!(form.hint(SHELL_FOR_SECRET).starts_with("you can use `whsec_"));
+        assert_eq!(MessageContext::default().hint(foreign), "use another");
+        assert!(form.hint(SECRET_SHELL_HINT).starts_with("you can use `whsec_"));
     }
 }

@@ -2,7 +2,7 @@
 
 use super::labels::{destination, label};
 use schema::Kind;
-use schema::column::{Column, Refers};
+use schema::column::{Column, ReferenceKind};
 
 /// Splits at each `separator` that is outside the strings, lists and tables of TOML.
 fn split<'t>(text: &'t str, separator: &str) -> Vec<&'t str> {
@@ -44,7 +44,7 @@ fn value(column: &Column, toml: &str) -> String {
         return format!("[{}]", fields.join("; "));
     }
     match (within('"', '"'), toml) {
-        (Some(to), _) if column.value.refers == Some(Refers::Destination) => destination(to),
+        (Some(to), _) if column.value.refers == Some(ReferenceKind::Destination) => destination(to),
         (Some(text), _) if !text.is_empty() && text == text.trim() && !text.contains('\\') => text.to_owned(),
         (_, "(none)" | "[]") => column
             .default

@@ -3,7 +3,7 @@
 use api::Problem;
 use primitives::clock::Wall;
 use schema::tables::DeckRows;
-use sell_decks::{Comparison, Decimal, Recipe};
+use sell_decks::{ComparisonRequest, Decimal, Recipe};
 use std::str::FromStr;
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ fn field<T>(
     text.map(|text| read(text.trim()).ok_or_else(|| wrong(text))).transpose()
 }
 
-pub(super) fn comparison(query: &api::CompareQuery, decks: &[Arc<DeckRows>]) -> Result<Comparison, Problem> {
+pub(super) fn comparison(query: &api::CompareQuery, decks: &[Arc<DeckRows>]) -> Result<ComparisonRequest, Problem> {
     let Some(first) = decks.first() else {
         return Err(Problem::parameter("decks", "no trunk has a `buy_deck`").hint("name the decks to compare"));
     };
@@ -59,7 +59,7 @@ pub(super) fn comparison(query: &api::CompareQuery, decks: &[Arc<DeckRows>]) -> 
         Problem::parameter("jurisdiction", format!("`{word}` is not valid"))
             .hint("write `interstate`, `intrastate` or `indeterminate`")
     })?;
-    Ok(Comparison {
+    Ok(ComparisonRequest {
         currency: parameter("currency", query.currency.as_deref())?.unwrap_or(first.head.currency),
         prefix: parameter("prefix", query.prefix.as_deref())?.unwrap_or_default(),
         at: time("at", query.at.as_deref())?.unwrap_or_else(api::now),

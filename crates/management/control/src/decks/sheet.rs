@@ -4,12 +4,12 @@ use crate::rate_terms::terms;
 use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, SheetFormat};
 use primitives::clock::Wall;
 use schema::{Conditions, Deck, Price, Qualifier, Tables};
-use sell_decks::{Comparison, Destination, Terms};
+use sell_decks::{ComparisonRequest, Destination, PriceTerms};
 use serde::Serialize;
 use sheets::write::Content::{self, Amount, Count, Text};
 use std::collections::BTreeMap;
 
-const XLSX: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
+const XLSX_MEDIA_TYPE: &str = "application/vnd.openxmlformats-officedocument.spreadsheetml.sheet";
 
 /// A finished response body.
 #[derive(Debug)]
@@ -99,7 +99,7 @@ pub(super) fn exported<'t>(
         destination: rate.destination.to_string(),
         qualifiers: qualifiers.describe(rate.qualifier),
         surcharge: rate.qualifier.is_surcharge(),
-        price: terms(Terms::of(rate)),
+        price: terms(PriceTerms::of(rate)),
         from: time(rate.from),
         to: time(rate.to),
         closed: rate.closed,
@@ -174,7 +174,7 @@ pub(super) fn notice(notice: &RateNotice, format: SheetFormat) -> Result<Downloa
 
 /// The first `limit` destinations of a comparison.
 pub(super) fn comparison(
-    comparison: &Comparison,
+    comparison: &ComparisonRequest,
     destinations: &[Destination],
     limit: usize,
     format: SheetFormat,
@@ -245,7 +245,7 @@ fn sheet<R>(
     if format == SheetFormat::Xlsx {
         let bytes = sheets::write::workbook(title, &header, rows)
             .map_err(|error| Problem::new(422, error.what).field("format").hint(error.hint))?;
-        return Ok(Download { media_type: XLSX, file_name: Some(format!("{name}.xlsx")), bytes });
+        return Ok(Download { media_type: XLSX_MEDIA_TYPE, file_name: Some(format!("{name}.xlsx")), bytes });
     }
     let mut csv = csv::Writer::from_writer(Vec::new());
     csv.write_record(header.iter().map(|(header, _)| header)).map_err(failed)?;

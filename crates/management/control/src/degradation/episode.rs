@@ -4,13 +4,13 @@ use cdr_reports::Figures;
 use primitives::clock::Wall;
 
 /// The deviation, in standard errors, from which a subject's CDRs are worth reading.
-pub(super) const SUSPICIOUS: f64 = 3.0;
+pub(super) const SUSPECT_Z_SCORE: f64 = 3.0;
 /// The deviation from which a period is reported. It is high because thousands of subjects are tested all day.
-const CERTAIN: f64 = 5.0;
+const REPORT_Z_SCORE: f64 = 5.0;
 /// The fewest calls in a reported period.
-const FEWEST_CALLS: u32 = 5;
+const MIN_EPISODE_CALLS: u32 = 5;
 /// The fewest earlier calls that show what is usual.
-const USUAL_CALLS: u32 = 20;
+const MIN_BASELINE_CALLS: u32 = 20;
 /// A period is over once this many more good than bad calls have followed it.
 const RECOVERY_CALLS: f64 = 15.0;
 
@@ -114,7 +114,7 @@ pub(super) struct Baseline {
 impl Baseline {
     /// `None` if the symptom cannot be judged. A dialler's ASR or a satellite's PDD is bad only against its own past.
     pub(super) fn new(symptom: Symptom, earlier: &Figures) -> Option<Self> {
-        let usual = symptom.figure(earlier).filter(|_| symptom.calls(earlier) >= USUAL_CALLS);
+        let usual = symptom.figure(earlier).filter(|_| symptom.calls(earlier) >= MIN_BASELINE_CALLS);
         let ratio = |percent: f64, margin: f64| {
             let share = percent.clamp(5.0, 95.0);
             (percent, margin, (share * (100.0 - share)).sqrt())
@@ -168,7 +168,7 @@ impl Baseline {
     /// The period from bin `first` to the last bin, unless chance explains it.
     fn episode(&self, bins: &[Bin], first: usize, is_over: bool) -> Option<Episode> {
         let (calls, value) = average(&bins[first..]);
-        if calls < FEWEST_CALLS || self.deviation((calls, value)) < CERTAIN {
+        if calls < MIN_EPISODE_CALLS || self.deviation((calls, value)) < REPORT_Z_SCORE {
             return None;
         }
         // The change lies somewhere in the first bad bin or the one before. Each is a mix of good and bad calls, and

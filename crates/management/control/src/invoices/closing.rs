@@ -1,9 +1,9 @@
 //! Closes a period for many accounts, and collects what is left without an invoice.
 
-use super::{ATTEMPTS, Invoicing, contended, invoice_of, parse, problem, shortcomings, without_lines};
+use super::{Invoicing, MAX_BILLING_ATTEMPTS, contended, invoice_of, parse, problem, shortcomings, without_lines};
 use api::{ClosePeriod, ClosedAccount, ClosedPeriod, Problem};
 use cdr::{Dimension, TotalsQuery};
-use invoicing::{Billing, CallSums, Closing, Invoice, Period, SharedTotals, Uninvoiced};
+use invoicing::{AccountSnapshot, CallSums, CloseOutcome, Invoice, Period, SharedTotals, Uninvoiced};
 use ledger::credit::{Calendar, Day, Money};
 use schema::Account;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ const UNKNOWN_CURRENCY: &str = "XXX";
 
 /// What becomes of a draft.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Mode {
+pub(super) enum ClosingMode {
     Preview,
     Issue,
     /// Nobody reads the warnings first, so a draft with [`objections`] fails.
@@ -22,7 +22,7 @@ pub(super) enum Mode {
 }
 
 /// Why only an operator may issue a draft: it lacks legal details, or calls.
-fn objections(billing: &Billing<'_>, draft: &Invoice, period: Period) -> Vec<String> {
+fn objections(billing: &AccountSnapshot<'_>, draft: &Invoice, period: Period) -> Vec<String> {
     let calendar = Calendar::of(billing.account.timezone.as_deref());
     let [start, end] =
         [Day::parse(&draft.from).unwrap_or(period.first), Day(period.last.0 + 1)].map(|day| calendar.start(day));
@@ -38,7 +38,7 @@ impl Invoicing {
     pub async fn close(&self, request: &ClosePeriod) -> Result<ClosedPeriod, Problem> {
         let period = parse(&request.period)?;
         self.store()?;
-        let mode = if request.dry_run { Mode::Preview } else { Mode::Issue };
+        let mode = if request.dry_run { ClosingMode::Preview } else { ClosingMode::Issue };
         match &request.account {
             Some(account) => self.close_one(account, period, None, mode).await,
             None => Ok(self.close_many(&self.payers(), period, mode).await),
@@ -54,7 +54,7 @@ impl Invoicing {
     }
 
     /// Like [`Self::close_each`], but reads the CDRs of all accounts in one pass.
-    pub(super) async fn close_many(&self, names: &BTreeSet<String>, period: Period, mode: Mode) -> ClosedPeriod {
+    pub(super) async fn close_many(&self, names: &BTreeSet<String>, period: Period, mode: ClosingMode) -> ClosedPeriod {
         match self.survey(names, period).await {
             Ok((shared, sums, unowned)) => {
                 let mut closed = shared.close_each(names, period, sums, mode).await;
@@ -96,7 +96,7 @@ impl Invoicing {
         names: &BTreeSet<String>,
         period: Period,
         mut sums: BTreeMap<String, CallSums>,
-        mode: Mode,
+        mode: ClosingMode,
     ) -> ClosedPeriod {
         let (view, mut all) = (self.tables.view(), ClosedPeriod::default());
         for name in names {
@@ -133,32 +133,32 @@ impl Invoicing {
         account: &str,
         period: Period,
         mut surveyed: Option<CallSums>,
-        mode: Mode,
+        mode: ClosingMode,
     ) -> Result<ClosedPeriod, Problem> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_BILLING_ATTEMPTS {
             let (token, known) = (self.principal.token.clone(), surveyed.take());
-            let job = move |billing: &Billing<'_>| {
+            let job = move |billing: &AccountSnapshot<'_>| {
                 let sums = billing.read_calls(period, known)?;
                 let closing = billing.close_with(period, &sums, &token)?;
                 let (warnings, objections) = match &closing {
-                    Closing::Draft(draft, _) => (
+                    CloseOutcome::Draft(draft, _) => (
                         [shortcomings(billing, draft), billing.warnings(draft)].concat(),
                         objections(billing, draft, period),
                     ),
-                    Closing::Closed(_) | Closing::Empty => (Vec::new(), Vec::new()),
+                    CloseOutcome::Closed(_) | CloseOutcome::Empty => (Vec::new(), Vec::new()),
                 };
                 Ok((billing.uninvoiced(period, &sums, &closing)?, warnings, objections, closing, sums))
             };
             let (uninvoiced, warnings, objections, closing, sums) = self.compute(account, job).await?;
-            if mode == Mode::Unattended && !objections.is_empty() {
+            if mode == ClosingMode::Unattended && !objections.is_empty() {
                 return Err(Problem::new(409, objections.join("; ")));
             }
             surveyed = Some(sums);
             let (result, invoice) = match closing {
-                Closing::Closed(invoice) => ("already_closed", Some(*invoice)),
-                Closing::Empty => ("nothing_to_invoice", None),
-                Closing::Draft(invoice, _) if mode == Mode::Preview => ("draft", Some(*invoice)),
-                Closing::Draft(_, change) => match self.commit(account, *change).await? {
+                CloseOutcome::Closed(invoice) => ("already_closed", Some(*invoice)),
+                CloseOutcome::Empty => ("nothing_to_invoice", None),
+                CloseOutcome::Draft(invoice, _) if mode == ClosingMode::Preview => ("draft", Some(*invoice)),
+                CloseOutcome::Draft(_, change) => match self.commit(account, *change).await? {
                     Some(record) => ("issued", Some(invoice_of(&record)?)),
                     None => continue,
                 },
@@ -180,16 +180,16 @@ impl Invoicing {
             Some(account) => Arc::clone(account),
             None => self.stand_in(name, period).await?,
         };
-        let job = move |billing: &Billing<'_>| match billing.read_calls(period, surveyed) {
+        let job = move |billing: &AccountSnapshot<'_>| match billing.read_calls(period, surveyed) {
             // A vendor or a seller in a later time zone is no reason for a warning.
             Err(invoicing::Error::NotOver(_))
                 if billing.book.charged() == Money::ZERO && billing.entries.is_empty() =>
             {
                 Ok(Vec::new())
             }
-            sums => billing.uninvoiced(period, &sums?, &Closing::Empty),
+            sums => billing.uninvoiced(period, &sums?, &CloseOutcome::Empty),
         };
-        self.compute_for(invoicing::Side::Customer, account, job).await
+        self.compute_for(invoicing::BalanceSide::Customer, account, job).await
     }
 
     /// A row for a deleted account, with the currency and time zone of its last invoice, or else of its calls and UTC.

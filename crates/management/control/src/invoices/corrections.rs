@@ -1,8 +1,8 @@
 //! Posts one-off charges, credit notes, cancellations and replacements. Repeating a request has no further effect.
 
-use super::{ATTEMPTS, Invoicing, contended, shortcomings};
+use super::{Invoicing, MAX_BILLING_ATTEMPTS, contended, shortcomings};
 use api::{AmendedInvoice, Charged, Problem};
-use invoicing::{Amended, Amendment, Billing, OneOffCharge};
+use invoicing::{AccountSnapshot, Amendment, AmendmentResult, OneOffCharge};
 
 impl Invoicing {
     /// Charges an account once, or in a dry run only checks the request.
@@ -10,11 +10,11 @@ impl Invoicing {
     /// # Errors
     /// 404 for an unknown account, 422 for an invalid request, 409 if its reference belongs to something else.
     pub async fn charge(&self, account: &str, request: &OneOffCharge, dry_run: bool) -> Result<Charged, Problem> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_BILLING_ATTEMPTS {
             let (request, token) = (request.clone(), self.principal.token.clone());
-            let job = move |billing: &Billing<'_>| {
+            let job = move |billing: &AccountSnapshot<'_>| {
                 let (entry, change) = billing.charge(&request, &token)?;
-                Ok((crate::entries::entry(&entry, Some(billing.account.currency)), change))
+                Ok((crate::ledger_entries::entry(&entry, Some(billing.account.currency)), change))
             };
             let (entry, change) = self.compute(account, job).await?;
             let Some(change) = change else { return Ok(Charged { entry, known: true }) };
@@ -39,15 +39,15 @@ impl Invoicing {
     ) -> Result<AmendedInvoice, Problem> {
         let (account, mut result) = (self.record(number).await?.account, AmendedInvoice::default());
         // The round after the last commit finds nothing to do, and returns the documents with their numbers.
-        for _ in 0..=ATTEMPTS {
+        for _ in 0..=MAX_BILLING_ATTEMPTS {
             let [number, reason, token] = [number, reason, &self.principal.token].map(str::to_owned);
             let amendment = amendment.clone();
-            let job = move |billing: &Billing<'_>| {
+            let job = move |billing: &AccountSnapshot<'_>| {
                 let amended = billing.amend(&number, &amendment, &reason, &token)?;
                 let replacement = amended.documents.iter().find(|it| it.replaces.is_some());
                 Ok((replacement.map(|it| shortcomings(billing, it)).unwrap_or_default(), amended))
             };
-            let (warnings, Amended { documents, changes }) = self.compute(&account, job).await?;
+            let (warnings, AmendmentResult { documents, changes }) = self.compute(&account, job).await?;
             if dry_run || changes.is_empty() {
                 return Ok(AmendedInvoice { documents, warnings, ..result });
             }

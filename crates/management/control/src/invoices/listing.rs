@@ -2,7 +2,7 @@
 
 use super::{Invoicing, problem, without_lines};
 use api::Problem;
-use invoicing::{History, Invoice, InvoiceStatus, Settlement};
+use invoicing::{BillingHistory, Invoice, InvoiceStatus, Settlement};
 use ledger::BillingRecord;
 use ledger::credit::Calendar;
 use std::collections::BTreeMap;
@@ -48,7 +48,7 @@ impl Invoicing {
     async fn settlements(&self, account: &str) -> Result<BTreeMap<String, Settlement>, Problem> {
         let (view, (records, entries)) = (self.tables.view(), self.past(account).await?);
         let today = Calendar::of(view.account(account).and_then(|it| it.timezone.as_deref())).day(self.now());
-        let settle = move || History::parse(&records)?.settlements(&entries, today);
+        let settle = move || BillingHistory::parse(&records)?.settlements(&entries, today);
         supervise::blocking(settle).await.map_err(|error| problem(&error))
     }
 

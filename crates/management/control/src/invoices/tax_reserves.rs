@@ -3,7 +3,7 @@
 use super::Invoicing;
 use crate::ControlPlane;
 use api::Principal;
-use ledger::Counter;
+use ledger::RecordCounter;
 use ledger::credit::{Calendar, Day, Money};
 use primitives::clock::Wall;
 use raft_store::Handle;
@@ -14,21 +14,21 @@ use std::time::Duration;
 
 /// The delay between noticing a change and reading its entries, which are stored after the ledger in memory has changed.
 /// It also limits the rounds of a busy ledger.
-const PAUSE: Duration = Duration::from_millis(500);
+const DEBOUNCE_DELAY: Duration = Duration::from_millis(500);
 /// The delay after a round in which an account failed.
-const AGAIN: Duration = Duration::from_secs(2);
+const RETRY_DELAY: Duration = Duration::from_secs(2);
 
 /// An account whose tax is reserved.
 struct Customer {
     /// The rows of the customer and its seller.
     rows: [Arc<Account>; 2],
     calendar: Calendar,
-    computed_from: Option<Inputs>,
+    computed_from: Option<ReserveInputs>,
 }
 
 /// What a reserve depends on besides the tables.
 #[derive(Clone, Copy, PartialEq, Eq)]
-struct Inputs {
+struct ReserveInputs {
     funding: Money,
     records: u64,
     today: Day,
@@ -47,7 +47,7 @@ pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane) {
         }
         drop(view);
         let due = outdated(tables, &mut customers, control.time());
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(DEBOUNCE_DELAY).await;
         let principal =
             Principal { token: String::new(), role: None, scopes: Vec::new(), account: None, expires: None };
         let (invoicing, mut has_failed) = (Invoicing::new(tables, control, principal), false);
@@ -65,7 +65,7 @@ pub(crate) async fn run(tables: &Handle, control: &dyn ControlPlane) {
             }
         }
         if has_failed {
-            tokio::time::sleep(AGAIN).await;
+            tokio::time::sleep(RETRY_DELAY).await;
         } else if changes.changed().await.is_err() {
             return;
         }
@@ -87,12 +87,12 @@ fn outdated<'a>(
     tables: &Handle,
     customers: &'a mut BTreeMap<Name, Customer>,
     now: Wall,
-) -> Vec<(&'a Name, &'a mut Customer, Inputs)> {
+) -> Vec<(&'a Name, &'a mut Customer, ReserveInputs)> {
     let mut due = Vec::new();
     for (name, customer) in customers {
         let ledger = tables.ledger();
-        let records = ledger.count(&Counter::Account(name.clone()));
-        let inputs = Inputs { funding: ledger.funding(name), records, today: customer.calendar.day(now) };
+        let records = ledger.count(&RecordCounter::Account(name.clone()));
+        let inputs = ReserveInputs { funding: ledger.funding(name), records, today: customer.calendar.day(now) };
         if customer.computed_from != Some(inputs) {
             due.push((name, customer, inputs));
         }

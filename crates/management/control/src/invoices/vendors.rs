@@ -1,8 +1,8 @@
 //! The books of vendors. They reveal costs, so only staff may read them.
 
-use super::{ATTEMPTS, Invoicing, contended, parse};
+use super::{Invoicing, MAX_BILLING_ATTEMPTS, contended, parse};
 use api::Problem;
-use invoicing::{Billing, Netting, Period, Side, VendorStatement};
+use invoicing::{AccountSnapshot, BalanceSide, Netting, Period, VendorStatement};
 
 impl Invoicing {
     /// Whether an account has a vendor balance.
@@ -22,8 +22,10 @@ impl Invoicing {
     ) -> Result<VendorStatement, Problem> {
         self.principal.require_staff("a vendor statement")?;
         let period = parse(period)?;
-        self.compute_on(Side::Vendor, account, move |billing| billing.vendor_statement(period, invoiced.as_deref()))
-            .await
+        self.compute_on(BalanceSide::Vendor, account, move |billing| {
+            billing.vendor_statement(period, invoiced.as_deref())
+        })
+        .await
     }
 
     /// A vendor's closed statements without their destinations, the newest first.
@@ -32,11 +34,11 @@ impl Invoicing {
     /// As [`Self::vendor_statement`].
     pub async fn vendor_periods(&self, account: &str) -> Result<Vec<VendorStatement>, Problem> {
         self.principal.require_staff("a vendor statement")?;
-        let list = |billing: &Billing<'_>| {
+        let list = |billing: &AccountSnapshot<'_>| {
             let all = billing.history.vendor_periods().rev().map(|(period, _)| billing.vendor_statement(*period, None));
             all.map(|statement| Ok(VendorStatement { destinations: Vec::new(), ..statement? })).collect()
         };
-        self.compute_on(Side::Vendor, account, list).await
+        self.compute_on(BalanceSide::Vendor, account, list).await
     }
 
     /// The netting statement of a partner that both buys and sells.
@@ -46,24 +48,24 @@ impl Invoicing {
     pub async fn netting(&self, account: &str, period: &str) -> Result<Netting, Problem> {
         self.principal.require_staff("a netting statement")?;
         let (customer, period) = (self.statement(account, period).await?, parse(period)?);
-        let is_open = move |billing: &Billing<'_>| {
+        let is_open = move |billing: &AccountSnapshot<'_>| {
             let has_seller = billing.account.invoice.as_ref().is_some_and(|it| it.seller.is_some());
             Ok(has_seller && billing.history.closed_through() < Some(period.last))
         };
         let awaits_invoice = self.compute(account, is_open).await?;
         Ok(Netting {
             awaits_invoice,
-            ..self.compute_on(Side::Vendor, account, move |billing| billing.netting(period, customer)).await?
+            ..self.compute_on(BalanceSide::Vendor, account, move |billing| billing.netting(period, customer)).await?
         })
     }
 
     /// Closes a vendor's period, unless it is closed.
     pub(super) async fn close_vendor_period(&self, account: &str, period: Period) -> Result<(), Problem> {
-        for _ in 0..ATTEMPTS {
+        for _ in 0..MAX_BILLING_ATTEMPTS {
             let token = self.principal.token.clone();
-            let close = move |billing: &Billing<'_>| billing.close_vendor_period(period, &token);
-            let Some(change) = self.compute_on(Side::Vendor, account, close).await? else { return Ok(()) };
-            if self.commit(&Side::Vendor.book_name(account), change).await?.is_some() {
+            let close = move |billing: &AccountSnapshot<'_>| billing.close_vendor_period(period, &token);
+            let Some(change) = self.compute_on(BalanceSide::Vendor, account, close).await? else { return Ok(()) };
+            if self.commit(&BalanceSide::Vendor.book_name(account), change).await?.is_some() {
                 tracing::info!(%account, %period, "invoices: closed a vendor's period");
                 return Ok(());
             }

@@ -2,8 +2,8 @@
 
 use super::Control;
 use super::cluster::no_node;
-use super::local::Local;
-use super::question::{Answer, Question};
+use super::local::LocalResponder;
+use super::node_query::{NodeQuery, NodeReply};
 use api::Problem;
 use supervise::{Activity, Status};
 
@@ -11,8 +11,8 @@ impl Control {
     pub(super) async fn actors_of(&self, node: Option<String>) -> Result<api::Actors, Problem> {
         let Some(node) = node.filter(|node| *node != self.local.name) else { return Ok(self.local.actors().await) };
         let member = self.parts.cluster.replicated().member_named(&node).cloned().ok_or_else(|| no_node(&node))?;
-        let read = |answer| if let Answer::Actors { actors } = answer { Some(actors) } else { None };
-        let actors = self.peers.one(&member, &Question::Actors, read).await.map_err(|why| {
+        let read = |answer| if let NodeReply::Actors { actors } = answer { Some(actors) } else { None };
+        let actors = self.peers.one(&member, &NodeQuery::Actors, read).await.map_err(|why| {
             Problem::new(503, format!("node `{node}` did not report its actors: {why}"))
                 .hint("check its state and version with `tandem nodes`")
         })?;
@@ -20,7 +20,7 @@ impl Control {
     }
 }
 
-impl Local {
+impl LocalResponder {
     pub(super) async fn actors(&self) -> api::Actors {
         api::Actors { node: self.name.clone(), actors: rows(self.tree.status().await, 0) }
     }

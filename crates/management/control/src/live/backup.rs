@@ -10,9 +10,9 @@ use crate::BackupJobs;
 use crate::backup_plan::BackupPlan;
 use crate::policy::Cutoffs;
 use api::{BackupAction, NewBackupJob, Problem};
-use backups::{Backup, Calls, Config, Day, Destination, Manifest};
+use backups::{Backup, CallArchive, Config, Day, Destination, Manifest};
 use primitives::clock::Wall;
-use raft_store::Signature;
+use raft_store::Authorship;
 use std::io;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -20,24 +20,24 @@ use supervise::Service;
 use tokio::task::JoinHandle;
 
 /// The interval for checking the queue and the schedule.
-const TICK: Duration = Duration::from_millis(500);
+const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// The shortest time between two scheduled attempts.
-const RETRY: Duration = Duration::from_secs(600);
+const RETRY_INTERVAL: Duration = Duration::from_secs(600);
 /// The longest wait for one step in the cluster.
 const STEP_TIMEOUT: Duration = Duration::from_secs(3600);
 
 /// How one kind of stored data is backed up and restored.
 #[derive(Clone, Copy)]
-pub(super) struct Part {
-    pub(super) back_up: for<'j> fn(&'j Worker, &mut Calls<'j>),
-    pub(super) restore: fn(&Worker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
-    pub(super) restore_undated: fn(&Worker, &Backup<'_>, u64) -> io::Result<()>,
+pub(super) struct BackupHandlers {
+    pub(super) back_up: for<'j> fn(&'j BackupWorker, &mut CallArchive<'j>),
+    pub(super) restore: fn(&BackupWorker, &Backup<'_>, &Day, Cutoffs) -> io::Result<()>,
+    pub(super) restore_undated: fn(&BackupWorker, &Backup<'_>, u64) -> io::Result<()>,
 }
 
 /// Runs a node's backup jobs on its own thread.
-pub(super) struct Worker {
+pub(super) struct BackupWorker {
     pub(super) control: Arc<Control>,
-    parts: Vec<Part>,
+    parts: Vec<BackupHandlers>,
     jobs: Arc<BackupJobs>,
     runtime: tokio::runtime::Handle,
     /// The interval of the schedule; 0 without one.
@@ -53,7 +53,7 @@ pub(super) struct Worker {
 /// Fails with the invalid key of `[backup]`, and what is wrong with it.
 pub(super) fn service(control: &Arc<Control>, config: Option<&Config>) -> Result<Service, (&'static str, String)> {
     let Some(config) = config else { return Ok(substitute::service(control)) };
-    let mut worker = Worker::new(control, config, config.destination()?, tokio::runtime::Handle::current());
+    let mut worker = BackupWorker::new(control, config, config.destination()?, tokio::runtime::Handle::current());
     let plan = BackupPlan::new(control.parts.cluster.me(), control.local.name.clone(), config);
     control.local.policy.backups.lock().own = Some(plan);
     *control.backup_jobs.lock() = Some(Arc::clone(&worker.jobs));
@@ -61,7 +61,7 @@ pub(super) fn service(control: &Arc<Control>, config: Option<&Config>) -> Result
     Ok(Service::repeating("backup", move || {
         worker.schedule();
         worker.run_next();
-        supervise::until_tick(TICK)
+        supervise::until_tick(CHECK_INTERVAL)
     }))
 }
 
@@ -74,7 +74,7 @@ fn join<T>(task: JoinHandle<T>) -> io::Result<T> {
     supervise::wait_for(STEP_TIMEOUT, task).ok_or(io::ErrorKind::TimedOut)?.map_err(io::Error::other)
 }
 
-impl Worker {
+impl BackupWorker {
     fn new(control: &Arc<Control>, config: &Config, destination: Destination, runtime: tokio::runtime::Handle) -> Self {
         Self {
             control: Arc::clone(control),
@@ -116,7 +116,8 @@ impl Worker {
     }
 
     fn schedule(&mut self) {
-        if self.every_ms == 0 || !self.has_tables() || self.last_attempt.is_some_and(|at| at.elapsed() < RETRY) {
+        if self.every_ms == 0 || !self.has_tables() || self.last_attempt.is_some_and(|at| at.elapsed() < RETRY_INTERVAL)
+        {
             return;
         }
         if self.last_made.is_none() {
@@ -128,7 +129,7 @@ impl Worker {
         }
         if self.last_made.is_none_or(|made| made.0.abs_diff(supervise::now().wall.0) >= self.every_ms) {
             let request = NewBackupJob { action: BackupAction::Create, backup: None };
-            self.last_attempt = self.jobs.submit(request, Signature::default()).ok().map(|_| Instant::now());
+            self.last_attempt = self.jobs.submit(request, Authorship::default()).ok().map(|_| Instant::now());
         }
     }
 
@@ -182,7 +183,9 @@ impl Worker {
         ids.dedup_by_key(|id| id.split('-').next().map(str::to_owned));
         for Manifest { cluster, .. } in ids.iter().filter_map(|id| Manifest::load(&self.jobs.destination, id).ok()) {
             let books = self.control.parts.tables.ledger();
-            if books.restored_backup(&cluster).is_some() && !books.has_reached(&cluster, ledger::Stage::Balances) {
+            if books.restored_backup(&cluster).is_some()
+                && !books.has_reached(&cluster, ledger::RecoveryStage::Balances)
+            {
                 return Err(io::Error::other("a restore is unfinished; repeat it first"));
             }
         }

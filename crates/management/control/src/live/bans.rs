@@ -1,10 +1,10 @@
 //! Lists and lifts bans. Every node holds all of them, so no other node is queried.
 
 use api::Problem;
-use protection::auth::{Ban, Subject};
-use switch::{Parts, supervise};
+use protection::auth::{Ban, BanSubject};
+use switch::{Components, supervise};
 
-pub(super) fn list(parts: &Parts) -> Vec<api::Ban> {
+pub(super) fn list(parts: &Components) -> Vec<api::Ban> {
     let now = supervise::now();
     let show = |ban: &Ban| api::Ban {
         subject: ban.subject.to_string(),
@@ -14,8 +14,8 @@ pub(super) fn list(parts: &Parts) -> Vec<api::Ban> {
     parts.auth.bans(now.mono).iter().map(show).collect()
 }
 
-pub(super) fn lift(parts: &Parts, text: &str) -> Result<(), Problem> {
-    let Some(subject) = Subject::parse(text) else {
+pub(super) fn lift(parts: &Components, text: &str) -> Result<(), Problem> {
+    let Some(subject) = BanSubject::parse(text) else {
         let problem = Problem::parameter("subject", format!("`{text}` is neither an address nor a user"));
         return Err(problem.hint("write an IP address, or `user:` and a name"));
     };

@@ -3,17 +3,17 @@
 //! A change is not repeatable. So 503 means that no node has made it, and 504 that one may have.
 
 use super::Control;
-use super::local::{Local, parse};
-use super::question::{Answer, CALL_CONTROL, Question};
+use super::local::{LocalResponder, parse};
+use super::node_query::{CALL_CONTROL_PROTOCOL, NodeQuery, NodeReply};
 use api::{Code, Problem};
 use proto::{CallControlReply, ControlCallRequest, PlaceCallRequest};
 
 const NO_NEW_CALLS: &str = "takes no new calls";
-const MOVING: &str = "is moving the call, or has no quorum";
+const CALL_MOVING: &str = "is moving the call, or has no quorum";
 
 /// Whether a node that has failed to answer for this reason has certainly not acted.
 fn is_unserved(why: &str) -> bool {
-    [NO_NEW_CALLS, MOVING, "down", "fenced"].contains(&why)
+    [NO_NEW_CALLS, CALL_MOVING, "down", "fenced"].contains(&why)
 }
 
 fn unknown_outcome(node: &str, why: &str) -> Problem {
@@ -21,14 +21,18 @@ fn unknown_outcome(node: &str, why: &str) -> Problem {
         .hint("it may have taken effect: check before you retry")
 }
 
-impl Local {
-    pub(super) async fn place_call(&self, request: PlaceCallRequest) -> Answer {
-        self.parts.calls.place(request).await.map_or_else(|| Answer::refused(NO_NEW_CALLS), Answer::PlaceCall)
+impl LocalResponder {
+    pub(super) async fn place_call(&self, request: PlaceCallRequest) -> NodeReply {
+        self.parts.calls.place(request).await.map_or_else(|| NodeReply::refused(NO_NEW_CALLS), NodeReply::PlaceCall)
     }
 
-    pub(super) async fn control_call(&self, request: ControlCallRequest) -> Answer {
-        let Some(id) = parse(&request.call) else { return Answer::ControlCall(CallControlReply::default()) };
-        self.parts.calls.control(id, request.action).await.map_or_else(|| Answer::refused(MOVING), Answer::ControlCall)
+    pub(super) async fn control_call(&self, request: ControlCallRequest) -> NodeReply {
+        let Some(id) = parse(&request.call) else { return NodeReply::ControlCall(CallControlReply::default()) };
+        self.parts
+            .calls
+            .control(id, request.action)
+            .await
+            .map_or_else(|| NodeReply::refused(CALL_MOVING), NodeReply::ControlCall)
     }
 }
 
@@ -36,7 +40,9 @@ impl Control {
     /// An older node could not take such a call over.
     fn require_call_control(&self) -> Result<(), Problem> {
         let cluster = self.parts.cluster.replicated();
-        let Some(older) = cluster.members().values().find(|it| it.protocol < CALL_CONTROL) else { return Ok(()) };
+        let Some(older) = cluster.members().values().find(|it| it.protocol < CALL_CONTROL_PROTOCOL) else {
+            return Ok(());
+        };
         let what = format!("node {} runs a release without call control", older.name);
         Err(Problem::new(409, what).code(Code::UpgradeIncomplete).hint("upgrade all nodes first"))
     }
@@ -46,8 +52,8 @@ impl Control {
         if let Some(reply) = self.parts.calls.place(request.clone()).await {
             return Ok(reply);
         }
-        let (cluster, question) = (self.parts.cluster.replicated(), Question::PlaceCall(Box::new(request)));
-        let read = |reply| if let Answer::PlaceCall(reply) = reply { Some(reply) } else { None };
+        let (cluster, question) = (self.parts.cluster.replicated(), NodeQuery::PlaceCall(Box::new(request)));
+        let read = |reply| if let NodeReply::PlaceCall(reply) = reply { Some(reply) } else { None };
         for member in cluster.members().values() {
             if member.id == self.parts.cluster.me() || !member.carries() {
                 continue;
@@ -67,21 +73,21 @@ impl Control {
         self.require_call_control()?;
         let (id, is_change) = (request.call.clone(), request.action.is_some());
         let read = |reply| {
-            let Answer::ControlCall(reply) = reply else { return None };
+            let NodeReply::ControlCall(reply) = reply else { return None };
             Some(Some(reply).filter(|reply| !reply.call.is_empty()))
         };
         let own = read(self.local.control_call(request.clone()).await);
         if let Some(Some(reply)) = own {
             return Ok(Some(reply));
         }
-        let silent = match self.peers.find(&Question::ControlCall(Box::new(request)), read).await {
+        let silent = match self.peers.find(&NodeQuery::ControlCall(Box::new(request)), read).await {
             Ok(reply) => return Ok(Some(reply)),
             Err(silent) => silent,
         };
         if let Some((_, late)) = silent.iter().find(|(_, node)| is_change && !is_unserved(&node.why)) {
             return Err(unknown_outcome(&late.node, &late.why));
         }
-        if own.is_none() || silent.iter().any(|(_, node)| node.why == MOVING) {
+        if own.is_none() || silent.iter().any(|(_, node)| node.why == CALL_MOVING) {
             return Err(Problem::new(503, format!("call `{id}` is moving to another node")).hint("try again soon"));
         }
         self.not_found(&id, silent).map(|()| None)

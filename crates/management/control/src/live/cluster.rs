@@ -1,12 +1,12 @@
 //! This node's view of the cluster: the replicated state plus each node's live status.
 
 use super::Control;
-use super::peers::{Heard, exchange};
-use super::question::{Answer, Question};
+use super::node_query::{NodeQuery, NodeReply};
+use super::peers::{PeerReplies, exchange};
 use api::Missing;
 use api::Problem;
 use placement::Cluster;
-use placement::{ClusterChange, Liveness, Member, NodeId, Outcome, Stale};
+use placement::{ClusterChange, Liveness, Member, NodeId, Outcome, RejectReason};
 use raft_store::Leadership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -34,8 +34,8 @@ impl LiveStatus {
 impl Control {
     /// The live status of every node, and the nodes that did not respond.
     async fn live_statuses(&self) -> (BTreeMap<NodeId, LiveStatus>, Vec<Missing>) {
-        let read = |reply| if let Answer::Node { node } = reply { Some(*node) } else { None };
-        let Heard { replies, missing } = self.peers.ask(&Question::Node, read).await;
+        let read = |reply| if let NodeReply::Node { node } = reply { Some(*node) } else { None };
+        let PeerReplies { replies, missing } = self.peers.ask(&NodeQuery::Node, read).await;
         let cluster = &self.parts.cluster;
         let mut live_statuses: BTreeMap<NodeId, LiveStatus> = BTreeMap::new();
         for peer in cluster.mesh().map(mesh::Handle::peers).unwrap_or_default() {
@@ -122,7 +122,7 @@ impl Control {
                 Ok(())
             }
             // A fenced node returns to service when it rejoins.
-            Outcome::Stale(Stale::Fenced(_)) if !asked.draining => Ok(()),
+            Outcome::Stale(RejectReason::Fenced(_)) if !asked.draining => Ok(()),
             Outcome::Stale(stale) => Err(Problem::new(409, stale.to_string())),
         }
     }
@@ -144,7 +144,7 @@ impl Control {
             return Err(Problem::new(409, what).hint(hint));
         }
         if owned > 0 {
-            return Err(not_removed(name, &Stale::Owns(id, owned)));
+            return Err(not_removed(name, &RejectReason::Owns(id, owned)));
         }
         let loss = self.loss_by_removing(id).await?;
         if let Some(loss) = loss.as_ref().filter(|_| !force) {
@@ -182,10 +182,10 @@ impl Control {
             let risk = cluster.member(id).map(|member| self.sole_copies(member, |node| running.contains(&node)));
             let (sole_copies, copies_unknown) = risk.unwrap_or_default();
             let loss = api::Member { sole_copies, copies_unknown, ..api::Member::default() }.data_at_risk();
-            if loss.is_none() || !running.contains(&id) || began.elapsed() >= LEAVE {
+            if loss.is_none() || !running.contains(&id) || began.elapsed() >= CDR_HANDOVER_TIMEOUT {
                 return Ok(loss);
             }
-            tokio::time::sleep(LEAVE / 20).await;
+            tokio::time::sleep(CDR_HANDOVER_TIMEOUT / 20).await;
         }
     }
 
@@ -204,28 +204,28 @@ impl Control {
         if !cluster.is_up(id) || cluster.owns_any(id) || cluster.replicated().member(id).is_some_and(|it| it.witness) {
             return false;
         }
-        let answer = exchange(&self.parts, id, &Question::Leave, LEAVE).await;
-        let is_ready = matches!(answer, Ok(Some(Answer::Leave { ready: true })));
+        let answer = exchange(&self.parts, id, &NodeQuery::Leave, CDR_HANDOVER_TIMEOUT).await;
+        let is_ready = matches!(answer, Ok(Some(NodeReply::Leave { ready: true })));
         if !is_ready {
             tracing::warn!(
                 node = id,
                 "cluster: the node to be removed has not confirmed that all its CDRs are replicated"
             );
         }
-        matches!(answer, Ok(Some(Answer::Leave { ready: false })))
+        matches!(answer, Ok(Some(NodeReply::Leave { ready: false })))
     }
 }
 
 /// Timeout for a node to hand over its CDRs.
-const LEAVE: Duration = Duration::from_secs(5);
+const CDR_HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub(super) fn no_node(name: &str) -> Problem {
     let hint = "`tandem cluster status` lists its nodes";
     Problem::new(404, format!("there is no node `{name}` in the cluster")).hint(hint)
 }
 
-fn not_removed(name: &str, stale: &Stale) -> Problem {
-    let Stale::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
+fn not_removed(name: &str, stale: &RejectReason) -> Problem {
+    let RejectReason::Owns(_, shards) = stale else { return Problem::new(409, stale.to_string()) };
     Problem::new(409, format!("`{name}` still owns {shards} shards"))
         .hint("drain it first; if it has just failed, retry in a few seconds, when other nodes have its shards")
 }
@@ -327,7 +327,7 @@ mod tests {
     }
 
     #[test]
-    fn members_stand_with_their_shards_roles_and_what_is_known_of_them() {
+    fn members_are_listed_with_shards_roles_and_status() {
         let mut cluster = cluster();
         assert!(matches!(
             cluster.apply(&ClusterChange::Fence { node: 3, incarnation: 1, ends_drain: false }),

@@ -5,13 +5,13 @@ mod cdr_files;
 mod logs;
 mod recording_repair;
 
-use super::question::{Answer, COPIES, Question};
+use super::node_query::{COPIES_PROTOCOL, NodeQuery, NodeReply};
 use super::{Control, backup};
 use crate::Sample;
-use crate::inventory::{Audit, Inventories, KINDS, keepers};
+use crate::inventory::{DATA_KINDS, Inventories, ReplicaAudit, keepers};
 use crate::policy::Cutoffs;
 use api::DataCount;
-use backups::{Backup, Calls, Day};
+use backups::{Backup, CallArchive, Day};
 use placement::{Cluster, Liveness, Member, NodeId};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -22,21 +22,21 @@ use supervise::{Service, blocking, until_tick};
 use tokio::time::{Instant, sleep};
 
 /// The pause between two rounds of repair.
-const ROUND: Duration = Duration::from_secs(1);
+const REPAIR_INTERVAL: Duration = Duration::from_secs(1);
 /// The pause between two requests for the other nodes' inventories.
-const POLL: Duration = Duration::from_secs(2);
+const INVENTORY_POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How often inventories are saved while no node comes or goes, and how often a lasting failure is logged.
-const MINUTE: Duration = Duration::from_secs(60);
+const SAVE_AND_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// For how long a node may be down before its copies are made again. A reboot should not cause that.
-const GRACE: Duration = Duration::from_secs(600);
+const NODE_DOWN_GRACE: Duration = Duration::from_secs(600);
 /// The timeout of a request that waits for another node's disk.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const DISK_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a stopping node may take to copy its last data.
-const LAST_ROUND: Duration = Duration::from_secs(3);
+const FINAL_ROUND_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// One kind of stored data on this node.
 trait DataSet: Sized + Send + 'static {
-    /// Its name in [`KINDS`].
+    /// Its name in [`DATA_KINDS`].
     const KIND: &'static str;
 
     /// The state before the first round.
@@ -44,7 +44,7 @@ trait DataSet: Sized + Send + 'static {
 
     /// Does a bounded part of the work of giving every item a second copy, and returns where the copies are; `None` if
     /// that is not known yet. On a drained node, this is the hand-over.
-    fn repair(&mut self, round: &Round) -> impl Future<Output = io::Result<Option<Audit>>> + Send;
+    fn repair(&mut self, round: &RepairRound) -> impl Future<Output = io::Result<Option<ReplicaAudit>>> + Send;
 
     /// Completes when the next round should not wait for its time.
     fn has_work(&mut self) -> impl Future<Output = ()> + Send {
@@ -61,16 +61,16 @@ trait DataSet: Sized + Send + 'static {
     fn expiry(control: &Arc<Control>) -> Option<Service>;
 
     /// Adds the whole cluster's data of this kind to a backup. It blocks.
-    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>);
+    fn back_up<'j>(job: &'j backup::BackupWorker, calls: &mut CallArchive<'j>);
 
     /// Like [`Self::restore`], for data that belongs to rows rather than days. `revision` is the one that has restored
     /// the backup's tables, or 0.
-    fn restore_undated(_job: &backup::Worker, _backup: &Backup<'_>, _revision: u64) -> io::Result<()> {
+    fn restore_undated(_job: &backup::BackupWorker, _backup: &Backup<'_>, _revision: u64) -> io::Result<()> {
         Ok(())
     }
 
     /// Stores a day of what [`Self::back_up`] has added, unless it has expired. It blocks, and can be repeated.
-    fn restore(_job: &backup::Worker, _backup: &Backup<'_>, _day: &Day, _cutoffs: Cutoffs) -> io::Result<()> {
+    fn restore(_job: &backup::BackupWorker, _backup: &Backup<'_>, _day: &Day, _cutoffs: Cutoffs) -> io::Result<()> {
         Ok(())
     }
 }
@@ -79,41 +79,45 @@ trait DataSet: Sized + Send + 'static {
 struct LifeCycle {
     copies: fn(&Arc<Control>) -> Service,
     expiry: fn(&Arc<Control>) -> Option<Service>,
-    backup: backup::Part,
+    backup: backup::BackupHandlers,
 }
 
 const fn life_cycle<D: DataSet>() -> LifeCycle {
     LifeCycle {
         copies: service::<D>,
         expiry: D::expiry,
-        backup: backup::Part { back_up: D::back_up, restore: D::restore, restore_undated: D::restore_undated },
+        backup: backup::BackupHandlers {
+            back_up: D::back_up,
+            restore: D::restore,
+            restore_undated: D::restore_undated,
+        },
     }
 }
 
 /// Every kind of stored data, in the order in which it is restored.
-static DATA_SETS: [LifeCycle; KINDS.len()] = [
-    life_cycle::<logs::History>(),
+static DATA_SETS: [LifeCycle; DATA_KINDS.len()] = [
+    life_cycle::<logs::HistoryDataSet>(),
     life_cycle::<cdr_files::CdrFiles>(),
-    life_cycle::<recording_repair::Recordings>(),
-    life_cycle::<recording_repair::Voicemail>(),
-    life_cycle::<logs::Events>(),
-    life_cycle::<logs::Sinks>(),
+    life_cycle::<recording_repair::RecordingsDataSet>(),
+    life_cycle::<recording_repair::VoicemailDataSet>(),
+    life_cycle::<logs::EventsDataSet>(),
+    life_cycle::<logs::SinksDataSet>(),
 ];
 
 /// The cluster at the start of a round.
-struct Round {
+struct RepairRound {
     control: Arc<Control>,
     cluster: Arc<Cluster>,
     /// The nodes that can take a copy, the best first.
     keepers: Vec<NodeId>,
     /// The nodes whose copies need no replacement: the keepers and, unless this node is drained, those that have been
-    /// down for less than [`GRACE`].
+    /// down for less than [`NODE_DOWN_GRACE`].
     trusted: Vec<NodeId>,
     /// This node is drained and has no calls left.
     is_drained: bool,
 }
 
-impl Round {
+impl RepairRound {
     /// `None` on a witness, and while a member runs an older release. `last_seen` has when each node was last a keeper.
     fn begin(control: &Arc<Control>, last_seen: &mut BTreeMap<NodeId, Instant>) -> Option<Self> {
         let (parts, cluster, now) = (&control.parts, control.parts.cluster.replicated(), Instant::now());
@@ -123,28 +127,28 @@ impl Round {
         let running = keepers(&cluster, me, |node| !parts.cluster.is_dead(node));
         last_seen.extend(running.iter().map(|node| (*node, now)));
         let mut trusted = keepers(&cluster, me, |node| !is_drained || running.contains(&node));
-        trusted.retain(|node| last_seen.entry(*node).or_insert(now).elapsed() < GRACE);
+        trusted.retain(|node| last_seen.entry(*node).or_insert(now).elapsed() < NODE_DOWN_GRACE);
         Some(Self { control: Arc::clone(control), cluster, keepers: running, trusted, is_drained })
     }
 
     /// An empty result of this round.
-    const fn audit(&self) -> Audit {
-        Audit { holdings: Vec::new(), is_final: self.is_drained }
+    const fn audit(&self) -> ReplicaAudit {
+        ReplicaAudit { holdings: Vec::new(), is_final: self.is_drained }
     }
 
-    async fn ask<T>(&self, node: NodeId, question: Question, read: fn(Answer) -> Option<T>) -> io::Result<T> {
+    async fn ask<T>(&self, node: NodeId, question: NodeQuery, read: fn(NodeReply) -> Option<T>) -> io::Result<T> {
         let member = self.cluster.member(node).ok_or(io::ErrorKind::NotFound)?;
-        let answer = self.control.peers.one_within(member, &question, read, TIMEOUT).await;
+        let answer = self.control.peers.one_within(member, &question, read, DISK_REQUEST_TIMEOUT).await;
         answer.map_err(|why| io::Error::other(format!("{}: {why}", member.name)))
     }
 }
 
 fn is_supported(cluster: &Cluster) -> bool {
-    cluster.members().values().all(|member| member.protocol >= COPIES)
+    cluster.members().values().all(|member| member.protocol >= COPIES_PROTOCOL)
 }
 
 /// What a complete backup has beside the tables and credentials.
-pub(super) fn backup_parts() -> Vec<backup::Part> {
+pub(super) fn backup_parts() -> Vec<backup::BackupHandlers> {
     DATA_SETS.iter().map(|set| set.backup).collect()
 }
 
@@ -167,10 +171,10 @@ pub(super) fn services(control: &Arc<Control>, data_dir: &Path) -> Vec<Service> 
 fn service<D: DataSet>(control: &Arc<Control>) -> Service {
     Service::graceful(
         &format!("copies:{}", D::KIND),
-        LAST_ROUND,
+        FINAL_ROUND_TIMEOUT,
         Arc::clone(control),
         move |control, shutdown| async move {
-            let mut worker = Worker { data: D::open(&control), last_seen: BTreeMap::new(), warned: None };
+            let mut worker = RepairWorker { data: D::open(&control), last_seen: BTreeMap::new(), warned: None };
             tokio::select! {
                 biased;
                 () = shutdown.requested() => {}
@@ -183,26 +187,26 @@ fn service<D: DataSet>(control: &Arc<Control>) -> Service {
     )
 }
 
-struct Worker<D> {
+struct RepairWorker<D> {
     data: D,
     last_seen: BTreeMap<NodeId, Instant>,
     warned: Option<Instant>,
 }
 
-impl<D: DataSet> Worker<D> {
+impl<D: DataSet> RepairWorker<D> {
     async fn run(&mut self, control: &Arc<Control>) {
         loop {
             let has_succeeded = self.round(control).await;
             tokio::select! {
                 biased;
-                () = sleep(until_tick(ROUND)) => {}
+                () = sleep(until_tick(REPAIR_INTERVAL)) => {}
                 () = self.data.has_work(), if has_succeeded => tokio::task::yield_now().await,
             }
         }
     }
 
     async fn round(&mut self, control: &Arc<Control>) -> bool {
-        let result = match Round::begin(control, &mut self.last_seen) {
+        let result = match RepairRound::begin(control, &mut self.last_seen) {
             Some(round) => self.data.repair(&round).await.map(Some),
             None => Ok(None),
         };
@@ -219,7 +223,7 @@ impl<D: DataSet> Worker<D> {
 }
 
 fn warn(last: &mut Option<Instant>, kind: &str, error: &io::Error) {
-    if last.is_none_or(|at| at.elapsed() >= MINUTE) {
+    if last.is_none_or(|at| at.elapsed() >= SAVE_AND_LOG_INTERVAL) {
         *last = Some(Instant::now());
         tracing::warn!(kind, %error, "copies: failed to check or copy stored data; retrying");
     }
@@ -235,9 +239,9 @@ async fn collect(control: &Control, file: &Path) {
     }
     let mut saved = (BTreeSet::new(), Instant::now());
     loop {
-        sleep(until_tick(POLL)).await;
+        sleep(until_tick(INVENTORY_POLL_INTERVAL)).await;
         let running = control.refresh_inventories().await;
-        if running != saved.0 || saved.1.elapsed() >= MINUTE {
+        if running != saved.0 || saved.1.elapsed() >= SAVE_AND_LOG_INTERVAL {
             let (path, id) = (file.to_owned(), control.parts.cluster.replicated().id.clone());
             let all = control.local.inventories.lock().clone();
             if blocking(move || state_file::save(&path, &(id, all))).await.is_ok() {
@@ -254,8 +258,8 @@ impl Control {
         let mut running = BTreeSet::from([me]);
         let of =
             cluster.members().keys().copied().filter(|node| *node != me && !self.parts.cluster.is_up(*node)).collect();
-        let read = |answer| if let Answer::Inventories { inventories } = answer { Some(inventories) } else { None };
-        let replies = self.peers.ask(&Question::Inventories { of }, read).await.replies;
+        let read = |answer| if let NodeReply::Inventories { inventories } = answer { Some(inventories) } else { None };
+        let replies = self.peers.ask(&NodeQuery::Inventories { of }, read).await.replies;
         let mut known = self.local.inventories.lock();
         for (node, inventories) in replies {
             running.insert(node);
@@ -281,10 +285,10 @@ impl Control {
         self.local.inventories.lock().sole_copies(&cluster, member, is_running)
     }
 
-    pub(super) fn copy_samples(&self) -> [Sample; KINDS.len()] {
+    pub(super) fn copy_samples(&self) -> [Sample; DATA_KINDS.len()] {
         let (cluster, replicated) = (&self.parts.cluster, self.parts.cluster.replicated());
         let own = replicated.member(cluster.me()).map(|me| self.sole_copies(me, |node| !cluster.is_dead(node)).0);
-        KINDS.map(|kind| {
+        DATA_KINDS.map(|kind| {
             let items = own.iter().flatten().find(|count| count.kind == kind).map_or(0, |count| count.items);
             Sample::new("tandem_sole_copies", &[("kind", kind)], items as f64)
         })

@@ -1,8 +1,8 @@
 //! `tandem doctor`: collects what each node finds by itself, and compares the nodes.
 
 use super::Control;
-use super::local::{Local, blocking};
-use super::question::{Answer, Question};
+use super::local::{LocalResponder, blocking};
+use super::node_query::{NodeQuery, NodeReply};
 use crate::machine::Diagnosis;
 use api::Finding;
 use api::Severity::{Critical, Notice, Warning};
@@ -13,11 +13,11 @@ use std::sync::Arc;
 use transcoder::Codec;
 
 /// The clock offset that is reported, as in the alert rules.
-const CLOCK_MS: u64 = 1_000;
+const MAX_CLOCK_OFFSET_MS: u64 = 1_000;
 /// How long a failed emergency call is reported, in milliseconds.
 const EMERGENCY_FAILURE_MS: u64 = 3_600_000;
 /// The codecs that need libraries, with Debian's packages.
-const LIBRARIES: [(&str, &str); 4] = [
+const CODEC_LIBRARIES: [(&str, &str); 4] = [
     ("opus", "libopus0"),
     ("G729", "libbcg729-0"),
     ("AMR", "libopencore-amrnb0"),
@@ -26,9 +26,9 @@ const LIBRARIES: [(&str, &str); 4] = [
 
 impl Control {
     pub(super) async fn findings(&self) -> api::Findings {
-        let read = |answer| if let Answer::Diagnosis(diagnosis) = answer { Some(diagnosis) } else { None };
+        let read = |answer| if let NodeReply::Diagnosis(diagnosis) = answer { Some(diagnosis) } else { None };
         let (cluster, own, heard) =
-            tokio::join!(self.seen(), self.local.diagnose(), self.peers.ask(&Question::Diagnose, read));
+            tokio::join!(self.seen(), self.local.diagnose(), self.peers.ask(&NodeQuery::Diagnose, read));
         let replicated = self.parts.cluster.replicated();
         let named = |(id, diagnosis)| Some((replicated.member(id)?.name.to_string(), diagnosis));
         let mut nodes: BTreeMap<String, Diagnosis> = heard.replies.into_iter().filter_map(named).collect();
@@ -65,7 +65,7 @@ impl Control {
     }
 }
 
-impl Local {
+impl LocalResponder {
     pub(super) async fn diagnose(&self) -> Diagnosis {
         let unclosed_period = self.unclosed_period.lock().clone();
         let (machine, parts) = (Arc::clone(&self.machine), Arc::clone(&self.parts));
@@ -163,7 +163,7 @@ fn missing_codecs(view: &routing::View) -> Vec<Finding> {
         let fix = format!("install {packages}, and restart the node");
         (!Codec::described(codec, None)?.is_available()).then(|| Warning.finding("codecs", what, fix))
     };
-    LIBRARIES.into_iter().filter_map(missing).collect()
+    CODEC_LIBRARIES.into_iter().filter_map(missing).collect()
 }
 
 fn of_cluster(cluster: &api::Cluster, unchecked: &[api::Missing]) -> Vec<Finding> {
@@ -225,7 +225,7 @@ fn wrong_clocks(mut offsets: Vec<(i64, &str)>) -> Vec<Finding> {
         let what = format!("the clock is {seconds} s {side} that of {reference}, so their CDRs' times disagree");
         Warning.finding("clock", what, "run NTP on both hosts: `timedatectl set-ntp true`").on(node)
     };
-    offsets.into_iter().filter(|(offset, _)| offset.abs_diff(median) >= CLOCK_MS).map(finding).collect()
+    offsets.into_iter().filter(|(offset, _)| offset.abs_diff(median) >= MAX_CLOCK_OFFSET_MS).map(finding).collect()
 }
 
 fn differences(nodes: &BTreeMap<String, Diagnosis>) -> Vec<Finding> {

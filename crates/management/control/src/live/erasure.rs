@@ -5,19 +5,19 @@ use super::Control;
 use super::local::blocking;
 use crate::cdr_search::problem;
 use api::Problem;
-use cdr::{Cdr, Column, Filter, NUMBERS};
+use cdr::{Cdr, Column, Filter, NUMBER_COLUMNS};
 use cdr_store::Redaction;
 use primitives::clock::Wall;
-use schema::Withheld;
+use schema::VersionGate;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The pauses between sweeps of the recordings. They grow fourfold, from the first after an erasure to the longest.
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const LONGEST_PAUSE: Duration = Duration::from_secs(6 * 3_600);
+const MIN_SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+const MAX_SWEEP_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// A sweep reads all erased CDRs, so the next one waits at least this multiple of its duration.
-const REST_FACTOR: u32 = 20;
+const PAUSE_FACTOR: u32 = 20;
 
 /// Deletes the recordings of erased numbers, or marks them so that they stay hidden after their CDRs expire. It repeats,
 /// because the history indexes an erasure later, calls in progress end later, and a node that returns may copy audio back.
@@ -39,9 +39,9 @@ impl RecordingSweep {
         if self.swept_for != (redaction.checksum(), deletes) {
             (self.swept_for, self.pause) = ((redaction.checksum(), deletes), Duration::ZERO);
         }
-        let is_resting = self.last.is_some_and(|(ended, took)| ended.elapsed() < self.pause.max(took * REST_FACTOR));
+        let is_resting = self.last.is_some_and(|(ended, took)| ended.elapsed() < self.pause.max(took * PAUSE_FACTOR));
         // An older node would refuse the copy of a marker.
-        if is_resting || Withheld::from(&tables.cluster()).has("delete_erased_recordings") {
+        if is_resting || VersionGate::from(&tables.cluster()).has("delete_erased_recordings") {
             return;
         }
         let (history, store, began) = (control.local.history.clone(), Arc::clone(store), Instant::now());
@@ -49,7 +49,7 @@ impl RecordingSweep {
             tracing::warn!(%error, "recording: failed to apply erasures to the recordings; retrying");
         }
         self.last = Some((Instant::now(), began.elapsed()));
-        self.pause = (self.pause * 4).clamp(FIRST_PAUSE, LONGEST_PAUSE);
+        self.pause = (self.pause * 4).clamp(MIN_SWEEP_INTERVAL, MAX_SWEEP_INTERVAL);
     }
 }
 
@@ -113,14 +113,18 @@ pub(super) fn event_data(redaction: &Redaction, all: &str, shown: &str, timestam
     if all.contains_key("contact") {
         // A phone may register under its number.
         let at = api::parse_time(timestamp).unwrap_or_default();
-        shown.values_mut().filter(|it| redaction.is_mentioned(it, at)).for_each(|it| cdr::ERASED.clone_into(it));
+        shown
+            .values_mut()
+            .filter(|it| redaction.is_mentioned(it, at))
+            .for_each(|it| cdr::ERASED_PLACEHOLDER.clone_into(it));
         return serde_json::to_string(&shown).ok();
     }
     let all = Cdr::from_map(&all);
     let is_erased = |number: &str| redaction.is_mentioned(number, all.time(Column::Started).unwrap_or_default());
     let after = all.erased(is_erased)?;
     // A customer may see only the national form of the number.
-    let is_other_form = |number: &str| NUMBERS.iter().any(|it| all.get(*it) == number && after.get(*it) != number);
+    let is_other_form =
+        |number: &str| NUMBER_COLUMNS.iter().any(|it| all.get(*it) == number && after.get(*it) != number);
     let redacted = Cdr::from_map(&shown).erased(|number| is_erased(number) || is_other_form(number))?;
     serde_json::to_string(&with_values(shown, &redacted)).ok()
 }

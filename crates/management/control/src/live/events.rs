@@ -6,27 +6,27 @@ mod recordings;
 mod trunks;
 
 use super::Control;
-use super::local::Local;
-use super::peers::{Heard, Peers};
-use super::question::{Answer, EVENTS, PAGE_BYTES, Page, Question};
-use crate::policy::Policy;
+use super::local::LocalResponder;
+use super::node_query::{EVENTS_PROTOCOL, NodeQuery, NodeReply, PAGE_BYTES, Page};
+use super::peers::{PeerReplies, Peers};
+use crate::policy::StoragePolicy;
 use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
 use events::{Attempt, Events, Reply, Request};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use supervise::Service;
-use switch::{Node, Parts};
+use switch::{Components, Node};
 
 /// Opens a node's event log.
 pub(super) fn open(
     node: &Node,
     storage: events::Storage,
     history: cdr_store::History,
-    policy: Arc<Policy>,
+    policy: Arc<StoragePolicy>,
 ) -> Result<Arc<Events>, events::Error> {
     let parts = Arc::clone(node.parts());
     let needs_reports = Arc::clone(&parts.feed.is_on);
-    let members = Members { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
+    let members = EventCluster { peers: Peers::new(Arc::clone(&parts)), parts, history, policy };
     Events::open(storage, needs_reports, Box::new(members))
 }
 
@@ -41,29 +41,30 @@ pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
 
 /// Whether this node reports the events that concern the whole cluster. The node that owns the first shard has that
 /// role.
-pub(super) fn reports_for_cluster(parts: &Parts) -> bool {
+pub(super) fn reports_for_cluster(parts: &Components) -> bool {
     parts.cluster.acts_for(0, supervise::now().mono)
 }
 
-struct Members {
-    parts: Arc<Parts>,
+struct EventCluster {
+    parts: Arc<Components>,
     peers: Peers,
     history: cdr_store::History,
-    policy: Arc<Policy>,
+    policy: Arc<StoragePolicy>,
 }
 
-impl events::Cluster for Members {
+impl events::Cluster for EventCluster {
     fn peers(&self) -> Vec<u64> {
         let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
-        let others = replicated.members().values().filter(|member| member.id != me && member.protocol >= EVENTS);
+        let others =
+            replicated.members().values().filter(|member| member.id != me && member.protocol >= EVENTS_PROTOCOL);
         others.map(|member| member.id).collect()
     }
 
     fn ask(&self, node: u64, request: Request) -> BoxFuture<'_, Option<Reply>> {
         Box::pin(async move {
             let member = self.parts.cluster.replicated().member(node)?.clone();
-            let read = |answer| if let Answer::Events { reply } = answer { Some(reply) } else { None };
-            self.peers.one(&member, &Question::Events { request }, read).await.ok()
+            let read = |answer| if let NodeReply::Events { reply } = answer { Some(reply) } else { None };
+            self.peers.one(&member, &NodeQuery::Events { request }, read).await.ok()
         })
     }
 
@@ -95,10 +96,10 @@ impl Control {
         let limit = filter.limit.unwrap_or(api::LIMIT_DEFAULT);
         let question = |after: Option<String>, limit| {
             let after = after.or_else(|| filter.after.clone());
-            Question::Deliveries { filter: DeliveryFilter { after, limit: Some(limit), ..filter.clone() } }
+            NodeQuery::Deliveries { filter: DeliveryFilter { after, limit: Some(limit), ..filter.clone() } }
         };
-        let read = |answer| if let Answer::Deliveries(page) = answer { Some(page) } else { None };
-        let Heard { replies, missing } = self.gather(limit, question, read).await?;
+        let read = |answer| if let NodeReply::Deliveries(page) = answer { Some(page) } else { None };
+        let PeerReplies { replies, missing } = self.gather(limit, question, read).await?;
         let is_cut = replies.iter().any(|(_, page)| page.next.is_some());
         let mut deliveries: Vec<Delivery> = replies.into_iter().flat_map(|(_, page)| page.rows).collect();
         deliveries.sort_by_cached_key(|delivery| std::cmp::Reverse(position(delivery)));
@@ -108,7 +109,7 @@ impl Control {
     }
 }
 
-impl Local {
+impl LocalResponder {
     /// A page of this node's webhook delivery attempts, the newest first.
     pub(super) fn deliveries(&self, filter: &DeliveryFilter) -> Page<Delivery> {
         let view = self.parts.tables.view();

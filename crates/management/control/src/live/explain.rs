@@ -3,19 +3,20 @@
 
 use ::call::effect::MediaSide;
 use ::call::input::MediaStats;
-use ::call::note::{By, Note, Party};
-use ::call::record::{EndedBy, Row};
+use ::call::note::{IdentificationMethod, Note, Party};
+use ::call::record::{CdrRow, EndedBy};
 use api::show_time;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use placement::NodeId;
 use primitives::clock::Wall;
 use std::time::Duration;
 use switch::trace::{
-    self, Entry, EntryContent, Fault, Hop, Ladder, Legs, MessageDirection, MoveReason, Passed, Reply, Tick,
+    self, DecodedTrace, Entry, EntryContent, GatewayFault, Hop, Legs, MessageDirection, MoveReason, TakeoverReply,
+    Tick, TracedMessage,
 };
 
 /// Maximum message bytes per reply, which must fit in one inter-node message.
-const MESSAGES: usize = 128 << 10;
+const MAX_MESSAGE_BYTES: usize = 128 << 10;
 
 /// Renders a call's trace for the API.
 pub(super) struct TraceRenderer<'a> {
@@ -39,14 +40,14 @@ pub(super) struct RenderedTrace {
     /// The location of the last audio fault, and its diagnosis.
     pub(super) audio_fault: Option<(String, String)>,
     /// The call's final CDR.
-    pub(super) last: Option<Row>,
+    pub(super) last: Option<CdrRow>,
     /// The last known event is a move to another node.
     pub(super) has_gone: bool,
 }
 
 impl TraceRenderer<'_> {
     /// Renders the traces of all the call's stays on this node, in order.
-    pub(super) fn render(&self, visits: &[Ladder]) -> RenderedTrace {
+    pub(super) fn render(&self, visits: &[DecodedTrace]) -> RenderedTrace {
         let mut rendered = RenderedTrace::default();
         for visit in visits {
             let rows = visit.entries.iter().filter_map(|(entry, _)| row_of(entry)).map(|row| row.attempt);
@@ -56,7 +57,7 @@ impl TraceRenderer<'_> {
                 self.entry(&mut rendered, visit, entry, *hop, &legs);
             }
         }
-        let mut room = MESSAGES;
+        let mut room = MAX_MESSAGE_BYTES;
         for step in rendered.steps.iter_mut().rev() {
             let size = step.message.as_ref().or(step.message_base64.as_ref()).map_or(0, String::len);
             match room.checked_sub(size) {
@@ -67,7 +68,7 @@ impl TraceRenderer<'_> {
         rendered
     }
 
-    fn entry(&self, rendered: &mut RenderedTrace, visit: &Ladder, entry: &Entry, hop: Option<Hop>, legs: &Legs) {
+    fn entry(&self, rendered: &mut RenderedTrace, visit: &DecodedTrace, entry: &Entry, hop: Option<Hop>, legs: &Legs) {
         let at = unix_us(visit, entry.at);
         let steps = &mut rendered.steps;
         let mut note = |leg: &str, kind: &str, what: String| steps.push(self.note(at, leg, kind, what));
@@ -133,7 +134,14 @@ impl TraceRenderer<'_> {
         }
     }
 
-    fn message(&self, visit: &Ladder, unix_us: u64, passed: &Passed, hop: Option<Hop>, legs: &Legs) -> api::TraceStep {
+    fn message(
+        &self,
+        visit: &DecodedTrace,
+        unix_us: u64,
+        passed: &TracedMessage,
+        hop: Option<Hop>,
+        legs: &Legs,
+    ) -> api::TraceStep {
         let (message, message_base64) = match std::str::from_utf8(&passed.bytes) {
             Ok(text) => (Some(text.to_owned()), None),
             Err(_) => (None, Some(BASE64_STANDARD.encode(&passed.bytes))),
@@ -187,7 +195,7 @@ impl TraceRenderer<'_> {
     }
 }
 
-fn unix_us(visit: &Ladder, at: Tick) -> u64 {
+fn unix_us(visit: &DecodedTrace, at: Tick) -> u64 {
     let since = u64::try_from(at.span().as_micros()).unwrap_or(u64::MAX);
     visit.began.wall.0.saturating_mul(1_000).saturating_add(since)
 }
@@ -213,7 +221,7 @@ fn has_sdp(message: &[u8]) -> bool {
     body.starts_with(b"v=0") || body.windows(5).any(|line| line == b"\nv=0\r")
 }
 
-fn row_of(entry: &Entry) -> Option<Row> {
+fn row_of(entry: &Entry) -> Option<CdrRow> {
     if let EntryContent::Row(written) = &entry.what { trace::row(written) } else { None }
 }
 
@@ -270,11 +278,11 @@ fn words(note: &Note) -> (String, &'static str, String) {
     match note {
         Note::Recognised { from, by } => {
             let by = match by {
-                By::Address => "by its address",
-                By::TechPrefix => "by its address and tech prefix",
-                By::Digest => "by its digest",
-                By::Certificate => "by its certificate",
-                By::Api => "by an API request",
+                IdentificationMethod::Address => "by its address",
+                IdentificationMethod::TechPrefix => "by its address and tech prefix",
+                IdentificationMethod::Digest => "by its digest",
+                IdentificationMethod::Certificate => "by its certificate",
+                IdentificationMethod::Api => "by an API request",
             };
             ("a".to_owned(), "source", format!("from {}, known {by}", party(from)))
         }
@@ -329,7 +337,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
 }
 
 /// Describes the end of an attempt or of the call for the SIP trace: the leg, the kind of entry and its text.
-fn ending(row: &Row) -> (String, &'static str, String) {
+fn ending(row: &CdrRow) -> (String, &'static str, String) {
     let why = if row.reason.is_empty() { String::new() } else { format!(": {}", row.reason) };
     let q850 = if row.q850 == 0 { String::new() } else { format!(" (Q.850 {})", row.q850) };
     if !row.is_final {
@@ -349,22 +357,22 @@ pub(super) const fn ended_by(by: EndedBy) -> &'static str {
     }
 }
 
-fn fault_words(fault: Fault) -> String {
+fn fault_words(fault: GatewayFault) -> String {
     match fault {
-        Fault::Unavailable(Some(seconds)) => format!("is unavailable for {seconds} s"),
-        Fault::Unavailable(None) => "is unavailable".to_owned(),
-        Fault::Silent => "says nothing".to_owned(),
-        Fault::Unreachable => "cannot be reached".to_owned(),
-        Fault::Tls(fault) => format!("cannot be reached: {}", fault.reason()),
+        GatewayFault::Unavailable(Some(seconds)) => format!("is unavailable for {seconds} s"),
+        GatewayFault::Unavailable(None) => "is unavailable".to_owned(),
+        GatewayFault::Silent => "says nothing".to_owned(),
+        GatewayFault::Unreachable => "cannot be reached".to_owned(),
+        GatewayFault::Tls(fault) => format!("cannot be reached: {}", fault.reason()),
     }
 }
 
-const fn reply_words(reply: Reply) -> &'static str {
+const fn reply_words(reply: TakeoverReply) -> &'static str {
     match reply {
-        Reply::Follows => "follows",
-        Reply::Busy => "cannot move to this node yet",
-        Reply::Silent => "says nothing",
-        Reply::Refuses => "no longer knows the call, or refuses to move",
+        TakeoverReply::Follows => "follows",
+        TakeoverReply::Busy => "cannot move to this node yet",
+        TakeoverReply::Silent => "says nothing",
+        TakeoverReply::Refuses => "no longer knows the call, or refuses to move",
     }
 }
 
@@ -373,7 +381,7 @@ pub(super) fn non_empty(text: &str) -> Option<String> {
 }
 
 /// An ended call, built from its final CDR.
-pub(super) fn ended(row: &Row) -> api::Call {
+pub(super) fn ended(row: &CdrRow) -> api::Call {
     api::Call {
         id: row.call.to_string(),
         state: "ended".to_owned(),
@@ -418,13 +426,16 @@ mod tests {
         assert_eq!(message(attempt(Some("retail"), "", "")), "attempt 2: trunk beta, default of plan retail");
         assert_eq!(message(attempt(None, "", "+4420")), "attempt 2: trunk beta, by number +4420");
         let from = Party::Line(Arc::from("alice"));
-        assert_eq!(message(Note::Recognised { from, by: By::Digest }), "from line alice, known by its digest");
+        assert_eq!(
+            message(Note::Recognised { from, by: IdentificationMethod::Digest }),
+            "from line alice, known by its digest"
+        );
         assert_eq!(what(b"SIP/2.0 503 Service Unavailable\r\n"), "503 Service Unavailable");
         assert_eq!(what(b"INVITE sip:+44@h SIP/2.0\r\n"), "INVITE", "no number stands in it");
     }
 
     #[test]
-    fn a_description_is_found_alone_and_beside_others() {
+    fn sdp_is_detected_in_plain_and_multipart_bodies() {
         assert!(has_sdp(b"ACK sip:h SIP/2.0\r\n\r\nv=0\r\no=-"));
         assert!(has_sdp(b"ACK sip:h SIP/2.0\r\n\r\n--x\r\nContent-Type: application/sdp\r\n\r\nv=0\r\no=-"));
         assert!(!has_sdp(b"ACK sip:h SIP/2.0\r\nX: v=0\r\n\r\n") && !has_sdp(b"ACK"));

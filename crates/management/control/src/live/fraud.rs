@@ -2,12 +2,12 @@
 //! incident forbids. The Raft leader also checks the sums, and commits incidents and histories.
 
 use super::Control;
-use super::question::{Answer, Question};
+use super::node_query::{NodeQuery, NodeReply};
 use crate::incidents;
 use api::show_time;
 use call::CallId;
 use events::Event;
-use fraud::{Activity, Change, Incident, Meter, Outcome};
+use fraud::{Activity, Change, ChangeOutcome, Incident, Meter};
 use futures_util::future::join_all;
 use primitives::clock::Wall;
 use schema::EventType;
@@ -15,20 +15,20 @@ use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::{Backlog, Service};
-use switch::fraud_feed::Observed;
+use switch::fraud_feed::LegObservation;
 use tokio::time::{Interval, MissedTickBehavior};
 
 /// The interval of metering and of checking.
-const EVERY: Duration = Duration::from_secs(1);
+const METER_INTERVAL: Duration = Duration::from_secs(1);
 /// The interval at which histories are updated and old incidents closed.
-const UPKEEP: Duration = Duration::from_secs(600);
+const MAINTENANCE_INTERVAL: Duration = Duration::from_secs(600);
 /// The most entries in one report to another node, unless one account has more.
-const REPORT_ENTRIES: usize = 1000;
+const MAX_REPORT_ENTRIES: usize = 1000;
 /// The most histories in one Raft entry.
-const HISTORIES: usize = 16;
+const MAX_HISTORIES_PER_ENTRY: usize = 16;
 /// How far back the leader looks for actions whose event may be missing, in milliseconds. This covers a change of
 /// leader; the event log drops duplicates.
-const EVENTS_MS: u64 = 120_000;
+const EVENT_LOOKBACK_MS: u64 = 120_000;
 
 fn ticks(every: Duration) -> Interval {
     let mut ticks = tokio::time::interval(every);
@@ -53,8 +53,8 @@ pub(super) fn services(control: &Arc<Control>) -> [Service; 3] {
 }
 
 impl Control {
-    async fn meter_calls(&self, meter: &mut Meter<CallId>, backlog: &mut Backlog<Observed>) {
-        let (mut ticks, parts) = (ticks(EVERY), &self.parts);
+    async fn meter_calls(&self, meter: &mut Meter<CallId>, backlog: &mut Backlog<LegObservation>) {
+        let (mut ticks, parts) = (ticks(METER_INTERVAL), &self.parts);
         loop {
             ticks.tick().await;
             backlog.process(|| parts.fraud.take(), |(at, leg, observation)| meter.observe(at, leg, observation));
@@ -70,8 +70,8 @@ impl Control {
     }
 
     async fn send_activity(&self, activity: Vec<Activity>) {
-        let question = Question::Fraud { node: self.parts.cluster.me(), activity };
-        let read = |answer: Answer| (answer == Answer::Fraud).then_some(());
+        let question = NodeQuery::Fraud { node: self.parts.cluster.me(), activity };
+        let read = |answer: NodeReply| (answer == NodeReply::Fraud).then_some(());
         tokio::join!(self.local.answer(question.clone()), self.peers.ask(&question, read));
     }
 
@@ -80,7 +80,7 @@ impl Control {
     }
 
     async fn detect_fraud(&self) {
-        let (mut ticks, tables) = (ticks(EVERY), &self.parts.tables);
+        let (mut ticks, tables) = (ticks(METER_INTERVAL), &self.parts.tables);
         loop {
             ticks.tick().await;
             if !self.leads() {
@@ -89,7 +89,7 @@ impl Control {
             let now = supervise::now();
             let changes = self.local.fraud.lock().check(now, tables.view().tables(), &tables.fraud());
             join_all(changes.into_iter().map(|change| self.commit_fraud(change))).await;
-            let since = Wall(now.wall.0.saturating_sub(EVENTS_MS));
+            let since = Wall(now.wall.0.saturating_sub(EVENT_LOOKBACK_MS));
             let events: Vec<Event> = tables.fraud().incidents.values().flat_map(|one| events_of(one, since)).collect();
             if !events.is_empty()
                 && let Err(error) = self.events().blocking(move |log| log.publish(&events)).await
@@ -100,7 +100,7 @@ impl Control {
     }
 
     async fn keep_histories(&self) {
-        let (mut ticks, tables) = (ticks(UPKEEP), &self.parts.tables);
+        let (mut ticks, tables) = (ticks(MAINTENANCE_INTERVAL), &self.parts.tables);
         loop {
             ticks.tick().await;
             let now = supervise::now();
@@ -112,7 +112,7 @@ impl Control {
             let learnt = self.local.fraud.lock().learn(now, view.tables(), &tables.fraud());
             let mut changes = tables.fraud().expired(now.wall, |account| view.account(account).is_some());
             drop(view);
-            changes.extend(learnt.chunks(HISTORIES).map(|some| Change::Learn(some.to_vec())));
+            changes.extend(learnt.chunks(MAX_HISTORIES_PER_ENTRY).map(|some| Change::Learn(some.to_vec())));
             for change in changes {
                 self.commit_fraud(change).await;
             }
@@ -123,8 +123,8 @@ impl Control {
     async fn commit_fraud(&self, change: Change) {
         let finding = if let Change::Detect { finding, .. } = &change { Some(finding.clone()) } else { None };
         let error = match self.parts.tables.change_fraud(change).await {
-            Ok(Outcome::Full) => Some("too many incidents are open".to_owned()),
-            Ok(Outcome::Done | Outcome::NotFound | Outcome::Closed) => None,
+            Ok(ChangeOutcome::Full) => Some("too many incidents are open".to_owned()),
+            Ok(ChangeOutcome::Done | ChangeOutcome::NotFound | ChangeOutcome::Closed) => None,
             Err(error) => Some(error.to_string()),
         };
         let Some(fraud::Finding { account, reason, .. }) = finding else { return };
@@ -143,7 +143,7 @@ fn batches(all: Vec<Activity>) -> Vec<Vec<Activity>> {
     let (mut batches, mut entries) = (Vec::<Vec<Activity>>::new(), 0);
     for activity in all {
         entries += activity.entries();
-        match batches.last_mut().filter(|_| entries <= REPORT_ENTRIES) {
+        match batches.last_mut().filter(|_| entries <= MAX_REPORT_ENTRIES) {
             Some(batch) => batch.push(activity),
             None => {
                 entries = activity.entries();

@@ -1,9 +1,9 @@
 //! Connects the embedded CDR history to this node's CDR log and to the other nodes.
 
 use super::Control;
+use super::node_query::{HISTORY_PROTOCOL, NodeQuery, NodeReply};
 use super::peers::exchange;
-use super::question::{Answer, HISTORY, Question};
-use crate::policy::Policy;
+use crate::policy::StoragePolicy;
 use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;
@@ -11,23 +11,23 @@ use proto::{AccessHistoryReply, AccessHistoryRequest};
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::Service;
-use switch::Parts;
+use switch::Components;
 
 /// The timeout for merging one batch of rows from added CDR files.
 const IMPORT_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(super) fn open(parts: Arc<Parts>, policy: Arc<Policy>, site: String, options: Options) -> History {
-    History::new(options, Box::new(Members { parts, policy, site, runtime: tokio::runtime::Handle::current() }))
+pub(super) fn open(parts: Arc<Components>, policy: Arc<StoragePolicy>, site: String, options: Options) -> History {
+    History::new(options, Box::new(HistoryCluster { parts, policy, site, runtime: tokio::runtime::Handle::current() }))
 }
 
-struct Members {
-    parts: Arc<Parts>,
-    policy: Arc<Policy>,
+struct HistoryCluster {
+    parts: Arc<Components>,
+    policy: Arc<StoragePolicy>,
     site: String,
     runtime: tokio::runtime::Handle,
 }
 
-impl cdr_store::Cluster for Members {
+impl cdr_store::Cluster for HistoryCluster {
     fn me(&self) -> u64 {
         self.parts.cluster.me()
     }
@@ -41,8 +41,8 @@ impl cdr_store::Cluster for Members {
         let member = |member: &placement::Member| Member {
             id: member.id,
             site: member.site.to_string(),
-            has_history: member.id == me || member.protocol >= HISTORY,
-            is_down: peers.iter().any(|peer| peer.id == member.id && peer.state == mesh::liveness::State::Dead),
+            has_history: member.id == me || member.protocol >= HISTORY_PROTOCOL,
+            is_down: peers.iter().any(|peer| peer.id == member.id && peer.state == mesh::liveness::PeerState::Dead),
         };
         replicated.members().values().filter(|member| !member.witness).map(member).collect()
     }
@@ -56,8 +56,8 @@ impl cdr_store::Cluster for Members {
     }
 
     fn ask(&self, node: u64, request: AccessHistoryRequest, timeout: Duration) -> Result<AccessHistoryReply, String> {
-        let answer = self.exchange(node, Question::History(Box::new(request)), timeout)?;
-        if let Some(Answer::History(reply)) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+        let answer = self.exchange(node, NodeQuery::History(Box::new(request)), timeout)?;
+        if let Some(NodeReply::History(reply)) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
     }
 
     fn is_legacy(&self, node: u64) -> bool {
@@ -65,13 +65,17 @@ impl cdr_store::Cluster for Members {
     }
 
     fn ask_legacy(&self, node: u64, request: String, timeout: Duration) -> Result<String, String> {
-        let answer = self.exchange(node, Question::LegacyHistory { request }, timeout)?;
-        if let Some(Answer::LegacyHistory { reply }) = answer { Ok(reply) } else { Err(format!("node {node} is busy")) }
+        let answer = self.exchange(node, NodeQuery::LegacyHistory { request }, timeout)?;
+        if let Some(NodeReply::LegacyHistory { reply }) = answer {
+            Ok(reply)
+        } else {
+            Err(format!("node {node} is busy"))
+        }
     }
 }
 
-impl Members {
-    fn exchange(&self, node: u64, question: Question, timeout: Duration) -> Result<Option<Answer>, String> {
+impl HistoryCluster {
+    fn exchange(&self, node: u64, question: NodeQuery, timeout: Duration) -> Result<Option<NodeReply>, String> {
         let parts = Arc::clone(&self.parts);
         let asked = self.runtime.spawn(async move { exchange(&parts, node, &question, timeout).await });
         let answer = supervise::wait_for(2 * timeout, asked).and_then(Result::ok).ok_or("this node is stopping")?;

@@ -2,28 +2,28 @@
 
 mod rates;
 
-use crate::advice::Difference;
-use crate::forecast::{Forecast, LOOKUPS};
-use crate::{Import, ImportOf, Past, Progress, Upload};
+use crate::advice::TablesDiff;
+use crate::forecast::{Forecast, MAX_IMPORT_LOOKUPS};
+use crate::{Import, ImportProgress, ImportTarget, RecentCalls, Upload};
 use api::Problem;
 use importer::{
-    Dno, DnoList, List, NumberList, Numbers, Ported, PortedList, RateList, Reading, Report, Sample, Summary, TableRows,
-    UserList, Users, ZoneList, Zones,
+    Dno, DnoList, ImportList, NumberList, Numbers, Ported, PortedList, RateList, ReadOptions, Report, Sample, Summary,
+    TableRows, UserList, Users, ZoneList, Zones,
 };
 use primitives::clock::Wall;
 use raft_store::{Handle, Proposal, Rebase};
 use routing::View;
-use schema::{Change, Deck, Error, Row, RowKey, Withheld};
+use schema::{Change, Deck, Error, Row, RowKey, VersionGate};
 use std::path::Path;
 use std::sync::Arc;
 
 /// Rows per batch taken from a list.
-const BATCH: usize = 1_000;
+const BATCH_ROWS: usize = 1_000;
 /// The most lines of a change that are shown, and their most bytes.
 const MAX_CHANGE_LINES: (usize, usize) = (1_000, 1 << 20);
 
 /// The parsed file.
-enum Rows {
+enum ParsedRows {
     /// Rates, and the row of their deck if its import profiles change.
     Rates(Box<RateList>, Option<Arc<Deck>>),
     Numbers(NumberList),
@@ -45,15 +45,17 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
     let Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress } = import;
     let view = tables.view();
     let seen = since.map_or(view.revision, |since| since.min(view.revision));
-    let deck = if let ImportOf::Rates { deck, .. } = &what { Some(RowKey::Deck(deck.as_str().into())) } else { None };
+    let deck =
+        if let ImportTarget::Rates { deck, .. } = &what { Some(RowKey::Deck(deck.as_str().into())) } else { None };
     let rebase = expect.is_none().then(|| Rebase {
         depends_on: Vec::from_iter(deck),
         sources: Vec::new(),
         permits: what.permits(),
     });
-    let commit = raft_store::Import { by, expect: expect.or(Some(seen)), rebase, ..raft_store::Import::default() };
+    let commit =
+        raft_store::ImportOptions { by, expect: expect.or(Some(seen)), rebase, ..raft_store::ImportOptions::default() };
     let reading = Arc::clone(&progress);
-    let withheld = Withheld::from(&tables.cluster());
+    let withheld = VersionGate::from(&tables.cluster());
     let handle = tables.clone();
     let job = move || {
         let _low = raft_store::LowPriority::begin();
@@ -71,7 +73,8 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
         };
         let memory = crate::upload_memory();
         let parse = move |bytes| crate::workbook::parse(bytes, memory);
-        let how = Reading { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
+        let how =
+            ReadOptions { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
         read(&what, (Path::new(&file), how), upload, &weigher)
     };
     let (rows, mut answer) = match tokio::task::spawn_blocking(job).await {
@@ -85,35 +88,40 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
 }
 
 /// Yields a list's rows in batches on demand, from a blocking thread that owns the list.
-fn apart(list: impl List + Send + 'static) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
+fn apart(list: impl ImportList + Send + 'static) -> impl Iterator<Item = Vec<Row>> + Send + 'static {
     let (sender, batches) = std::sync::mpsc::sync_channel(1);
     tokio::task::spawn_blocking(move || {
         let _low = raft_store::LowPriority::begin();
         // Drop the list at low priority too: freeing a million rows is slow.
         let list = list;
         // Stops early if the import fails.
-        list.batches(BATCH).all(|batch| sender.send(batch).is_ok())
+        list.batches(BATCH_ROWS).all(|batch| sender.send(batch).is_ok())
     });
     batches.into_iter()
 }
 
 /// Commits the rows as one revision and returns its number.
-async fn put(tables: &Handle, rows: Rows, mut import: raft_store::Import, progress: &Progress) -> Result<u64, Problem> {
-    let report = |state: raft_store::Progress| progress.written(state.staged);
+async fn put(
+    tables: &Handle,
+    rows: ParsedRows,
+    mut import: raft_store::ImportOptions,
+    progress: &ImportProgress,
+) -> Result<u64, Problem> {
+    let report = |state: raft_store::ImportProgress| progress.written(state.staged);
     let revision = match rows {
-        Rows::Nothing => return Ok(tables.revision()),
-        Rows::Rates(list, deck) => {
+        ParsedRows::Nothing => return Ok(tables.revision()),
+        ParsedRows::Rates(list, deck) => {
             import.replace.extend(list.replaces().then(|| RowKey::Deck(list.deck().clone())));
             import.delete.extend(list.superseded());
             let deck = deck.map(|deck| vec![Row::Deck(deck)]);
             tables.import(deck.into_iter().chain(apart(*list)), import, report).await
         }
-        Rows::Numbers(list) => tables.import(apart(list), import, report).await,
-        Rows::Ported(list) => tables.import(apart(list), import, report).await,
-        Rows::Dno(list) => tables.import(apart(list), import, report).await,
-        Rows::Zones(list) => tables.import(apart(list), import, report).await,
-        Rows::Users(list) => tables.import(apart(list), import, report).await,
-        Rows::Change(change) => {
+        ParsedRows::Numbers(list) => tables.import(apart(list), import, report).await,
+        ParsedRows::Ported(list) => tables.import(apart(list), import, report).await,
+        ParsedRows::Dno(list) => tables.import(apart(list), import, report).await,
+        ParsedRows::Zones(list) => tables.import(apart(list), import, report).await,
+        ParsedRows::Users(list) => tables.import(apart(list), import, report).await,
+        ParsedRows::Change(change) => {
             tables.propose_rebased(Proposal { change, by: import.by, expect: import.expect }, import.rebase).await
         }
     };
@@ -121,55 +129,55 @@ async fn put(tables: &Handle, rows: Rows, mut import: raft_store::Import, progre
 }
 
 fn read(
-    what: &ImportOf,
-    (file, how): (&Path, Reading),
+    what: &ImportTarget,
+    (file, how): (&Path, ReadOptions),
     upload: Upload,
     weigher: &ImpactEstimator<'_>,
-) -> Result<(Rows, api::Imported), Problem> {
+) -> Result<(ParsedRows, api::Imported), Problem> {
     let replace = weigher.replace;
     match what {
-        ImportOf::Rates { deck, preview, past: _ } => rates::read(deck, *preview, (file, how), upload, weigher),
-        ImportOf::Numbers(options, _) => {
+        ImportTarget::Rates { deck, preview, past: _ } => rates::read(deck, *preview, (file, how), upload, weigher),
+        ImportTarget::Numbers(options, _) => {
             let mut reader = Numbers::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), Rows::Numbers, false)
+            weigher.weigh(reader.finish(), ParsedRows::Numbers, false)
         }
-        ImportOf::Ported(country) => {
+        ImportTarget::Ported(country) => {
             let mut reader = Ported::new(file, replace, *country).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), Rows::Ported, false)
+            weigher.weigh(reader.finish(), ParsedRows::Ported, false)
         }
-        ImportOf::Dno(country) => {
+        ImportTarget::Dno(country) => {
             let mut reader = Dno::new(file, replace, *country).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), Rows::Dno, false)
+            weigher.weigh(reader.finish(), ParsedRows::Dno, false)
         }
-        ImportOf::Zones(deck) => {
+        ImportTarget::Zones(deck) => {
             let mut reader = Zones::new(file, deck.as_deref().map(Into::into)).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), Rows::Zones, false)
+            weigher.weigh(reader.finish(), ParsedRows::Zones, false)
         }
-        ImportOf::Users(options, _) => {
+        ImportTarget::Users(options, _) => {
             let mut reader = Users::new(file, options.clone()).with(how);
             feed(upload, |bytes| {
                 reader.feed(bytes);
                 reader.has_failed()
             })?;
-            weigher.weigh(reader.finish(), Rows::Users, false)
+            weigher.weigh(reader.finish(), ParsedRows::Users, false)
         }
-        ImportOf::Table(kind, permits) => {
+        ImportTarget::Table(kind, permits) => {
             let reader = TableRows::new(file, *kind)
                 .ok_or_else(|| Problem::new(404, format!("{} have no import", kind.plural())))?;
             let (mut reader, tables) = (reader.with(how), weigher.view.tables());
@@ -180,10 +188,10 @@ fn read(
             let list = reader.finish().and_then(|rows| rows.resolve(tables, *permits));
             let changes =
                 list.iter().flat_map(|list| list.first_lines(tables, MAX_CHANGE_LINES.0, MAX_CHANGE_LINES.1)).collect();
-            let (rows, answer) = weigher.weigh(list, |list| Rows::Change(list.as_change().clone()), false)?;
+            let (rows, answer) = weigher.weigh(list, |list| ParsedRows::Change(list.as_change().clone()), false)?;
             Ok((rows, api::Imported { changes, ..answer }))
         }
-        ImportOf::Backup => {
+        ImportTarget::Backup => {
             Err(Problem::new(500, "internal error: a backup was passed to the importer for CSV files and workbooks"))
         }
     }
@@ -204,28 +212,28 @@ pub(super) fn feed(mut upload: Upload, mut enough: impl FnMut(&[u8]) -> bool) ->
 struct ImpactEstimator<'a> {
     handle: &'a Handle,
     view: &'a View,
-    progress: &'a Progress,
+    progress: &'a ImportProgress,
     replace: bool,
     dry_run: bool,
     /// The columns that some node does not support.
-    withheld: Withheld,
+    withheld: VersionGate,
     /// Rates that had ended by this time are deleted.
     kept_since: Wall,
     /// Past calls for the simulation.
-    past: Option<&'a Past>,
+    past: Option<&'a RecentCalls>,
     /// The requested exceptions to the ownership rules; `None` if the imported rows belong to no account.
-    permits: Option<schema::resource::Permits>,
+    permits: Option<schema::resource::EditPermissions>,
 }
 
 impl ImpactEstimator<'_> {
     /// Returns the rows to commit and their summary. `wholly` means that the tables can replace the existing rows from
     /// the list alone, without an explicit list of deletions.
-    fn weigh<L: List>(
+    fn weigh<L: ImportList>(
         &self,
         list: Result<L, Vec<Error>>,
-        rows: impl FnOnce(L) -> Rows,
+        rows: impl FnOnce(L) -> ParsedRows,
         wholly: bool,
-    ) -> Result<(Rows, api::Imported), Problem> {
+    ) -> Result<(ParsedRows, api::Imported), Problem> {
         let mut list = list.map_err(|errors| Problem::of_tables(&errors))?;
         let tables = self.view.tables();
         list.check(tables).map_err(|errors| Problem::of_tables(&errors))?;
@@ -259,11 +267,11 @@ impl ImpactEstimator<'_> {
         if self.dry_run {
             // A dry run also validates the resulting tables.
             change()?;
-            return Ok((Rows::Nothing, answer));
+            return Ok((ParsedRows::Nothing, answer));
         }
         let rows = match (summary.added + summary.changed + summary.removed, self.replace && !wholly) {
-            (0, _) => Rows::Nothing,
-            (_, true) => Rows::Change(change()?),
+            (0, _) => ParsedRows::Nothing,
+            (_, true) => ParsedRows::Change(change()?),
             (_, false) => {
                 list.fits(tables).map_err(|errors| Problem::of_tables(&errors))?;
                 rows(list)
@@ -274,7 +282,7 @@ impl ImpactEstimator<'_> {
 
     /// Checks ownership, and collects the warnings. For rates, forecasts the effect once all are in effect: prefixes
     /// with price increases, customers sold below cost, and the simulated effect on past calls.
-    fn foresee(&self, list: &impl List, summary: &Summary) -> Result<api::Imported, Problem> {
+    fn foresee(&self, list: &impl ImportList, summary: &Summary) -> Result<api::Imported, Problem> {
         let is_new = summary.added + summary.changed + summary.removed > 0;
         // No warning concerns these lists, which may have many millions of rows.
         let is_plain = matches!(list.rows().next(), Some(Row::Ported(_) | Row::Dno(_)));
@@ -288,12 +296,12 @@ impl ImpactEstimator<'_> {
             // A file of users often precedes the file of their DIDs, so a caller ID need not be hosted yet.
             tables.check_ownership(&after, permits, false).map_err(|refusals| Problem::of_refusals(&refusals))?;
         }
-        let (difference, mut losses) = (Difference::between(self.view, &after), Vec::new());
+        let (difference, mut losses) = (TablesDiff::between(self.view, &after), Vec::new());
         if let Some(deck) = list.prices_of() {
             let (view, begun) = (difference.view(), summary.begins.map(|(_, latest)| latest).unwrap_or_default());
             answer.simulated = self.past.map_or_else(Vec::new, |past| past.lines(self.view, view, begun));
             let then = begun.max(supervise::now().wall);
-            let repricing = routing::plan::repriced(self.view, view, deck, then, LOOKUPS);
+            let repricing = routing::plan::repriced(self.view, view, deck, then, MAX_IMPORT_LOOKUPS);
             let forecast = Forecast::new(self.view, view, deck, then);
             losses = forecast.losses(&repricing, self.dry_run);
             answer.below_cost = losses.iter().map(|loss| loss.text.clone()).chain(repricing.coverage.clone()).collect();

@@ -4,56 +4,56 @@
 
 use super::aors::account_of;
 use super::explain::{self, TraceRenderer};
-use super::question::{AORS, Answer, PAGE_BYTES, Page, Question, Recorded, Records};
+use super::node_query::{CdrFileQuery, CdrWithCursor, MAX_AORS_PER_QUERY, NodeQuery, NodeReply, PAGE_BYTES, Page};
 use super::recording_disk;
 use crate::inventory::{Inventories, Inventory};
 use crate::machine::Machine;
-use crate::policy::Policy;
+use crate::policy::StoragePolicy;
 use api::show_time;
 use call::CallId;
-use cdr_log::mirror::{Mirrors, Update};
-use cdr_log::read::{self, Budget, FileCursor};
+use cdr_log::mirror::{MirrorUpdate, Mirrors};
+use cdr_log::read::{self, FileCursor, PageBudget};
 use futures_util::future::join_all;
 use placement::Liveness;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 pub(super) use supervise::blocking;
+use switch::Components;
 use switch::Node;
-use switch::Parts;
-use switch::registrations::Listed;
-use switch::trunks::{Standing, Traffic, Trouble};
+use switch::registrations::ListedBinding;
+use switch::trunks::{Traffic, TrunkFault, TrunkStatus};
 use tokio::sync::Mutex;
 use tokio::time::Instant;
-use trunk::gateway::State;
+use trunk::gateway::GatewayState;
 
 /// Maximum calls examined per page, since a filter may match few.
-const EXAMINED: usize = 20_000;
+const MAX_EXAMINED_CALLS: usize = 20_000;
 /// How many calls are asked for their status at the same time.
-const ASKED: usize = 64;
+const CONCURRENT_STATUS_QUERIES: usize = 64;
 /// The most addresses of record (AoRs) examined for one page of registrations.
-const ADDRESSES: usize = 2_000;
-/// Up to this many AoRs are recounted on every query. A larger count is cached for [`COUNTED`].
-const FEW: usize = 10_000;
-/// Cache lifetime of an AoR count above [`FEW`].
-const COUNTED: Duration = Duration::from_secs(2);
+const MAX_EXAMINED_AORS: usize = 2_000;
+/// Up to this many AoRs are recounted on every query. A larger count is cached for [`AOR_COUNT_TTL`].
+const MAX_UNCACHED_AORS: usize = 10_000;
+/// Cache lifetime of an AoR count above [`MAX_UNCACHED_AORS`].
+const AOR_COUNT_TTL: Duration = Duration::from_secs(2);
 /// Timeout for one call's status, after which it is omitted.
-const TIMEOUT: Duration = Duration::from_millis(250);
+const CALL_STATUS_TIMEOUT: Duration = Duration::from_millis(250);
 
 /// The limits of a page of CDRs after a cursor. A node before protocol 15 waits for only a second.
-const CDR_PAGE: Budget = Budget { bytes: PAGE_BYTES, time: Duration::from_millis(500) };
+const CDR_PAGE_BUDGET: PageBudget = PageBudget { bytes: PAGE_BYTES, time: Duration::from_millis(500) };
 /// The limits of a search for the newest CDRs, which no cursor can continue.
-const NEWEST_CDRS: Budget = Budget { bytes: PAGE_BYTES, time: Duration::from_secs(4) };
+const NEWEST_CDRS_BUDGET: PageBudget = PageBudget { bytes: PAGE_BYTES, time: Duration::from_secs(4) };
 
 /// Answers queries from this node's own state.
-pub(super) struct Local {
+pub(super) struct LocalResponder {
     /// Why this node, as the leader, cannot close a billing period.
     pub(super) unclosed_period: parking_lot::Mutex<Option<api::Finding>>,
-    pub(super) parts: Arc<Parts>,
+    pub(super) parts: Arc<Components>,
     pub(super) machine: Arc<Machine>,
     pub(super) events: Arc<events::Events>,
     pub(super) history: cdr_store::History,
-    pub(super) policy: Arc<Policy>,
+    pub(super) policy: Arc<StoragePolicy>,
     pub(super) mirrors: Arc<Mirrors>,
     pub(super) inventories: parking_lot::Mutex<Inventories>,
     /// The counts of fraud control for the whole cluster.
@@ -68,13 +68,13 @@ pub(super) struct Local {
     addresses: Mutex<Option<(Instant, u64)>>,
 }
 
-impl Local {
+impl LocalResponder {
     pub(super) fn new(
         node: &Node,
         machine: Arc<Machine>,
         events: Arc<events::Events>,
         history: cdr_store::History,
-        policy: Arc<Policy>,
+        policy: Arc<StoragePolicy>,
     ) -> Self {
         let options = node.options();
         Self {
@@ -97,74 +97,73 @@ impl Local {
     }
 
     /// Answers any query.
-    pub(super) async fn answer(&self, question: Question) -> Answer {
+    pub(super) async fn answer(&self, question: NodeQuery) -> NodeReply {
         match question {
-            Question::Node => Answer::Node { node: Box::new(self.node().await) },
-            Question::Diagnose => Answer::Diagnosis(self.diagnose().await),
-            Question::Actors => Answer::Actors { actors: self.actors().await.actors },
-            Question::Calls { trunk, account, call_id, after, limit } => {
+            NodeQuery::Node => NodeReply::Node { node: Box::new(self.node().await) },
+            NodeQuery::Diagnose => NodeReply::Diagnosis(self.diagnose().await),
+            NodeQuery::Actors => NodeReply::Actors { actors: self.actors().await.actors },
+            NodeQuery::Calls { trunk, account, call_id, after, limit } => {
                 match after.map(|id| parse(&id).ok_or(id)).transpose() {
-                    Ok(after) => Answer::Calls(
+                    Ok(after) => NodeReply::Calls(
                         self.calls(trunk.as_deref(), account.as_deref(), call_id.as_deref(), after, limit).await,
                     ),
-                    Err(_) => Answer::refused("does not know this ID"),
+                    Err(_) => NodeReply::refused("does not know this ID"),
                 }
             }
-            Question::Call { id, messages } => Answer::Call { call: self.call(&id, messages).await.map(Box::new) },
-            Question::Hangup { id } => Answer::Hangup { found: self.hangup(&id) },
-            Question::PlaceCall(request) => self.place_call(*request).await,
-            Question::ControlCall(request) => self.control_call(*request).await,
-            Question::Records { which, limit } => match self.records(which, limit).await {
-                Ok(page) => Answer::Records(page),
-                Err(why) => Answer::refused(&why),
+            NodeQuery::Call { id, messages } => NodeReply::Call { call: self.call(&id, messages).await.map(Box::new) },
+            NodeQuery::Hangup { id } => NodeReply::Hangup { found: self.hangup(&id) },
+            NodeQuery::PlaceCall(request) => self.place_call(*request).await,
+            NodeQuery::ControlCall(request) => self.control_call(*request).await,
+            NodeQuery::Records { which, limit } => {
+                self.records(which, limit).await.map_or_else(|why| NodeReply::refused(&why), NodeReply::Records)
+            }
+            NodeQuery::Events { request } => match self.events.answer(request).await {
+                Ok(reply) => NodeReply::Events { reply },
+                Err(error) => NodeReply::refused(&error.to_string()),
             },
-            Question::Events { request } => match self.events.answer(request).await {
-                Ok(reply) => Answer::Events { reply },
-                Err(error) => Answer::refused(&error.to_string()),
-            },
-            Question::Deliveries { filter } => Answer::Deliveries(self.deliveries(&filter)),
-            Question::Fraud { node, activity } => {
+            NodeQuery::Deliveries { filter } => NodeReply::Deliveries(self.deliveries(&filter)),
+            NodeQuery::Fraud { node, activity } => {
                 let (now, mut monitor) = (supervise::now().mono, self.fraud.lock());
                 activity.into_iter().for_each(|activity| monitor.add(now, node, activity));
-                Answer::Fraud
+                NodeReply::Fraud
             }
-            Question::History(request) => {
+            NodeQuery::History(request) => {
                 let history = self.history.clone();
-                Answer::History(blocking(move || history.answer(*request)).await)
+                NodeReply::History(blocking(move || history.answer(*request)).await)
             }
-            Question::LegacyHistory { request } => {
+            NodeQuery::LegacyHistory { request } => {
                 let history = self.history.clone();
-                Answer::LegacyHistory { reply: blocking(move || history.answer_legacy(&request)).await }
+                NodeReply::LegacyHistory { reply: blocking(move || history.answer_legacy(&request)).await }
             }
-            Question::RecordingNames { call, after } => recording_disk::names(&self.parts, call, after).await,
-            Question::ReadRecording { call, name } => recording_disk::read(&self.parts, call, &name).await,
-            Question::StoreRecording { call, name, content } => {
+            NodeQuery::RecordingNames { call, after } => recording_disk::names(&self.parts, call, after).await,
+            NodeQuery::ReadRecording { call, name } => recording_disk::read(&self.parts, call, &name).await,
+            NodeQuery::StoreRecording { call, name, content } => {
                 recording_disk::write(&self.parts, call, &name, content).await
             }
-            Question::PauseRecording { call, paused, account } => match parse(&call) {
-                Some(id) => {
-                    Answer::PauseRecording { outcome: self.parts.calls.pause_recording(id, paused, account).await }
-                }
-                None => Answer::PauseRecording { outcome: None },
-            },
-            Question::ReplayRejected { sink, skip } => self.replay_rejected(&sink, skip).await,
-            Question::Settings => Answer::Settings(self.policy.settings()),
-            Question::Posted => Answer::Posted { written: self.parts.cdr.next_row(), posted: self.parts.cdr.posted() },
-            Question::Inventories { of } => Answer::Inventories { inventories: self.inventories_with(of) },
-            Question::RecordingDigests { calls } => recording_disk::digests(&self.parts, calls).await,
-            Question::Mirror(update) => self.update_mirror(update).await,
-            Question::Leave => Answer::Leave { ready: self.parts.cdr.hand_over().await },
-            Question::Trunks { after } => Answer::Trunks(self.trunks(after.as_deref())),
-            Question::Registrations { account, after, limit } => {
-                Answer::Registrations(self.registrations(account, after, limit).await)
+            NodeQuery::PauseRecording { call, paused, account } => {
+                let Some(id) = parse(&call) else { return NodeReply::PauseRecording { outcome: None } };
+                NodeReply::PauseRecording { outcome: self.parts.calls.pause_recording(id, paused, account).await }
             }
-            Question::Unregister { aor } => match self.parts.registrations.unregister(&aor).await {
-                Some(found) => Answer::Unregistered { found },
-                None => Answer::refused("does not hold the registration at the moment"),
+            NodeQuery::ReplayRejected { sink, skip } => self.replay_rejected(&sink, skip).await,
+            NodeQuery::Settings => NodeReply::Settings(self.policy.settings()),
+            NodeQuery::Posted => {
+                NodeReply::Posted { written: self.parts.cdr.next_row(), posted: self.parts.cdr.posted() }
+            }
+            NodeQuery::Inventories { of } => NodeReply::Inventories { inventories: self.inventories_with(of) },
+            NodeQuery::RecordingDigests { calls } => recording_disk::digests(&self.parts, calls).await,
+            NodeQuery::Mirror(update) => self.update_mirror(update).await,
+            NodeQuery::Leave => NodeReply::Leave { ready: self.parts.cdr.hand_over().await },
+            NodeQuery::Trunks { after } => NodeReply::Trunks(self.trunks(after.as_deref())),
+            NodeQuery::Registrations { account, after, limit } => {
+                NodeReply::Registrations(self.registrations(account, after, limit).await)
+            }
+            NodeQuery::Unregister { aor } => match self.parts.registrations.unregister(&aor).await {
+                Some(found) => NodeReply::Unregistered { found },
+                None => NodeReply::refused("does not hold the registration at the moment"),
             },
-            Question::Registered { aors } => Answer::Registered { aors: self.registered(aors) },
-            Question::Rejections => Answer::Rejections(super::rejections::local(&self.parts)),
-            Question::Unbilled { accounts } => Answer::Unbilled { accounts: self.unbilled(accounts).await },
+            NodeQuery::Registered { aors } => NodeReply::Registered { aors: self.registered(aors) },
+            NodeQuery::Rejections => NodeReply::Rejections(super::rejections::local(&self.parts)),
+            NodeQuery::Unbilled { accounts } => NodeReply::Unbilled { accounts: self.unbilled(accounts).await },
         }
     }
 
@@ -183,11 +182,11 @@ impl Local {
         others.into_iter().chain([me]).filter_map(|node| known.0.get(&node).cloned()).collect()
     }
 
-    async fn update_mirror(&self, update: Update) -> Answer {
+    async fn update_mirror(&self, update: MirrorUpdate) -> NodeReply {
         let mirrors = Arc::clone(&self.mirrors);
         match blocking(move || mirrors.apply(&update)).await {
-            Ok(newest) => Answer::Mirror { newest },
-            Err(error) => Answer::refused(&format!("cannot store copies of CDR files: {error}")),
+            Ok(newest) => NodeReply::Mirror { newest },
+            Err(error) => NodeReply::refused(&format!("cannot store copies of CDR files: {error}")),
         }
     }
 
@@ -234,8 +233,8 @@ impl Local {
     async fn addresses(&self) -> u64 {
         let mut last = self.addresses.lock().await;
         if let Some((at, count)) = *last
-            && self.parts.contacts.len() > FEW
-            && at.elapsed() < COUNTED
+            && self.parts.contacts.len() > MAX_UNCACHED_AORS
+            && at.elapsed() < AOR_COUNT_TTL
         {
             return count;
         }
@@ -258,12 +257,14 @@ impl Local {
         let parts = Arc::clone(&self.parts);
         let (ids, mut more) = blocking(move || ids_after(&parts, after)).await;
         let (mut rows, mut size, mut examined) = (Vec::new(), 0, None);
-        for some in ids.chunks(ASKED) {
+        for some in ids.chunks(CONCURRENT_STATUS_QUERIES) {
             if rows.len() > limit || size > PAGE_BYTES {
                 more = true;
                 break;
             }
-            let shown = join_all(some.iter().map(|id| tokio::time::timeout(TIMEOUT, self.parts.calls.show_one(*id))));
+            let shown = join_all(
+                some.iter().map(|id| tokio::time::timeout(CALL_STATUS_TIMEOUT, self.parts.calls.show_one(*id))),
+            );
             for summary in shown.await.into_iter().filter_map(|shown| shown.ok().flatten()) {
                 let passes = |trunk: &str| *summary.ingress_trunk == *trunk || *summary.egress_trunk == *trunk;
                 let is_party = |account: &str| {
@@ -288,8 +289,8 @@ impl Local {
     ///
     /// # Errors
     /// Returns the reason for a failure, phrased to follow the node's name.
-    pub(super) async fn records(&self, which: Records, limit: usize) -> Result<Page<Recorded>, String> {
-        let Records { after, since, until, trunk, account, payer, carrier, number, failed, series } = which;
+    pub(super) async fn records(&self, which: CdrFileQuery, limit: usize) -> Result<Page<CdrWithCursor>, String> {
+        let CdrFileQuery { after, since, until, trunk, account, payer, carrier, number, failed, series } = which;
         let after = after.map(|text| text.parse::<FileCursor>()).transpose();
         let after = after.map_err(|()| "does not know this CDR cursor".to_owned())?;
         let filter = read::Filter { since, until, trunk, account, payer, carrier, number, failed, limit };
@@ -297,8 +298,8 @@ impl Local {
         let look = move || {
             let folder = series.as_ref().map_or_else(|| Ok(records.folder()), |series| mirrors.folder(series))?;
             let part = match after.or_else(|| filter.since.as_deref().map(FileCursor::since)) {
-                Some(from) => read::after(&folder, &from, &filter, CDR_PAGE)?,
-                None => read::newest(&folder, &filter, NEWEST_CDRS)?,
+                Some(from) => read::after(&folder, &from, &filter, CDR_PAGE_BUDGET)?,
+                None => read::newest(&folder, &filter, NEWEST_CDRS_BUDGET)?,
             };
             let collected = match series {
                 Some(_) => read::oldest(&folder)?.filter(|(_, first)| *first > 0).map(|(time, _)| time),
@@ -307,11 +308,14 @@ impl Local {
             Ok::<_, std::io::Error>((part, collected))
         };
         let (part, collected) = blocking(look).await.map_err(|error| format!("failed to read its CDRs: {error}"))?;
-        let rendered =
-            |(row, at): (api::Cdr, FileCursor)| Recorded { at: at.to_string(), row: Some(row), ..Recorded::default() };
+        let rendered = |(row, at): (api::Cdr, FileCursor)| CdrWithCursor {
+            at: at.to_string(),
+            row: Some(row),
+            ..CdrWithCursor::default()
+        };
         let (end, mut rows) = (part.end.to_string(), part.rows.into_iter().map(rendered).collect::<Vec<_>>());
         if rows.last().is_none_or(|last| last.at != end) {
-            rows.push(Recorded { at: end.clone(), ..Recorded::default() });
+            rows.push(CdrWithCursor { at: end.clone(), ..CdrWithCursor::default() });
         }
         if let Some(last) = rows.last_mut() {
             (last.collected, last.searched_since) = (collected, part.searched_since);
@@ -328,7 +332,7 @@ impl Local {
         }
     }
 
-    /// Like [`Local::call`], from memory only. `summary` is the state of a live call.
+    /// Like [`LocalResponder::call`], from memory only. `summary` is the state of a live call.
     pub(super) fn part_of_call(&self, id: CallId, summary: Option<call::Summary>, messages: bool) -> Option<api::Call> {
         let parts = &self.parts;
         let mut visits = parts.traces.ended(id);
@@ -417,23 +421,23 @@ impl Local {
         Page::fill(rows, usize::MAX, PAGE_BYTES, false)
     }
 
-    fn trunk(&self, account: Option<String>, standing: Standing, rejected: BTreeMap<String, u64>) -> api::Trunk {
+    fn trunk(&self, account: Option<String>, standing: TrunkStatus, rejected: BTreeMap<String, u64>) -> api::Trunk {
         let share = api::Share {
             node: self.name.clone(),
             channels_used: standing.used,
             channels_leased: standing.leased,
             registered: standing.registered,
-            why: standing.unregistered.map(Trouble::of_registration),
+            why: standing.unregistered.map(TrunkFault::of_registration),
             ingress: traffic(&standing.traffic[0]),
             egress: traffic(&standing.traffic[1]),
             rejected,
         };
         let troubles = standing.troubles;
-        let gateway = |(address, health): (Arc<str>, State)| {
+        let gateway = |(address, health): (Arc<str>, GatewayState)| {
             let state = match health {
-                State::Up => "up",
-                State::Down => "down",
-                State::Unknown => "unknown",
+                GatewayState::Up => "up",
+                GatewayState::Down => "down",
+                GatewayState::Unknown => "unknown",
             };
             let why = troubles.iter().find(|(troubled, _)| *troubled == address).map(|(_, why)| why.to_string());
             let seen = api::GatewaySite { site: self.site.clone(), state: state.to_owned(), why };
@@ -459,7 +463,7 @@ impl Local {
         after: Option<String>,
         limit: usize,
     ) -> Page<api::Registration> {
-        let (parts, most) = (Arc::clone(&self.parts), limit.min(ADDRESSES));
+        let (parts, most) = (Arc::clone(&self.parts), limit.min(MAX_EXAMINED_AORS));
         let view = parts.tables.view();
         let look = move || {
             let (contacts, owned) = (&parts.contacts, parts.cluster.owned());
@@ -478,7 +482,7 @@ impl Local {
         Page { rows: page.rows.into_iter().flatten().collect(), next: page.next }
     }
 
-    fn registration(&self, account: Option<&str>, one: Listed) -> api::Registration {
+    fn registration(&self, account: Option<&str>, one: ListedBinding) -> api::Registration {
         api::Registration {
             name: one.name,
             contact: one.contact,
@@ -495,7 +499,7 @@ impl Local {
 
     fn registered(&self, mut aors: Vec<String>) -> Vec<String> {
         let now = supervise::now();
-        aors.truncate(AORS);
+        aors.truncate(MAX_AORS_PER_QUERY);
         aors.retain(|aor| !self.parts.contacts.hops(aor, now).is_empty());
         aors
     }
@@ -521,7 +525,7 @@ fn seconds_since(then: primitives::clock::Wall) -> u64 {
 }
 
 /// The sorted call IDs above `after`, and whether there are more.
-fn ids_after(parts: &Parts, after: Option<CallId>) -> (Vec<CallId>, bool) {
+fn ids_after(parts: &Components, after: Option<CallId>) -> (Vec<CallId>, bool) {
     let all = parts.calls.directory.some(usize::MAX);
     let mut ids: Vec<CallId> = all
         .into_iter()
@@ -530,8 +534,8 @@ fn ids_after(parts: &Parts, after: Option<CallId>) -> (Vec<CallId>, bool) {
         .filter(|id| after.is_none_or(|after| *id > after))
         .collect();
     ids.sort_unstable();
-    let more = ids.len() > EXAMINED;
-    ids.truncate(EXAMINED);
+    let more = ids.len() > MAX_EXAMINED_CALLS;
+    ids.truncate(MAX_EXAMINED_CALLS);
     (ids, more)
 }
 

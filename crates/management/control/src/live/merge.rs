@@ -2,7 +2,7 @@
 
 use super::aors::last_aor;
 use super::local::parse;
-use super::question::Page;
+use super::node_query::Page;
 
 /// Merges all nodes' calls by ID, up to `limit`, and returns whether there are more.
 pub(super) fn calls(replies: impl IntoIterator<Item = Page<api::Call>>, limit: usize) -> (Vec<api::Call>, bool) {
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn calls_of_all_nodes_stand_by_id_and_what_is_cut_is_reported() {
+    fn merged_calls_are_sorted_by_id_and_truncation_is_reported() {
         let replies = || {
             let fra = page(vec![call("2.1.5", "fra-1"), call("10.1.1", "fra-1")], None);
             [fra, page(vec![call("3.1.1", "lon-1"), call("a.1.1", "lon-1")], None)]
@@ -203,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn registrations_stand_by_name() {
+    fn registrations_are_sorted_by_name() {
         let one = |name: &str, contact: &str| api::Registration {
             name: name.to_owned(),
             contact: contact.to_owned(),

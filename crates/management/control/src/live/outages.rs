@@ -5,9 +5,9 @@ mod states;
 
 use super::Control;
 use crate::ControlPlane as _;
-use availability::{Change, Condition, KEPT_MS, Span, Subject};
+use availability::{Change, Condition, RETENTION_MS, Span, Subject};
 use primitives::clock::{Now, Wall};
-use states::States;
+use states::TrunkStates;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -94,14 +94,16 @@ impl Control {
     }
 
     async fn replicate_spans(&self, due: &Notify) {
-        let (tables, pending, mut states) = (&self.parts.tables, &self.parts.trunks.outages.pending, States::default());
+        let (tables, pending, mut states) =
+            (&self.parts.tables, &self.parts.trunks.outages.pending, TrunkStates::default());
         loop {
             due.notified().await;
             let mut spans = states.changes(self).await;
             spans.extend(pending.lock().spans());
             // Expiry reads the whole log, so it accompanies only these rare entries.
             let has_uptime = spans.iter().any(|span| span.subject == Subject::Cluster);
-            let expire = has_uptime.then(|| Wall(self.local.policy.clock.for_deletion().0.saturating_sub(KEPT_MS)));
+            let expire =
+                has_uptime.then(|| Wall(self.local.policy.clock.for_deletion().0.saturating_sub(RETENTION_MS)));
             match tables.change_availability(Change { spans: spans.clone(), expire }).await {
                 Ok(()) => spans.iter().for_each(|span| pending.lock().remove(span)),
                 Err(error) => tracing::debug!(%error, "availability: failed to replicate outages; retrying"),

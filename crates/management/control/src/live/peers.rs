@@ -1,49 +1,49 @@
 //! Queries the other nodes concurrently, with short timeouts. Nodes that do not respond are listed with the reason.
 
-use super::question::{Answer, Page, Question};
+use super::node_query::{NodeQuery, NodeReply, Page};
 use api::Missing;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
-use mesh::{Kind, NodeMessage};
+use mesh::{MessageKind, NodeMessage};
 use placement::{Liveness, Member, NodeId};
 use proto::legacy;
 use std::sync::Arc;
 use std::time::Duration;
-use switch::Parts;
+use switch::Components;
 use tokio::time::Instant;
 
 /// The timeout for each reply from another node, which allows several round trips around the world.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The timeout for fetching all pages of a listing from one node.
 const LISTING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The other members.
 pub(super) struct Peers {
-    parts: Arc<Parts>,
+    parts: Arc<Components>,
 }
 
 /// The replies by node ID, and the nodes that did not reply.
 #[derive(Debug, PartialEq)]
-pub(super) struct Heard<T> {
+pub(super) struct PeerReplies<T> {
     pub replies: Vec<(NodeId, T)>,
     pub missing: Vec<Missing>,
 }
 
 impl Peers {
-    pub(super) const fn new(parts: Arc<Parts>) -> Self {
+    pub(super) const fn new(parts: Arc<Components>) -> Self {
         Self { parts }
     }
 
     /// Sends the same query to every node. `read` extracts the result from each reply.
-    pub(super) async fn ask<T>(&self, question: &Question, read: impl Fn(Answer) -> Option<T>) -> Heard<T> {
+    pub(super) async fn ask<T>(&self, question: &NodeQuery, read: impl Fn(NodeReply) -> Option<T>) -> PeerReplies<T> {
         let read = &read;
         let answers = self.asked(question).into_iter().map(|member| async move {
             let answer = self.one(&member, question, read).await;
             (member, answer)
         });
-        let mut heard = Heard { replies: Vec::new(), missing: Vec::new() };
+        let mut heard = PeerReplies { replies: Vec::new(), missing: Vec::new() };
         for (member, answer) in join_all(answers).await {
             match answer {
                 Ok(answer) => heard.replies.push((member.id, answer)),
@@ -59,8 +59,8 @@ impl Peers {
     /// Fails if no reply has one, and lists the unresponsive nodes, which might.
     pub(super) async fn find<T>(
         &self,
-        question: &Question,
-        read: impl Fn(Answer) -> Option<Option<T>>,
+        question: &NodeQuery,
+        read: impl Fn(NodeReply) -> Option<Option<T>>,
     ) -> Result<T, Vec<(NodeId, Missing)>> {
         let read = &read;
         let answers = self.asked(question).into_iter().map(|member| async move {
@@ -84,19 +84,19 @@ impl Peers {
     pub(super) async fn gather<T>(
         &self,
         limit: usize,
-        question: impl Fn(Option<String>, usize) -> Question,
-        read: impl Fn(Answer) -> Option<Page<T>>,
-    ) -> Heard<Page<T>> {
+        question: impl Fn(Option<String>, usize) -> NodeQuery,
+        read: impl Fn(NodeReply) -> Option<Page<T>>,
+    ) -> PeerReplies<Page<T>> {
         let (question, read, until) = (&question, &read, Instant::now() + LISTING_TIMEOUT);
         let answers = self.asked(&question(None, limit)).into_iter().map(|member| async move {
-            let turn = |asked: Question| {
+            let turn = |asked: NodeQuery| {
                 let member = &member;
                 async move { self.one(member, &asked, read).await }
             };
             let (page, why) = pages(limit, until, question, turn).await;
             (member, page, why)
         });
-        let mut heard = Heard { replies: Vec::new(), missing: Vec::new() };
+        let mut heard = PeerReplies { replies: Vec::new(), missing: Vec::new() };
         for (member, page, why) in join_all(answers).await {
             heard.missing.extend(why.map(|why| missing(&member, why)));
             heard.replies.push((member.id, page));
@@ -111,31 +111,31 @@ impl Peers {
     pub(super) async fn one<T>(
         &self,
         member: &Member,
-        question: &Question,
-        read: impl Fn(Answer) -> Option<T>,
+        question: &NodeQuery,
+        read: impl Fn(NodeReply) -> Option<T>,
     ) -> Result<T, String> {
-        self.one_within(member, question, read, TIMEOUT).await
+        self.one_within(member, question, read, REPLY_TIMEOUT).await
     }
 
     /// Like [`Peers::one`], for a query that may take longer.
     pub(super) async fn one_within<T>(
         &self,
         member: &Member,
-        question: &Question,
-        read: impl Fn(Answer) -> Option<T>,
+        question: &NodeQuery,
+        read: impl Fn(NodeReply) -> Option<T>,
         timeout: Duration,
     ) -> Result<T, String> {
         if self.is_dead(member.id) {
             return Err(if member.liveness == Liveness::Fenced { "fenced" } else { "down" }.to_owned());
         }
         match exchange(&self.parts, member.id, question, timeout).await.map_err(|error| words(&error, timeout))? {
-            Some(Answer::Refused { why }) => Err(why),
+            Some(NodeReply::Refused { why }) => Err(why),
             answer => answer.and_then(read).ok_or_else(|| "its response cannot be decoded".to_owned()),
         }
     }
 
     /// The other nodes that a query applies to, sorted by name.
-    fn asked(&self, question: &Question) -> Vec<Member> {
+    fn asked(&self, question: &NodeQuery) -> Vec<Member> {
         let (me, replicated) = (self.parts.cluster.me(), self.parts.cluster.replicated());
         let others = replicated.members().values().filter(|member| member.id != me);
         let mut others: Vec<Member> = others.filter(|member| concerns(question, member)).cloned().collect();
@@ -146,35 +146,35 @@ impl Peers {
     /// Whether the inter-node transport (mesh) considers a node dead, so that queries need not wait for it.
     fn is_dead(&self, node: NodeId) -> bool {
         let peers = self.parts.cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-        peers.iter().any(|peer| peer.id == node && peer.state == mesh::liveness::State::Dead)
+        peers.iter().any(|peer| peer.id == node && peer.state == mesh::liveness::PeerState::Dead)
     }
 }
 
 /// Sends a query in the newest form that can reach the node. The result is `None` if the reply cannot be decoded.
 pub(super) async fn exchange(
-    parts: &Parts,
+    parts: &Components,
     node: NodeId,
-    question: &Question,
+    question: &NodeQuery,
     timeout: Duration,
-) -> Result<Option<Answer>, mesh::Error> {
+) -> Result<Option<NodeReply>, mesh::Error> {
     let mesh = parts.cluster.mesh().ok_or(mesh::Error::Unreachable(node))?;
     if mesh.has_rpcs(node)
         && let Some((method, request)) = question.clone().into_message().map(|it| (it.method(), it.encode()))
     {
         return Ok(match mesh.call(node, method, request, timeout).await? {
-            Ok(reply) => Answer::decode(method, reply),
-            Err(why) => Some(Answer::Refused { why }),
+            Ok(reply) => NodeReply::decode(method, reply),
+            Err(why) => Some(NodeReply::Refused { why }),
         });
     }
     let body = legacy::query::encode(question).ok_or(mesh::Error::Unreachable(node))?;
-    let reply = mesh.ask(node, NodeMessage { kind: Kind::Query, body }, timeout).await?;
+    let reply = mesh.ask(node, NodeMessage { kind: MessageKind::Query, body }, timeout).await?;
     Ok(legacy::query::decode(&reply))
 }
 
 /// Whether a query applies to a member. A witness gets only status queries and, because it may become leader, the counts
 /// of fraud control. No node gets a query that its release lacks.
-fn concerns(question: &Question, member: &Member) -> bool {
-    let is_for_witnesses = matches!(question, Question::Node | Question::Diagnose | Question::Fraud { .. });
+fn concerns(question: &NodeQuery, member: &Member) -> bool {
+    let is_for_witnesses = matches!(question, NodeQuery::Node | NodeQuery::Diagnose | NodeQuery::Fraud { .. });
     member.protocol >= question.since() && (is_for_witnesses || !member.witness)
 }
 
@@ -204,8 +204,8 @@ fn words(error: &mesh::Error, timeout: Duration) -> String {
 pub(super) async fn pages<T, F>(
     limit: usize,
     until: Instant,
-    question: impl Fn(Option<String>, usize) -> Question,
-    mut turn: impl FnMut(Question) -> F,
+    question: impl Fn(Option<String>, usize) -> NodeQuery,
+    mut turn: impl FnMut(NodeQuery) -> F,
 ) -> (Page<T>, Option<String>)
 where
     F: Future<Output = Result<Page<T>, String>>,
@@ -239,20 +239,20 @@ mod tests {
         Instant::now() + LISTING_TIMEOUT
     }
 
-    fn trunks(after: Option<String>, _: usize) -> Question {
-        Question::Trunks { after }
+    fn trunks(after: Option<String>, _: usize) -> NodeQuery {
+        NodeQuery::Trunks { after }
     }
 
     /// Serves ten rows, three per page.
-    fn turn(asked: Question) -> std::future::Ready<Result<Page<u32>, String>> {
-        let Question::Trunks { after } = asked else { panic!("{asked:?}") };
+    fn turn(asked: NodeQuery) -> std::future::Ready<Result<Page<u32>, String>> {
+        let NodeQuery::Trunks { after } = asked else { panic!("{asked:?}") };
         let first = after.map_or(0, |after| after.parse::<u32>().expect("a number") + 1);
         let last = (first + 3).min(10);
         ready(Ok(Page { rows: (first..last).collect(), next: (last < 10).then(|| (last - 1).to_string()) }))
     }
 
     #[test]
-    fn pages_follow_each_other_until_there_is_enough_or_no_more() {
+    fn paging_stops_at_the_limit_or_the_last_page() {
         let gathered = |limit| pages(limit, soon(), trunks, turn).now_or_never().expect("nothing waits");
         let (all, why) = gathered(usize::MAX);
         assert_eq!((all.rows, all.next, why), ((0..10).collect(), None, None));
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn replies_of_a_node_that_falls_silent_are_kept() {
-        let silent = |asked: Question| {
+        let silent = |asked: NodeQuery| {
             if asked == trunks(None, 0) { turn(asked) } else { ready(Err("down".to_owned())) }
         };
         let (some, why) = pages(usize::MAX, soon(), trunks, silent).now_or_never().expect("nothing waits");

@@ -2,10 +2,10 @@
 
 use super::Control;
 use super::local::parse;
-use super::peers::{Heard, Peers};
-use super::question::{Answer, Question};
+use super::node_query::{NodeQuery, NodeReply};
+use super::peers::{PeerReplies, Peers};
 use crate::Recording;
-use ::recordings::{Config, Name, Object, Store, Timeline};
+use ::recordings::{Config, Object, ObjectName, Store, Timeline};
 use api::Problem;
 use bytes::Bytes;
 use placement::{Liveness, Member, NodeId};
@@ -15,12 +15,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use supervise::Service;
-use switch::{Parts, PauseOutcome};
+use switch::{Components, PauseOutcome};
 
 /// How many nodes are asked in turn to store a copy.
 const COPY_ATTEMPTS: usize = 2;
 /// The most objects of a recording that are listed from one node: three days of audio.
-const OBJECTS: usize = 100_000;
+const MAX_LISTED_OBJECTS: usize = 100_000;
 /// How long a request waits for the bucket's listing, and how long if the disks have the recording too.
 const BUCKET_WAIT: Duration = Duration::from_secs(12);
 const SHORT_BUCKET_WAIT: Duration = Duration::from_secs(3);
@@ -36,7 +36,7 @@ impl Control {
         Ok(Service::new("recordings", store, |store| Arc::clone(&store).maintain()))
     }
 
-    pub(super) fn copier(&self) -> ::recordings::Copier {
+    pub(super) fn copier(&self) -> ::recordings::Replicator {
         let (parts, site) = (Arc::downgrade(&self.parts), self.local.site.clone());
         Box::new(move |object| {
             let (parts, site) = (parts.upgrade(), site.clone());
@@ -48,15 +48,15 @@ impl Control {
     pub(super) async fn holders(
         &self,
         call: &str,
-    ) -> Result<(BTreeMap<Name, Vec<NodeId>>, Vec<api::Missing>), Problem> {
-        let question = |after, _| Question::RecordingNames { call: call.to_owned(), after };
-        let read = |reply| if let Answer::RecordingNames(page) = reply { Some(page) } else { None };
-        let Heard { replies, missing } = self.gather(OBJECTS, question, read).await?;
-        let mut holders = BTreeMap::<Name, Vec<NodeId>>::new();
+    ) -> Result<(BTreeMap<ObjectName, Vec<NodeId>>, Vec<api::Missing>), Problem> {
+        let question = |after, _| NodeQuery::RecordingNames { call: call.to_owned(), after };
+        let read = |reply| if let NodeReply::RecordingNames(page) = reply { Some(page) } else { None };
+        let PeerReplies { replies, missing } = self.gather(MAX_LISTED_OBJECTS, question, read).await?;
+        let mut holders = BTreeMap::<ObjectName, Vec<NodeId>>::new();
         for (node, page) in replies {
             page.rows
                 .iter()
-                .filter_map(|name| Name::parse(name))
+                .filter_map(|name| ObjectName::parse(name))
                 .for_each(|it| holders.entry(it).or_default().push(node));
         }
         Ok((holders, missing))
@@ -68,7 +68,7 @@ impl Control {
         let call = id.to_string();
         // The disks first, because objects move from there to the bucket.
         let (mut holders, mut missing) = self.holders(&call).await?;
-        let is_on_disk = holders.keys().any(|name| matches!(name, Name::Start(_)));
+        let is_on_disk = holders.keys().any(|name| matches!(name, ObjectName::Start(_)));
         let wait = if is_on_disk { SHORT_BUCKET_WAIT } else { BUCKET_WAIT };
         // A task of its own keeps its place among the store's threads after the timeout.
         let (lister, listed) = (Arc::clone(store), call.clone());
@@ -91,7 +91,7 @@ impl Control {
         }
         let (parts, store) = (Arc::clone(&self.parts), Arc::clone(store));
         let names = holders.keys().cloned().collect();
-        let fetch = Box::new(move |name: Name| {
+        let fetch = Box::new(move |name: ObjectName| {
             let nodes = holders.get(&name).cloned().unwrap_or_default();
             Box::pin(fetch(Arc::clone(&parts), Arc::clone(&store), nodes, id.to_string(), name)) as _
         });
@@ -105,8 +105,8 @@ impl Control {
         paused: bool,
         account: Option<String>,
     ) -> Result<Option<PauseOutcome>, Problem> {
-        let question = Question::PauseRecording { call: call.clone(), paused, account };
-        let read = |reply| if let Answer::PauseRecording { outcome } = reply { Some(outcome) } else { None };
+        let question = NodeQuery::PauseRecording { call: call.clone(), paused, account };
+        let read = |reply| if let NodeReply::PauseRecording { outcome } = reply { Some(outcome) } else { None };
         if let Some(outcome) = read(self.local.answer(question.clone()).await).flatten() {
             return Ok(Some(outcome));
         }
@@ -118,7 +118,7 @@ impl Control {
 }
 
 /// Stores an object on another node, in another site if possible. All objects of a call prefer the same node.
-async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Object) -> Option<bool> {
+async fn copy(parts: Arc<Components>, site: &str, Object { call, name, content }: Object) -> Option<bool> {
     let replicated = parts.cluster.replicated();
     let others = replicated.members().values().filter(|member| member.id != parts.cluster.me() && !member.witness);
     let mut others: Vec<Member> = others.cloned().collect();
@@ -127,10 +127,10 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
     others.sort_by_key(|member| {
         (member.liveness == Liveness::Fenced, member.liveness == Liveness::Draining, *member.site == *site)
     });
-    let question = Question::StoreRecording { call, name: name.to_string(), content };
+    let question = NodeQuery::StoreRecording { call, name: name.to_string(), content };
     let peers = Peers::new(parts);
     for member in others.iter().take(COPY_ATTEMPTS) {
-        if peers.one(member, &question, |reply| (reply == Answer::StoreRecording).then_some(())).await.is_ok() {
+        if peers.one(member, &question, |reply| (reply == NodeReply::StoreRecording).then_some(())).await.is_ok() {
             return Some(true);
         }
     }
@@ -139,14 +139,14 @@ async fn copy(parts: Arc<Parts>, site: &str, Object { call, name, content }: Obj
 
 /// Reads an object from one of the nodes that have listed it, or else from the bucket.
 pub(super) async fn fetch(
-    parts: Arc<Parts>,
+    parts: Arc<Components>,
     store: Arc<Store>,
     nodes: Vec<NodeId>,
     call: String,
-    name: Name,
+    name: ObjectName,
 ) -> io::Result<Bytes> {
-    let question = Question::ReadRecording { call: call.clone(), name: name.to_string() };
-    let read = |reply| if let Answer::ReadRecording { content } = reply { Some(content) } else { None };
+    let question = NodeQuery::ReadRecording { call: call.clone(), name: name.to_string() };
+    let read = |reply| if let NodeReply::ReadRecording { content } = reply { Some(content) } else { None };
     for node in nodes {
         let member = parts.cluster.replicated().member(node).cloned().filter(|_| node != parts.cluster.me());
         let content = match member {

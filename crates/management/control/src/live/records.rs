@@ -5,8 +5,8 @@
 //! The rows of a removed node come from a mirror of its files, in which the same position is valid.
 
 use super::Control;
+use super::node_query::{COPIES_PROTOCOL, CdrFileQuery, CdrWithCursor, NodeQuery, NodeReply, Page};
 use super::peers;
-use super::question::{Answer, COPIES, Page, Question, Recorded, Records};
 use api::{Problem, show_time};
 use cdr_log::read::{FileCursor, Filter};
 use cdr_log::{export, mirror};
@@ -19,14 +19,14 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// No further page is requested from a node after this long. The reader continues with its cursor.
-const READING: Duration = Duration::from_secs(4);
+const PAGING_TIME_LIMIT: Duration = Duration::from_secs(4);
 /// The timeout for one page, for which a node may search many files.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(9);
 /// The key in a cursor for the last restore that its reader knows of. No node or series has this name.
-const RESTORED: &str = "~restored";
+const RESTORE_CURSOR_KEY: &str = "~restored";
 
 /// A series of CDR files, and where to read it.
-struct Source {
+struct CdrSeriesSource {
     /// Its key in a cursor: the name of a member, or of a mirrored series.
     name: String,
     is_mirror: bool,
@@ -47,12 +47,12 @@ impl Cursor {
     /// earlier, returns how far it had read.
     fn pass_restore(&mut self, made: &str) -> Option<String> {
         let restored = FileCursor::since(made);
-        if self.begun > restored || self.places.get(RESTORED) == Some(&restored) {
+        if self.begun > restored || self.places.get(RESTORE_CURSOR_KEY) == Some(&restored) {
             return None;
         }
-        self.places.remove(RESTORED);
+        self.places.remove(RESTORE_CURSOR_KEY);
         let reached = self.places.values().min().unwrap_or(&self.begun).max(&self.begun).time();
-        self.places.insert(RESTORED.to_owned(), restored);
+        self.places.insert(RESTORE_CURSOR_KEY.to_owned(), restored);
         reached
     }
 }
@@ -101,7 +101,7 @@ impl Control {
             let after = known.is_some().then(|| cursor.places.get(&source.name).unwrap_or(&cursor.begun).to_string());
             let api::CdrFilter { since, until, trunk, account, payer, carrier, number, failed, .. } = filter.clone();
             let series = source.is_mirror.then(|| source.name.clone());
-            let which = Records { after, since, until, trunk, account, payer, carrier, number, failed, series };
+            let which = CdrFileQuery { after, since, until, trunk, account, payer, carrier, number, failed, series };
             // Request one extra row to detect more.
             reads.push(self.read_source(source, which, limit + 1));
         }
@@ -141,20 +141,24 @@ impl Control {
     }
 
     /// This node, the other members, and the best mirror of each node that is gone.
-    fn cdr_sources(&self) -> Vec<Source> {
+    fn cdr_sources(&self) -> Vec<CdrSeriesSource> {
         let (me, cluster) = (self.parts.cluster.me(), self.parts.cluster.replicated());
-        let mut sources = vec![Source { name: self.local.name.clone(), is_mirror: false, node: None }];
+        let mut sources = vec![CdrSeriesSource { name: self.local.name.clone(), is_mirror: false, node: None }];
         for member in cluster.members().values().filter(|member| member.id != me && !member.witness) {
-            sources.push(Source { name: member.name.to_string(), is_mirror: false, node: Some(member.clone()) });
+            sources.push(CdrSeriesSource {
+                name: member.name.to_string(),
+                is_mirror: false,
+                node: Some(member.clone()),
+            });
         }
         let known = self.local.inventories.lock();
         for series in known.orphans(&cluster) {
             let holders = cluster
                 .members()
                 .values()
-                .filter(|it| it.protocol >= COPIES && !known.mirrored(it.id, series).is_empty());
+                .filter(|it| it.protocol >= COPIES_PROTOCOL && !known.mirrored(it.id, series).is_empty());
             let best = holders.max_by_key(|it| (known.mirrored(it.id, series), !self.parts.cluster.is_dead(it.id)));
-            sources.extend(best.map(|it| Source {
+            sources.extend(best.map(|it| CdrSeriesSource {
                 name: series.clone(),
                 is_mirror: true,
                 node: (it.id != me).then(|| it.clone()),
@@ -163,19 +167,19 @@ impl Control {
         sources
     }
 
-    /// Reads up to `limit` rows for at most about [`READING`]. Also returns the reason for a failure.
+    /// Reads up to `limit` rows for at most about [`PAGING_TIME_LIMIT`]. Also returns the reason for a failure.
     async fn read_source(
         &self,
-        source: &Source,
-        mut which: Records,
+        source: &CdrSeriesSource,
+        mut which: CdrFileQuery,
         mut limit: usize,
-    ) -> (Page<Recorded>, Option<String>) {
+    ) -> (Page<CdrWithCursor>, Option<String>) {
         let (began, mut all) = (Instant::now(), Page { rows: Vec::new(), next: None });
         loop {
-            let read = |reply| if let Answer::Records(page) = reply { Some(page) } else { None };
+            let read = |reply| if let NodeReply::Records(page) = reply { Some(page) } else { None };
             let answer = match &source.node {
                 Some(node) => {
-                    let question = Question::Records { which: which.clone(), limit };
+                    let question = NodeQuery::Records { which: which.clone(), limit };
                     self.peers.one_within(node, &question, read, PAGE_TIMEOUT).await
                 }
                 None => self.local.records(which.clone(), limit).await,
@@ -187,7 +191,7 @@ impl Control {
             limit = limit.saturating_sub(page.rows.iter().filter(|it| it.row.is_some()).count());
             all.rows.extend(page.rows);
             (which.after, all.next) = (page.next.clone(), page.next);
-            if limit == 0 || all.next.is_none() || began.elapsed() >= READING {
+            if limit == 0 || all.next.is_none() || began.elapsed() >= PAGING_TIME_LIMIT {
                 return (all, None);
             }
         }
@@ -195,21 +199,21 @@ impl Control {
 }
 
 /// Each node's name with its page of CDRs.
-type NodePages = Vec<(String, Page<Recorded>)>;
+type NodePages = Vec<(String, Page<CdrWithCursor>)>;
 
 /// Merges the oldest rows by end time, keeping each node's order. Also returns whether there are more.
 fn oldest(replies: NodePages, limit: usize, places: &mut BTreeMap<String, FileCursor>) -> (Vec<api::Cdr>, bool) {
     let goes_on = replies.iter().any(|(_, page)| page.next.is_some());
-    let mut ways: Vec<(String, VecDeque<Recorded>)> =
+    let mut ways: Vec<(String, VecDeque<CdrWithCursor>)> =
         replies.into_iter().map(|(node, page)| (node, page.rows.into())).collect();
     let mut rows = Vec::new();
     while rows.len() < limit {
         // A cursor without a row sorts first, since it only skips non-matching rows.
-        let ended = |reply: &Recorded| reply.row.as_ref().and_then(|row| row.get("ended").cloned());
+        let ended = |reply: &CdrWithCursor| reply.row.as_ref().and_then(|row| row.get("ended").cloned());
         let heads = ways.iter().enumerate().filter_map(|(way, (_, reply))| Some((ended(reply.front()?), way)));
         let Some((_, way)) = heads.min() else { break };
         let (node, replies) = &mut ways[way];
-        if let Some(Recorded { at, row, .. }) = replies.pop_front() {
+        if let Some(CdrWithCursor { at, row, .. }) = replies.pop_front() {
             if let Ok(place) = at.parse() {
                 places.insert(node.clone(), place);
             }
@@ -233,12 +237,12 @@ mod tests {
     use super::*;
 
     /// A row with this end time in seconds at this cursor, or a bare cursor if there is no time.
-    fn recorded(ended: Option<u32>, byte: u32) -> Recorded {
+    fn recorded(ended: Option<u32>, byte: u32) -> CdrWithCursor {
         let row = ended.map(|ended| api::Cdr::from([("ended".to_owned(), format!("{ended:03}"))]));
-        Recorded { at: format!("20260101T000000Z-1.{byte}"), row, ..Recorded::default() }
+        CdrWithCursor { at: format!("20260101T000000Z-1.{byte}"), row, ..CdrWithCursor::default() }
     }
 
-    fn page(rows: Vec<Recorded>, goes_on: bool) -> Page<Recorded> {
+    fn page(rows: Vec<CdrWithCursor>, goes_on: bool) -> Page<CdrWithCursor> {
         let next = goes_on.then(|| rows.last().expect("one").at.clone());
         Page { rows, next }
     }
@@ -255,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_reads_back_and_rubbish_does_not() {
+    fn cursor_round_trips_and_garbage_is_rejected() {
         let text = "20260101T000000Z.0,fra-1:20260101T000005Z-000000000009.1234,lon.2_x:.0";
         let cursor: Cursor = text.parse().expect("a cursor");
         assert_eq!((cursor.to_string().as_str(), cursor.places.len()), (text, 2));
@@ -291,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn the_newest_are_the_last_of_all_nodes_and_what_is_older_is_not_read_again() {
+    fn newest_cdrs_span_all_nodes_and_older_ones_are_not_read_again() {
         let mut places = BTreeMap::new();
         let (rows, more) = newest(both(), 2, &mut places);
         assert_eq!((ended(&rows), more), (vec!["005", "009"], true));

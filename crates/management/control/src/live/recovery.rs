@@ -1,15 +1,15 @@
 //! Restores the books from the backup of a lost cluster, and charges the stored calls that they lack.
 
 use super::Control;
-use super::question::{Answer, Question};
+use super::node_query::{NodeQuery, NodeReply};
 use crate::ControlPlane as _;
 use api::{Imported, Problem, show_time};
 use cdr::{Column, Filter, Store};
-use ledger::credit::{Book, Calendar, Money};
-use ledger::{Change, Outcome, Payment, Recovery, Stage, StoredCharges, Usage};
+use ledger::credit::{AccountBook, Calendar, Money};
+use ledger::{BundleUsage, Change, ChangeOutcome, Payment, RecoveryStage, RecoveryStep, StoredCharges};
 use primitives::clock::Wall;
 use raft_store::Handle;
-use raft_store::backup::{Backup, Head, Statement};
+use raft_store::backup::{Backup, BackupHeader, LedgerBackup};
 use schema::Name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,26 +18,26 @@ use supervise::blocking;
 use tokio::time::{Instant, sleep};
 
 /// How far before a backup its CDRs are compared with it: to the start of the previous day in any time zone.
-pub(super) const COMPARED_MS: u64 = 50 * 3_600_000;
+pub(super) const COMPARE_WINDOW_MS: u64 = 50 * 3_600_000;
 /// A backup of this age that is restored once more is meant for its tables, and the CDRs are not read again.
-const REPEATED_MS: u64 = 30 * 86_400_000;
+const STALE_BACKUP_AGE_MS: u64 = 30 * 86_400_000;
 /// The longest wait for the history to be complete, and for the nodes to post their own CDRs.
-const TIMEOUT: Duration = Duration::from_secs(15);
-const POLL: Duration = Duration::from_millis(100);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(15);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// How often the charges are computed if calls keep changing the books meanwhile.
-const ROUNDS: usize = 3;
+const MAX_CHARGE_ROUNDS: usize = 3;
 /// The most books in one Raft entry.
-const BOOKS: usize = 500;
+const MAX_BOOKS_PER_ENTRY: usize = 500;
 
 /// Books whose restore has begun, and needs the backup's tables to go on.
-pub(super) struct Books(Arc<Backup>);
+pub(super) struct PendingLedgerRestore(Arc<Backup>);
 
 /// Does what must precede the tables. The result is `None` in the backup's own cluster, where later spending stands.
 pub(super) async fn begin(
     control: &Control,
     backup: Arc<Backup>,
     answer: &mut Imported,
-) -> Result<Option<Books>, Problem> {
+) -> Result<Option<PendingLedgerRestore>, Problem> {
     let (tables, head) = (&control.parts.tables, &backup.head);
     let is_own =
         head.cluster == tables.cluster().id || head.ledger.logs.iter().any(|log| tables.ledger().place(*log).is_some());
@@ -55,7 +55,7 @@ pub(super) async fn begin(
         let has_invoicing =
             !head.ledger.billing.is_empty() || backup.tables.accounts().values().any(|it| it.invoice.is_some());
         let begin =
-            Recovery::Begin { cluster: head.cluster.clone(), made, has_invoicing, restored_until: BTreeMap::new() };
+            RecoveryStep::Begin { cluster: head.cluster.clone(), made, has_invoicing, restored_until: BTreeMap::new() };
         tables.change_ledger(Change::Recover(begin)).await?;
         for step in head.ledger.days_from(&head.cluster) {
             tables.change_ledger(Change::Recover(step)).await?;
@@ -66,18 +66,19 @@ pub(super) async fn begin(
                 .push(format!("calls since the backup may be uncharged, because {why}; restore it again later"));
         }
     }
-    Ok(Some(Books(backup)))
+    Ok(Some(PendingLedgerRestore(backup)))
 }
 
-impl Books {
+impl PendingLedgerRestore {
     /// Restores the balances, payments, fees and invoices.
     pub(super) async fn finish(self, tables: &Handle, answer: &mut Imported) -> Result<(), Problem> {
         let head = &self.0.head;
         let entered = async {
             tables.open_accounts().await?;
-            let opening = |account: &str| tables.books().book(account).map_or(Money::ZERO, Book::opening);
+            let opening = |account: &str| tables.books().book(account).map_or(Money::ZERO, AccountBook::opening);
             let mut changes = head.ledger.changes_from(&head.cluster, supervise::now().wall.0, opening);
-            let reached = Change::Recover(Recovery::Reach { cluster: head.cluster.clone(), stage: Stage::Balances });
+            let reached =
+                Change::Recover(RecoveryStep::Reach { cluster: head.cluster.clone(), stage: RecoveryStage::Balances });
             changes.extend(tables.ledger().restored_backup(&head.cluster).map(|_| reached));
             for change in changes {
                 tables.change_ledger(change).await?;
@@ -103,19 +104,19 @@ impl Books {
 }
 
 /// Applies a backup's erasures to the history. It blocks.
-pub(super) fn restore_erasures(history: &cdr_store::History, head: &Head) -> Result<(), String> {
+pub(super) fn restore_erasures(history: &cdr_store::History, head: &BackupHeader) -> Result<(), String> {
     let erasures: Result<Vec<_>, _> = head.erasures.iter().cloned().map(serde_json::from_value).collect();
     history.restore_erasures(&erasures.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
 }
 
 /// The time of the backup, if the books start from this backup and not from another one of its cluster.
-async fn starting_point(tables: &Handle, head: &Head) -> Result<Option<Wall>, Problem> {
+async fn starting_point(tables: &Handle, head: &BackupHeader) -> Result<Option<Wall>, Problem> {
     let made = api::parse_time(&head.made);
     let begun = tables.ledger().restored_backup(&head.cluster);
-    let is_finished = tables.ledger().has_reached(&head.cluster, Stage::Balances);
+    let is_finished = tables.ledger().has_reached(&head.cluster, RecoveryStage::Balances);
     match begun {
         Some(begun) if Some(begun) == made => {
-            Ok(made.filter(|_| !is_finished || supervise::now().wall.0 < begun.0 + REPEATED_MS))
+            Ok(made.filter(|_| !is_finished || supervise::now().wall.0 < begun.0 + STALE_BACKUP_AGE_MS))
         }
         Some(_) if is_finished => Ok(None),
         Some(begun) => {
@@ -124,15 +125,17 @@ async fn starting_point(tables: &Handle, head: &Head) -> Result<Option<Wall>, Pr
         }
         None => {
             // All that shows a restore by an older release, or by a cluster that was itself lost.
-            let (reference, payments) =
-                (format!("{}{}", Payment::RESTORED, head.cluster), tables.payments(None, usize::MAX).await?);
+            let (reference, payments) = (
+                format!("{}{}", Payment::RESTORE_REFERENCE_PREFIX, head.cluster),
+                tables.payments(None, usize::MAX).await?,
+            );
             Ok(made.filter(|_| payments.iter().all(|payment| payment.reference != reference)))
         }
     }
 }
 
 /// Refuses billing records that compete with this cluster's own for a number, or for a place in an account's history.
-async fn check_invoices(tables: &Handle, backup: &Statement) -> Result<(), Problem> {
+async fn check_invoices(tables: &Handle, backup: &LedgerBackup) -> Result<(), Problem> {
     let own = tables.billing_records(None).await?;
     let by_place: BTreeMap<_, _> = own.iter().map(|record| ((&record.account, record.sequence), record)).collect();
     let by_number: BTreeMap<_, _> = own.iter().filter_map(|record| Some((record.number()?, record))).collect();
@@ -158,22 +161,24 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
         return Ok(());
     }
     let store = control.cdr_store().ok_or("this node has no CDR history")?;
-    for _ in 0..ROUNDS {
+    for _ in 0..MAX_CHARGE_ROUNDS {
         let ledger = tables.ledger().clone();
         let is_complete = becomes_complete(Arc::clone(&store)).await;
         let (store, shared) = (Arc::clone(&store), Arc::clone(backup));
         let (stored, restored_until) =
             blocking(move || sum(&*store, &shared, made)).await.map_err(|error| error.to_string())?;
-        let begin = Recovery::Begin { cluster: head.cluster.clone(), made, has_invoicing: false, restored_until };
+        let begin = RecoveryStep::Begin { cluster: head.cluster.clone(), made, has_invoicing: false, restored_until };
         tables.change_ledger(Change::Recover(begin)).await.map_err(|error| error.to_string())?;
         let late = ledger.late_charges(&stored, &head.cluster, &head.ledger.recent, &head.ledger.plans);
         if !late.is_empty() {
-            tokio::time::timeout(TIMEOUT, until_posted(control)).await.map_err(|_| "not every node posts its CDRs")?;
+            tokio::time::timeout(CATCH_UP_TIMEOUT, until_posted(control))
+                .await
+                .map_err(|_| "not every node posts its CDRs")?;
         }
         let mut is_done = true;
-        for books in late.chunks(BOOKS) {
-            let outcome = tables.change_ledger(Change::Recover(Recovery::Charge(books.to_vec()))).await;
-            is_done &= outcome.map_err(|error| error.to_string())? == Outcome::Done;
+        for books in late.chunks(MAX_BOOKS_PER_ENTRY) {
+            let outcome = tables.change_ledger(Change::Recover(RecoveryStep::Charge(books.to_vec()))).await;
+            is_done &= outcome.map_err(|error| error.to_string())? == ChangeOutcome::Done;
         }
         if is_done {
             return if is_complete { Ok(()) } else { Err("the CDR history is still incomplete".to_owned()) };
@@ -184,13 +189,13 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
 
 /// Waits until the store has every call that has ended by now; `false` if that takes too long.
 pub(super) async fn becomes_complete(store: Arc<dyn Store>) -> bool {
-    let (now, deadline) = (supervise::now().wall, Instant::now() + TIMEOUT);
+    let (now, deadline) = (supervise::now().wall, Instant::now() + CATCH_UP_TIMEOUT);
     while Instant::now() < deadline {
         let store = Arc::clone(&store);
         if blocking(move || store.complete_until().is_ok_and(|until| until >= now)).await {
             return true;
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
     false
 }
@@ -200,14 +205,14 @@ async fn until_posted(control: &Control) {
     let (mut goals, log) = (BTreeMap::new(), &control.parts.cdr);
     loop {
         let read =
-            |answer| if let Answer::Posted { written, posted } = answer { Some((written, posted)) } else { None };
-        let mut heard = control.peers.ask(&Question::Posted, read).await;
+            |answer| if let NodeReply::Posted { written, posted } = answer { Some((written, posted)) } else { None };
+        let mut heard = control.peers.ask(&NodeQuery::Posted, read).await;
         heard.replies.push((control.parts.cluster.me(), (log.next_row(), log.posted())));
         heard.replies.retain(|(node, (written, posted))| *posted < *goals.entry(*node).or_insert(*written));
         if heard.replies.is_empty() && heard.missing.is_empty() {
             return;
         }
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -216,7 +221,7 @@ fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCharges,
     let mut latest = BTreeMap::<Name, Wall>::new();
     let (tables, has_days) = (&backup.tables, !backup.head.ledger.logs.is_empty());
     let (mut sums, mut calendars) = (StoredCharges::default(), BTreeMap::new());
-    let filter = Filter { since: Some(Wall(made.0.saturating_sub(COMPARED_MS))), ..Filter::default() };
+    let filter = Filter { since: Some(Wall(made.0.saturating_sub(COMPARE_WINDOW_MS))), ..Filter::default() };
     cdr::scan(store, filter, |row| {
         let (ended, charges) = (row.ended(), row.charges().filter(|charge| !charge.account.is_empty()));
         let of_node = latest.entry(row.get(Column::Node).into()).or_default();
@@ -235,7 +240,7 @@ fn sum(store: &dyn Store, backup: &Backup, made: Wall) -> Result<(StoredCharges,
             }
             if let Some((bundle, minutes)) = account.and_then(|account| cdr_log::bundle_of(account, row, &charge)) {
                 let usage =
-                    Usage { account: name.clone(), bundle, minutes, day, seconds: charge.billed_seconds, amount };
+                    BundleUsage { account: name.clone(), bundle, minutes, day, seconds: charge.billed_seconds, amount };
                 sums.add_usage(&usage, ended > made);
             }
             sums.add((if charge.pays() { name } else { ledger::vendor::book_name(&name) }, day, amount), ended > made);

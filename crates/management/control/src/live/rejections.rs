@@ -1,20 +1,20 @@
 //! Lists the sources that failed authentication, merged over all nodes.
 
 use super::Control;
-use super::peers::Heard;
-use super::question::{Answer, PAGE_BYTES, Page, Question};
+use super::node_query::{NodeQuery, NodeReply, PAGE_BYTES, Page};
+use super::peers::PeerReplies;
 use api::{RejectedSource, show_time};
-use protection::rejections::{Source, Tally};
+use protection::rejections::{RejectionSource, RejectionStats};
 use schema::Name;
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
-use switch::Parts;
+use switch::Components;
 
 /// This node's rejected sources, the most recent first, as far as they fit in one reply.
-pub(super) fn local(parts: &Parts) -> Page<RejectedSource> {
+pub(super) fn local(parts: &Components) -> Page<RejectedSource> {
     let now = supervise::now();
     let text = |name: Option<Name>| name.as_deref().map(str::to_owned);
-    let row = |(source, tally): (Source, Tally)| RejectedSource {
+    let row = |(source, tally): (RejectionSource, RejectionStats)| RejectedSource {
         address: source.address.to_string(),
         method: source.method.to_owned(),
         reason: source.reason.label().to_owned(),
@@ -33,8 +33,8 @@ pub(super) fn local(parts: &Parts) -> Page<RejectedSource> {
 
 impl Control {
     pub(super) async fn rejected_sources(&self) -> api::Rejections {
-        let read = |reply| if let Answer::Rejections(page) = reply { Some(page.rows) } else { None };
-        let Heard { replies, missing } = self.peers.ask(&Question::Rejections, read).await;
+        let read = |reply| if let NodeReply::Rejections(page) = reply { Some(page.rows) } else { None };
+        let PeerReplies { replies, missing } = self.peers.ask(&NodeQuery::Rejections, read).await;
         let all = local(&self.parts).rows.into_iter().chain(replies.into_iter().flat_map(|(_, rows)| rows));
         let (mut rejections, redaction) = (merge(all), self.local.history.redaction());
         for row in &mut rejections {

@@ -3,13 +3,13 @@
 //! The client drives a replay in short steps with a cursor, so no node has a job to keep or to hand over.
 
 use super::Control;
-use super::local::{Local, blocking};
-use super::question::{Answer, Question};
+use super::local::{LocalResponder, blocking};
+use super::node_query::{NodeQuery, NodeReply};
 use super::settings::sink_config;
 use crate::{cdr_search, reports};
 use api::{CdrSearch, Missing, Problem, SinkReplay, SinkReplayed};
 use cdr::{Cdr, Order, Page, Position, Search, Store};
-use cdr_log::Sent;
+use cdr_log::SendOutcome;
 use cdr_sinks::SinkConfig;
 use cdr_store::History;
 use std::collections::BTreeSet;
@@ -21,24 +21,24 @@ const STEP_ROWS: usize = 10_000;
 /// The timeout for another node's step. It exceeds those of the sinks, whose errors say more.
 const STEP_TIMEOUT: Duration = Duration::from_secs(120);
 
-impl Local {
+impl LocalResponder {
     /// The settings under which this node feeds a sink.
     fn sink(&self, name: &str) -> Option<SinkConfig> {
         let own = self.own_sinks.get()?.iter().find(|sink| sink.name() == name).cloned();
         own.or_else(|| self.parts.tables.view().tables().sinks().get(name).map(|row| sink_config(row)))
     }
 
-    /// Answers [`Question::ReplayRejected`].
-    pub(super) async fn replay_rejected(&self, name: &str, skip: u64) -> Answer {
-        let Some(sink) = self.sink(name) else { return Answer::refused("does not run this sink") };
+    /// Answers [`NodeQuery::ReplayRejected`].
+    pub(super) async fn replay_rejected(&self, name: &str, skip: u64) -> NodeReply {
+        let Some(sink) = self.sink(name) else { return NodeReply::refused("does not run this sink") };
         let (file, history) = (self.parts.cdr.rejected(sink.name()), self.history.clone());
         match blocking(move || file.replay(skip, STEP_ROWS, |rows| sink.replay(&redacted(&history, rows), false))).await
         {
             Ok((sent, more)) => {
                 let SinkReplayed { delivered, rejected, reason, .. } = counted(&sent);
-                Answer::ReplayRejected { delivered, rejected, reason, more }
+                NodeReply::ReplayRejected { delivered, rejected, reason, more }
             }
-            Err(error) => Answer::refused(&format!("failed to send its rejected CDRs: {error}")),
+            Err(error) => NodeReply::refused(&format!("failed to send its rejected CDRs: {error}")),
         }
     }
 }
@@ -88,21 +88,21 @@ impl Control {
         nodes.retain(|node| *node >= from);
         let Some(node) = nodes.pop_first() else { return Ok(SinkReplayed::default()) };
         let (skip, other) = (if node == from { skip } else { 0 }, cluster.member(node).filter(|_| node != me));
-        let question = Question::ReplayRejected { sink, skip };
+        let question = NodeQuery::ReplayRejected { sink, skip };
         let answer = match other {
             None => self.local.answer(question).await,
-            Some(member) if member.protocol < question.since() => Answer::refused("runs an older release"),
+            Some(member) if member.protocol < question.since() => NodeReply::refused("runs an older release"),
             Some(member) => {
                 let answer = self.peers.one_within(member, &question, Some, STEP_TIMEOUT).await;
-                answer.unwrap_or_else(|why| Answer::Refused { why })
+                answer.unwrap_or_else(|why| NodeReply::Refused { why })
             }
         };
         let next = nodes.first().map(|node| format!("{node}.0"));
-        if let Answer::ReplayRejected { delivered, rejected, reason, more } = answer {
+        if let NodeReply::ReplayRejected { delivered, rejected, reason, more } = answer {
             let next = if more { Some(format!("{node}.{}", skip + rejected)) } else { next };
             return Ok(SinkReplayed { delivered, rejected, reason, next, ..SinkReplayed::default() });
         }
-        let why = if let Answer::Refused { why } = answer { why } else { "sent an unexpected response".to_owned() };
+        let why = if let NodeReply::Refused { why } = answer { why } else { "sent an unexpected response".to_owned() };
         let missing = match other {
             Some(member) => super::peers::missing(member, why),
             None => Missing { node: self.local.name.clone(), site: self.local.site.clone(), why },
@@ -117,7 +117,7 @@ fn redacted(history: &History, rows: &[Cdr]) -> Vec<Cdr> {
     rows.iter().map(|row| redaction.apply(row).unwrap_or_else(|| row.clone())).collect()
 }
 
-fn counted(Sent { rows, rejected }: &Sent) -> SinkReplayed {
+fn counted(SendOutcome { rows, rejected }: &SendOutcome) -> SinkReplayed {
     SinkReplayed {
         delivered: (rows - rejected.len()) as u64,
         rejected: rejected.len() as u64,

@@ -3,17 +3,17 @@
 use super::imports::feed;
 use super::{Control, recovery};
 use crate::Import;
-use crate::advice::Difference;
+use crate::advice::TablesDiff;
 use api::Problem;
 use raft_store::Proposal;
-use raft_store::backup::{Backup, Reader};
+use raft_store::backup::{Backup, BackupReader};
 use schema::{Row, Tables};
 use std::sync::Arc;
 
 /// Rows per import batch.
-const BATCH: usize = 1_000;
+const BATCH_ROWS: usize = 1_000;
 /// Maximum diff lines reported.
-const LINES: usize = 1_000;
+const MAX_DIFF_LINES: usize = 1_000;
 /// Peak memory per byte of a backup while it is restored.
 const MEMORY_PER_BYTE: u64 = 4;
 
@@ -30,7 +30,7 @@ pub(super) async fn run(control: &Control, import: Import) -> Result<api::Import
     let (reading, handle) = (Arc::clone(&progress), tables.clone());
     let job = move || {
         let _low = raft_store::LowPriority::begin();
-        let mut reader = Reader::with_keys(handle.keys().clone());
+        let mut reader = BackupReader::with_keys(handle.keys().clone());
         let (mut size, most) = (0, crate::upload_memory() / MEMORY_PER_BYTE);
         feed(upload, |bytes| {
             reader.feed(bytes);
@@ -46,7 +46,7 @@ pub(super) async fn run(control: &Control, import: Import) -> Result<api::Import
         reading.checking(backup.rows);
         backup.tables.validate().map_err(|errors| Problem::of_tables(&errors))?;
         let (change, mut answer) = weighed(view.tables(), &backup);
-        answer.warnings = Difference::between(&view, &backup.tables).advice(&handle, None, None).warnings;
+        answer.warnings = TablesDiff::between(&view, &backup.tables).advice(&handle, None, None).warnings;
         Ok::<_, Problem>((change, answer, backup))
     };
     let (change, mut answer, backup) = match tokio::task::spawn_blocking(job).await {
@@ -63,12 +63,12 @@ pub(super) async fn run(control: &Control, import: Import) -> Result<api::Import
     }
     // First, because an empty cluster takes no calls until it has tables.
     let books = recovery::begin(control, Arc::new(backup), &mut answer).await?;
-    let report = |state: raft_store::Progress| progress.written(state.staged);
+    let report = |state: raft_store::ImportProgress| progress.written(state.staged);
     // Pure upserts are staged in chunks, however many. A change with deletions is one proposal.
     answer.revision = if change.is_empty() {
         answer.revision
     } else if change.delete.is_empty() {
-        let import = raft_store::Import { by, expect: Some(expect), ..raft_store::Import::default() };
+        let import = raft_store::ImportOptions { by, expect: Some(expect), ..raft_store::ImportOptions::default() };
         tables.import(batches(change.put), import, report).await?
     } else {
         tables.propose(Proposal { change, by, expect: Some(expect) }).await?
@@ -89,7 +89,7 @@ fn damaged(file: &str, why: &str) -> Problem {
 fn batches(rows: Vec<Row>) -> impl Iterator<Item = Vec<Row>> + Send {
     let mut rows = rows.into_iter();
     std::iter::from_fn(move || {
-        let batch: Vec<Row> = rows.by_ref().take(BATCH).collect();
+        let batch: Vec<Row> = rows.by_ref().take(BATCH_ROWS).collect();
         (!batch.is_empty()).then_some(batch)
     })
 }
@@ -102,8 +102,8 @@ fn weighed(now: &Tables, backup: &Backup) -> (schema::Change, api::Imported) {
     let added = change.put.len() - changed;
     // A deleted plan or deck is one line, including its rows.
     let mut changes = change.lines(now);
-    if let Some(more) = changes.len().checked_sub(LINES).filter(|more| *more > 0) {
-        changes.truncate(LINES);
+    if let Some(more) = changes.len().checked_sub(MAX_DIFF_LINES).filter(|more| *more > 0) {
+        changes.truncate(MAX_DIFF_LINES);
         changes.push(format!("… and {more} more"));
     }
     let head = &backup.head;

@@ -1,15 +1,15 @@
 //! Metrics sampled on demand, for objects that come and go on this node.
 
 use crate::Sample;
-use crate::sample::{MEASURED, units};
+use crate::sample::{MAX_SAMPLED_ACCOUNTS, units};
 use placement::Liveness;
-use switch::Parts;
-use trunk::gateway::State;
+use switch::Components;
+use trunk::gateway::GatewayState;
 
 /// Samples for trunks, gateways, accounts with active calls, other nodes and the relay.
-pub(super) fn of(parts: &Parts) -> Vec<Sample> {
+pub(super) fn of(parts: &Components) -> Vec<Sample> {
     let mut all = trunks(parts);
-    let unbilled = parts.calls.unbilled().into_iter().take(MEASURED);
+    let unbilled = parts.calls.unbilled().into_iter().take(MAX_SAMPLED_ACCOUNTS);
     all.extend(
         unbilled.map(|(name, cost)| Sample::new("tandem_account_unbilled", &[("account", &*name)], units(cost))),
     );
@@ -25,7 +25,7 @@ pub(super) fn of(parts: &Parts) -> Vec<Sample> {
     all
 }
 
-fn trunks(parts: &Parts) -> Vec<Sample> {
+fn trunks(parts: &Components) -> Vec<Sample> {
     let view = parts.tables.view();
     let mut all = super::traffic::samples(parts, &view);
     for trunk in parts.trunks.standings_of(view.trunks()) {
@@ -39,9 +39,9 @@ fn trunks(parts: &Parts) -> Vec<Sample> {
         for (gateway, state) in &trunk.gateways {
             let up = match state {
                 // Calls still go to this gateway, but its health is unknown.
-                State::Unknown => continue,
-                State::Up => 1.0,
-                State::Down => 0.0,
+                GatewayState::Unknown => continue,
+                GatewayState::Up => 1.0,
+                GatewayState::Down => 0.0,
             };
             let labels = [("trunk", &*trunk.name), ("gateway", &**gateway)];
             all.push(Sample::new("tandem_gateway_up", &labels, up));

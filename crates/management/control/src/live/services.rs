@@ -9,7 +9,7 @@ use crate::{
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
 use std::sync::Arc;
-use supervise::{Group, Service, Tree};
+use supervise::{Service, ServiceGroup, Tree};
 use switch::Node;
 
 /// The settings of the services that [`switch::Options`] lacks.
@@ -33,16 +33,16 @@ pub struct ServiceOptions<'c> {
     /// The destination and schedule of complete backups.
     pub backup: Option<&'c backups::Config>,
     /// The storage of SIP traces.
-    pub traces: switch::trace::disk::Options,
+    pub traces: switch::trace::disk::DiskOptions,
 }
 
 /// The running services of a node's control plane.
 pub struct Services {
     control: Arc<Control>,
     /// These need the other nodes for their last work, and so stop before the call path.
-    replicating: Group,
+    replicating: ServiceGroup,
     /// These stop after the call path, and so get the CDRs and traces of the calls that it ends.
-    local: Group,
+    local: ServiceGroup,
 }
 
 impl Services {

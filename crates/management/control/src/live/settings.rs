@@ -1,31 +1,31 @@
 //! The services that apply the storage settings: exchanging them, and running the tables' sinks.
 
 use super::Control;
-use super::question::{Answer, Question};
+use super::node_query::{NodeQuery, NodeReply};
 use crate::Sample;
-use crate::policy::CHECKS;
-use cdr_sinks::{Kind, SinkConfig};
+use crate::policy::STORAGE_CHECKS;
+use cdr_sinks::{SinkConfig, SinkType};
 use schema::{CdrSink, Name, SinkKind, WebhookSecret};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Group, Service, until_tick};
+use supervise::{Service, ServiceGroup, until_tick};
 use tokio::time::sleep;
 
 /// The interval for noticing a change of the tables or the members.
-const TICK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The same while a node waits for its tables, so that its first CDR finds the sinks open.
-const STARTING_TICK: Duration = Duration::from_millis(50);
+const STARTUP_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 /// Every so many ticks, the other nodes are asked even though nothing is known to have changed.
 const REFRESH_TICKS: u64 = 5;
 /// How long a stopping node waits for the tables' sinks to deliver their last CDRs.
-const LAST_ROWS: Duration = Duration::from_secs(10);
+const SINK_FLUSH_TIMEOUT: Duration = Duration::from_secs(10);
 
 pub(super) fn services(control: &Arc<Control>) -> [Service; 2] {
     let sinks = TableSinks { control: Arc::clone(control), applied: None, running: BTreeMap::new() };
     [
         Service::new("settings", Arc::clone(control), |control| async move { exchange_settings(&control).await }),
-        Service::graceful("sinks", LAST_ROWS, sinks, |mut sinks, shutdown| async move {
+        Service::graceful("sinks", SINK_FLUSH_TIMEOUT, sinks, |mut sinks, shutdown| async move {
             let mut stopped = std::pin::pin!(shutdown.requested());
             loop {
                 let pause = sinks.apply().await;
@@ -47,9 +47,9 @@ impl Control {
         self.local.policy.warnings()
     }
 
-    pub(super) fn storage_samples(&self) -> [Sample; CHECKS.len()] {
+    pub(super) fn storage_samples(&self) -> [Sample; STORAGE_CHECKS.len()] {
         let warnings = self.storage_warnings();
-        CHECKS.map(|check| {
+        STORAGE_CHECKS.map(|check| {
             let count = warnings.iter().filter(|warning| warning.check == check).count();
             Sample::new("tandem_storage_warnings", &[("check", check)], count as f64)
         })
@@ -75,10 +75,10 @@ async fn exchange_settings(control: &Control) {
         let saving = Arc::clone(policy);
         supervise::blocking(move || saving.save()).await;
         if tick.is_multiple_of(REFRESH_TICKS) || !policy.is_current() {
-            let read = |answer| if let Answer::Settings(settings) = answer { Some(settings) } else { None };
-            policy.update(control.peers.ask(&Question::Settings, read).await.replies);
+            let read = |answer| if let NodeReply::Settings(settings) = answer { Some(settings) } else { None };
+            policy.update(control.peers.ask(&NodeQuery::Settings, read).await.replies);
         }
-        sleep(until_tick(TICK)).await;
+        sleep(until_tick(CHECK_INTERVAL)).await;
     }
 }
 
@@ -86,7 +86,7 @@ async fn exchange_settings(control: &Control) {
 struct TableSinks {
     control: Arc<Control>,
     applied: Option<Vec<Arc<CdrSink>>>,
-    running: BTreeMap<Name, (Arc<CdrSink>, Group)>,
+    running: BTreeMap<Name, (Arc<CdrSink>, ServiceGroup)>,
 }
 
 impl TableSinks {
@@ -106,7 +106,7 @@ impl TableSinks {
                 }
             }
         }
-        if view.revision > 0 && parts.cluster.is_settled() { TICK } else { STARTING_TICK }
+        if view.revision > 0 && parts.cluster.is_settled() { CHECK_INTERVAL } else { STARTUP_CHECK_INTERVAL }
     }
 
     async fn change_to(&mut self, wanted: &[Arc<CdrSink>]) -> Result<(), cdr_log::Error> {
@@ -131,10 +131,10 @@ impl TableSinks {
 
 pub(super) fn sink_config(row: &CdrSink) -> SinkConfig {
     let kind = match row.kind {
-        SinkKind::Postgres => Kind::Postgres,
-        SinkKind::ClickHouse => Kind::ClickHouse,
-        SinkKind::Kafka => Kind::Kafka,
-        SinkKind::Http => Kind::Http,
+        SinkKind::Postgres => SinkType::Postgres,
+        SinkKind::ClickHouse => SinkType::ClickHouse,
+        SinkKind::Kafka => SinkType::Kafka,
+        SinkKind::Http => SinkType::Http,
     };
     let (name, secret) = (Some(row.name.to_string()), row.secret.as_ref().map(WebhookSecret::text));
     SinkConfig { kind, url: row.url.to_string(), name, secret, ca: None }

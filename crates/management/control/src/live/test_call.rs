@@ -17,17 +17,17 @@ use test_call::{Agent, Measurements, Script, checks};
 use tokio::time::Instant;
 
 /// The fewest digits of a number to test. Shorter ones may be emergency numbers.
-const FEWEST_DIGITS: usize = 7;
+const MIN_NUMBER_DIGITS: usize = 7;
 /// How long to wait for the end of the call's trace.
-const TRACE: Duration = Duration::from_secs(3);
-const POLL: Duration = Duration::from_millis(50);
+const TRACE_TIMEOUT: Duration = Duration::from_secs(3);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The least time between two calls, which is within any trunk's `cps`.
-const SPACING: Duration = Duration::from_secs(1);
+const CALL_SPACING: Duration = Duration::from_secs(1);
 /// The longest that a call takes beyond its ringing and audio.
-const OVERHEAD: Duration = Duration::from_secs(20);
+const MAX_CALL_OVERHEAD: Duration = Duration::from_secs(20);
 
 /// A validated request.
-struct Test {
+struct TestCallPlan {
     trunk: Arc<Trunk>,
     listener: SocketAddr,
     called: E164,
@@ -64,13 +64,13 @@ impl Control {
         let test = self.read_test(&trunk, &asked)?;
         // A node that takes no calls would pass the INVITE to another, which does not expect it.
         self.ready().map_err(|why| Problem::new(503, why).hint("use another node"))?;
-        let (mut next, longest) = (Instant::now(), test.script.ring + test.script.talk + OVERHEAD);
+        let (mut next, longest) = (Instant::now(), test.script.ring + test.script.talk + MAX_CALL_OVERHEAD);
         let deadline = next + Duration::from_secs(TestCall::TOTAL_SECONDS);
         let (mut results, mut shown) = (Vec::new(), None::<TestCallReport>);
         // One at a time, because the trunk or the called party may have a single channel.
         for (index, gateway) in gateways(&test.trunk, asked.gateway.as_deref())? {
             tokio::time::sleep_until(next).await;
-            next = Instant::now() + SPACING;
+            next = Instant::now() + CALL_SPACING;
             let (checks, call_id) = if next + longest > deadline {
                 let detail = "no time was left; test this gateway alone";
                 (vec![checks::check("answer", TestVerdict::Unconfirmed, detail)], None)
@@ -93,7 +93,7 @@ impl Control {
 
     async fn test_gateway(
         &self,
-        test: &Test,
+        test: &TestCallPlan,
         gateway: Option<usize>,
     ) -> Result<(Vec<api::TestCheck>, TestCallReport), Problem> {
         let failed = |error: std::io::Error| Problem::new(500, format!("the test call's socket failed: {error}"));
@@ -106,7 +106,7 @@ impl Control {
         let agent = Agent::bind(own, test.listener, locate).await.map_err(failed)?;
         let ticket =
             self.parts.test_calls.expect(&test.trunk.name, gateway, agent.address(), StdRng::from_os_rng().random());
-        let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MOST));
+        let busy = || Problem::new(429, format!("this node is placing {} test calls", TestCalls::MAX_CONCURRENT));
         let ticket = ticket.ok_or_else(|| busy().hint("wait until one has ended"))?;
         let (script, (dialled, tag)) = (test.script.clone(), tokio::sync::oneshot::channel());
         // In a task of its own, so that the call is hung up even if the client disconnects.
@@ -140,7 +140,7 @@ impl Control {
         Ok((checks, report))
     }
 
-    fn read_test(&self, trunk: &str, asked: &TestCall) -> Result<Test, Problem> {
+    fn read_test(&self, trunk: &str, asked: &TestCall) -> Result<TestCallPlan, Problem> {
         let view = self.parts.tables.view();
         let unknown = || Problem::new(404, format!("there is no trunk {trunk}")).hint("see `tandem trunks`");
         let trunk = view.trunk(trunk).ok_or_else(unknown)?;
@@ -151,7 +151,7 @@ impl Control {
         let number = |text: &str, field| {
             let number = E164::dialled(text)
                 .or_else(|| schema::phone::read(text))
-                .filter(|number| number.digits().len() >= FEWEST_DIGITS);
+                .filter(|number| number.digits().len() >= MIN_NUMBER_DIGITS);
             number.ok_or_else(|| not_international(text, field))
         };
         let seconds = |given: Option<u32>, default, field: &str| match given.unwrap_or(default) {
@@ -169,11 +169,11 @@ impl Control {
             caller: caller.map(uri),
             login: None,
             ring: seconds(asked.ring_seconds, TestCall::RING_SECONDS, "ring_seconds")?,
-            talk: seconds(asked.seconds, TestCall::SECONDS, "seconds")?,
+            talk: seconds(asked.seconds, TestCall::DEFAULT_SECONDS, "seconds")?,
             // The media engine terminates RTCP, so the reports would be our own.
             trusts_rtcp: !trunk.has_media_services(),
         };
-        Ok(Test { trunk: trunk.clone(), listener, called, caller, script })
+        Ok(TestCallPlan { trunk: trunk.clone(), listener, called, caller, script })
     }
 
     /// The address at which this process reaches its own SIP listener for UDP.
@@ -191,13 +191,13 @@ impl Control {
 
     /// The call with its trace, once the trunk's leg has ended too.
     async fn ended_call(&self, id: CallId) -> Option<api::Call> {
-        let deadline = Instant::now() + TRACE;
+        let deadline = Instant::now() + TRACE_TIMEOUT;
         loop {
             let call = self.call(api::CallQuery { id: id.to_string(), messages: false }).await.ok().flatten();
             if call.as_ref().is_some_and(|call| call.state == "ended") || Instant::now() > deadline {
                 return call;
             }
-            tokio::time::sleep(POLL).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

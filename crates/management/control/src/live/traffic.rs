@@ -7,10 +7,10 @@ use protection::rejections::Customer;
 use routing::View;
 use routing::view::pool_of;
 use std::collections::BTreeMap;
-use switch::Parts;
+use switch::Components;
 use switch::trunks::{Customers, Histogram, Traffic};
 
-pub(super) fn samples(parts: &Parts, view: &View) -> Vec<Sample> {
+pub(super) fn samples(parts: &Components, view: &View) -> Vec<Sample> {
     let mut all = Vec::new();
     for (name, traffic) in parts.trunks.traffic(view) {
         // A counter must be scraped at 0 for its first increase to be seen, but only if the trunk has the direction.
@@ -79,7 +79,7 @@ fn of_histogram(all: &mut Vec<Sample>, name: &'static str, labels: [Label<'_>; 2
     all.push(Sample::new(name, &labels, histogram.count as f64).suffixed("_count"));
 }
 
-fn of_customers(all: &mut Vec<Sample>, parts: &Parts, view: &View) {
+fn of_customers(all: &mut Vec<Sample>, parts: &Components, view: &View) {
     let mut push = |name, customer: &Customer, label: Label<'_>, count: u64| {
         let [account, trunk] = [&customer.account, &customer.trunk].map(|name| name.as_deref().unwrap_or_default());
         all.push(Sample::new(name, &[("account", account), ("trunk", trunk), label], count as f64));
@@ -100,7 +100,7 @@ fn of_customers(all: &mut Vec<Sample>, parts: &Parts, view: &View) {
 }
 
 /// The calls that this node has rejected since it started, by trunk and reason.
-pub(super) fn rejected_by_trunk(parts: &Parts, view: &View) -> BTreeMap<schema::Name, BTreeMap<String, u64>> {
+pub(super) fn rejected_by_trunk(parts: &Components, view: &View) -> BTreeMap<schema::Name, BTreeMap<String, u64>> {
     let mut all = BTreeMap::<schema::Name, BTreeMap<String, u64>>::new();
     let mut add = |customer: &Customer, reason: &str, count| {
         if let Some(trunk) = &customer.trunk {

@@ -5,7 +5,7 @@ mod sweep;
 
 use super::Control;
 use super::recordings::fetch;
-use ::recordings::{Config, Name, Object, Store, voice};
+use ::recordings::{Config, Object, ObjectName, Store, voice};
 use api::Problem;
 use futures_util::future::{join_all, try_join_all};
 use mailboxes::{Envelope, Message, Operation};
@@ -19,19 +19,19 @@ use std::time::Duration;
 use supervise::{Service, until_tick};
 
 /// How many objects of a recording are read or written at the same time.
-const PARALLEL: usize = 8;
+const CONCURRENT_OBJECTS: usize = 8;
 /// The most new objects that wait to be noted for the sweep.
-const ARRIVALS: usize = 4096;
+const MAX_QUEUED_ARRIVALS: usize = 4096;
 /// How often erasures are looked for, and how far the time moves between two passes of retention.
 const EXPIRY_TICK: Duration = Duration::from_secs(10);
 const EXPIRY_MS: u64 = 600_000;
 
 /// The nodes that have each object of a recording.
-type Holders = BTreeMap<Name, Vec<NodeId>>;
+type Holders = BTreeMap<ObjectName, Vec<NodeId>>;
 
 /// Opens this node's storage of voicemail, and returns the services that use it.
 pub(super) fn services(control: &Arc<Control>, config: &Config, data_dir: &Path) -> [Service; 2] {
-    let (sender, arrivals) = tokio::sync::mpsc::channel(ARRIVALS);
+    let (sender, arrivals) = tokio::sync::mpsc::channel(MAX_QUEUED_ARRIVALS);
     control
         .parts
         .calls
@@ -53,7 +53,7 @@ fn unavailable(error: impl std::fmt::Display) -> Problem {
 
 fn envelope_object(id: &str, envelope: &Envelope) -> Object {
     let content = serde_json::to_vec(envelope).expect("it has no maps").into();
-    Object { call: id.to_owned(), name: Name::Envelope, content }
+    Object { call: id.to_owned(), name: ObjectName::Envelope, content }
 }
 
 impl Control {
@@ -62,14 +62,14 @@ impl Control {
     }
 
     async fn fetch_objects(&self, id: &str, holders: Holders) -> Result<Vec<Object>, Problem> {
-        let read = |(name, nodes): (Name, Vec<NodeId>)| async move {
+        let read = |(name, nodes): (ObjectName, Vec<NodeId>)| async move {
             let (parts, store) = (Arc::clone(&self.parts), Arc::clone(self.voicemail_store()));
             let content = fetch(parts, store, nodes, id.to_owned(), name.clone()).await;
             content.map(|content| Object { call: id.to_owned(), name, content })
         };
         let (mut objects, mut wanted) = (Vec::new(), Vec::from_iter(holders));
         while !wanted.is_empty() {
-            let reads: Vec<_> = wanted.drain(..wanted.len().min(PARALLEL)).map(read).collect();
+            let reads: Vec<_> = wanted.drain(..wanted.len().min(CONCURRENT_OBJECTS)).map(read).collect();
             objects.extend(try_join_all(reads).await.map_err(unavailable)?);
         }
         Ok(objects)
@@ -77,7 +77,7 @@ impl Control {
 
     /// Stores objects here and on another node. Fails if one is stored nowhere.
     async fn put_objects(&self, objects: Vec<Object>) -> io::Result<()> {
-        for chunk in objects.chunks(PARALLEL) {
+        for chunk in objects.chunks(CONCURRENT_OBJECTS) {
             let writes: Vec<_> = chunk.iter().map(|object| self.voicemail_store().put(object.clone())).collect();
             if join_all(writes).await.contains(&false) {
                 return Err(io::Error::other("a voicemail cannot be stored; see the node's log"));
@@ -99,7 +99,7 @@ impl Control {
     /// Reads the audio of a message. A part of it is returned only if no node can have the rest.
     pub(super) async fn read_voicemail(&self, message: &Message) -> Result<Vec<Object>, Problem> {
         let (mut holders, missing) = self.holders(&message.id).await?;
-        holders.remove(&Name::Envelope);
+        holders.remove(&ObjectName::Envelope);
         if holders.is_empty() || (voice::duration_ms(holders.keys()) < message.duration_ms && !missing.is_empty()) {
             return Err(unavailable("no running node has its audio"));
         }
@@ -113,8 +113,8 @@ impl Control {
 
     /// Reads an envelope from one of its holders; `None` if it has none.
     async fn fetch_envelope(&self, id: &str, holders: &Holders) -> Result<Option<Envelope>, Problem> {
-        let Some(nodes) = holders.get(&Name::Envelope).cloned() else { return Ok(None) };
-        let objects = self.fetch_objects(id, Holders::from([(Name::Envelope, nodes)])).await?;
+        let Some(nodes) = holders.get(&ObjectName::Envelope).cloned() else { return Ok(None) };
+        let objects = self.fetch_objects(id, Holders::from([(ObjectName::Envelope, nodes)])).await?;
         serde_json::from_slice(&objects[0].content).map_err(unavailable)
     }
 

@@ -13,9 +13,14 @@ use smtp::{Attachment, Email};
 use std::sync::Arc;
 
 /// Reads a voicemail as a WAV file.
-pub(crate) type Audio<'a> = &'a (dyn Fn(mailboxes::Message) -> BoxFuture<'a, Result<Vec<u8>, Problem>> + Sync);
+pub(crate) type VoicemailReader<'a> =
+    &'a (dyn Fn(mailboxes::Message) -> BoxFuture<'a, Result<Vec<u8>, Problem>> + Sync);
 
-pub(super) async fn email(tables: &Handle, audio: Option<Audio<'_>>, message: &Message) -> Result<Email, Problem> {
+pub(super) async fn email(
+    tables: &Handle,
+    audio: Option<VoicemailReader<'_>>,
+    message: &Message,
+) -> Result<Email, Problem> {
     match &message.content {
         Content::Text { subject, body } => {
             Ok(Email { subject: subject.clone(), body: body.clone(), ..Email::default() })

@@ -1,21 +1,21 @@
 //! The Raft leader's duty of sending the queued mail, one message at a time.
 
-use super::compose::{self, Audio};
+use super::compose::{self, VoicemailReader};
 use super::mailer;
 use mail_queue::{Change, Failure, FailureKind, Mail, Message, Outcome};
-use net::certificates::trust::{Authorities, rustls_config};
+use net::certificates::trust::{CaCertificates, rustls_config};
 use raft_store::Handle;
 use schema::{MailTls, Mailer};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The interval at which due mail is looked for.
-const EVERY: Duration = Duration::from_secs(1);
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends mail while this node leads, until it stops.
-pub(crate) async fn run(tables: &Handle, audio: Audio<'_>) {
+pub(crate) async fn run(tables: &Handle, audio: VoicemailReader<'_>) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         while let Some(mail) = begin_next(tables).await {
             attempt(tables, audio, &mail).await;
         }
@@ -34,7 +34,7 @@ async fn begin_next(tables: &Handle) -> Option<Mail> {
     (outcome == Outcome::Done(vec![mail.id])).then_some(mail)
 }
 
-async fn attempt(tables: &Handle, audio: Audio<'_>, mail: &Mail) {
+async fn attempt(tables: &Handle, audio: VoicemailReader<'_>, mail: &Mail) {
     let failure = match mailer(tables) {
         Ok(mailer) => deliver(tables, Some(audio), &mailer, &mail.message).await.err(),
         Err(problem) => Some(Failure { kind: FailureKind::Unavailable, error: problem.error }),
@@ -46,14 +46,14 @@ async fn attempt(tables: &Handle, audio: Audio<'_>, mail: &Mail) {
     // Without this record, the message would be sent again.
     while let Err(error) = tables.change_mail(finish.clone()).await {
         tracing::debug!(%error, "mail: failed to record the result of an attempt; retrying");
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Composes a message and submits it to the server.
 pub(super) async fn deliver(
     tables: &Handle,
-    audio: Option<Audio<'_>>,
+    audio: Option<VoicemailReader<'_>>,
     mailer: &Arc<Mailer>,
     message: &Message,
 ) -> Result<(), Failure> {
@@ -63,7 +63,7 @@ pub(super) async fn deliver(
     let id = access::tokens::hash([&*tables.cluster().id, &message.key, &message.to].join("\n").as_bytes());
     let (from, to, now) = (Arc::clone(mailer), message.to.clone(), supervise::now().wall);
     // Reading the system's CAs takes milliseconds.
-    let ca = (mailer.tls == MailTls::Off).then(Authorities::default);
+    let ca = (mailer.tls == MailTls::Off).then(CaCertificates::default);
     let prepare = move || (email.encode(&from, &to, &id[..32], now), rustls_config(ca.as_ref()));
     let (bytes, tls) = supervise::blocking(prepare).await;
     smtp::send(mailer, Arc::new(tls), &message.to, &bytes).await

@@ -7,7 +7,7 @@ use unicode_normalization::UnicodeNormalization as _;
 
 /// The trunks of each name, `external_id` and legal name, in lower case, with the rank of that kind of name. `None` if
 /// several rows share it.
-pub(super) struct Directory(HashMap<String, (Rank, Option<Trunks>)>);
+pub(super) struct TrunkDirectory(HashMap<String, (Rank, Option<Trunks>)>);
 
 type Trunks = Vec<Arc<Trunk>>;
 
@@ -18,7 +18,7 @@ fn folded(name: &str) -> String {
     name.to_lowercase().nfc().collect()
 }
 
-impl Directory {
+impl TrunkDirectory {
     /// Lists the trunks that `is_wanted`. An account stands for all its trunks, and a name precedes any alias.
     pub(super) fn new(tables: &Tables, is_wanted: impl Fn(&Trunk) -> bool) -> Self {
         let trunks = Vec::from_iter(tables.trunks().values().filter(|trunk| is_wanted(trunk)));

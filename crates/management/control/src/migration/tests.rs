@@ -2,7 +2,7 @@
 
 use super::*;
 use importer::Calls;
-use schema::{Document, Scope, Tables};
+use schema::{ApplyScope, Document, Tables};
 use std::fmt::Write as _;
 
 const TABLES: &str = "
@@ -38,7 +38,8 @@ fn findings(right: &str, wrong: &str) -> (u64, Vec<String>) {
     let mut reader = Calls::of_switch("old.csv".as_ref());
     reader.feed(file.as_bytes());
     let (mut tables, text) = (Tables::default(), TABLES.replace(right, wrong));
-    let change = tables.plan_change(&Document::parse(&[("t.toml".into(), text)]).unwrap(), Scope::Declare).unwrap();
+    let change =
+        tables.plan_change(&Document::parse(&[("t.toml".into(), text)]).unwrap(), ApplyScope::Declare).unwrap();
     tables.apply(&change).unwrap();
     let result = check(&View::build(&tables, 1), &reader.finish().unwrap(), None);
     let line = |it: &MigrationFinding| {

@@ -3,7 +3,7 @@
 use api::{CustomerAddress, Operation, Problem};
 use raft_store::Handle;
 use schema::Trunk;
-use schema::resource::Decision;
+use schema::resource::AddressVerdict;
 
 /// The unapproved addresses of a trunk.
 #[must_use]
@@ -27,7 +27,7 @@ pub async fn decide_addresses(
     by: super::Requester,
     trunk: &str,
     addresses: &[String],
-    decision: Decision,
+    decision: AddressVerdict,
 ) -> Result<Operation, Problem> {
     let (view, addresses) = (tables.view(), Vec::from_iter(addresses.iter().map(String::as_str)));
     let edit = view.tables().decide_sources(trunk, &addresses, decision).map_err(|all| Problem::of_refusals(&all))?;
@@ -36,6 +36,6 @@ pub async fn decide_addresses(
         let other = view.tables().other_trunk_at(view.trunk(trunk)?, &address.parse().ok()?)?;
         Some(format!("trunk {} also uses {address}, so its calls may now count as those of {trunk}", other.name))
     };
-    let approved = addresses.into_iter().filter(|_| decision == Decision::Approve);
+    let approved = addresses.into_iter().filter(|_| decision == AddressVerdict::Approve);
     Ok(Operation { warnings: approved.filter_map(warning).collect(), ..operation })
 }

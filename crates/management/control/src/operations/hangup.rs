@@ -8,7 +8,7 @@ use routing::plan::is_well_known_emergency;
 use schema::Prefix;
 
 /// How many calls are ended at the same time.
-const AT_ONCE: usize = 64;
+const CONCURRENT_HANGUPS: usize = 64;
 
 /// Ends the matching calls, except emergency calls. A principal that is limited to an account ends only its calls.
 ///
@@ -68,7 +68,7 @@ pub(super) async fn end(plane: &dyn ControlPlane, asked: &Hangup) -> Result<Hung
         let matching = page.calls.iter().filter(|call| matches(call, asked));
         let (emergency, calls): (Vec<&Call>, Vec<&Call>) = matching.partition(|call| is_emergency(call));
         result.emergency += emergency.len() as u64;
-        for some in calls.chunks(AT_ONCE) {
+        for some in calls.chunks(CONCURRENT_HANGUPS) {
             let ids = some.iter().map(|call| call.id.clone());
             if asked.dry_run {
                 result.ended.extend(ids);

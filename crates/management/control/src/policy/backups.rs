@@ -1,6 +1,6 @@
 //! Which node makes the cluster's backups, and whether they are overdue.
 
-use super::{Policy, Settings};
+use super::{Settings, StoragePolicy};
 use crate::backup_plan::BackupPlan;
 use api::StorageWarning;
 use placement::{Liveness, NodeId};
@@ -51,7 +51,7 @@ impl BackupState {
     }
 }
 
-impl Policy {
+impl StoragePolicy {
     /// The remembered plan, if its owner is down or was removed.
     pub(crate) fn orphaned_backup_plan(&self) -> Option<BackupPlan> {
         let (cluster, plan) = (&self.parts.cluster, self.backups.lock().remembered.clone()?);

@@ -1,9 +1,9 @@
 //! The reports on one account: its incoming calls, and its use of channels.
 
-use super::{PERIODS, SLOTS, check_parameters, complete_until, dated, frame, grouping, with_store};
+use super::{JOB_SLOTS, PERIODS, check_parameters, complete_until, dated, frame, grouping, with_store};
 use crate::ControlPlane;
 use crate::cdr_search::problem;
-use crate::visible::check_trunk;
+use crate::visibility::check_trunk;
 use api::{Principal, Problem, Report, ReportQuery, ReportRow};
 use cdr::Period;
 use cdr_reports::{channels, incoming};
@@ -40,9 +40,9 @@ pub(super) async fn incoming(
     names.extend(["attempts", "answered", "missed", "minutes"]);
     let columns = columns(period, &names);
     let (range, report) = frame(tables.view().tables(), &query, now)?;
-    with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
+    with_store(control, JOB_SLOTS.acquire(principal.account.as_deref()), move |store| {
         let (rows, total) = incoming::report(store, &account, &range, by).map_err(problem)?;
-        let shown = |row: incoming::Row| ReportRow {
+        let shown = |row: incoming::IncomingRow| ReportRow {
             did: row.did,
             user: row.user,
             attempts: Some(row.answered + row.missed),
@@ -76,9 +76,9 @@ pub(super) async fn channels(
     let (_, period) = grouping::<()>(query.by.as_deref().unwrap_or_default(), &[])?;
     let columns = columns(period, &["attempts", "peak_calls", "refused", "busy_hour", "erlangs", "channels_needed"]);
     let (range, report) = frame(tables.view().tables(), &query, now)?;
-    with_store(control, SLOTS.acquire(principal.account.as_deref()), move |store| {
+    with_store(control, JOB_SLOTS.acquire(principal.account.as_deref()), move |store| {
         let (rows, total) = channels::report(store, (&account, query.trunk), &range, period).map_err(problem)?;
-        let shown = |row: channels::Row| ReportRow {
+        let shown = |row: channels::ChannelRow| ReportRow {
             channels_needed: Some(row.channels_needed()),
             attempts: Some(row.calls),
             peak_calls: Some(row.peak),

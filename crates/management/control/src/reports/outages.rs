@@ -2,15 +2,15 @@
 
 use super::{check_parameters, frame};
 use crate::ControlPlane;
-use crate::visible::check_trunk;
+use crate::visibility::check_trunk;
 use api::{Principal, Problem, Report, ReportQuery, ReportRow, show_time};
 use availability::{Condition, ServiceTime, Span, Subject, Timeline};
-use cdr::{Dimension, Key};
+use cdr::{Dimension, GroupKey};
 use cdr_reports::{MAX_ROWS, Request, Row, Side};
 use primitives::clock::Wall;
 use raft_store::Handle;
 use schema::Tables;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use std::collections::BTreeSet;
 
 pub(super) fn timeline(control: &dyn ControlPlane, tables: &Handle, now: Wall) -> Timeline {
@@ -21,24 +21,24 @@ pub(super) fn timeline(control: &dyn ControlPlane, tables: &Handle, now: Wall) -
 }
 
 /// The trunks or accounts that a report covers even without calls, because a dead trunk gets none.
-pub(super) fn subjects(tables: &Tables, request: &Request) -> Vec<Key> {
-    let (known, keys): (&[Dimension], Vec<Key>) = if request.side() == Side::Vendor {
+pub(super) fn subjects(tables: &Tables, request: &Request) -> Vec<GroupKey> {
+    let (known, keys): (&[Dimension], Vec<GroupKey>) = if request.side() == Side::Vendor {
         let takes_calls = tables.trunks().values().filter(|trunk| trunk.egress.is_some());
-        let keys = takes_calls.map(|trunk| Key {
+        let keys = takes_calls.map(|trunk| GroupKey {
             egress_trunk: trunk.name.to_string(),
             vendor: trunk.account.as_deref().unwrap_or_default().to_owned(),
-            ..Key::default()
+            ..GroupKey::default()
         });
         (&[Dimension::EgressTrunk, Dimension::Vendor], keys.collect())
     } else {
-        let keys = tables.accounts().values().map(|it| Key { payer: it.name.to_string(), ..Key::default() });
+        let keys = tables.accounts().values().map(|it| GroupKey { payer: it.name.to_string(), ..GroupKey::default() });
         (&[Dimension::Payer], keys.collect())
     };
     let by = request.dimensions();
     if !by.iter().all(|dimension| known.contains(dimension)) {
         return Vec::new();
     }
-    let is_selected = |key: &&Key| request.only.iter().all(|(dimension, value)| key.get(*dimension) == value);
+    let is_selected = |key: &&GroupKey| request.only.iter().all(|(dimension, value)| key.get(*dimension) == value);
     keys.iter().filter(is_selected).map(|key| key.project(&by)).collect()
 }
 
@@ -64,7 +64,7 @@ pub(super) fn service_times(tables: &Tables, timeline: &Timeline, rows: &[Row]) 
 }
 
 fn has_users(tables: &Tables, account: &str) -> bool {
-    tables.users().count(Term::Account(account)) > 0
+    tables.users().count(IndexTerm::Account(account)) > 0
 }
 
 pub(super) fn show(row: &mut ReportRow, time: ServiceTime) {

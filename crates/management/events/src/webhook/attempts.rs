@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The attempts kept per webhook and outcome. Failures are kept apart, so that successes do not displace them.
-const KEPT: usize = 500;
+const MAX_LOGGED_ATTEMPTS: usize = 500;
 
 /// One HTTP request to a webhook.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -37,7 +37,7 @@ impl Attempts {
     pub(super) fn add(&self, attempt: Attempt) {
         let mut all = self.0.lock();
         let kept = all.entry((attempt.webhook.clone(), attempt.error.is_some())).or_default();
-        if kept.len() == KEPT {
+        if kept.len() == MAX_LOGGED_ATTEMPTS {
             kept.pop_front();
         }
         kept.push_back(attempt);

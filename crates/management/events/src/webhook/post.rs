@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for a whole request.
-const TIMEOUT: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 /// The most bytes read of a response. Reading it to its end lets the connection be reused.
 const RESPONSE_BYTES: u64 = 64 << 10;
 
@@ -34,7 +34,8 @@ impl Client {
     /// A client that trusts the system's and the node's private CAs.
     #[must_use]
     pub fn new(url: &str) -> Self {
-        let config = net::http::config(TIMEOUT).max_idle_connections_per_host(super::window::CONCURRENT);
+        let config =
+            net::http::config(REQUEST_TIMEOUT).max_idle_connections_per_host(super::window::MAX_CONCURRENT_REQUESTS);
         Self { agent: net::http::client(config, None), url: url.into() }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! Each event has its own back-off, so one that the receiver rejects holds up only later events of the same subject.
 
-use crate::RETENTION;
+use crate::EVENT_RETENTION;
 use crate::cursor::Cursor;
 use crate::event::{Event, Message};
 use primitives::backoff::Backoff;
@@ -12,17 +12,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The most undelivered events in memory. Later ones wait in the log.
-const WINDOW: usize = 1000;
+const MAX_PENDING_EVENTS: usize = 1000;
 /// The most concurrent requests to one webhook.
-pub(super) const CONCURRENT: usize = 16;
+pub(super) const MAX_CONCURRENT_REQUESTS: usize = 16;
 /// The delay before the first retry. It doubles with each further one.
-const FIRST_RETRY: Duration = Duration::from_secs(1);
+const INITIAL_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The longest delay between retries.
-const LONGEST_RETRY: Duration = Duration::from_secs(60);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// The longest `Retry-After` that is obeyed, so that a wrong one does not let events expire.
-const LONGEST_PAUSE: Duration = Duration::from_secs(3600);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(3600);
 /// After this many failures in a row, the receiver gets one request at a time and at most one per second.
-const FAILING: u32 = 5;
+const FAILURE_THRESHOLD: u32 = 5;
 
 /// What to send. An event becomes a message for each attempt, because a number may have been erased since the last.
 pub(super) enum Payload {
@@ -31,7 +31,7 @@ pub(super) enum Payload {
 }
 
 /// An undelivered event.
-pub(super) struct Pending {
+pub(super) struct PendingEvent {
     /// The event log position before this event. The webhook's stored position must not pass it until the event is
     /// delivered.
     before: Cursor,
@@ -43,7 +43,7 @@ pub(super) struct Pending {
     due: Option<Instant>,
 }
 
-impl Pending {
+impl PendingEvent {
     pub(super) fn new(before: Cursor, subject: String, stored: Wall, payload: Payload) -> Self {
         Self { before, subject, stored, payload: Arc::new(payload), attempts: 0, due: Some(Instant::default()) }
     }
@@ -51,8 +51,8 @@ impl Pending {
 
 /// A webhook's undelivered events, numbered in the order of reading.
 #[derive(Default)]
-pub(super) struct Window {
-    pending: BTreeMap<u64, Pending>,
+pub(super) struct DeliveryWindow {
+    pending: BTreeMap<u64, PendingEvent>,
     pushed: u64,
     in_progress: usize,
     failures: u32,
@@ -60,23 +60,23 @@ pub(super) struct Window {
     paused_until: Instant,
 }
 
-impl Window {
+impl DeliveryWindow {
     pub(super) fn room(&self) -> usize {
-        WINDOW.saturating_sub(self.pending.len())
+        MAX_PENDING_EVENTS.saturating_sub(self.pending.len())
     }
 
-    pub(super) fn push(&mut self, pending: Pending) {
+    pub(super) fn push(&mut self, pending: PendingEvent) {
         self.pushed += 1;
         self.pending.insert(self.pushed, pending);
     }
 
     pub(super) const fn is_failing(&self) -> bool {
-        self.failures >= FAILING
+        self.failures >= FAILURE_THRESHOLD
     }
 
     /// Starts no request for this long, as the receiver has asked.
     pub(super) fn pause(&mut self, now: Instant, delay: Duration) {
-        self.paused_until = self.paused_until.max(now + delay.min(LONGEST_PAUSE));
+        self.paused_until = self.paused_until.max(now + delay.min(MAX_RETRY_AFTER));
     }
 
     /// The events to send now, each with its number and the number of the attempt.
@@ -85,7 +85,11 @@ impl Window {
             return Vec::new();
         }
         let is_failing = self.is_failing();
-        let allowed = if is_failing { usize::from(now >= self.last_failure + FIRST_RETRY) } else { CONCURRENT };
+        let allowed = if is_failing {
+            usize::from(now >= self.last_failure + INITIAL_RETRY_DELAY)
+        } else {
+            MAX_CONCURRENT_REQUESTS
+        };
         let free = allowed.saturating_sub(self.in_progress);
         let mut subjects = HashSet::new();
         let first_of_subject = self.pending.iter().filter(|(_, pending)| subjects.insert(&pending.subject));
@@ -112,10 +116,10 @@ impl Window {
             return false;
         }
         (self.failures, self.last_failure) = (self.failures.saturating_add(1), now.mono);
-        if age(pending.stored, now.wall) >= RETENTION {
+        if age(pending.stored, now.wall) >= EVENT_RETENTION {
             return true;
         }
-        let delay = Backoff::new(FIRST_RETRY, LONGEST_RETRY).delay_after(pending.attempts);
+        let delay = Backoff::new(INITIAL_RETRY_DELAY, MAX_RETRY_DELAY).delay_after(pending.attempts);
         // Up to 15 % less, so that events which failed together are not retried together.
         let jitter = delay / 100 * u32::try_from(number % 16).unwrap_or(0);
         pending.due = Some(now.mono + (delay - jitter));
@@ -157,10 +161,10 @@ mod tests {
     }
 
     /// Events with the sequence numbers 1, 2, … and these subjects.
-    fn window(subjects: impl IntoIterator<Item = impl ToString>) -> Window {
-        let mut window = Window::default();
+    fn window(subjects: impl IntoIterator<Item = impl ToString>) -> DeliveryWindow {
+        let mut window = DeliveryWindow::default();
         for (before, subject) in (0..).zip(subjects) {
-            window.push(Pending::new(
+            window.push(PendingEvent::new(
                 position(before),
                 subject.to_string(),
                 Wall(0),
@@ -170,7 +174,7 @@ mod tests {
         window
     }
 
-    fn started(window: &mut Window, seconds: u64) -> Vec<u64> {
+    fn started(window: &mut DeliveryWindow, seconds: u64) -> Vec<u64> {
         window.start_due(at(seconds).mono).into_iter().map(|(number, ..)| number).collect()
     }
 
@@ -217,10 +221,10 @@ mod tests {
     fn failing_receiver_gets_one_request_per_second_until_it_accepts_one() {
         let mut window = window(0..100);
         let first = started(&mut window, 0);
-        assert_eq!(first.len(), CONCURRENT);
+        assert_eq!(first.len(), MAX_CONCURRENT_REQUESTS);
         first.into_iter().for_each(|number| assert!(!window.finish(number, false, at(0))));
         assert_eq!((started(&mut window, 0), started(&mut window, 1)), (vec![], vec![17]));
         window.finish(17, true, at(1));
-        assert_eq!(started(&mut window, 1).len(), CONCURRENT);
+        assert_eq!(started(&mut window, 1).len(), MAX_CONCURRENT_REQUESTS);
     }
 }

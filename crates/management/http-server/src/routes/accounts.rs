@@ -1,6 +1,6 @@
 //! Account balances and payments. Reading needs the same scope as CDRs; posting payments has its own.
 
-use super::paging::{self, Selected};
+use super::paging::{self, ScopedListing};
 use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route};
 use crate::request::{Body, Parameters};
@@ -12,7 +12,7 @@ use axum::extract::{Path, State};
 use axum::http::Method;
 use control::accounts::{self, payment};
 use control::payments::{self, currency};
-use control::{entries, visible};
+use control::{ledger_entries, visibility};
 use ledger::credit::Day;
 use ledger::{Payment, vendor};
 use schema::{Currency, Kind};
@@ -71,13 +71,13 @@ pub(super) fn routes() -> Vec<Route> {
 
 async fn all(
     State(state): State<AppState>,
-    Selected(listing): Selected,
+    ScopedListing(listing): ScopedListing,
     principal: Principal,
     options: RowOptions,
 ) -> Result<Json<serde_json::Value>, Problem> {
     let limit = paging::limit_or_all(listing.limit)?;
     let (view, waits) = (state.tables.view(), state.tables.keeps_ledger().err());
-    let selected = visible::accounts(view.tables(), &state.tables.ledger(), &principal, |name| {
+    let selected = visibility::accounts(view.tables(), &state.tables.ledger(), &principal, |name| {
         listing.selects(name, Some(name)) && options.selects(view.tables(), Kind::Account, name)
     });
     let (mut accounts, next) = paging::page(selected.into_iter(), limit, |account| account.name.clone());
@@ -123,10 +123,10 @@ async fn ledger_entries(
             Problem::parameter("month", format!("`{month}` is not a month")).hint("write it as 2026-12")
         })?,
     };
-    let after = after.map(|after| entries::position(&after).ok_or_else(paging::invalid_cursor)).transpose()?;
+    let after = after.map(|after| ledger_entries::position(&after).ok_or_else(paging::invalid_cursor)).transpose()?;
     let found = state.tables.entries(&name, days, after, limit + 1).await?;
-    let (page, next) = paging::page(found.into_iter(), limit, entries::cursor);
-    let entries = page.iter().map(|entry| entries::entry(entry, currency)).collect();
+    let (page, next) = paging::page(found.into_iter(), limit, ledger_entries::cursor);
+    let entries = page.iter().map(|entry| ledger_entries::entry(entry, currency)).collect();
     Ok(Json(api::LedgerEntries { entries, more: next.is_some(), next }))
 }
 

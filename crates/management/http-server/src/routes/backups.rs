@@ -1,6 +1,6 @@
 //! Routes for complete backups. Their destination is in node.toml, so no request can send data elsewhere.
 
-use super::{AppState, Route, TIMEOUT_TABLES};
+use super::{AppState, Route, TABLES_TIMEOUT};
 use crate::request::Body;
 use api::{
     BackupAction, BackupJob, BackupJobs, Backups, NewBackupJob, NextInvoices, Principal, Problem, ResumeInvoices, Scope,
@@ -12,7 +12,7 @@ use axum::http::Method;
 pub(super) fn routes() -> Vec<Route> {
     let backups = [
         Route::new(Method::GET, "/api/v1/backups", "The complete backups in this node's destination", list)
-            .timeout(TIMEOUT_TABLES)
+            .timeout(TABLES_TIMEOUT)
             .response::<Backups>(),
         Route::new(Method::GET, "/api/v1/backups/jobs", "This node's latest backup jobs", jobs)
             .response::<BackupJobs>(),
@@ -23,7 +23,7 @@ pub(super) fn routes() -> Vec<Route> {
     let mut routes = Vec::from(backups.map(|route| route.scope(Scope::Secrets)));
     let numbers = Route::new(Method::POST, "/api/v1/restore/invoices", "Resumes invoicing after a restore", resume);
     routes.push(
-        numbers.scope(Scope::Accounts).timeout(TIMEOUT_TABLES).body::<ResumeInvoices>().response::<NextInvoices>(),
+        numbers.scope(Scope::Accounts).timeout(TABLES_TIMEOUT).body::<ResumeInvoices>().response::<NextInvoices>(),
     );
     routes
 }

@@ -9,17 +9,17 @@ use axum::http::{Method, StatusCode};
 use control::call_control;
 use control::logins::Auditor;
 
-const ACTIONS: &str = "/api/v1/calls/{id}/actions";
+const ACTIONS_PATH: &str = "/api/v1/calls/{id}/actions";
 
-type Accepted = Result<(StatusCode, Json<CallActions>), Problem>;
+type CallActionReply = Result<(StatusCode, Json<CallActions>), Problem>;
 
 pub(super) fn routes() -> Vec<Route> {
     let common = |route: Route| route.scope(Scope::Calls).for_accounts().response::<CallActions>();
     let change = |route: Route| Route { statuses: vec![StatusCode::ACCEPTED], is_charged: true, ..common(route) };
     vec![
         change(Route::new(Method::POST, "/api/v1/calls", "Places a call", place).body::<NewCall>()),
-        change(Route::new(Method::POST, ACTIONS, "Adds an action to an active call", act).body::<NewCallAction>()),
-        common(Route::new(Method::GET, ACTIONS, "The actions of an active call, with their results", actions)),
+        change(Route::new(Method::POST, ACTIONS_PATH, "Adds an action to an active call", act).body::<NewCallAction>()),
+        common(Route::new(Method::GET, ACTIONS_PATH, "The actions of an active call, with their results", actions)),
     ]
 }
 
@@ -28,7 +28,7 @@ async fn place(
     principal: Principal,
     auditor: Auditor,
     Body(call): Body<NewCall>,
-) -> Accepted {
+) -> CallActionReply {
     let placed = call_control::place(&*state.control, &state.tables.view(), (&principal, auditor), &call).await?;
     Ok((StatusCode::ACCEPTED, Json(placed)))
 }
@@ -39,7 +39,7 @@ async fn act(
     auditor: Auditor,
     Path(id): Path<String>,
     Body(action): Body<NewCallAction>,
-) -> Accepted {
+) -> CallActionReply {
     let all = call_control::act(&*state.control, &state.tables.view(), (&principal, auditor), &id, &action).await?;
     Ok((StatusCode::ACCEPTED, Json(all)))
 }

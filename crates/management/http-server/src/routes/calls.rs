@@ -2,7 +2,7 @@
 
 use super::{AppState, Route, paging};
 use crate::request::{Body, Parameters, negotiate};
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use api::{Call, CallFilter, CallQuery, Calls, Cdr, CdrFilter, Cdrs, Principal, Problem, Scope, parse_time, show_time};
 use api::{CdrErasure, CdrPage, CdrSearch, CdrsErased, SinkReplay, SinkReplayed};
 use axum::Json;
@@ -10,14 +10,14 @@ use axum::extract::{Path, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
-use control::visible;
+use control::visibility;
 use std::time::Duration;
 
-type Answered<T> = Result<Json<T>, Problem>;
+type CallsReply<T> = Result<Json<T>, Problem>;
 
-const PCAP: &str = "application/vnd.tcpdump.pcap";
+const PCAP_MEDIA_TYPE: &str = "application/vnd.tcpdump.pcap";
 /// A step of a replay may wait for the timeouts of another node and of the sink.
-const TIMEOUT_REPLAY: Duration = Duration::from_secs(150);
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(150);
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -32,8 +32,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/api/v1/calls/{id}/pcap", "The SIP messages of a call as a pcap file", pcap)
             .scope(Scope::Records)
             .for_accounts()
-            .response_as(Content::binary(PCAP))
-            .response_as(Content::binary(FILE)),
+            .response_as(Content::binary(PCAP_MEDIA_TYPE))
+            .response_as(Content::binary(FILE_MEDIA_TYPE)),
         Route::new(Method::DELETE, "/api/v1/calls/{id}", "Ends a call", hangup).scope(Scope::Calls).for_accounts(),
         Route::new(Method::GET, "/api/v1/cdrs", "CDRs from completed files, in the order they were written", cdrs)
             .scope(Scope::Records)
@@ -51,7 +51,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<CdrsErased>(),
         Route::new(Method::POST, "/api/v1/sinks/{name}/replay", "Sends CDRs to a sink again", replay_sink)
             .scope(Scope::Secrets)
-            .timeout(TIMEOUT_REPLAY)
+            .timeout(REPLAY_TIMEOUT)
             .body::<SinkReplay>()
             .response::<SinkReplayed>(),
     ]
@@ -61,13 +61,13 @@ async fn calls(
     State(state): State<AppState>,
     principal: Principal,
     Parameters(filter): Parameters<CallFilter>,
-) -> Answered<Calls> {
+) -> CallsReply<Calls> {
     let limit = Some(paging::limit(filter.limit)?);
-    visible::calls(&*state.control, &state.tables.view(), &principal, CallFilter { limit, ..filter }).await.map(Json)
+    visibility::calls(&*state.control, &state.tables.view(), &principal, CallFilter { limit, ..filter }).await.map(Json)
 }
 
 async fn find(state: &AppState, principal: &Principal, id: &str, messages: bool) -> Result<Call, Problem> {
-    visible::call(&*state.control, &state.tables.view(), principal, id, messages).await
+    visibility::call(&*state.control, &state.tables.view(), principal, id, messages).await
 }
 
 async fn call(
@@ -75,7 +75,7 @@ async fn call(
     principal: Principal,
     Path(id): Path<String>,
     Parameters(CallQuery { messages, .. }): Parameters<CallQuery>,
-) -> Answered<Call> {
+) -> CallsReply<Call> {
     // Message texts reveal more about the parties than the `read` scope allows.
     if messages {
         principal.require(Scope::Calls).or_else(|_| principal.require(Scope::Records))?;
@@ -96,7 +96,13 @@ async fn pcap(
         return Err(Problem::new(404, what).hint("see [ladder] in node.toml"));
     }
     let disposition = format!("attachment; filename=\"{}.pcap\"", call.id);
-    Ok(([(CONTENT_TYPE, negotiate(&headers, PCAP, FILE).to_owned()), (CONTENT_DISPOSITION, disposition)], file))
+    Ok((
+        [
+            (CONTENT_TYPE, negotiate(&headers, PCAP_MEDIA_TYPE, FILE_MEDIA_TYPE).to_owned()),
+            (CONTENT_DISPOSITION, disposition),
+        ],
+        file,
+    ))
 }
 
 async fn hangup(
@@ -117,7 +123,7 @@ async fn cdrs(
     State(state): State<AppState>,
     principal: Principal,
     Parameters(mut filter): Parameters<CdrFilter>,
-) -> Answered<Cdrs> {
+) -> CallsReply<Cdrs> {
     filter.limit = Some(paging::limit(filter.limit)?);
     for (name, time) in [("since", &mut filter.since), ("until", &mut filter.until)] {
         if let Some(text) = time {
@@ -129,7 +135,7 @@ async fn cdrs(
     if principal.account.is_none() {
         return Ok(Json(state.control.cdrs(filter).await?));
     }
-    visible::check_trunk(&state.tables.view(), &principal, filter.trunk.as_deref())?;
+    visibility::check_trunk(&state.tables.view(), &principal, filter.trunk.as_deref())?;
     if filter.carrier.is_some() {
         principal.require_staff("a carrier's export").map_err(|problem| problem.field("carrier"))?;
     }
@@ -146,16 +152,16 @@ async fn search_cdrs(
     State(state): State<AppState>,
     principal: Principal,
     Parameters(search): Parameters<CdrSearch>,
-) -> Answered<CdrPage> {
+) -> CallsReply<CdrPage> {
     let limit = paging::limit(search.limit)?;
-    visible::cdrs(&*state.control, &state.tables.view(), &principal, search, limit).await.map(Json)
+    visibility::cdrs(&*state.control, &state.tables.view(), &principal, search, limit).await.map(Json)
 }
 
 async fn replay_sink(
     State(state): State<AppState>,
     Path(name): Path<String>,
     Body(asked): Body<SinkReplay>,
-) -> Answered<SinkReplayed> {
+) -> CallsReply<SinkReplayed> {
     state.control.replay_sink(name, asked).await.map(Json)
 }
 

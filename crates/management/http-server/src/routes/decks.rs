@@ -1,8 +1,8 @@
 //! Routes that derive, export and compare rate decks, and write rate notices.
 
-use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES};
+use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_TIMEOUT};
 use crate::request::{Body, Parameters};
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use api::{CompareQuery, DeriveDeck, DerivedDeck, ExportQuery, NoticeQuery, Principal, Problem, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
@@ -13,8 +13,8 @@ use control::decks::{self, Download};
 
 pub(super) fn routes() -> Vec<Route> {
     let report = |route: Route| {
-        let route = route.scope(Scope::Records).timeout(TIMEOUT_TABLES);
-        route.response_as(Content::text("text/csv")).response_as(Content::binary(FILE))
+        let route = route.scope(Scope::Records).timeout(TABLES_TIMEOUT);
+        route.response_as(Content::text("text/csv")).response_as(Content::binary(FILE_MEDIA_TYPE))
     };
     let (derives, exports, notifies, compares) = (
         "Derives a sell deck from vendors' decks, as one revision",
@@ -25,7 +25,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::POST, "/api/v1/decks/{name}/derive", derives, derive)
             .scope(Scope::Tables)
-            .timeout(TIMEOUT_IMPORT)
+            .timeout(IMPORT_TIMEOUT)
             .body::<DeriveDeck>()
             .response::<DerivedDeck>(),
         report(Route::new(Method::GET, "/api/v1/decks/{name}/export", exports, export).response::<api::ExportedDeck>())

@@ -12,7 +12,7 @@ use axum::{Extension, Json};
 use control::Admission;
 
 /// The largest request of a host that is not authenticated yet, in bytes.
-const REQUEST_MAX: usize = 4_096;
+const MAX_REQUEST_BYTES: usize = 4_096;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![
@@ -22,7 +22,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<CreatedJoinToken>(),
         Route::new(Method::POST, "/api/v1/cluster/enrol", "Exchanges a join token for the cluster's keys", enrol)
             .public()
-            .body_max(REQUEST_MAX)
+            .body_max(MAX_REQUEST_BYTES)
             .body::<EnrolmentRequest>()
             .response::<Enrolment>(),
     ]

@@ -1,7 +1,7 @@
 //! The event stream (Server-Sent Events, WHATWG HTML §9.2) and the webhooks' delivery log.
 
 use super::{AppState, Route, gate, paging};
-use crate::connection::{LongLived, STREAMS};
+use crate::connection::{MAX_EVENT_STREAMS, StreamMarker};
 use crate::request::Parameters;
 use crate::route::Content;
 use api::{Deliveries, DeliveryFilter, EventFilter, Principal, Problem, Scope};
@@ -22,13 +22,13 @@ use tokio::time::{Instant, timeout};
 
 const MEDIA_TYPE: &str = "text/event-stream";
 /// The longest silence on a stream. Proxies commonly close a connection after 60 s.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 /// How often the token of a silent stream is checked.
-const RECHECK: Duration = Duration::from_secs(1);
+const TOKEN_RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most event streams that one account's tokens may have open.
-const ACCOUNT_STREAMS: usize = 4;
+const MAX_STREAMS_PER_ACCOUNT: usize = 4;
 /// The number of event streams reserved for the provider, which tokens limited to an account cannot use.
-const RESERVED: usize = 8;
+const RESERVED_STREAMS: usize = 8;
 
 pub(super) fn routes() -> Vec<Route> {
     let stream = Route::new(Method::GET, "/api/v1/events", "The cluster's events, as Server-Sent Events", open);
@@ -74,12 +74,12 @@ async fn open(
     let subscription = state.control.subscribe(filter, cursor).await?;
     // Gives the client a position at once, so that it can resume even before its first event.
     let first = format!("retry: 1000\nid: {}\n\n", subscription.cursor());
-    let open = Open { state, principal, headers, subscription, slot };
+    let open = OpenStream { state, principal, headers, subscription, slot };
     let rest = stream::unfold(open, |mut open| async move { Some((open.next().await?, open)) });
     let body = Body::from_stream(stream::iter([first]).chain(rest).map(Ok::<_, Infallible>));
     // The last header stops nginx from buffering the stream.
     let headers = [("content-type", MEDIA_TYPE), ("cache-control", "no-store"), ("x-accel-buffering", "no")];
-    Ok((headers, Extension(LongLived), body).into_response())
+    Ok((headers, Extension(StreamMarker), body).into_response())
 }
 
 fn event_type(word: &str) -> Result<EventType, Problem> {
@@ -95,21 +95,21 @@ fn cursor(text: &str) -> Result<Cursor, Problem> {
 }
 
 /// An open stream.
-struct Open {
+struct OpenStream {
     state: AppState,
     principal: Principal,
     headers: HeaderMap,
     subscription: Subscription,
     #[allow(dead_code, reason = "held as long as the stream is open")]
-    slot: Slot,
+    slot: StreamSlot,
 }
 
-impl Open {
+impl OpenStream {
     /// The next text to send; `None` once the node stops or the token is no longer valid.
     async fn next(&mut self) -> Option<String> {
         let began = Instant::now();
         loop {
-            let messages = timeout(RECHECK, self.subscription.next()).await;
+            let messages = timeout(TOKEN_RECHECK_INTERVAL, self.subscription.next()).await;
             let principal = gate::principal(&self.state, &self.headers);
             principal.ok().filter(|principal| *principal == self.principal)?;
             if let Ok(messages) = messages {
@@ -119,7 +119,7 @@ impl Open {
                 }
                 return Some(text);
             }
-            if began.elapsed() >= KEEP_ALIVE {
+            if began.elapsed() >= KEEP_ALIVE_INTERVAL {
                 // The position moves past filtered events, so that a reader of rare ones does not fall into a gap.
                 return Some(format!(": keep-alive\nid: {}\n\n", self.subscription.cursor()));
             }
@@ -129,15 +129,15 @@ impl Open {
 
 /// The open event streams, each recorded with the account of its token.
 #[derive(Clone, Default)]
-pub(crate) struct Streams(Arc<Mutex<Vec<Option<String>>>>);
+pub(crate) struct StreamSlots(Arc<Mutex<Vec<Option<String>>>>);
 
-impl Streams {
-    fn take(&self, account: Option<String>) -> Result<Slot, Problem> {
+impl StreamSlots {
+    fn take(&self, account: Option<String>) -> Result<StreamSlot, Problem> {
         let mut open = self.0.lock();
         let own = open.iter().filter(|other| **other == account).count();
         let is_full = match account {
-            Some(_) => own >= ACCOUNT_STREAMS || open.len() >= STREAMS - RESERVED,
-            None => open.len() >= STREAMS,
+            Some(_) => own >= MAX_STREAMS_PER_ACCOUNT || open.len() >= MAX_EVENT_STREAMS - RESERVED_STREAMS,
+            None => open.len() >= MAX_EVENT_STREAMS,
         };
         if is_full {
             metrics::counter!("tandem_queue_full_total", "queue" => "event_streams").increment(1);
@@ -145,16 +145,16 @@ impl Streams {
             return Err(problem.hint("close one, or use another node or a webhook"));
         }
         open.push(account.clone());
-        Ok(Slot { streams: self.clone(), account })
+        Ok(StreamSlot { streams: self.clone(), account })
     }
 }
 
-struct Slot {
-    streams: Streams,
+struct StreamSlot {
+    streams: StreamSlots,
     account: Option<String>,
 }
 
-impl Drop for Slot {
+impl Drop for StreamSlot {
     fn drop(&mut self) {
         let mut open = self.streams.0.lock();
         if let Some(at) = open.iter().position(|other| *other == self.account) {
@@ -169,13 +169,13 @@ mod tests {
 
     #[test]
     fn accounts_cannot_take_all_streams() {
-        let streams = Streams::default();
-        let fill = |account: Option<String>| -> Vec<Slot> {
+        let streams = StreamSlots::default();
+        let fill = |account: Option<String>| -> Vec<StreamSlot> {
             std::iter::from_fn(|| streams.take(account.clone()).ok()).collect()
         };
-        let customers: Vec<_> = (0..STREAMS).map(|number| fill(Some(number.to_string()))).collect();
-        assert_eq!((customers[0].len(), fill(None).len()), (ACCOUNT_STREAMS, RESERVED));
+        let customers: Vec<_> = (0..MAX_EVENT_STREAMS).map(|number| fill(Some(number.to_string()))).collect();
+        assert_eq!((customers[0].len(), fill(None).len()), (MAX_STREAMS_PER_ACCOUNT, RESERVED_STREAMS));
         drop(customers);
-        assert_eq!(fill(None).len(), STREAMS);
+        assert_eq!(fill(None).len(), MAX_EVENT_STREAMS);
     }
 }

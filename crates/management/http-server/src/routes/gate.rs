@@ -1,13 +1,13 @@
 //! The middleware in front of every handler. It enforces what the route table declares: scope, access for an account's
 //! token, parameters, body size and timeout. It also applies the account's share and the idempotency key.
 
-use super::idempotency::{Key, Once};
-use super::parameters::Declared;
+use super::idempotency::{IdempotentRoute, RequestKey};
+use super::parameters::DeclaredParameters;
 use super::{AppState, Route};
 use crate::auth::{has_stored_form, is_proxied};
+use crate::quotas::QuotaPermit;
 use crate::request::{discard, if_match, read_beyond};
 use crate::route::{ACCOUNT_HEADER, IF_MATCH};
-use crate::shares::Share;
 use api::{Code, Principal, Problem, Scope, now};
 use axum::extract::{Request, State};
 use axum::http::header::CONTENT_LENGTH;
@@ -22,14 +22,14 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
 /// How long a request with an unknown token waits for this node to catch up with the leader.
-const CATCH_UP: Duration = Duration::from_secs(1);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 /// Limits how many requests with an unknown token wait for this node to catch up with the Raft leader, because a client
 /// needs no valid token to cause such a wait.
-static CATCHING_UP: Semaphore = Semaphore::const_new(4);
+static CATCH_UP_PERMITS: Semaphore = Semaphore::const_new(4);
 /// The body size limit for an account's requests, in bytes.
-const ACCOUNT_BODY_MAX: usize = 64 << 10;
+const MAX_ACCOUNT_BODY_BYTES: usize = 64 << 10;
 /// How long the rest of a longer body is read. A client that is disconnected while sending may not see the response.
-const DISCARD: Duration = Duration::from_secs(1);
+const BODY_DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The middleware's state for one route.
 pub(super) struct Gate {
@@ -39,20 +39,20 @@ pub(super) struct Gate {
     for_customers: bool,
     /// The query parameters that the route accepts. `None` disables the check outside the API, because probes and
     /// scrapers add parameters, and a failed liveness probe would kill the node.
-    parameters: Option<Declared>,
+    parameters: Option<DeclaredParameters>,
     body_max: usize,
     account_body_max: usize,
     timeout: Duration,
     /// `None` for a route without an effect.
-    once: Option<Once>,
+    once: Option<IdempotentRoute>,
     rejects_if_match: bool,
 }
 
 impl Gate {
     pub(super) fn new(route: &Route, state: AppState) -> Arc<Self> {
         let Route { scope, for_accounts, for_customers, body_max, timeout, .. } = *route;
-        let parameters = route.path.starts_with("/api/").then(|| Declared::of(route));
-        let once = route.has_effect.then(|| Once::new(route, state.tables.clone()));
+        let parameters = route.path.starts_with("/api/").then(|| DeclaredParameters::of(route));
+        let once = route.has_effect.then(|| IdempotentRoute::new(route, state.tables.clone()));
         let rejects_if_match = route.has_effect && !route.headers.contains(&IF_MATCH);
         Arc::new(Self {
             state,
@@ -61,7 +61,7 @@ impl Gate {
             for_customers,
             parameters,
             body_max,
-            account_body_max: route.account_body_max.unwrap_or(ACCOUNT_BODY_MAX),
+            account_body_max: route.account_body_max.unwrap_or(MAX_ACCOUNT_BODY_BYTES),
             timeout,
             once,
             rejects_if_match,
@@ -79,12 +79,12 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
         if !(gate.for_customers && principal.role == Some(api::Role::Customer)) {
             principal.require(scope)?;
         }
-        share = request.extensions().get::<Share>().filter(|_| principal.account.is_some()).cloned();
+        share = request.extensions().get::<QuotaPermit>().filter(|_| principal.account.is_some()).cloned();
         if let Some(share) = &share {
             share.charge(&principal, &gate.state.tables.load())?;
         }
         if gate.once.is_some() {
-            key = Key::of(request.headers(), &principal)?;
+            key = RequestKey::of(request.headers(), &principal)?;
         }
         request.extensions_mut().insert(principal);
     }
@@ -128,7 +128,7 @@ pub(super) async fn pass(State(gate): State<Arc<Gate>>, mut request: Request, ne
 /// Completes an account's request even if its client disconnects. Cancelling it would free its slot, but not the
 /// threads that still work for it.
 async fn holding<T: Send + 'static>(
-    share: Share,
+    share: QuotaPermit,
     work: impl Future<Output = T> + Send + 'static,
 ) -> Result<T, Problem> {
     let task = supervise::spawn(async move {
@@ -146,7 +146,7 @@ async fn with_short_body(request: Request, most: usize, route_max: usize) -> Res
     if bytes.len() <= most {
         return Ok(Request::from_parts(parts, bytes.into()));
     }
-    let _ = timeout(DISCARD, discard(body, route_max)).await;
+    let _ = timeout(BODY_DISCARD_TIMEOUT, discard(body, route_max)).await;
     let what = format!("the body of an account's request is longer than {most} bytes");
     Err(Problem::new(413, what).hint("send only the fields that change, or a smaller file"))
 }
@@ -181,9 +181,9 @@ async fn authenticate(state: &AppState, headers: &HeaderMap) -> Result<Principal
     if !first.as_ref().is_err_and(|problem| problem.code == Code::NotFound || has_stored_form(headers)) {
         return first;
     }
-    if let Ok(_permit) = CATCHING_UP.try_acquire() {
+    if let Ok(_permit) = CATCH_UP_PERMITS.try_acquire() {
         // Without a quorum, the local tokens decide.
-        let _ = timeout(CATCH_UP, state.tables.read_index()).await;
+        let _ = timeout(CATCH_UP_TIMEOUT, state.tables.read_index()).await;
     }
     attempt()
 }

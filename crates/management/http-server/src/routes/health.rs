@@ -32,10 +32,10 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 /// The body of a liveness response.
-pub(crate) const ALIVE: &str = "alive\n";
+pub(crate) const LIVENESS_BODY: &str = "alive\n";
 
 async fn healthz() -> &'static str {
-    ALIVE
+    LIVENESS_BODY
 }
 
 async fn readyz(State(state): State<AppState>) -> Result<&'static str, Problem> {

@@ -2,10 +2,10 @@
 //! the response in the key's receipt, where a retry finds it on any node.
 
 use super::Route;
+use crate::quotas::QuotaPermit;
 use crate::request::{discard, read_beyond};
 use crate::route::IDEMPOTENCY_KEY;
-use crate::shares::Share;
-use access::receipts::{Change, Fingerprint, Owner, Progress, Receipt, Success};
+use access::receipts::{Fingerprint, Receipt, ReceiptChange, ReceiptOwner, RequestProgress, StoredResponse};
 use api::{Code, Principal, Problem, Scope};
 use axum::body::{Body, Bytes, HttpBody as _, to_bytes};
 use axum::extract::Request;
@@ -24,35 +24,38 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The header of a response that repeats an earlier result.
-pub(super) const REPLAYED: &str = "idempotent-replayed";
+pub(super) const REPLAYED_HEADER: &str = "idempotent-replayed";
 
 /// The longest idempotency key, in bytes.
-const KEY_MAX: usize = 255;
+const MAX_KEY_BYTES: usize = 255;
 /// The longest response body that is kept, in bytes.
-const RESPONSE_MAX: usize = 256 << 10;
+const MAX_RESPONSE_BYTES: usize = 256 << 10;
 /// The longest request body that is compared as JSON, in bytes. A longer one is hashed while the handler reads it.
-const BUFFERED: usize = 1 << 20;
+const MAX_BUFFERED_BYTES: usize = 1 << 20;
 /// How long a response waits for its receipt, which takes longer only without a quorum.
-const RECORD_WAIT: Duration = Duration::from_secs(2);
+const RECEIPT_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a receipt is submitted. Each time waits for a leader for some seconds.
-const RECORD_TRIES: usize = 6;
+const RECEIPT_ATTEMPTS: usize = 6;
 
 /// A request's idempotency key. Keys of different tokens and accounts are unrelated.
-pub(super) struct Key {
+pub(super) struct RequestKey {
     text: String,
     client: String,
-    owner: Owner,
+    owner: ReceiptOwner,
 }
 
-impl Key {
+impl RequestKey {
     pub(super) fn of(headers: &HeaderMap, principal: &Principal) -> Result<Option<Self>, Problem> {
         let Some(key) = headers.get(IDEMPOTENCY_KEY.0) else { return Ok(None) };
-        let text = key.to_str().ok().filter(|key| (1..=KEY_MAX).contains(&key.len())).ok_or_else(|| {
-            let hint = format!("send 1 to {KEY_MAX} ASCII characters, such as a UUID");
+        let text = key.to_str().ok().filter(|key| (1..=MAX_KEY_BYTES).contains(&key.len())).ok_or_else(|| {
+            let hint = format!("send 1 to {MAX_KEY_BYTES} ASCII characters, such as a UUID");
             Problem::new(400, "the idempotency key is not valid").field(IDEMPOTENCY_KEY.0).hint(hint)
         })?;
         let client = format!("{} {}", principal.token, principal.account.as_deref().unwrap_or_default());
-        let owner = principal.account.clone().map_or_else(|| Owner::Token(principal.token.clone()), Owner::Account);
+        let owner = principal
+            .account
+            .clone()
+            .map_or_else(|| ReceiptOwner::Token(principal.token.clone()), ReceiptOwner::Account);
         Ok(Some(Self { text: text.to_owned(), client, owner }))
     }
 
@@ -65,7 +68,7 @@ impl Key {
 
 /// Runs the requests of one route once per key.
 #[derive(Clone)]
-pub(super) struct Once {
+pub(super) struct IdempotentRoute {
     tables: Handle,
     is_repeatable: bool,
     needs_quorum: bool,
@@ -74,9 +77,9 @@ pub(super) struct Once {
 }
 
 /// A request's fingerprint. It is complete once the body has been read.
-type Hashing = Arc<Mutex<Fingerprint>>;
+type SharedFingerprint = Arc<Mutex<Fingerprint>>;
 
-impl Once {
+impl IdempotentRoute {
     pub(super) fn new(route: &Route, tables: Handle) -> Self {
         let Route { is_repeatable, body_max, timeout, .. } = *route;
         // A key must not prevent ending a call or rescuing the cluster when its quorum is lost.
@@ -84,14 +87,14 @@ impl Once {
         Self { tables, is_repeatable, needs_quorum, body_max, timeout }
     }
 
-    pub(super) async fn run(self, key: Key, request: Request, next: Next) -> Result<Response, Problem> {
+    pub(super) async fn run(self, key: RequestKey, request: Request, next: Next) -> Result<Response, Problem> {
         let (request, hashing) = fingerprinted(&key, request).await?;
         let Some(hashing) = hashing else { return Ok(next.run(request).await) };
         let claim = Receipt {
             key: access::tokens::hash(format!("{}\0{}", key.client, key.text).as_bytes()),
             owner: key.owner,
             attempt: rand::rngs::StdRng::from_os_rng().random(),
-            progress: Progress::RunningUntil(supervise::now().after(self.timeout + RECORD_WAIT).wall),
+            progress: RequestProgress::RunningUntil(supervise::now().after(self.timeout + RECEIPT_TIMEOUT).wall),
         };
         // The task continues if the client disconnects, so that its retry finds the result.
         let task = supervise::spawn(async move { self.attempt(claim, &hashing, request, next).await });
@@ -101,12 +104,12 @@ impl Once {
     async fn attempt(
         &self,
         claim: Receipt,
-        hashing: &Hashing,
+        hashing: &SharedFingerprint,
         request: Request,
         next: Next,
     ) -> Result<Response, Problem> {
-        let _share = request.extensions().get::<Share>().cloned();
-        let release = Change::Release { key: claim.key.clone(), attempt: claim.attempt };
+        let _share = request.extensions().get::<QuotaPermit>().cloned();
+        let release = ReceiptChange::Release { key: claim.key.clone(), attempt: claim.attempt };
         let earlier = match self.claim(&claim).await {
             Ok(earlier) => earlier,
             Err(error) => {
@@ -116,7 +119,8 @@ impl Once {
             }
         };
         // A repeatable handler can find out for itself what a receipt does not say.
-        let is_complete = |earlier: &Progress| matches!(earlier, Progress::Done(Success { body: Some(_), .. }));
+        let is_complete =
+            |earlier: &RequestProgress| matches!(earlier, RequestProgress::Done(StoredResponse { body: Some(_), .. }));
         if let Some(earlier) = earlier.filter(|earlier| is_complete(earlier) || !self.is_repeatable) {
             let reading = discard(request.into_body().into_data_stream(), self.body_max);
             timeout(self.timeout, reading).await.map_err(|_| late())??;
@@ -130,23 +134,23 @@ impl Once {
         let (response, change) = if response.status().is_success() {
             let request = hashing.lock().hex();
             let (response, success) = copied(request, response).await?;
-            (response, Change::Put(Receipt { progress: Progress::Done(success), ..claim }))
+            (response, ReceiptChange::Put(Receipt { progress: RequestProgress::Done(success), ..claim }))
         } else if response.status().is_client_error() || is_busy {
             (response, release)
         } else {
-            (response, Change::Put(Receipt { progress: Progress::Unknown, ..claim }))
+            (response, ReceiptChange::Put(Receipt { progress: RequestProgress::Unknown, ..claim }))
         };
-        self.record(change, RECORD_WAIT).await;
+        self.record(change, RECEIPT_TIMEOUT).await;
         Ok(response)
     }
 
     /// Claims a key. Returns the progress of an earlier attempt that holds it, if any.
-    async fn claim(&self, claim: &Receipt) -> Result<Option<Progress>, Error> {
+    async fn claim(&self, claim: &Receipt) -> Result<Option<RequestProgress>, Error> {
         // Only a success is final, and so cannot be outdated on this node.
-        if let Some(Receipt { progress: done @ Progress::Done(_), .. }) = self.tables.receipt(&claim.key) {
+        if let Some(Receipt { progress: done @ RequestProgress::Done(_), .. }) = self.tables.receipt(&claim.key) {
             return Ok(Some(done));
         }
-        let holder = match self.tables.change_receipts(Change::Put(claim.clone())).await {
+        let holder = match self.tables.change_receipts(ReceiptChange::Put(claim.clone())).await {
             Ok(()) => Some(self.tables.receipt(&claim.key).ok_or(Error::Behind)?),
             // During an upgrade, only repeatable handlers recognise a retry.
             Err(error) if matches!(error, Error::Older(_)) || !self.needs_quorum => self.tables.receipt(&claim.key),
@@ -156,10 +160,10 @@ impl Once {
     }
 
     /// Commits the end of an attempt. After `wait`, that continues in the background.
-    async fn record(&self, change: Change, wait: Duration) {
+    async fn record(&self, change: ReceiptChange, wait: Duration) {
         let tables = self.tables.clone();
         let recording = supervise::spawn(async move {
-            for _ in 0..RECORD_TRIES {
+            for _ in 0..RECEIPT_ATTEMPTS {
                 if matches!(tables.change_receipts(change.clone()).await, Ok(()) | Err(Error::Older(_))) {
                     return;
                 }
@@ -171,7 +175,7 @@ impl Once {
 }
 
 /// Starts a request's fingerprint. A dry run has none, so its key remains free for the real request.
-async fn fingerprinted(key: &Key, request: Request) -> Result<(Request, Option<Hashing>), Problem> {
+async fn fingerprinted(key: &RequestKey, request: Request) -> Result<(Request, Option<SharedFingerprint>), Problem> {
     let (parts, body) = request.into_parts();
     let mut parameters: Vec<&str> = parts.uri.query().unwrap_or_default().split('&').collect();
     if parameters.contains(&"dry_run=true") {
@@ -183,8 +187,8 @@ async fn fingerprinted(key: &Key, request: Request) -> Result<(Request, Option<H
     // The key is not stored, so it keeps a password in the body from being guessed from the hash.
     hash.add(format!("{}\0{} {}?{}\0", key.text, parts.method, parts.uri.path(), parameters.join("&")).as_bytes());
     let mut rest = body.into_data_stream();
-    let start = Bytes::from(read_beyond(&mut rest, BUFFERED).await?);
-    if start.len() > BUFFERED {
+    let start = Bytes::from(read_beyond(&mut rest, MAX_BUFFERED_BYTES).await?);
+    if start.len() > MAX_BUFFERED_BYTES {
         let hashing = Arc::new(Mutex::new(hash));
         let adding = Arc::clone(&hashing);
         let pieces = stream::iter([Ok(start)]).chain(rest).inspect_ok(move |piece: &Bytes| adding.lock().add(piece));
@@ -203,15 +207,15 @@ async fn fingerprinted(key: &Key, request: Request) -> Result<(Request, Option<H
 }
 
 /// Copies a response for its receipt, unless it is long or must not be stored (RFC 9111 §5.2.2.5).
-async fn copied(request: String, response: Response) -> Result<(Response, Success), Problem> {
-    let mut success = Success { request, status: response.status().as_u16(), ..Success::default() };
-    let is_short = response.body().size_hint().upper().is_some_and(|bytes| bytes <= RESPONSE_MAX as u64);
+async fn copied(request: String, response: Response) -> Result<(Response, StoredResponse), Problem> {
+    let mut success = StoredResponse { request, status: response.status().as_u16(), ..StoredResponse::default() };
+    let is_short = response.body().size_hint().upper().is_some_and(|bytes| bytes <= MAX_RESPONSE_BYTES as u64);
     if !is_short || response.headers().get(CACHE_CONTROL).is_some_and(|value| value == "no-store") {
         return Ok((response, success));
     }
     let (parts, body) = response.into_parts();
-    let bytes = to_bytes(body, RESPONSE_MAX).await.map_err(|_| internal())?;
-    for (name, value) in parts.headers.iter().filter(|(name, _)| name.as_str() != REPLAYED) {
+    let bytes = to_bytes(body, MAX_RESPONSE_BYTES).await.map_err(|_| internal())?;
+    for (name, value) in parts.headers.iter().filter(|(name, _)| name.as_str() != REPLAYED_HEADER) {
         success.headers.push((name.to_string(), String::from_utf8_lossy(value.as_bytes()).into_owned()));
     }
     success.body = String::from_utf8(bytes.to_vec()).ok();
@@ -219,29 +223,29 @@ async fn copied(request: String, response: Response) -> Result<(Response, Succes
 }
 
 /// The response to a request with this fingerprint, whose key an earlier attempt holds.
-fn replay(earlier: Progress, fingerprint: &str) -> Result<Response, Problem> {
+fn replay(earlier: RequestProgress, fingerprint: &str) -> Result<Response, Problem> {
     Err(match earlier {
-        Progress::RunningUntil(deadline) if api::now() < deadline => {
+        RequestProgress::RunningUntil(deadline) if api::now() < deadline => {
             Problem::new(503, "a request with this idempotency key is in progress").hint("try again soon")
         }
-        Progress::RunningUntil(_) | Progress::Unknown => {
+        RequestProgress::RunningUntil(_) | RequestProgress::Unknown => {
             Problem::new(409, "the request with this idempotency key was interrupted, and may have taken effect")
                 .code(Code::OutcomeUnknown)
                 .hint("check whether it has; if not, send it with a new key")
         }
-        Progress::Done(success) if success.request != fingerprint => {
+        RequestProgress::Done(success) if success.request != fingerprint => {
             Problem::new(422, "this idempotency key was used for a different request")
                 .code(Code::IdempotencyKeyReused)
                 .hint("use a new key for each request")
         }
-        Progress::Done(Success { status, body: None, .. }) => Problem::new(
+        RequestProgress::Done(StoredResponse { status, body: None, .. }) => Problem::new(
             409,
             "the request has already succeeded, but its response was confidential or too long to keep",
         )
         .code(if status == 201 { Code::AlreadyExists } else { Code::AlreadyDone })
         .hint("read the current state; replace a lost secret, using a new key"),
-        Progress::Done(Success { status, headers, body: Some(body), .. }) => {
-            let response = Response::builder().status(status).header(REPLAYED, "true");
+        RequestProgress::Done(StoredResponse { status, headers, body: Some(body), .. }) => {
+            let response = Response::builder().status(status).header(REPLAYED_HEADER, "true");
             let response = headers.into_iter().fold(response, |response, (name, value)| response.header(name, value));
             return response.body(Body::from(body)).map_err(|_| internal());
         }

@@ -2,9 +2,9 @@
 
 mod parameters;
 
-use super::{AppState, IMPORT_MAX, Route, TIMEOUT_IMPORT};
+use super::{AppState, IMPORT_TIMEOUT, MAX_IMPORT_BYTES, Route};
 use crate::request::{Parameters, negotiate, split_parameters};
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use crate::upload::upload;
 use api::Problem;
 use api::{Imported, Imports};
@@ -15,14 +15,14 @@ use axum::extract::{FromRequestParts as _, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
-use control::Past;
-use control::{Import, ImportOf};
+use control::RecentCalls;
+use control::{Import, ImportTarget};
 use importer::TableRows;
-use importer::{NumberOptions, Profile, UserOptions};
+use importer::{ImportOptions, NumberOptions, UserOptions};
 use parameters::{
     Columns, Notation, OfBackup, OfNumbers, OfPhoneNumbers, OfRates, OfTable, OfUsers, OfZones, RateProfile,
 };
-use schema::resource::Permits;
+use schema::resource::EditPermissions;
 use serde::de::DeserializeOwned;
 use std::convert::Infallible;
 use std::fmt::Display;
@@ -30,16 +30,16 @@ use std::str::FromStr;
 use tokio::sync::{Semaphore, mpsc};
 
 /// The content type of a backup.
-const OF_A_BACKUP: &str = "application/x-tandem-backup";
+const BACKUP_CONTENT_TYPE: &str = "application/x-tandem-backup";
 /// Limits concurrent backups, because each keeps its revision of the tables in memory.
-static BACKUPS: Semaphore = Semaphore::const_new(2);
+static BACKUP_PERMITS: Semaphore = Semaphore::const_new(2);
 /// The most chunks of a backup that may wait to be sent to the client.
-const PIECES: usize = 4;
+const MAX_QUEUED_CHUNKS: usize = 4;
 
 pub(super) fn routes() -> Vec<Route> {
     let import = |route: Route| {
-        let route = route.scope(Scope::Tables).timeout(TIMEOUT_IMPORT).body_max(IMPORT_MAX);
-        route.body_as(Content::binary(FILE)).response::<Imported>()
+        let route = route.scope(Scope::Tables).timeout(IMPORT_TIMEOUT).body_max(MAX_IMPORT_BYTES);
+        route.body_as(Content::binary(FILE_MEDIA_TYPE)).response::<Imported>()
     };
     let sheet = |route: Route| import(route).query::<Columns>();
     let of_table = |kind: schema::Kind| {
@@ -76,8 +76,8 @@ pub(super) fn routes() -> Vec<Route> {
             backup,
         )
         .scope(Scope::Secrets)
-        .response_as(Content::binary(OF_A_BACKUP))
-        .response_as(Content::binary(FILE)),
+        .response_as(Content::binary(BACKUP_CONTENT_TYPE))
+        .response_as(Content::binary(FILE_MEDIA_TYPE)),
         Route::new(Method::GET, "/api/v1/imports", "Running and recent imports on this node", list)
             .response::<Imports>(),
     ];
@@ -87,7 +87,7 @@ pub(super) fn routes() -> Vec<Route> {
 
 /// The parameters common to all imports.
 struct ImportParameters {
-    profile: Profile,
+    profile: ImportOptions,
     sheet: Option<String>,
     replace: bool,
     dry_run: bool,
@@ -99,29 +99,32 @@ struct ImportParameters {
     id: Option<String>,
 }
 
-type Answered = Result<Json<Imported>, Problem>;
+type ImportReply = Result<Json<Imported>, Problem>;
 
 /// The parameters of an import: the `options` of its profile, which may be repeated, and the others.
-pub(super) fn with_profile<T: DeserializeOwned>(request: &Request, options: &[&str]) -> Result<(Profile, T), Problem> {
+pub(super) fn with_profile<T: DeserializeOwned>(
+    request: &Request,
+    options: &[&str],
+) -> Result<(ImportOptions, T), Problem> {
     let (pairs, asked) = split_parameters(request.uri(), options)?;
-    let mut profile = Profile::default();
+    let mut profile = ImportOptions::default();
     for (option, value) in pairs {
         profile.set(&option, &value).map_err(|error| Problem::new(400, error.what).field(option).hint(error.hint))?;
     }
     Ok((profile, asked))
 }
 
-async fn rates(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfRates) = with_profile(&request, Profile::RATE_OPTIONS)?;
+async fn rates(state: State<AppState>, request: Request) -> ImportReply {
+    let (profile, mut asked): (_, OfRates) = with_profile(&request, ImportOptions::RATE_OPTIONS)?;
     asked.dry_run |= asked.preview;
     let how = asked.how(profile);
     let OfRates { deck, preview, simulate, dry_run, .. } = asked;
-    let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
-    import(state, ImportOf::Rates { deck, preview, past }, how, request).await
+    let past = RecentCalls::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    import(state, ImportTarget::Rates { deck, preview, past }, how, request).await
 }
 
-async fn numbers(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+async fn numbers(state: State<AppState>, request: Request) -> ImportReply {
+    let (profile, mut asked): (_, OfNumbers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     // Allow a space after the colon.
     let to = asked.to.map(|to| to.split_whitespace().collect::<String>());
@@ -129,51 +132,51 @@ async fn numbers(state: State<AppState>, request: Request) -> Answered {
     let (account, label) = (asked.account.map(Into::into), asked.label.map(Into::into));
     let options = NumberOptions { replace: how.replace, account, to, country, stock: asked.stock, label };
     control::numbers::check_import(&options)?;
-    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
-    import(state, ImportOf::Numbers(options, permits), how, request).await
+    let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
+    import(state, ImportTarget::Numbers(options, permits), how, request).await
 }
 
-async fn ported(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+async fn ported(state: State<AppState>, request: Request) -> ImportReply {
+    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
-    import(state, ImportOf::Ported(given("country", asked.country)?), how, request).await
+    import(state, ImportTarget::Ported(given("country", asked.country)?), how, request).await
 }
 
-async fn dno(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+async fn dno(state: State<AppState>, request: Request) -> ImportReply {
+    let (profile, mut asked): (_, OfPhoneNumbers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
-    import(state, ImportOf::Dno(given("country", asked.country)?), how, request).await
+    import(state, ImportTarget::Dno(given("country", asked.country)?), how, request).await
 }
 
-async fn zones(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfZones) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+async fn zones(state: State<AppState>, request: Request) -> ImportReply {
+    let (profile, mut asked): (_, OfZones) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     if how.replace {
         let problem =
             Problem::parameter("replace", "an import does not delete zones, because other decks may use them");
         return Err(problem.hint("remove it; each zone in the file gets exactly the file's prefixes"));
     }
-    import(state, ImportOf::Zones(asked.deck), how, request).await
+    import(state, ImportTarget::Zones(asked.deck), how, request).await
 }
 
-async fn users(state: State<AppState>, request: Request) -> Answered {
-    let (profile, mut asked): (_, OfUsers) = with_profile(&request, Profile::COLUMN_OPTIONS)?;
+async fn users(state: State<AppState>, request: Request) -> ImportReply {
+    let (profile, mut asked): (_, OfUsers) = with_profile(&request, ImportOptions::COLUMN_OPTIONS)?;
     let how = asked.how(profile);
     let country = given("country", asked.country)?;
     let options = UserOptions { replace: how.replace, account: asked.account.map(Into::into), country };
-    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
-    import(state, ImportOf::Users(options, permits), how, request).await
+    let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
+    import(state, ImportTarget::Users(options, permits), how, request).await
 }
 
-async fn table(state: State<AppState>, kind: schema::Kind, request: Request) -> Answered {
+async fn table(state: State<AppState>, kind: schema::Kind, request: Request) -> ImportReply {
     let (profile, mut asked): (_, OfTable) = with_profile(&request, TableRows::OPTIONS)?;
     let how = asked.how(profile);
     if how.replace {
         let problem = Problem::parameter("replace", format!("an import does not delete {}", kind.plural()));
         return Err(problem.hint("remove it; `tandem rollback` takes an import back"));
     }
-    let permits = Permits { moves: asked.moves, foreign: asked.allow_foreign, ..Permits::default() };
-    import(state, ImportOf::Table(kind, permits), how, request).await
+    let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
+    import(state, ImportTarget::Table(kind, permits), how, request).await
 }
 
 /// Parses a parameter with `FromStr`, using the type's error message as the hint.
@@ -190,10 +193,10 @@ where
     text.map(read).transpose()
 }
 
-async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> Answered {
+async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>, request: Request) -> ImportReply {
     let OfBackup { dry_run, expect, file, who, comment, id } = asked;
     let how = ImportParameters {
-        profile: Profile::default(),
+        profile: ImportOptions::default(),
         sheet: None,
         replace: true,
         dry_run,
@@ -204,19 +207,19 @@ async fn restore(state: State<AppState>, Parameters(asked): Parameters<OfBackup>
         comment,
         id,
     };
-    import(state, ImportOf::Backup, how, request).await
+    import(state, ImportTarget::Backup, how, request).await
 }
 
 /// Streams a backup. Rows are serialised on a blocking thread as the client reads, so a slow client buffers only a few
 /// chunks.
 async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<impl IntoResponse, Problem> {
-    let place = BACKUPS.try_acquire();
+    let place = BACKUP_PERMITS.try_acquire();
     let place = place.map_err(|_| {
         Problem::new(503, "this node is already writing its maximum number of backups")
             .hint("try again when the running backups have finished")
     })?;
     let backup = control::TableBackup::take(state.tables.clone()).await?;
-    let (to, pieces) = mpsc::channel(PIECES);
+    let (to, pieces) = mpsc::channel(MAX_QUEUED_CHUNKS);
     tokio::task::spawn_blocking(move || {
         let _place = place;
         backup.write(&state.control.erasures(), |piece| to.blocking_send(piece).is_ok());
@@ -225,7 +228,7 @@ async fn backup(State(state): State<AppState>, headers: HeaderMap) -> Result<imp
         let piece = pieces.recv().await?;
         Some((Ok::<_, Infallible>(piece), pieces))
     };
-    let media_type = negotiate(&headers, OF_A_BACKUP, FILE);
+    let media_type = negotiate(&headers, BACKUP_CONTENT_TYPE, FILE_MEDIA_TYPE);
     Ok(([(CONTENT_TYPE, media_type)], Body::from_stream(futures_util::stream::unfold(pieces, next))))
 }
 
@@ -233,8 +236,13 @@ async fn list(State(state): State<AppState>) -> Json<Imports> {
     Json(Imports { imports: state.imports.list() })
 }
 
-async fn import(State(state): State<AppState>, what: ImportOf, how: ImportParameters, request: Request) -> Answered {
-    let kind = if matches!(what, ImportOf::Backup) { OF_A_BACKUP } else { "text/csv" };
+async fn import(
+    State(state): State<AppState>,
+    what: ImportTarget,
+    how: ImportParameters,
+    request: Request,
+) -> ImportReply {
+    let kind = if matches!(what, ImportTarget::Backup) { BACKUP_CONTENT_TYPE } else { "text/csv" };
     let (mut parts, body) = request.into_parts();
     let principal = Principal::from_request_parts(&mut parts, &()).await?;
     let body = sent_as(Request::from_parts(parts, body), kind)?;
@@ -243,7 +251,7 @@ async fn import(State(state): State<AppState>, what: ImportOf, how: ImportParame
     let by = principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
     let running = state.imports.begin(&id.unwrap_or_default(), &what, &file, &by)?;
     let progress = running.progress();
-    let (upload, pump) = upload(body, IMPORT_MAX, progress.clone());
+    let (upload, pump) = upload(body, MAX_IMPORT_BYTES, progress.clone());
     let import = Import { what, file, sheet, profile, replace, dry_run, expect, since, by, upload, progress };
     // Run both concurrently: the import reads what the pump delivers, and an invalid file is still read to its end.
     let (moved, imported) = tokio::join!(pump.run(), state.control.import(import));
@@ -255,9 +263,9 @@ async fn import(State(state): State<AppState>, what: ImportOf, how: ImportParame
 /// Checks the content type. A cross-origin page cannot send it without a CORS preflight, which we never allow.
 pub(super) fn sent_as(request: Request, wanted: &str) -> Result<Body, Problem> {
     let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok()).unwrap_or_default();
-    if ![wanted, FILE].contains(&kind.split(';').next().unwrap_or_default().trim()) {
+    if ![wanted, FILE_MEDIA_TYPE].contains(&kind.split(';').next().unwrap_or_default().trim()) {
         return Err(Problem::new(415, format!("the body is not {wanted}"))
-            .hint(format!("send `Content-Type: {wanted}` or `{FILE}`")));
+            .hint(format!("send `Content-Type: {wanted}` or `{FILE_MEDIA_TYPE}`")));
     }
     Ok(request.into_body())
 }

@@ -1,9 +1,9 @@
 //! Routes for invoices as files, and for the journal.
 
 use super::decks::respond;
-use super::{AppState, Route, TIMEOUT_TABLES};
+use super::{AppState, Route, TABLES_TIMEOUT};
 use crate::request::{Parameters, negotiate};
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use api::{Principal, Problem, Scope};
 use axum::extract::{Path, State};
 use axum::http::header::CONTENT_SECURITY_POLICY;
@@ -15,7 +15,7 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub(super) fn routes() -> Vec<Route> {
-    let readable = |route: Route| route.scope(Scope::Records).timeout(TIMEOUT_TABLES);
+    let readable = |route: Route| route.scope(Scope::Records).timeout(TABLES_TIMEOUT);
     let file = |format: Format, path: &'static str, summary: &'static str| {
         let handler =
             move |State(state): State<AppState>,
@@ -29,10 +29,10 @@ pub(super) fn routes() -> Vec<Route> {
             .response_as(Content::text("text/html")),
         file(Format::Pdf, "/api/v1/invoices/{number}/pdf", "An invoice or credit note as PDF")
             .response_as(Content::binary("application/pdf"))
-            .response_as(Content::binary(FILE)),
+            .response_as(Content::binary(FILE_MEDIA_TYPE)),
         file(Format::Xml, "/api/v1/invoices/{number}/xml", "An invoice or credit note as EN 16931 XML")
             .response_as(Content::text("application/xml"))
-            .response_as(Content::binary(FILE)),
+            .response_as(Content::binary(FILE_MEDIA_TYPE)),
         readable(Route::new(Method::GET, "/api/v1/journal", "A period's postings for accounting, as CSV", journal))
             .query::<JournalQuery>()
             .response_as(Content::text("text/csv")),
@@ -48,7 +48,7 @@ async fn render(
 ) -> Result<Response, Problem> {
     let invoice = Invoicing::new(&state.tables, &*state.control, principal.clone()).get(&number).await?;
     let mut file = invoice_files::render(&principal, invoice, format).await?;
-    file.media_type = negotiate(&headers, file.media_type, FILE);
+    file.media_type = negotiate(&headers, file.media_type, FILE_MEDIA_TYPE);
     // Without a name, a browser shows the page instead of saving it.
     file.file_name.take_if(|_| format == Format::Html);
     Ok(([(CONTENT_SECURITY_POLICY, "default-src 'none'; style-src 'unsafe-inline'")], respond(file)).into_response())

@@ -1,6 +1,6 @@
 //! Statements, invoices and re-rating. Reading needs the same scope as CDRs, and posting the same as payments.
 
-use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES, paging};
+use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_TIMEOUT, paging};
 use crate::request::{Body, Parameters};
 use crate::route::Content;
 use api::{
@@ -19,8 +19,8 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 
 pub(super) fn routes() -> Vec<Route> {
-    let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TIMEOUT_TABLES);
-    let posting = |route: Route| route.scope(Scope::Accounts).timeout(TIMEOUT_IMPORT);
+    let readable = |route: Route| route.scope(Scope::Records).for_accounts().timeout(TABLES_TIMEOUT);
+    let posting = |route: Route| route.scope(Scope::Accounts).timeout(IMPORT_TIMEOUT);
     vec![
         readable(Route::new(
             Method::GET,
@@ -156,18 +156,30 @@ async fn charge(
     billing.charge(&name, &request, false).await.map(Json)
 }
 
-type Amended = Result<Json<AmendedInvoice>, Problem>;
+type AmendmentReply = Result<Json<AmendedInvoice>, Problem>;
 
-async fn credit(Billing(billing): Billing, Path(number): Path<String>, Body(request): Body<CreditInvoice>) -> Amended {
+async fn credit(
+    Billing(billing): Billing,
+    Path(number): Path<String>,
+    Body(request): Body<CreditInvoice>,
+) -> AmendmentReply {
     let CreditInvoice { amount, line, reference, reason, dry_run } = request;
     billing.amend(&number, &Amendment::Credit { amount, line, reference }, &reason, dry_run).await.map(Json)
 }
 
-async fn cancel(Billing(billing): Billing, Path(number): Path<String>, Body(request): Body<CancelInvoice>) -> Amended {
+async fn cancel(
+    Billing(billing): Billing,
+    Path(number): Path<String>,
+    Body(request): Body<CancelInvoice>,
+) -> AmendmentReply {
     billing.amend(&number, &Amendment::Cancel, &request.reason, request.dry_run).await.map(Json)
 }
 
-async fn reissue(Billing(billing): Billing, Path(number): Path<String>, Body(request): Body<CancelInvoice>) -> Amended {
+async fn reissue(
+    Billing(billing): Billing,
+    Path(number): Path<String>,
+    Body(request): Body<CancelInvoice>,
+) -> AmendmentReply {
     billing.amend(&number, &Amendment::Reissue, &request.reason, request.dry_run).await.map(Json)
 }
 

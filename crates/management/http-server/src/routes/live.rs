@@ -1,6 +1,6 @@
 //! Routes for trunks, registrations, nodes and DIDs.
 
-use super::paging::{self, Selected};
+use super::paging::{self, ScopedListing};
 use super::rows::{RowOptions, rows_in_schema};
 use super::{AppState, Route, blocking};
 use crate::request::Parameters;
@@ -14,7 +14,7 @@ use serde_json::Value;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 
-type Answered<T> = Result<Json<T>, Problem>;
+type LiveReply<T> = Result<Json<T>, Problem>;
 
 pub(super) fn routes() -> Vec<Route> {
     let listing = |route: Route| route.for_accounts().query::<Listing>();
@@ -50,7 +50,11 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn trunks(State(state): State<AppState>, Selected(listing): Selected, options: RowOptions) -> Answered<Value> {
+async fn trunks(
+    State(state): State<AppState>,
+    ScopedListing(listing): ScopedListing,
+    options: RowOptions,
+) -> LiveReply<Value> {
     let limit = paging::limit_or_all(listing.limit)?;
     let Trunks { trunks, missing, .. } = state.control.trunks().await?;
     let selected = trunks.into_iter().filter(|trunk| listing.selects(&trunk.name, trunk.account.as_deref()));
@@ -60,9 +64,12 @@ async fn trunks(State(state): State<AppState>, Selected(listing): Selected, opti
     Ok(options.respond(view.tables(), Kind::Trunk, &Trunks { trunks, more: next.is_some(), next, missing }))
 }
 
-async fn registrations(State(state): State<AppState>, Selected(mut listing): Selected) -> Answered<Registrations> {
+async fn registrations(
+    State(state): State<AppState>,
+    ScopedListing(mut listing): ScopedListing,
+) -> LiveReply<Registrations> {
     listing.limit = Some(paging::limit(listing.limit)?);
-    control::visible::registrations(&*state.control, listing).await.map(Json)
+    control::visibility::registrations(&*state.control, listing).await.map(Json)
 }
 
 async fn unregister(
@@ -84,7 +91,7 @@ fn account_of<'v>(view: &'v View, destination: &Destination) -> Option<&'v str> 
     view.tables().owner_of(destination).map(|account| &**account)
 }
 
-async fn nodes(State(state): State<AppState>) -> Answered<Nodes> {
+async fn nodes(State(state): State<AppState>) -> LiveReply<Nodes> {
     Ok(Json(state.control.nodes().await?))
 }
 
@@ -100,9 +107,9 @@ async fn numbers(
     State(state): State<AppState>,
     principal: Principal,
     Parameters(search): Parameters<NumberSearch>,
-    Selected(listing): Selected,
+    ScopedListing(listing): ScopedListing,
     options: RowOptions,
-) -> Answered<Value> {
+) -> LiveReply<Value> {
     let view = state.tables.view();
     let (searched, external_id) = (Arc::clone(&view), options.external_id.clone());
     let (rows, next) = blocking(move || page_of_numbers(&searched, &listing, &search, external_id.as_deref())).await?;
@@ -146,10 +153,10 @@ fn state_of_trunk(trunk: &api::Trunk) -> &'static str {
 }
 
 /// The state of each trunk by its name; empty if it has no gateway.
-type States = HashMap<String, &'static str>;
+type TrunkStates = HashMap<String, &'static str>;
 
 /// The distinct destinations of these DIDs whose state depends on a registration.
-fn registering(rows: &NumberRows, trunks: &States) -> Vec<Destination> {
+fn registering(rows: &NumberRows, trunks: &TrunkStates) -> Vec<Destination> {
     let registers = |to: &&Destination| match to {
         Destination::User(_) => true,
         Destination::Trunk(name) => trunks.get(&**name).is_none_or(|state| state.is_empty()),
@@ -178,7 +185,7 @@ fn by_reason(row: &schema::Number, reason: fn(&schema::ByReason) -> &Option<Dest
 fn numbers_of(
     view: &View,
     rows: &NumberRows,
-    trunks: &States,
+    trunks: &TrunkStates,
     registered: &HashMap<Destination, bool>,
     is_visible: impl Fn(&Destination) -> bool,
 ) -> Vec<Number> {

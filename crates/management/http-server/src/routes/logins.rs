@@ -11,8 +11,8 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use control::logins::{Auditor, listed, policy, with_portal_url};
-use control::{self_service, visible};
-use schema::Right;
+use control::{self_service, visibility};
+use schema::CustomerRight;
 
 pub(super) fn routes() -> Vec<Route> {
     let create = Route::new(Method::POST, "/api/v1/logins", "Creates a login and returns its invitation, once", create);
@@ -59,7 +59,7 @@ async fn list(
     principal: Principal,
     Parameters(listing): Parameters<Listing>,
 ) -> Result<Json<Logins>, Problem> {
-    visible::require(&state.tables.view(), &principal, Right::Colleagues)?;
+    visibility::require(&state.tables.view(), &principal, CustomerRight::Colleagues)?;
     let account = principal.account_filter(listing.account)?;
     let (limit, store) = (paging::limit(listing.limit)?, state.tables.logins());
     let matching = (store.logins.values())

@@ -1,6 +1,6 @@
 //! Routes for outgoing mail. They are closed to account tokens.
 
-use super::{AppState, Route, TIMEOUT_TABLES, paging};
+use super::{AppState, Route, TABLES_TIMEOUT, paging};
 use crate::request::{Body, Parameters};
 use api::{MailCancel, MailFilter, MailInvoice, MailNotice, MailRetry, MailTest, Mails, Principal, Problem, Scope};
 use axum::Json;
@@ -9,7 +9,7 @@ use axum::http::Method;
 use control::invoices::Invoicing;
 use control::mail;
 
-type Reply = Result<Json<Mails>, Problem>;
+type MailReply = Result<Json<Mails>, Problem>;
 
 pub(super) fn routes() -> Vec<Route> {
     let changes = [
@@ -24,16 +24,16 @@ pub(super) fn routes() -> Vec<Route> {
     ];
     let listing = Route::new(Method::GET, "/api/v1/mail", "Outgoing mail, the newest first", list);
     let mut routes = vec![listing.scope(Scope::Records).query::<MailFilter>().response::<Mails>()];
-    routes.extend(changes.map(|route| route.scope(Scope::Accounts).timeout(TIMEOUT_TABLES).response::<Mails>()));
+    routes.extend(changes.map(|route| route.scope(Scope::Accounts).timeout(TABLES_TIMEOUT).response::<Mails>()));
     routes
 }
 
-async fn list(State(state): State<AppState>, Parameters(filter): Parameters<MailFilter>) -> Reply {
+async fn list(State(state): State<AppState>, Parameters(filter): Parameters<MailFilter>) -> MailReply {
     paging::limit(filter.limit)?;
     Ok(Json(mail::list(&state.tables, &filter)))
 }
 
-async fn invoice(State(state): State<AppState>, principal: Principal, Body(request): Body<MailInvoice>) -> Reply {
+async fn invoice(State(state): State<AppState>, principal: Principal, Body(request): Body<MailInvoice>) -> MailReply {
     // Choosing the recipient amounts to reading the invoice.
     if request.to.is_some() {
         principal.require(Scope::Records)?;
@@ -42,18 +42,18 @@ async fn invoice(State(state): State<AppState>, principal: Principal, Body(reque
     mail::send_invoice(&state.tables, &invoice, request.to.as_deref()).await.map(Json)
 }
 
-async fn notice(State(state): State<AppState>, principal: Principal, Body(request): Body<MailNotice>) -> Reply {
+async fn notice(State(state): State<AppState>, principal: Principal, Body(request): Body<MailNotice>) -> MailReply {
     mail::send_notice(&state.tables, &principal, &request).await.map(Json)
 }
 
-async fn send_test(State(state): State<AppState>, Body(request): Body<MailTest>) -> Reply {
+async fn send_test(State(state): State<AppState>, Body(request): Body<MailTest>) -> MailReply {
     mail::send_test(&state.tables, &request.to).await.map(Json)
 }
 
-async fn retry(State(state): State<AppState>, Body(request): Body<MailRetry>) -> Reply {
+async fn retry(State(state): State<AppState>, Body(request): Body<MailRetry>) -> MailReply {
     mail::retry(&state.tables, request.id).await.map(Json)
 }
 
-async fn cancel(State(state): State<AppState>, Body(request): Body<MailCancel>) -> Reply {
+async fn cancel(State(state): State<AppState>, Body(request): Body<MailCancel>) -> MailReply {
     mail::cancel(&state.tables, request.id).await.map(Json)
 }

@@ -8,20 +8,21 @@ use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use control::messages;
 
-const MESSAGES: &str = "/api/v1/accounts/{name}/messages";
+const MESSAGES_PATH: &str = "/api/v1/accounts/{name}/messages";
 
 pub(super) fn routes() -> Vec<Route> {
     let routes = [
         Route::new(Method::GET, "/api/v1/accounts/{name}/presence", "The presence of an account's SIP users", presence)
             .response::<AccountPresence>(),
-        Route::new(Method::GET, MESSAGES, "The texts that wait for an account's phones", list)
+        Route::new(Method::GET, MESSAGES_PATH, "The texts that wait for an account's phones", list)
             .scope(Scope::Records)
             .response::<TextMessages>(),
-        Route::new(Method::POST, MESSAGES, "Sends a text to a SIP user, now or when it registers", send)
+        Route::new(Method::POST, MESSAGES_PATH, "Sends a text to a SIP user, now or when it registers", send)
             .scope(Scope::Calls)
             .body::<NewTextMessage>()
             .response::<TextMessage>(),
-        Route::new(Method::DELETE, format!("{MESSAGES}/{{id}}"), "Deletes a waiting text", delete).scope(Scope::Calls),
+        Route::new(Method::DELETE, format!("{MESSAGES_PATH}/{{id}}"), "Deletes a waiting text", delete)
+            .scope(Scope::Calls),
     ];
     routes.map(Route::for_accounts).into()
 }

@@ -1,6 +1,6 @@
 //! Routes for an operator's interventions, and for test calls.
 
-use super::idempotency::Key;
+use super::idempotency::RequestKey;
 use super::{AppState, Route, blocking};
 use crate::request::{Body, if_match};
 use crate::route::IF_MATCH;
@@ -11,15 +11,15 @@ use axum::extract::{FromRequestParts, Path, State};
 use axum::http::Method;
 use axum::http::request::Parts;
 use control::operations::{self, Requester};
-use schema::resource::Decision;
+use schema::resource::AddressVerdict;
 use std::time::Duration;
 
-type Answered<T> = Result<Json<T>, Problem>;
+type OperationReply<T> = Result<Json<T>, Problem>;
 
 /// The timeout for ending many calls.
-const TIMEOUT_HANGUP: Duration = Duration::from_secs(120);
+const HANGUP_TIMEOUT: Duration = Duration::from_secs(120);
 /// The timeout for the test of a trunk.
-const TIMEOUT_TEST: Duration = Duration::from_secs(TestCall::TOTAL_SECONDS + 20);
+const TEST_CALL_TIMEOUT: Duration = Duration::from_secs(TestCall::TOTAL_SECONDS + 20);
 
 pub(super) fn routes() -> Vec<Route> {
     let change = |route: Route| route.scope(Scope::Tables).repeatable().header(IF_MATCH).response::<Operation>();
@@ -31,7 +31,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         change(Route::new(Method::POST, account("suspend"), "Blocks an account, except for emergency calls", suspend))
             .body::<Suspension>()
-            .timeout(TIMEOUT_HANGUP),
+            .timeout(HANGUP_TIMEOUT),
         undo(Route::new(Method::POST, account("resume"), "Ends the suspension of an account", resume)),
         change(Route::new(Method::POST, account("divert"), "Diverts all DIDs of an account", divert))
             .body::<Diversion>(),
@@ -49,7 +49,7 @@ pub(super) fn routes() -> Vec<Route> {
             .scope(Scope::Tables)
             .body::<TestCall>()
             .response::<TestCallReport>()
-            .timeout(TIMEOUT_TEST),
+            .timeout(TEST_CALL_TIMEOUT),
         Route::new(Method::GET, account("echo-tests"), "Reports of an account's calls to the echo test", echo_tests)
             .scope(Scope::Records)
             .for_accounts()
@@ -59,7 +59,7 @@ pub(super) fn routes() -> Vec<Route> {
             .for_accounts()
             .body::<Hangup>()
             .response::<HungUp>()
-            .timeout(TIMEOUT_HANGUP),
+            .timeout(HANGUP_TIMEOUT),
     ]
 }
 
@@ -67,7 +67,7 @@ pub(super) fn routes() -> Vec<Route> {
 struct Operator {
     principal: Principal,
     path: String,
-    key: Option<Key>,
+    key: Option<RequestKey>,
     if_match: Option<String>,
 }
 
@@ -76,7 +76,7 @@ impl FromRequestParts<AppState> for Operator {
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
         let principal = Principal::from_request_parts(parts, state).await?;
-        let key = Key::of(&parts.headers, &principal)?;
+        let key = RequestKey::of(&parts.headers, &principal)?;
         Ok(Self { principal, path: parts.uri.path().to_owned(), key, if_match: if_match(&parts.headers) })
     }
 }
@@ -98,7 +98,7 @@ async fn suspend(
     operator: Operator,
     Path(name): Path<String>,
     Body(Suspension { hangup, who, comment }): Body<Suspension>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     if hangup {
         operator.principal.require(Scope::Calls)?;
     }
@@ -112,7 +112,7 @@ async fn resume(
     operator: Operator,
     Path(name): Path<String>,
     Body(Intervention { who, comment }): Body<Intervention>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     operations::resume(&state.tables, operator.sign(who, comment, None), &name).await.map(Json)
 }
 
@@ -121,7 +121,7 @@ async fn divert(
     operator: Operator,
     Path(name): Path<String>,
     Body(Diversion { to, who, comment }): Body<Diversion>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     operations::divert(&state.tables, operator.sign(who, comment, Some(&to)), &name, Some(&to)).await.map(Json)
 }
 
@@ -130,7 +130,7 @@ async fn undivert(
     operator: Operator,
     Path(name): Path<String>,
     Body(Intervention { who, comment }): Body<Intervention>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     operations::divert(&state.tables, operator.sign(who, comment, None), &name, None).await.map(Json)
 }
 
@@ -139,7 +139,7 @@ async fn disable(
     operator: Operator,
     Path(name): Path<String>,
     Body(Disabling { until, who, comment }): Body<Disabling>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     let read = |text: String| {
         let wrong = || {
             Problem::new(422, format!("`{text}` is not a duration with a unit, or a time in the future with its zone"))
@@ -157,7 +157,7 @@ async fn enable(
     operator: Operator,
     Path(name): Path<String>,
     Body(Intervention { who, comment }): Body<Intervention>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     operations::enable(&state.tables, operator.sign(who, comment, None), &name).await.map(Json)
 }
 
@@ -171,9 +171,9 @@ async fn approve(
     operator: Operator,
     Path(name): Path<String>,
     Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     let by = operator.sign(who, comment, Some(&addresses.join(",")));
-    operations::decide_addresses(&state.tables, by, &name, &addresses, Decision::Approve).await.map(Json)
+    operations::decide_addresses(&state.tables, by, &name, &addresses, AddressVerdict::Approve).await.map(Json)
 }
 
 async fn reject(
@@ -181,12 +181,16 @@ async fn reject(
     operator: Operator,
     Path(name): Path<String>,
     Body(AddressDecision { addresses, who, comment }): Body<AddressDecision>,
-) -> Answered<Operation> {
+) -> OperationReply<Operation> {
     let by = operator.sign(who, comment, Some(&addresses.join(",")));
-    operations::decide_addresses(&state.tables, by, &name, &addresses, Decision::Reject).await.map(Json)
+    operations::decide_addresses(&state.tables, by, &name, &addresses, AddressVerdict::Reject).await.map(Json)
 }
 
-async fn hangup(State(state): State<AppState>, principal: Principal, Body(asked): Body<Hangup>) -> Answered<HungUp> {
+async fn hangup(
+    State(state): State<AppState>,
+    principal: Principal,
+    Body(asked): Body<Hangup>,
+) -> OperationReply<HungUp> {
     operations::hangup(&state.tables, &*state.control, &principal, asked).await.map(Json)
 }
 
@@ -194,7 +198,7 @@ async fn echo_tests(
     State(state): State<AppState>,
     principal: Principal,
     Path(name): Path<String>,
-) -> Answered<EchoTests> {
+) -> OperationReply<EchoTests> {
     blocking(move || control::echo_tests::latest(&*state.control, &state.tables.view(), &principal, &name))
         .await
         .map(Json)
@@ -206,7 +210,7 @@ async fn test_call(
     principal: Principal,
     Path(name): Path<String>,
     Body(asked): Body<TestCall>,
-) -> Answered<TestCallReport> {
+) -> OperationReply<TestCallReport> {
     principal.require(Scope::Calls)?;
     tracing::info!(token = principal.token, trunk = ?name, "calls: a test call was requested");
     state.control.test_call(name, asked).await.map(Json)

@@ -37,9 +37,9 @@ pub(super) fn invalid_cursor() -> Problem {
 }
 
 /// The parameters of a listing, with `account` set to the token's account if it has one.
-pub(super) struct Selected(pub(super) Listing);
+pub(super) struct ScopedListing(pub(super) Listing);
 
-impl<S: Send + Sync> FromRequestParts<S> for Selected {
+impl<S: Send + Sync> FromRequestParts<S> for ScopedListing {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &S) -> Result<Self, Problem> {

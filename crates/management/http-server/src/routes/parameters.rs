@@ -10,9 +10,9 @@ use schema::document::nearest;
 use serde_json::Value;
 
 /// A route's query parameters, each with its name and JSON type.
-pub(super) struct Declared(Vec<(String, String)>);
+pub(super) struct DeclaredParameters(Vec<(String, String)>);
 
-impl Declared {
+impl DeclaredParameters {
     pub(super) fn of(route: &Route) -> Self {
         let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
         Self(query_parameters(route).iter().map(|one| (text(&one["name"]), text(&one["schema"]["type"]))).collect())
@@ -51,7 +51,7 @@ fn boolean(text: &str) -> Option<bool> {
     }
 }
 
-fn unknown(declared: &Declared, name: &str) -> Problem {
+fn unknown(declared: &DeclaredParameters, name: &str) -> Problem {
     let known: Vec<&str> = declared.0.iter().map(|(name, _)| name.as_str()).collect();
     let hint = match nearest(name, &known) {
         Some(near) => format!("did you mean `{near}`?"),

@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use control::logins::portal_url;
-use control::provisioning::{self, PATH};
+use control::provisioning::{self, PROVISION_PATH};
 
 pub(super) fn routes() -> Vec<Route> {
     let user = |verb| format!("/api/v1/users/{{name}}/{verb}");
@@ -29,9 +29,14 @@ pub(super) fn routes() -> Vec<Route> {
             .scope(Scope::Tables)
             .for_customers()
             .response::<Resynced>(),
-        Route::new(Method::GET, PATH, "A phone's configuration, authorised by the secret of its setup link", file)
-            .public()
-            .response_as(Content::text("text/plain")),
+        Route::new(
+            Method::GET,
+            PROVISION_PATH,
+            "A phone's configuration, authorised by the secret of its setup link",
+            file,
+        )
+        .public()
+        .response_as(Content::text("text/plain")),
     ]
 }
 

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
 use control::queues::{self, RoomAction};
 
-const PARTICIPANT: &str = "/api/v1/rooms/{name}/participants/{id}";
+const PARTICIPANT_PATH: &str = "/api/v1/rooms/{name}/participants/{id}";
 
 pub(super) fn routes() -> Vec<Route> {
     let acting = |route: Route| Route { statuses: vec![StatusCode::NO_CONTENT], ..route.scope(Scope::Calls) };
@@ -22,9 +22,9 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::GET, "/api/v1/rooms/{name}/status", "The participants of a conference room", room)
             .scope(Scope::Read)
             .response::<RoomStatus>(),
-        acting(Route::new(Method::PATCH, PARTICIPANT, "Mutes or unmutes a participant", mute))
+        acting(Route::new(Method::PATCH, PARTICIPANT_PATH, "Mutes or unmutes a participant", mute))
             .body::<ParticipantChange>(),
-        acting(Route::new(Method::DELETE, PARTICIPANT, "Removes a participant, which ends its call", remove)),
+        acting(Route::new(Method::DELETE, PARTICIPANT_PATH, "Removes a participant, which ends its call", remove)),
     ];
     routes.map(Route::for_accounts).into()
 }

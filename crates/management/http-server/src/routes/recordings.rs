@@ -2,31 +2,32 @@
 
 use super::{AppState, Route};
 use crate::request::{Body, negotiate};
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use api::{Principal, Problem, Recording, RecordingChange, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use control::logins::Auditor;
-use control::recordings::{self, WAV};
-use control::visible;
+use control::recordings::{self, WAV_MEDIA_TYPE};
+use control::visibility;
 
-const RECORDING: &str = "/api/v1/calls/{id}/recording";
+const RECORDING_PATH: &str = "/api/v1/calls/{id}/recording";
 
 pub(super) fn routes() -> Vec<Route> {
-    let audio = Route::new(Method::GET, format!("{RECORDING}/audio"), "A call's recording as a stereo WAV file", audio)
-        .scope(Scope::Recordings)
-        .for_accounts()
-        .header(("Range", "One range of bytes, such as `bytes=0-65535`"))
-        .response_as(Content::binary(WAV))
-        .response_as(Content::binary(FILE));
-    let change = Route::new(Method::PATCH, RECORDING, "Pauses or resumes the recording of an active call", change)
+    let audio =
+        Route::new(Method::GET, format!("{RECORDING_PATH}/audio"), "A call's recording as a stereo WAV file", audio)
+            .scope(Scope::Recordings)
+            .for_accounts()
+            .header(("Range", "One range of bytes, such as `bytes=0-65535`"))
+            .response_as(Content::binary(WAV_MEDIA_TYPE))
+            .response_as(Content::binary(FILE_MEDIA_TYPE));
+    let change = Route::new(Method::PATCH, RECORDING_PATH, "Pauses or resumes the recording of an active call", change)
         .scope(Scope::Calls)
         .for_accounts()
         .body::<RecordingChange>();
     vec![
-        Route::new(Method::GET, RECORDING, "The length and the gaps of a call's recording", describe)
+        Route::new(Method::GET, RECORDING_PATH, "The length and the gaps of a call's recording", describe)
             .scope(Scope::Recordings)
             .for_accounts()
             .response::<Recording>(),
@@ -51,7 +52,7 @@ async fn audio(
     Path(id): Path<String>,
 ) -> Result<Response, Problem> {
     let recording = recordings::find(&*state.control, &state.tables.view(), &principal, &id).await?;
-    Ok(recording.download(auditor, &headers, negotiate(&headers, WAV, FILE)).await)
+    Ok(recording.download(auditor, &headers, negotiate(&headers, WAV_MEDIA_TYPE, FILE_MEDIA_TYPE)).await)
 }
 
 async fn change(
@@ -62,7 +63,7 @@ async fn change(
     Body(change): Body<RecordingChange>,
 ) -> Result<StatusCode, Problem> {
     if principal.account.is_some() {
-        visible::call(&*state.control, &state.tables.view(), &principal, &id, false).await?;
+        visibility::call(&*state.control, &state.tables.view(), &principal, &id, false).await?;
     }
     recordings::pause(&*state.control, (&principal, auditor), &id, change.paused).await.map(|()| StatusCode::NO_CONTENT)
 }

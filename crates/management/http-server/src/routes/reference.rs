@@ -22,12 +22,13 @@ pub(super) fn routes() -> Vec<Route> {
 }
 
 async fn document() -> impl IntoResponse {
-    static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| openapi::document(&super::routes()).to_string().into());
-    ([(CONTENT_TYPE, "application/json")], DOCUMENT.clone())
+    static OPENAPI_DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| openapi::document(&super::routes()).to_string().into());
+    ([(CONTENT_TYPE, "application/json")], OPENAPI_DOCUMENT.clone())
 }
 
 async fn page() -> impl IntoResponse {
-    static PAGE: LazyLock<Bytes> = LazyLock::new(|| openapi::page::render(&openapi::document(&super::routes())).into());
+    static REFERENCE_PAGE: LazyLock<Bytes> =
+        LazyLock::new(|| openapi::page::render(&openapi::document(&super::routes())).into());
     let policy = "default-src 'none'; style-src 'unsafe-inline'";
-    ([(CONTENT_TYPE, "text/html; charset=utf-8"), (CONTENT_SECURITY_POLICY, policy)], PAGE.clone())
+    ([(CONTENT_TYPE, "text/html; charset=utf-8"), (CONTENT_SECURITY_POLICY, policy)], REFERENCE_PAGE.clone())
 }

@@ -1,9 +1,9 @@
 //! Routes for reports, and for reconciling a partner's CDR file.
 
 use super::imports::{sent_as, with_profile};
-use super::{AppState, Route, TIMEOUT_IMPORT, TIMEOUT_TABLES};
+use super::{AppState, IMPORT_TIMEOUT, Route, TABLES_TIMEOUT};
 use crate::request::Parameters;
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use crate::upload::upload;
 use api::{
     MigrationCheck, MigrationQuery, Principal, Problem, ReconcileQuery, Reconciliation, Report, ReportQuery, Scope,
@@ -11,13 +11,13 @@ use api::{
 use axum::Json;
 use axum::extract::{Request, State};
 use axum::http::Method;
-use control::reports::Kind;
+use control::reports::ReportKind;
 use importer::Calls;
 use schemars::JsonSchema;
 use std::sync::Arc;
 
 /// The size limit for a partner's CDR file, in bytes.
-const FILE_MAX: usize = 512 << 20;
+const MAX_FILE_BYTES: usize = 512 << 20;
 
 /// Describes [`Calls::OPTIONS`].
 #[derive(JsonSchema)]
@@ -38,27 +38,27 @@ struct FileProfile {
 }
 
 pub(super) fn routes() -> Vec<Route> {
-    let route = |kind: Kind, name: &str, summary: &str| {
+    let route = |kind: ReportKind, name: &str, summary: &str| {
         let handler = move |State(state): State<AppState>,
                             principal: Principal,
                             Parameters(query): Parameters<ReportQuery>| async move {
             control::reports::report(&*state.control, &state.tables, &principal, kind, query).await.map(Json)
         };
         let route = Route::new(Method::GET, format!("/api/v1/reports/{name}"), summary, handler);
-        route.scope(Scope::Records).timeout(TIMEOUT_TABLES).query::<ReportQuery>().response::<Report>()
+        route.scope(Scope::Records).timeout(TABLES_TIMEOUT).query::<ReportQuery>().response::<Report>()
     };
     let of_file = |route: Route| {
-        let route = route.without_effect().scope(Scope::Accounts).timeout(TIMEOUT_IMPORT);
-        route.body_max(FILE_MAX).body_as(Content::binary(FILE))
+        let route = route.without_effect().scope(Scope::Accounts).timeout(IMPORT_TIMEOUT);
+        route.body_max(MAX_FILE_BYTES).body_as(Content::binary(FILE_MEDIA_TYPE))
     };
     vec![
-        route(Kind::Traffic, "traffic", "Attempts, ASR, NER, ACD, PDD, MOS and minutes").for_accounts(),
-        route(Kind::Spend, "spend", "What customers pay for calls").for_accounts(),
-        route(Kind::Profit, "profit", "Revenue, cost, profit and margin of calls"),
-        route(Kind::Availability, "availability", "The time in service of each trunk or customer").for_accounts(),
-        route(Kind::Outages, "outages", "The outages of trunks, customers and the cluster").for_accounts(),
-        route(Kind::Incoming, "incoming", "An account's incoming and missed calls").for_accounts(),
-        route(Kind::Channels, "channels", "The channels that an account uses and needs").for_accounts(),
+        route(ReportKind::Traffic, "traffic", "Attempts, ASR, NER, ACD, PDD, MOS and minutes").for_accounts(),
+        route(ReportKind::Spend, "spend", "What customers pay for calls").for_accounts(),
+        route(ReportKind::Profit, "profit", "Revenue, cost, profit and margin of calls"),
+        route(ReportKind::Availability, "availability", "The time in service of each trunk or customer").for_accounts(),
+        route(ReportKind::Outages, "outages", "The outages of trunks, customers and the cluster").for_accounts(),
+        route(ReportKind::Incoming, "incoming", "An account's incoming and missed calls").for_accounts(),
+        route(ReportKind::Channels, "channels", "The channels that an account uses and needs").for_accounts(),
         of_file(Route::new(
             Method::POST,
             "/api/v1/reconcile",
@@ -87,7 +87,7 @@ async fn reconcile(
 ) -> Result<Json<Reconciliation>, Problem> {
     principal.require(Scope::Records)?;
     let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
-    let (upload, pump) = upload(sent_as(request, "text/csv")?, FILE_MAX, Arc::default());
+    let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_FILE_BYTES, Arc::default());
     let compare = control::reconciliation::reconcile(&*state.control, &state.tables, query, profile, upload);
     let (received, compared) = tokio::join!(pump.run(), compare);
     received.and(compared).map(Json)
@@ -100,7 +100,7 @@ async fn simulate(
 ) -> Result<Json<MigrationCheck>, Problem> {
     principal.require(Scope::Records)?;
     let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
-    let (upload, pump) = upload(sent_as(request, "text/csv")?, FILE_MAX, Arc::default());
+    let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_FILE_BYTES, Arc::default());
     let (received, compared) =
         tokio::join!(pump.run(), control::reconciliation::simulate(&state.tables, query, profile, upload));
     received.and(compared).map(Json)

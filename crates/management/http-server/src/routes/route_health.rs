@@ -1,6 +1,6 @@
 //! Routes for the health of vendors.
 
-use super::{AppState, Route, TIMEOUT_TABLES};
+use super::{AppState, Route, TABLES_TIMEOUT};
 use crate::request::Parameters;
 use api::{FalseAnswers, FalseAnswersQuery, Problem, RouteHealthList, RouteHealthQuery, Scope};
 use axum::Json;
@@ -26,7 +26,7 @@ pub(super) fn routes() -> Vec<Route> {
             false_answers,
         )
         .scope(Scope::Records)
-        .timeout(TIMEOUT_TABLES)
+        .timeout(TABLES_TIMEOUT)
         .query::<FalseAnswersQuery>()
         .response::<FalseAnswers>(),
     ]

@@ -8,21 +8,21 @@ pub(super) use read::{RowOptions, rows_in_schema};
 
 use super::{AppState, Route};
 use crate::route::{Content, IF_MATCH};
-use crate::row_schema::{Form, schema};
+use crate::row_schema::{RowForm, schema};
 use api::{Changed, Changes, Entries, Listing, Principal, Problem, Scope};
 use axum::Extension;
 use axum::extract::{FromRequestParts, RawPathParams};
 use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use schema::column::Section;
-use schema::resource::{Audience, Refusal};
-use schema::{Kind, Right, RowKey};
+use schema::resource::{Audience, EditError};
+use schema::{CustomerRight, Kind, RowKey};
 use schemars::json_schema;
 
 const JSON: &str = "application/json";
 const MERGE_PATCH: &str = "application/merge-patch+json";
 /// The size limit for rows, in bytes. Larger decks and lists are imported.
-const ROWS_MAX: usize = 4 << 20;
+const MAX_ROWS_BYTES: usize = 4 << 20;
 
 const ETAG: (&str, &str) = ("ETag", "The value for `If-Match`");
 
@@ -53,25 +53,25 @@ impl Table {
         RowKey::of_id(self.kind, parent, id).ok_or_else(|| Problem::new(404, format!("there is no {} {id}", self.kind)))
     }
 
-    fn content(self, media_type: &'static str, form: Form) -> Content {
+    fn content(self, media_type: &'static str, form: RowForm) -> Content {
         Content::new(media_type, move |generator| schema(self.columns, form, generator))
     }
 }
 
 /// The table of a route, and the values in its path.
-struct Target {
+struct RowTarget {
     table: Table,
     parent: Option<String>,
     id: String,
 }
 
-impl Target {
+impl RowTarget {
     fn key(&self) -> Result<RowKey, Problem> {
         self.table.key(self.parent.as_deref(), &self.id)
     }
 }
 
-impl FromRequestParts<AppState> for Target {
+impl FromRequestParts<AppState> for RowTarget {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
@@ -97,7 +97,7 @@ pub(super) fn audience(principal: &Principal, account: Option<String>) -> Result
 }
 
 fn not_found(key: &RowKey) -> Problem {
-    Problem::of_refusals(&[Refusal::not_found(key)])
+    Problem::of_refusals(&[EditError::not_found(key)])
 }
 
 /// The routes of all tables. `others` may have a table's listing already, with live state.
@@ -121,13 +121,13 @@ fn of_table(table: Table) -> Vec<Route> {
     let all = table.path("{name}");
     let one = format!("{all}/{{{parameter}}}");
     let of = format!("`[[{}{kind}]]`", kind.parent().map(|parent| format!("{parent}.")).unwrap_or_default());
-    let with_row = |route: Route| route.response_as(table.content(JSON, Form::Row)).response_header(ETAG.0, ETAG.1);
+    let with_row = |route: Route| route.response_as(table.content(JSON, RowForm::Row)).response_header(ETAG.0, ETAG.1);
     let conditional = |route: Route| writing(route.header(IF_MATCH));
     // Prices and spending limits need the same scope as CDRs and balances. A schedule may hold either.
     let is_priced = matches!(kind, Kind::Account | Kind::Deck | Kind::Rate);
     let scope = if is_priced || kind == Kind::Schedule { Scope::Records } else { Scope::Read };
     // The ownership check decides by the rights of the account.
-    let is_managed = Right::of_table(kind).is_some();
+    let is_managed = CustomerRight::of_table(kind).is_some();
     let managing = |route: Route| if is_managed { route.for_customers() } else { route };
     let is_owned = is_managed || matches!(kind, Kind::Account | Kind::Trunk | Kind::Number);
     let reading =
@@ -141,10 +141,10 @@ fn of_table(table: Table) -> Vec<Route> {
     let mut routes = vec![
         reading(list).query::<Listing>().query::<read::ByExternalId>().response_as(page(table)),
         Route { statuses: vec![StatusCode::CREATED], ..with_row(managing(writing(create))) }
-            .body_as(table.content(JSON, Form::New))
+            .body_as(table.content(JSON, RowForm::New))
             .response_header("Location", "The URL of the row"),
         with_row(reading(get)).query::<read::Within>(),
-        by_customers(with_row(conditional(patch))).body_as(table.content(JSON, Form::Patch)),
+        by_customers(with_row(conditional(patch))).body_as(table.content(JSON, RowForm::Patch)),
         managing(conditional(delete)).query::<write::Cascade>(),
     ];
     if matches!(kind, Kind::Trunk | Kind::Screen) {
@@ -157,15 +157,15 @@ fn of_table(table: Table) -> Vec<Route> {
 }
 
 fn writing(route: Route) -> Route {
-    let route = route.repeatable().scope(Scope::Tables).body_max(ROWS_MAX).query::<write::Options>();
+    let route = route.repeatable().scope(Scope::Tables).body_max(MAX_ROWS_BYTES).query::<write::Options>();
     route
-        .response_header(write::REVISION, "The resulting revision of the tables")
-        .response_header(write::WARNING, "A warning about the change; repeated for each")
+        .response_header(write::REVISION_HEADER, "The resulting revision of the tables")
+        .response_header(write::WARNING_HEADER, "A warning about the change; repeated for each")
 }
 
 fn page(table: Table) -> Content {
     Content::new(JSON, move |generator| {
-        let (rows, row) = (table.kind.plural(), schema(table.columns, Form::Row, generator));
+        let (rows, row) = (table.kind.plural(), schema(table.columns, RowForm::Row, generator));
         let name = format!("{}{}Page", rows[..1].to_uppercase(), &rows[1..]);
         let page = serde_json::json!({
             "type": "object",

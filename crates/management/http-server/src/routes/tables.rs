@@ -1,7 +1,7 @@
 //! Routes for exporting and changing the tables, and for their history.
 
-use super::idempotency::Key;
-use super::{AppState, Route, TABLES_MAX, TIMEOUT_IMPORT, TIMEOUT_TABLES, blocking, paging};
+use super::idempotency::RequestKey;
+use super::{AppState, IMPORT_TIMEOUT, MAX_TABLES_BYTES, Route, TABLES_TIMEOUT, blocking, paging};
 use crate::preview;
 use crate::request::{Body, Parameters, negotiate};
 use crate::route::Content;
@@ -14,25 +14,25 @@ use axum::extract::{FromRequest as _, Path, Request, State};
 use axum::http::header::CONTENT_TYPE;
 use axum::http::{HeaderMap, Method};
 use axum::response::IntoResponse;
-use control::Past;
-use control::advice::Advice;
+use control::RecentCalls;
+use control::advice::ChangeAdvice;
 use control::explain;
 use control::upload_memory;
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
 use schema::Document;
-use schema::document::{Preview, Wrong};
+use schema::document::{PrecheckError, StreamingValidator};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use std::path::PathBuf;
 use tokio::sync::Semaphore;
 
-type Answered<T> = Result<Json<T>, Problem>;
+type TablesReply<T> = Result<Json<T>, Problem>;
 
 /// Limits how many large documents are parsed concurrently, because each may be 384 MB.
-static READING: Semaphore = Semaphore::const_new(2);
+static PARSE_PERMITS: Semaphore = Semaphore::const_new(2);
 /// The size in bytes from which a document is large. Smaller ones are limited only by the tables' queue.
-const LARGE: usize = 1 << 20;
+const LARGE_DOCUMENT_BYTES: usize = 1 << 20;
 /// Peak memory per byte of TOML while a document is read and applied.
 const MEMORY_PER_BYTE: u64 = 14;
 
@@ -45,7 +45,7 @@ pub(super) fn routes() -> Vec<Route> {
     vec![
         Route::new(Method::GET, "/api/v1/tables", "Exports the tables as TOML, including secrets", export)
             .scope(Scope::Secrets)
-            .timeout(TIMEOUT_TABLES)
+            .timeout(TABLES_TIMEOUT)
             .response_as(Content::text(TOML))
             .response_as(Content::text("text/plain"))
             .response_header(REVISION_HEADER, "The revision of the exported tables")
@@ -53,8 +53,8 @@ pub(super) fn routes() -> Vec<Route> {
         Route::new(Method::PUT, "/api/v1/tables", "Applies TOML files to the tables as one revision", apply)
             .scope(Scope::Tables)
             // A document may have as many rows as an import.
-            .timeout(TIMEOUT_IMPORT)
-            .body_max(TABLES_MAX)
+            .timeout(IMPORT_TIMEOUT)
+            .body_max(MAX_TABLES_BYTES)
             .query::<ApplyOptions>()
             .repeatable()
             .body::<Apply>()
@@ -63,7 +63,7 @@ pub(super) fn routes() -> Vec<Route> {
             .query::<HistoryPage>()
             .response::<History>(),
         Route::new(Method::GET, "/api/v1/history/{revision}", "One revision and what it changed", revision)
-            .timeout(TIMEOUT_TABLES)
+            .timeout(TABLES_TIMEOUT)
             .response::<RevisionDetail>(),
         Route::new(
             Method::POST,
@@ -72,7 +72,7 @@ pub(super) fn routes() -> Vec<Route> {
             rollback,
         )
         .scope(Scope::Tables)
-        .timeout(TIMEOUT_TABLES)
+        .timeout(TABLES_TIMEOUT)
         .query::<RollbackOptions>()
         .body::<Rollback>()
         .response::<Applied>(),
@@ -84,8 +84,8 @@ pub(super) fn routes() -> Vec<Route> {
     ]
 }
 
-async fn profiles(State(state): State<AppState>) -> Answered<api::ProfileCatalogue> {
-    let entry = |listed: schema::profiles::Listed| api::ProfileEntry {
+async fn profiles(State(state): State<AppState>) -> TablesReply<api::ProfileCatalogue> {
+    let entry = |listed: schema::profiles::CatalogueEntry| api::ProfileEntry {
         name: listed.profile.name.to_string(),
         description: listed.profile.description.as_deref().unwrap_or_default().to_owned(),
         origin: listed.origin.to_string(),
@@ -148,20 +148,20 @@ async fn apply(
     principal: Principal,
     Parameters(how): Parameters<ApplyOptions>,
     request: Request,
-) -> Answered<Applied> {
+) -> TablesReply<Applied> {
     let place = || {
-        READING
+        PARSE_PERMITS
             .try_acquire()
             .map_err(|_| Problem::new(503, "the node is busy reading other large TOML documents; try again"))
     };
     // Take the permit before reading the body, if its length is declared.
     let early = preview::is_large(&request).then(place).transpose()?;
-    let (key, query) = (Key::of(request.headers(), &principal)?, request.uri().query().map(str::to_owned));
-    let Body(asked) = Body::<Apply>::from_request(preview::look(request, TABLES_MAX).await?, &()).await?;
+    let (key, query) = (RequestKey::of(request.headers(), &principal)?, request.uri().query().map(str::to_owned));
+    let Body(asked) = Body::<Apply>::from_request(preview::look(request, MAX_TABLES_BYTES).await?, &()).await?;
     let key = key.map(|key| key.for_revision(&(query, &asked.files)));
     let Apply { files, who, comment } = asked;
     let bytes = files.iter().map(|file| file.text.len()).sum::<usize>();
-    let is_large = bytes >= LARGE;
+    let is_large = bytes >= LARGE_DOCUMENT_BYTES;
     if is_large && bytes as u64 * MEMORY_PER_BYTE > upload_memory() {
         let hint = "apply them in parts, use `tandem import` for long lists, or give the node more memory";
         return Err(Problem::new(413, "the files are too large for the free memory of this node").hint(hint));
@@ -173,8 +173,9 @@ async fn apply(
     let document = blocking(move || {
         let files: Vec<_> = files.into_iter().map(|file| (file.name.into(), file.text)).collect();
         // Find invalid rows before a million others fill the memory.
-        let wrong = files.iter().find_map(|(name, text): &(PathBuf, String)| Preview::whole(name, text).err());
-        if let Some(Wrong { errors, .. }) = wrong {
+        let wrong =
+            files.iter().find_map(|(name, text): &(PathBuf, String)| StreamingValidator::whole(name, text).err());
+        if let Some(PrecheckError { errors, .. }) = wrong {
             return Err(Problem::of_tables(&errors));
         }
         let misfits = view.tables().misfits(&files);
@@ -185,17 +186,17 @@ async fn apply(
         drop(files);
         // Earlier changes may have reached this node while a large document was being parsed.
         let view = if is_large { tables.view() } else { view };
-        let advice = match Advice::on_document(&tables, &view, &document, prune) {
+        let advice = match ChangeAdvice::on_document(&tables, &view, &document, prune) {
             Ok(advice) => advice,
             Err(errors) if is_large => return Err(Problem::of_tables(&errors)),
             // The leader may have a newer revision, so let it report the errors.
-            Err(_) => Advice::default(),
+            Err(_) => ChangeAdvice::default(),
         };
         Ok((document, advice))
     });
     let since = digests(&since)?;
-    let past = Past::asked(&*state.control, simulate.as_deref(), dry_run).await?;
-    let (document, Advice { mut notes, warnings, losses, after, .. }) = document.await?;
+    let past = RecentCalls::asked(&*state.control, simulate.as_deref(), dry_run).await?;
+    let (document, ChangeAdvice { mut notes, warnings, losses, after, .. }) = document.await?;
     if let Some((past, after)) = past.zip(after) {
         let before = state.tables.view();
         notes.extend(blocking(move || Ok(past.lines(&before, &after, Wall::default()))).await?);
@@ -206,18 +207,23 @@ async fn apply(
                 .to_owned(),
         );
     }
-    let apply = raft_store::Apply { prune, dry_run, by: principal.sign(who, comment), expect, since };
+    let apply = raft_store::ApplyOptions { prune, dry_run, by: principal.sign(who, comment), expect, since };
     let applied = state.tables.apply_once(document, apply, key).await?;
     Ok(Json(Applied { warnings, losses, ..answered(&state, applied, dry_run, notes).await }))
 }
 
 /// The most omitted lines of a diff that are read back from the history.
-const DIFF_REST_MAX: usize = 90_000;
+const MAX_EXTRA_DIFF_LINES: usize = 90_000;
 
-async fn answered(state: &AppState, mut applied: raft_store::Applied, dry_run: bool, notes: Vec<String>) -> Applied {
+async fn answered(
+    state: &AppState,
+    mut applied: raft_store::ApplyOutcome,
+    dry_run: bool,
+    notes: Vec<String>,
+) -> Applied {
     // The leader's reply holds only the start of a long diff, while a dry run has all of it.
     let rest = |last: &String| last.strip_prefix("and ")?.strip_suffix(" more")?.parse::<usize>().ok();
-    if applied.lines.last().and_then(rest).is_some_and(|rest| rest <= DIFF_REST_MAX)
+    if applied.lines.last().and_then(rest).is_some_and(|rest| rest <= MAX_EXTRA_DIFF_LINES)
         && let Ok(lines) = state.tables.show(applied.revision).await
     {
         applied.lines = lines;
@@ -235,14 +241,14 @@ struct HistoryPage {
     limit: Option<usize>,
 }
 
-async fn history(State(state): State<AppState>, Parameters(page): Parameters<HistoryPage>) -> Answered<History> {
+async fn history(State(state): State<AppState>, Parameters(page): Parameters<HistoryPage>) -> TablesReply<History> {
     let after: u64 = page.after.map_or(Ok(0), |after| after.parse()).map_err(|_| paging::invalid_cursor())?;
     let later = state.tables.history().into_iter().filter(|info| info.revision > after).map(shown);
     let (revisions, next) = paging::page(later, paging::limit_or_all(page.limit)?, |one| one.revision.to_string());
     Ok(Json(History { revisions, more: next.is_some(), next }))
 }
 
-async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> Answered<RevisionDetail> {
+async fn revision(State(state): State<AppState>, Path(number): Path<String>) -> TablesReply<RevisionDetail> {
     let none =
         || Problem::new(404, format!("there is no revision {number}")).hint("`tandem history` lists the revisions");
     let asked: u64 = number.parse().map_err(|_| none())?;
@@ -270,10 +276,10 @@ async fn rollback(
     principal: Principal,
     Parameters(RollbackOptions { expect, only, dry_run }): Parameters<RollbackOptions>,
     Body(asked): Body<Rollback>,
-) -> Answered<Applied> {
+) -> TablesReply<Applied> {
     let dry_run = dry_run || asked.dry_run;
     let Rollback { revision, who, comment, .. } = asked;
-    let warnings = Advice::on_rollback(&state.tables, revision, only).await.warnings;
+    let warnings = ChangeAdvice::on_rollback(&state.tables, revision, only).await.warnings;
     if only {
         let comment = if comment.is_empty() { format!("undoes {revision}") } else { comment };
         let applied = state.tables.undo(revision, expect, principal.sign(who, comment), dry_run).await?;
@@ -285,7 +291,7 @@ async fn rollback(
 }
 
 /// The most revisions listed when a rollback also reverts others.
-const NAMED: usize = 10;
+const MAX_LISTED_REVISIONS: usize = 10;
 
 /// A note listing all revisions that a rollback reverts; empty if it reverts only one.
 fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
@@ -298,14 +304,14 @@ fn taken_along(history: &[RevisionInfo], to: u64) -> Vec<String> {
         let author = Some(info.author()).filter(|author| !author.is_empty());
         format!("{} by {}{why}", info.revision, author.as_deref().unwrap_or("an unknown author"))
     };
-    let mut all: Vec<String> = since.iter().rev().take(NAMED).map(named).collect();
-    if since.len() > NAMED {
-        all.push(format!("{} older ones", since.len() - NAMED));
+    let mut all: Vec<String> = since.iter().rev().take(MAX_LISTED_REVISIONS).map(named).collect();
+    if since.len() > MAX_LISTED_REVISIONS {
+        all.push(format!("{} older ones", since.len() - MAX_LISTED_REVISIONS));
     }
     vec![format!("undoes {} revisions: {}; use `--only` to undo a single one", since.len(), all.join(", "))]
 }
 
-async fn route(State(state): State<AppState>, Parameters(query): Parameters<RouteQuery>) -> Answered<api::Route> {
+async fn route(State(state): State<AppState>, Parameters(query): Parameters<RouteQuery>) -> TablesReply<api::Route> {
     let view = state.tables.view();
     let route = explain::route(&view, &state.control.quality(), &query, state.control.call_settings())?;
     let route = explain::with_credit(route, &view, &state.tables.ledger());

@@ -1,7 +1,7 @@
 //! Vendor statements and netting.
 
 use super::invoices::{Billing, StatementQuery};
-use super::{Route, TIMEOUT_IMPORT};
+use super::{IMPORT_TIMEOUT, Route};
 use crate::request::Parameters;
 use api::{Problem, Scope};
 use axum::Json;
@@ -24,7 +24,7 @@ pub(super) fn routes() -> Vec<Route> {
             .response::<Netting>(),
     ];
     // An open period is summed from its CDRs.
-    all.map(|route| route.scope(Scope::Records).timeout(TIMEOUT_IMPORT)).into()
+    all.map(|route| route.scope(Scope::Records).timeout(IMPORT_TIMEOUT)).into()
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -2,25 +2,26 @@
 
 use super::{AppState, Route};
 use crate::request::{Body, negotiate};
-use crate::route::{Content, FILE};
+use crate::route::{Content, FILE_MEDIA_TYPE};
 use api::{Principal, Problem, Scope, VoiceMessageChange};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use control::logins::Auditor;
-use control::recordings::WAV;
+use control::recordings::WAV_MEDIA_TYPE;
 use control::voicemail::Mailbox;
 
-const MESSAGE: &str = "/api/v1/voicemail/{user}/{id}";
+const MESSAGE_PATH: &str = "/api/v1/voicemail/{user}/{id}";
 
 pub(super) fn routes() -> [Route; 4] {
-    let audio = Route::new(Method::GET, format!("{MESSAGE}/audio"), "A message or greeting as a WAV file", audio)
+    let audio = Route::new(Method::GET, format!("{MESSAGE_PATH}/audio"), "A message or greeting as a WAV file", audio)
         .header(("Range", "One range of bytes, such as `bytes=0-65535`"))
-        .response_as(Content::binary(WAV))
-        .response_as(Content::binary(FILE));
-    let mark = Route::new(Method::PATCH, MESSAGE, "Marks a message as heard or new", mark).body::<VoiceMessageChange>();
-    let delete = Route::new(Method::DELETE, MESSAGE, "Deletes a message or the greeting", delete);
+        .response_as(Content::binary(WAV_MEDIA_TYPE))
+        .response_as(Content::binary(FILE_MEDIA_TYPE));
+    let mark =
+        Route::new(Method::PATCH, MESSAGE_PATH, "Marks a message as heard or new", mark).body::<VoiceMessageChange>();
+    let delete = Route::new(Method::DELETE, MESSAGE_PATH, "Deletes a message or the greeting", delete);
     [
         Route::new(Method::GET, "/api/v1/voicemail/{user}", "The messages in a user's mailbox", list)
             .response::<api::Mailbox>(),
@@ -47,7 +48,9 @@ async fn audio(
     Path((user, id)): Path<(String, String)>,
 ) -> Result<Response, Problem> {
     let mailbox = Mailbox::open(&state.tables, &principal, &user)?;
-    mailbox.download(&*state.control, &id, auditor, &headers, negotiate(&headers, WAV, FILE)).await
+    mailbox
+        .download(&*state.control, &id, auditor, &headers, negotiate(&headers, WAV_MEDIA_TYPE, FILE_MEDIA_TYPE))
+        .await
 }
 
 async fn mark(

@@ -4,12 +4,12 @@ use crate::server::{CALL, TestServer, problem};
 use http_server::{Error, Listener, Options, Token};
 use serde_json::Value;
 
-const READER: &str = "a-token-that-reads-only";
-const ADMIN: &str = "a-token-that-may-do-all";
+const READER_TOKEN: &str = "a-token-that-reads-only";
+const ADMIN_TOKEN: &str = "a-token-that-may-do-all";
 
 fn server() -> TestServer {
     let token = |token: &str, scope: &str| Token { name: None, token: token.into(), scopes: vec![scope.into()] };
-    TestServer::with(vec![token(READER, "read"), token(ADMIN, "admin")])
+    TestServer::with(vec![token(READER_TOKEN, "read"), token(ADMIN_TOKEN, "admin")])
 }
 
 /// Method, path and whether a scope is needed, of everything that the server says it has.
@@ -37,16 +37,16 @@ fn every_operation_asks_for_its_scope() {
         let Some(scope) = scope else { continue };
         server.token = Some("a-token-that-nobody-knows");
         assert_eq!(server.ask(&method, &path, None).0, 401, "{method} {path}");
-        server.token = Some(READER);
+        server.token = Some(READER_TOKEN);
         assert_eq!(server.ask(&method, &path, None).0 == 403, scope != "read", "{method} {path} {scope}");
-        server.token = Some(ADMIN);
+        server.token = Some(ADMIN_TOKEN);
         let status = server.ask(&method, &path, None).0;
         assert!(!matches!(status, 401 | 403 | 405 | 500), "{method} {path}: {status}");
     }
 }
 
 #[test]
-fn the_text_of_messages_is_only_for_who_may_see_records_or_end_calls() {
+fn sip_message_text_needs_the_records_or_calls_scope() {
     let token =
         |token: &str, scope: &str| Token { name: None, token: token.into(), scopes: vec!["read".into(), scope.into()] };
     let scopes = [("records", 200), ("calls", 200), ("metrics", 403)];
@@ -64,7 +64,7 @@ fn the_text_of_messages_is_only_for_who_may_see_records_or_end_calls() {
 }
 
 #[test]
-fn the_interface_that_was_promised_is_there() {
+fn openapi_document_has_the_core_paths() {
     let document = TestServer::new().json("/api/v1/openapi.json");
     for path in [
         "calls",
@@ -88,13 +88,13 @@ fn the_interface_that_was_promised_is_there() {
 
 #[test]
 fn secrets_do_not_show() {
-    let token = Token { name: None, token: ADMIN.into(), scopes: vec!["admin".into()] };
+    let token = Token { name: None, token: ADMIN_TOKEN.into(), scopes: vec!["admin".into()] };
     let options = Options { tokens: vec![token], ..Options::new("127.0.0.1:0".parse().unwrap()) };
-    assert!(!format!("{options:?}").contains(ADMIN));
+    assert!(!format!("{options:?}").contains(ADMIN_TOKEN));
 }
 
 #[test]
-fn a_console_that_anybody_could_reach_does_not_start() {
+fn public_listener_without_tokens_does_not_start() {
     let options = Options::new("0.0.0.0:0".parse().unwrap());
     assert!(matches!(options.check(), Err(Error::Open(_))));
     let runtime = tokio::runtime::Runtime::new().unwrap();

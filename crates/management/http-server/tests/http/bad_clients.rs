@@ -24,7 +24,7 @@ fn post(server: &TestServer, headers: &str, body: &str) -> (u16, String) {
 }
 
 #[test]
-fn a_body_that_is_not_what_it_should_be_is_refused() {
+fn malformed_body_is_refused() {
     let server = TestServer::new();
     let json = "content-type: application/json\r\n";
     let (status, text) = post(&server, "content-type: text/plain\r\n", "{\"revision\":0}");
@@ -67,7 +67,7 @@ fn unknown_paths_and_methods_are_problems_too() {
 }
 
 #[test]
-fn a_panic_in_one_answer_leaves_the_others_alone() {
+fn panic_in_one_handler_does_not_affect_other_requests() {
     let server = TestServer::new();
     let mut stream = TcpStream::connect(server.address).unwrap();
     stream.write_all(b"DELETE /api/v1/calls/panics HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n").unwrap();
@@ -79,7 +79,7 @@ fn a_panic_in_one_answer_leaves_the_others_alone() {
 }
 
 #[test]
-fn noise_is_answered_or_dropped() {
+fn malformed_http_is_answered_or_dropped() {
     let server = TestServer::new();
     // The connection would stay open for a further request, so the client ends it.
     let ask = |noise: &str| {

@@ -34,7 +34,7 @@ fn a_file_is_imported_and_its_state_can_be_read() {
 }
 
 #[test]
-fn an_error_in_the_middle_is_answered_though_the_file_goes_on() {
+fn import_error_is_returned_before_the_upload_ends() {
     let server = TestServer::new();
     // Far more than all buffers between the two hold: the sender must come to the end to hear the answer.
     let text = format!("ok\nwrong\n{}", "x".repeat(40 << 20));
@@ -44,7 +44,7 @@ fn an_error_in_the_middle_is_answered_though_the_file_goes_on() {
 }
 
 #[test]
-fn what_is_no_import_is_refused_before_its_body() {
+fn invalid_import_request_is_refused_before_its_body() {
     let server = TestServer::new();
     for (path, kind, expected) in [
         ("import/rates", "text/csv", 400),
@@ -81,7 +81,7 @@ fn wait(what: &str, mut holds: impl FnMut() -> bool) {
 }
 
 #[test]
-fn two_run_at_a_time_and_one_whose_sender_leaves_comes_to_nothing() {
+fn two_imports_run_at_a_time_and_an_aborted_upload_changes_nothing() {
     let server = TestServer::new();
     let count = |stage: &str| {
         let all = server.json("/api/v1/imports");

@@ -3,21 +3,21 @@
 #![allow(clippy::unwrap_used, reason = "a test may fail anywhere")]
 
 mod access;
+mod api_clients;
 mod bad_clients;
 mod cluster;
 mod decks;
+mod https;
 mod idempotency;
 mod imports;
 mod live;
 mod operations;
-mod programs;
 mod provisioning;
+mod quotas;
 mod reports;
 mod roles;
 mod rows;
-mod secure;
 mod server;
-mod shares;
 mod stop;
 mod tables;
 mod tokens;

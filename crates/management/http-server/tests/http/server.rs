@@ -1,8 +1,8 @@
 //! A server that runs, and the shortest way to ask it for things.
 
 use api::Problem;
-use control::{Answer, ControlPlane, Import, Sample};
-use http_server::{Access, Listener, Options, Recorder, Tls, Token};
+use control::{ControlPlane, Import, ReplyFuture, Sample};
+use http_server::{Listener, Options, Recorder, ReloadHandle, Tls, Token};
 use ractor::{Actor, ActorCell};
 use schema::Destination;
 use serde_json::Value;
@@ -23,7 +23,7 @@ pub(crate) struct FakeControl {
 
 pub(crate) const CALL: &str = "1.1.42";
 
-fn answer<'a, T: Send + 'a>(value: T) -> Answer<'a, T> {
+fn answer<'a, T: Send + 'a>(value: T) -> ReplyFuture<'a, T> {
     Box::pin(async move { Ok(value) })
 }
 
@@ -62,13 +62,13 @@ impl ControlPlane for FakeControl {
         vec![Sample::new("tandem_node_up", &[("peer", "n2")], 1.0)]
     }
 
-    fn calls(&self, filter: api::CallFilter) -> Answer<'_, api::Calls> {
+    fn calls(&self, filter: api::CallFilter) -> ReplyFuture<'_, api::Calls> {
         assert!(filter.limit.is_some());
         let fits = filter.trunk.is_none_or(|trunk| trunk == "beta");
         answer(api::Calls { calls: if fits { vec![call()] } else { vec![] }, ..api::Calls::default() })
     }
 
-    fn call(&self, asked: api::CallQuery) -> Answer<'_, Option<api::Call>> {
+    fn call(&self, asked: api::CallQuery) -> ReplyFuture<'_, Option<api::Call>> {
         let message = asked.messages.then(|| "BYE sip:h SIP/2.0".to_owned());
         let end = Some("192.0.2.1:5060".to_owned());
         let ladder = vec![api::TraceStep {
@@ -82,15 +82,15 @@ impl ControlPlane for FakeControl {
         answer((asked.id == CALL).then(|| api::Call { ladder, ..call() }))
     }
 
-    fn subscribe(&self, _: events::Filter, _: Option<events::Cursor>) -> Answer<'_, events::Subscription> {
+    fn subscribe(&self, _: events::Filter, _: Option<events::Cursor>) -> ReplyFuture<'_, events::Subscription> {
         Box::pin(async { Err(api::Problem::new(503, "this server has no event log")) })
     }
 
-    fn deliveries(&self, _: api::DeliveryFilter) -> Answer<'_, api::Deliveries> {
+    fn deliveries(&self, _: api::DeliveryFilter) -> ReplyFuture<'_, api::Deliveries> {
         answer(api::Deliveries::default())
     }
 
-    fn hangup(&self, id: String) -> Answer<'_, bool> {
+    fn hangup(&self, id: String) -> ReplyFuture<'_, bool> {
         if id == "panics" {
             panic!("as a handler may");
         }
@@ -98,7 +98,7 @@ impl ControlPlane for FakeControl {
         answer(id == CALL)
     }
 
-    fn trunks(&self) -> Answer<'_, api::Trunks> {
+    fn trunks(&self) -> ReplyFuture<'_, api::Trunks> {
         let gateways =
             vec![api::Gateway { address: "192.0.2.1:5060".into(), state: "up".into(), ..api::Gateway::default() }];
         let of = |name: &str, account: &str| api::Trunk {
@@ -115,11 +115,11 @@ impl ControlPlane for FakeControl {
         answer(api::Trunks { trunks, missing, ..api::Trunks::default() })
     }
 
-    fn unregister(&self, party: Destination) -> Answer<'_, bool> {
+    fn unregister(&self, party: Destination) -> ReplyFuture<'_, bool> {
         answer(party.to_string() == "user:alice")
     }
 
-    fn registrations(&self, _: api::Listing) -> Answer<'_, api::Registrations> {
+    fn registrations(&self, _: api::Listing) -> ReplyFuture<'_, api::Registrations> {
         let registrations = vec![api::Registration {
             name: "alice".into(),
             account: Some("acme".into()),
@@ -129,41 +129,41 @@ impl ControlPlane for FakeControl {
     }
 
     /// Nobody can say anything of `carol`.
-    fn registered(&self, destinations: Vec<Destination>) -> Answer<'_, HashMap<Destination, bool>> {
+    fn registered(&self, destinations: Vec<Destination>) -> ReplyFuture<'_, HashMap<Destination, bool>> {
         let known = destinations.into_iter().filter(|one| one.to_string() != "user:carol");
         answer(known.map(|one| (one.clone(), one.to_string() == "user:alice")).collect())
     }
 
-    fn nodes(&self) -> Answer<'_, api::Nodes> {
+    fn nodes(&self) -> ReplyFuture<'_, api::Nodes> {
         let nodes = vec![api::Node { name: "n1".into(), ..api::Node::default() }];
         answer(api::Nodes { nodes, ..api::Nodes::default() })
     }
 
-    fn cluster(&self) -> Answer<'_, api::Cluster> {
+    fn cluster(&self) -> ReplyFuture<'_, api::Cluster> {
         let member =
             api::Member { name: "n1".into(), state: "up".into(), shards_owned: 1024, ..api::Member::default() };
         answer(api::Cluster { id: "c".into(), quorum: true, nodes: vec![member], ..api::Cluster::default() })
     }
 
-    fn drain(&self, asked: api::Drain) -> Answer<'_, ()> {
+    fn drain(&self, asked: api::Drain) -> ReplyFuture<'_, ()> {
         Box::pin(async move {
             let api::Drain { node, draining } = asked;
             if node == "n1" && draining { Ok(()) } else { Err(Problem::new(404, format!("there is no node `{node}`"))) }
         })
     }
 
-    fn rescue(&self, _: api::Rescue) -> Answer<'_, ()> {
+    fn rescue(&self, _: api::Rescue) -> ReplyFuture<'_, ()> {
         Box::pin(async { Ok(()) })
     }
 
-    fn remove(&self, name: String, _: bool) -> Answer<'_, ()> {
+    fn remove(&self, name: String, _: bool) -> ReplyFuture<'_, ()> {
         Box::pin(async move {
             if name == "n2" { Ok(()) } else { Err(Problem::new(404, format!("there is no node `{name}`"))) }
         })
     }
 
     /// Counts lines; one that says `wrong` is a mistake in the place where it stands.
-    fn import(&self, mut import: Import) -> Answer<'_, api::Imported> {
+    fn import(&self, mut import: Import) -> ReplyFuture<'_, api::Imported> {
         Box::pin(async move {
             let read = tokio::task::spawn_blocking(move || {
                 let (mut rows, mut rest) = (0, Vec::new());
@@ -186,7 +186,7 @@ impl ControlPlane for FakeControl {
         })
     }
 
-    fn cdrs(&self, filter: api::CdrFilter) -> Answer<'_, api::Cdrs> {
+    fn cdrs(&self, filter: api::CdrFilter) -> ReplyFuture<'_, api::Cdrs> {
         let text = |name: &str, value: Option<String>| (name.to_owned(), value.unwrap_or_default());
         let asked =
             [("since", filter.since), ("until", filter.until), ("trunk", filter.trunk), ("after", filter.after)];
@@ -206,7 +206,7 @@ pub(crate) struct TestServer {
     pub(crate) token: Option<&'static str>,
     /// Sent as `Tandem-Account`.
     pub(crate) account: Option<&'static str>,
-    pub(crate) access: Access,
+    pub(crate) access: ReloadHandle,
     service: ActorCell,
     pub(crate) runtime: Runtime,
     _dir: tempfile::TempDir,
@@ -242,7 +242,8 @@ impl TestServer {
         // Before the tables are opened: what is set without a recorder is set nowhere.
         let recorder = recorder();
         let (service, tables) =
-            raft_store::Tables::open(&raft_store::Options::new(dir.path()), Arc::new(raft_store::Alone)).unwrap();
+            raft_store::Tables::open(&raft_store::Options::new(dir.path()), Arc::new(raft_store::StandaloneTransport))
+                .unwrap();
         let options = Options { tokens, tls, ..Options::new("127.0.0.1:0".parse().unwrap()) };
         let (service, access, mut server) = runtime.block_on(async {
             let (service, _) = Actor::spawn(None, service, ()).await.unwrap();

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 #[test]
-fn it_stops_with_a_client_that_never_ends_its_request() {
+fn server_stops_despite_an_unfinished_request() {
     let server = TestServer::new();
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let options = Options::new("127.0.0.1:0".parse().unwrap());

@@ -109,7 +109,7 @@ fn a_large_document_that_does_not_fit_is_refused_with_its_line() {
 }
 
 #[test]
-fn a_wrong_document_is_refused_with_every_place() {
+fn invalid_document_is_refused_with_every_error_location() {
     let server = TestServer::new();
     json(put(&server, "", TABLES));
     let wrong = "[[user]]\nname = \"bob\"\naccount = \"nobody\"\npassword = \"x\"\n[[user]]\nname = \"eve\"\naccount = \"none\"\npassword = \"x\"\n";
@@ -174,7 +174,7 @@ extension = "12"
 }
 
 #[test]
-fn numbers_stand_with_the_state_of_what_they_lead_to() {
+fn numbers_are_listed_with_the_state_of_their_destination() {
     let server = TestServer::new();
     let line = |number: u8, name: &str| {
         let user = format!("[[user]]\nname = \"{name}\"\npassword = \"{name}-secret\"\n");

@@ -24,13 +24,13 @@ fn rollback(server: &TestServer, revision: u64) {
     assert_eq!(server.ask("POST", "/api/v1/rollback", Some(json!({ "revision": revision }))).0, 200);
 }
 
-const ONE: &str = "[[account]]\nname = \"one\"\ncurrency = \"EUR\"\n";
+const ONE_ACCOUNT: &str = "[[account]]\nname = \"one\"\ncurrency = \"EUR\"\n";
 
 #[test]
 fn rollback_export_and_backup_neither_revive_remove_nor_reveal_a_token() {
     let mut server = server();
     let revoked = token(&server, "revoked-token", Role::Viewer, None);
-    apply(&server, "", ONE);
+    apply(&server, "", ONE_ACCOUNT);
     let kept = token(&server, "kept-token", Role::Customer, Some("acme"));
     assert!(works(&mut server, revoked));
     assert_eq!(server.ask("DELETE", "/api/v1/tokens/revoked-token", None).0, 204);
@@ -49,9 +49,9 @@ fn rollback_export_and_backup_neither_revive_remove_nor_reveal_a_token() {
 #[test]
 fn token_ends_with_its_account_and_does_not_serve_the_next_one_of_that_name() {
     let mut server = TestServer::new();
-    apply(&server, "", ONE);
+    apply(&server, "", ONE_ACCOUNT);
     let portal = token(&server, "portal", Role::Customer, Some("one"));
-    let pruned = apply(&server, "?prune=True", &ONE.replace("one", "two"));
+    let pruned = apply(&server, "?prune=True", &ONE_ACCOUNT.replace("one", "two"));
     assert!(pruned["losses"].to_string().contains("token portal is permanently revoked"), "{pruned}");
     rollback(&server, 1);
     assert!(!works(&mut server, portal));
@@ -64,7 +64,7 @@ fn token_ends_with_its_account_and_does_not_serve_the_next_one_of_that_name() {
 fn audit_trail_names_the_token_whatever_the_client_states() {
     let mut server = server();
     server.token = Some(token(&server, "billing", Role::Commercial, None));
-    apply(&server, "", ONE);
+    apply(&server, "", ONE_ACCOUNT);
     let payment = json!({ "amount": "1", "reference": "second", "who": "mallory" });
     assert_eq!(server.ask("POST", "/api/v1/accounts/one/payments", Some(payment)).0, 200);
     let import = ureq::post(format!("http://{}/api/v1/import/ported?who=mallory", server.address))

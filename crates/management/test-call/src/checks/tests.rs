@@ -1,7 +1,7 @@
 //! Known impairments in virtual time, and the checks that must show them.
 
 use super::*;
-use crate::audio::{Audio, PACKET};
+use crate::audio::{Audio, PACKET_TIME};
 use std::time::Duration;
 
 /// The checks of a call of 8 s to an echo. `far_end` may change each packet, and returns how many copies come back.
@@ -9,7 +9,7 @@ fn call(mut far_end: impl FnMut(u32, &mut Vec<u8>) -> u32) -> Vec<TestCheck> {
     let (mut stream, mut index) = (Audio::new(Duration::from_secs(8)), 0);
     while !stream.is_finished() {
         let mut packet = stream.next_packet();
-        (0..far_end(index, &mut packet)).for_each(|_| stream.receive(PACKET * index, &packet));
+        (0..far_end(index, &mut packet)).for_each(|_| stream.receive(PACKET_TIME * index, &packet));
         index += 1;
     }
     audio(&stream.result(true))
@@ -77,7 +77,7 @@ fn rtcp_gives_outgoing_loss_jitter_and_round_trip() {
     let [mut near, mut far] = [(); 2].map(|()| Audio::new(Duration::from_secs(30)));
     let ms = Duration::from_millis(1);
     for index in 0..1500 {
-        let (now, packet) = (PACKET * index, near.next_packet());
+        let (now, packet) = (PACKET_TIME * index, near.next_packet());
         if index % 20 < 18 {
             far.receive(now + ms * 10 * (index % 2), &packet);
         }
@@ -96,7 +96,7 @@ fn rtcp_gives_outgoing_loss_jitter_and_round_trip() {
 fn outgoing_audio_that_stops_fails_although_rtcp_reports_no_loss() {
     let [mut near, mut far] = [(); 2].map(|()| Audio::new(Duration::from_secs(8)));
     for index in 0..400 {
-        let (now, packet) = (PACKET * index, near.next_packet());
+        let (now, packet) = (PACKET_TIME * index, near.next_packet());
         if index < 50 {
             far.receive(now, &packet);
         }
@@ -111,7 +111,7 @@ fn truncated_packets_are_harmless() {
     let mut stream = Audio::new(Duration::from_secs(1));
     for kind in [8, 101, 200, 201] {
         let packet = [[0xb1, kind], [0xff; 2]].repeat(20).concat();
-        (0..packet.len()).for_each(|length| stream.receive(PACKET, &packet[..length]));
+        (0..packet.len()).for_each(|length| stream.receive(PACKET_TIME, &packet[..length]));
     }
     assert_eq!(stream.result(true).sound.incoming, IncomingAudio::Nothing);
 }

@@ -4,10 +4,10 @@ use super::*;
 use network::{Network, Party, check};
 use proptest::prelude::*;
 
-const UNREADABLE: &str = "failed to parse the peer's DTLS data";
+const PARSE_FAILURE_TEXT: &str = "failed to parse the peer's DTLS data";
 
 /// An alert in clear that the connection is closed (RFC 5246 §7.2.1).
-const CLOSED: [u8; 15] = [21, 0xfe, 0xfd, 0, 0, 0, 0, 0, 0, 0, 9, 0, 2, 1, 0];
+const CLOSE_NOTIFY_ALERT: [u8; 15] = [21, 0xfe, 0xfd, 0, 0, 0, 0, 0, 0, 0, 9, 0, 2, 1, 0];
 
 fn stranger() -> SocketAddr {
     "198.51.100.66:6666".parse().expect("an address")
@@ -17,7 +17,8 @@ fn stranger() -> SocketAddr {
 fn begun() -> (Endpoint, Vec<u8>) {
     let (node, browser) = identities();
     let at = "203.0.113.9:9000".parse().expect("an address");
-    let terms = |theirs: &Identity, active, ice| Terms { active, theirs: vec![theirs.fingerprint().clone()], ice };
+    let terms =
+        |theirs: &Identity, active, ice| SdpParameters { active, theirs: vec![theirs.fingerprint().clone()], ice };
     let mut ours = Endpoint::new(&node, &terms(&browser, false, Some(credentials(1))), None);
     ours.expect(Instant::ORIGIN);
     ours.handle_datagram(Instant::ORIGIN, at, &check(&credentials(1)));
@@ -32,7 +33,7 @@ fn outputs(endpoint: &mut Endpoint) -> Vec<Output> {
 }
 
 #[test]
-fn who_has_no_password_gets_no_handshake() {
+fn sender_without_the_ice_password_gets_no_handshake() {
     let (mut ours, hello) = begun();
     outputs(&mut ours);
     ours.handle_datagram(Instant::ORIGIN, stranger(), &hello);
@@ -42,7 +43,7 @@ fn who_has_no_password_gets_no_handshake() {
 }
 
 #[test]
-fn a_refusal_is_no_longer_than_what_it_answers() {
+fn error_response_is_no_longer_than_its_request() {
     let (mut ours, _) = begun();
     outputs(&mut ours);
     let asked = check(&credentials(2));
@@ -63,13 +64,13 @@ fn junk() -> Vec<Vec<u8>> {
     let records = [20, 21, 22, 23, 30].map(|kind| [&[kind, 0xfe, 0xfd], &[0; 10][..], &[2; 30]].concat());
     let cut = [14, 25, 60, 100].map(|length| hello[..length].to_vec());
     let mut junk: Vec<Vec<u8>> = records.into_iter().chain(cut).collect();
-    junk.push(CLOSED.to_vec());
+    junk.push(CLOSE_NOTIFY_ALERT.to_vec());
     junk.extend((0..hello.len().min(200)).step_by(5).map(changed));
     junk
 }
 
 #[test]
-fn junk_before_the_handshake_takes_no_keys_from_a_phone_without_ice() {
+fn junk_before_the_handshake_does_not_block_a_phone_without_ice() {
     for (active, is_its_own) in [(true, true), (true, false), (false, true), (false, false)] {
         let mut network = Network::new(0, 0.0);
         let [mut ours, mut phone] = Party::pair(&network, active);
@@ -77,7 +78,7 @@ fn junk_before_the_handshake_takes_no_keys_from_a_phone_without_ice() {
         for bytes in junk() {
             ours.endpoint.handle_datagram(network.now, from, &bytes);
         }
-        network.run(&mut [&mut ours, &mut phone], LONG);
+        network.run(&mut [&mut ours, &mut phone], RUN_DURATION);
         assert_eq!((ours.keys.len(), &ours.failure), (1, &None), "active: {active}, from the phone: {is_its_own}");
         assert_eq!(ours.keys[0].ours, phone.keys[0].theirs);
     }
@@ -85,7 +86,7 @@ fn junk_before_the_handshake_takes_no_keys_from_a_phone_without_ice() {
 
 /// As another phone of the same office may, which is behind the same address.
 #[test]
-fn a_neighbour_who_begins_and_closes_ends_no_call_that_has_its_keys() {
+fn foreign_handshake_and_close_do_not_end_a_secured_call() {
     let mut network = Network::new(0, 0.0);
     let [mut ours, mut phone] = Party::pair(&network, false);
     network.run(&mut [&mut ours, &mut phone], Duration::from_secs(5));
@@ -96,13 +97,13 @@ fn a_neighbour_who_begins_and_closes_ends_no_call_that_has_its_keys() {
     let Some(Output::Send { bytes: hello, .. }) = neighbour.poll_output() else { panic!("it begins") };
     ours.endpoint.handle_datagram(network.now, from, &hello);
     assert!(!outputs(&mut ours.endpoint).is_empty(), "it is answered, for the phone may have moved");
-    ours.endpoint.handle_datagram(network.now, from, &CLOSED);
-    network.run(&mut [&mut ours, &mut phone], LONG);
+    ours.endpoint.handle_datagram(network.now, from, &CLOSE_NOTIFY_ALERT);
+    network.run(&mut [&mut ours, &mut phone], RUN_DURATION);
     assert_eq!((ours.keys.len(), &ours.failure), (1, &None));
 }
 
 #[test]
-fn a_stranger_with_a_certificate_of_his_own_takes_none_either() {
+fn sender_with_a_wrong_certificate_does_not_block_the_real_peer() {
     let mut network = Network::new(0, 0.0);
     let [mut ours, mut phone] = Party::pair(&network, false);
     let [_, mut stranger] = Party::pair(&network, false);
@@ -113,7 +114,7 @@ fn a_stranger_with_a_certificate_of_his_own_takes_none_either() {
     stranger.endpoint.expect(network.now);
     network.run(&mut [&mut ours, &mut stranger], Duration::from_secs(2));
     assert_eq!((ours.keys.len(), &ours.failure), (0, &None));
-    network.run(&mut [&mut ours, &mut phone], LONG);
+    network.run(&mut [&mut ours, &mut phone], RUN_DURATION);
     assert_eq!((ours.keys.len(), &ours.failure), (1, &None));
 }
 
@@ -130,7 +131,7 @@ fn crowd(numbers: std::ops::Range<u16>) -> impl Iterator<Item = (SocketAddr, Vec
 }
 
 #[test]
-fn strangers_have_few_keys_made_and_a_phone_does_not_wait_for_them() {
+fn unknown_senders_are_rate_limited_without_delaying_the_real_peer() {
     let mut network = Network::new(0, 0.0);
     let [mut ours, phone] = Party::pair(&network, false);
     let (node, _) = identities();
@@ -145,7 +146,7 @@ fn strangers_have_few_keys_made_and_a_phone_does_not_wait_for_them() {
     }
     network.now = network.now + Duration::from_secs(1);
     let (began, [_, mut phone]) = (network.now, Party::pair(&network, false));
-    network.run(&mut [&mut ours, &mut phone], LONG);
+    network.run(&mut [&mut ours, &mut phone], RUN_DURATION);
     assert_eq!((ours.keys.len(), &ours.failure), (1, &None));
     let took = ours.secured.expect("keys").since(began);
     assert!(took <= Duration::from_millis(240), "six ways of 40 ms: {took:?}");
@@ -162,12 +163,12 @@ proptest! {
         ours.handle_datagram(Instant::ORIGIN, stranger(), &bytes);
         prop_assert_eq!(outputs(&mut ours), []);
         ours.handle_datagram(Instant::ORIGIN, "203.0.113.9:9000".parse().expect("an address"), &bytes);
-        let unreadable = Output::Failed(Failure::Refused(UNREADABLE.to_owned()));
+        let unreadable = Output::Failed(KeyExchangeError::Refused(PARSE_FAILURE_TEXT.to_owned()));
         prop_assert!(!outputs(&mut ours).contains(&unreadable));
     }
 
     #[test]
-    fn true_words_with_some_bytes_changed_break_nothing(
+    fn mutated_valid_datagrams_do_no_harm(
         changes in proptest::collection::vec((0_usize..1200, any::<u8>()), 1..6),
         cut in 0_usize..1200,
         of_ice in any::<bool>(),
@@ -180,7 +181,7 @@ proptest! {
         }
         bytes.truncate(bytes.len() - cut % bytes.len());
         ours.handle_datagram(Instant::ORIGIN, "203.0.113.9:9000".parse().expect("an address"), &bytes);
-        let unreadable = Output::Failed(Failure::Refused(UNREADABLE.to_owned()));
+        let unreadable = Output::Failed(KeyExchangeError::Refused(PARSE_FAILURE_TEXT.to_owned()));
         prop_assert!(!outputs(&mut ours).contains(&unreadable));
     }
 }

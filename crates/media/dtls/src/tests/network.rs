@@ -1,6 +1,6 @@
 //! Two parties, the datagrams between them, and a clock that jumps to whatever is next.
 
-use crate::{Credentials, Endpoint, Failure, Identity, Keys, Output, Terms};
+use crate::{Endpoint, IceCredentials, Identity, KeyExchangeError, Keys, Output, SdpParameters};
 use primitives::clock::Instant;
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
@@ -12,38 +12,38 @@ use stun_types::message::{BINDING, IntegrityAlgorithm, Message, MessageClass, Me
 use stun_types::prelude::*;
 
 /// One way.
-const DELAY: Duration = Duration::from_millis(40);
+const ONE_WAY_DELAY: Duration = Duration::from_millis(40);
 /// Between two checks of a browser.
-const CHECKS: Duration = Duration::from_millis(2500);
+const ICE_CHECK_INTERVAL: Duration = Duration::from_millis(2500);
 
 /// A node's and a browser's. They are made once: the library tries all its cryptography first.
 pub(super) fn identities() -> (Arc<Identity>, Arc<Identity>) {
-    static MADE: LazyLock<[Arc<Identity>; 2]> = LazyLock::new(|| {
+    static IDENTITIES: LazyLock<[Arc<Identity>; 2]> = LazyLock::new(|| {
         [(); 2].map(|()| Arc::new(Identity::generate(std::time::Instant::now()).expect("a key and a certificate")))
     });
-    (Arc::clone(&MADE[0]), Arc::clone(&MADE[1]))
+    (Arc::clone(&IDENTITIES[0]), Arc::clone(&IDENTITIES[1]))
 }
 
-pub(super) fn credentials(number: u8) -> Credentials {
-    Credentials::from_random([number; 24])
+pub(super) fn credentials(number: u8) -> IceCredentials {
+    IceCredentials::from_random([number; 24])
 }
 
 pub(super) struct Party {
     pub(super) at: SocketAddr,
     pub(super) endpoint: Endpoint,
-    pub(super) terms: Terms,
+    pub(super) terms: SdpParameters,
     /// The browser's copy of our ICE credentials, and the time of its next check.
-    checks: Option<(Credentials, Instant)>,
+    checks: Option<(IceCredentials, Instant)>,
     pub(super) selected: Vec<SocketAddr>,
     pub(super) keys: Vec<Keys>,
     pub(super) secured: Option<Instant>,
     /// How often it was notified that the peer starts a new handshake.
     pub(super) renewals: usize,
-    pub(super) failure: Option<Failure>,
+    pub(super) failure: Option<KeyExchangeError>,
 }
 
 impl Party {
-    fn new(at: &str, endpoint: Endpoint, terms: Terms) -> Self {
+    fn new(at: &str, endpoint: Endpoint, terms: SdpParameters) -> Self {
         let at = at.parse().expect("an address");
         let (selected, keys) = (Vec::new(), Vec::new());
         Self { at, endpoint, terms, checks: None, selected, keys, secured: None, renewals: 0, failure: None }
@@ -54,7 +54,7 @@ impl Party {
         let (ours, theirs) = identities();
         let places = ["192.0.2.1:1000", "203.0.113.9:9000"];
         let make = |index: usize, own: &Arc<Identity>, other: &Identity, active| {
-            let terms = Terms { active, theirs: vec![other.fingerprint().clone()], ice: None };
+            let terms = SdpParameters { active, theirs: vec![other.fingerprint().clone()], ice: None };
             let remote = places[1 - index].parse().expect("an address");
             let mut endpoint = Endpoint::new(own, &terms, Some(remote));
             endpoint.expect(network.now);
@@ -64,10 +64,11 @@ impl Party {
     }
 
     /// A port of ours with the first credentials, and a browser that believes in the second.
-    pub(super) fn with_browser(network: &Network, ours: &Credentials, believed: &Credentials) -> (Self, Self) {
+    pub(super) fn with_browser(network: &Network, ours: &IceCredentials, believed: &IceCredentials) -> (Self, Self) {
         let [mut port, mut browser] = Self::pair(network, false);
         let (node, theirs) = identities();
-        port.terms = Terms { active: false, theirs: vec![theirs.fingerprint().clone()], ice: Some(ours.clone()) };
+        port.terms =
+            SdpParameters { active: false, theirs: vec![theirs.fingerprint().clone()], ice: Some(ours.clone()) };
         port.endpoint = Endpoint::new(&node, &port.terms, None);
         port.endpoint.expect(network.now);
         // It begins the handshake as soon as a check is answered.
@@ -77,7 +78,7 @@ impl Party {
     }
 
     /// Another place to check from, and perhaps another password; or no more checks.
-    pub(super) fn moves(&mut self, to: &str, believed: Option<Credentials>) {
+    pub(super) fn moves(&mut self, to: &str, believed: Option<IceCredentials>) {
         self.at = to.parse().expect("an address");
         self.checks = believed.map(|believed| (believed, Instant::ORIGIN));
     }
@@ -89,7 +90,7 @@ impl Party {
 }
 
 /// An ICE check from a controlling agent that nominates this pair (RFC 8445 §7.2.2, §8.1.1).
-pub(super) fn check(credentials: &Credentials) -> Vec<u8> {
+pub(super) fn check(credentials: &IceCredentials) -> Vec<u8> {
     let mut check = Message::builder_request(BINDING, MessageWriteVec::new());
     let username = Username::new(&format!("{}:them", credentials.ufrag)).expect("a short name");
     check.add_attribute(&username).expect("room");
@@ -139,7 +140,7 @@ impl Network {
     fn send(&mut self, from: SocketAddr, to: SocketAddr, bytes: Vec<u8>) {
         assert!(bytes.len() <= 1200, "{} bytes would be cut on their way", bytes.len());
         if (self.passes)(&bytes) && !self.rng.random_bool(self.loss) {
-            self.flying.push((self.now + DELAY, from, to, bytes));
+            self.flying.push((self.now + ONE_WAY_DELAY, from, to, bytes));
         }
     }
 
@@ -181,7 +182,7 @@ impl Network {
         if let Some((believed, at)) = &mut party.checks
             && *at <= self.now
         {
-            *at = self.now + CHECKS;
+            *at = self.now + ICE_CHECK_INTERVAL;
             let datagram = check(believed);
             self.send(party.at, "192.0.2.1:1000".parse().expect("an address"), datagram);
         }

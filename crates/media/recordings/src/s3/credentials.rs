@@ -7,7 +7,7 @@ use std::io;
 use std::path::PathBuf;
 
 /// Where the keys are.
-pub(super) enum Source {
+pub(super) enum CredentialSource {
     Fixed(Credentials),
     /// The file need not exist yet, because calls must not wait for the agent that writes it.
     File(PathBuf),
@@ -16,13 +16,13 @@ pub(super) enum Source {
 /// The output of an AWS `credential_process`.
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Exported {
+struct ExportedCredentials {
     access_key_id: String,
     secret_access_key: String,
     session_token: Option<String>,
 }
 
-impl Source {
+impl CredentialSource {
     /// `None` unless the settings have either both keys or a file.
     pub(super) fn of(config: &S3Config) -> Option<Self> {
         match (&config.access_key, &config.secret_key, config.session_token.as_deref(), &config.credentials_file) {
@@ -41,7 +41,7 @@ impl Source {
         let unusable = |what: &str| io::Error::other(format!("`credentials_file` {}: {what}", path.display()));
         let json = std::fs::read(path).map_err(|error| unusable(&error.to_string()))?;
         // The parser's message could quote a secret.
-        let keys: Exported = serde_json::from_slice(&json)
+        let keys: ExportedCredentials = serde_json::from_slice(&json)
             .map_err(|_| unusable("must be JSON with AccessKeyId, SecretAccessKey and optionally SessionToken"))?;
         Ok(credentials(&keys.access_key_id, &keys.secret_access_key, keys.session_token.as_deref()))
     }

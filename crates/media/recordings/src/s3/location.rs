@@ -5,7 +5,7 @@ use std::net::Ipv4Addr;
 use ureq::http::Uri;
 
 /// One reading of a URL.
-pub(super) struct Location {
+pub(super) struct BucketLocation {
     pub(super) bucket: Bucket,
     /// The start of all keys: empty, or ending with a slash.
     pub(super) prefix: String,
@@ -13,7 +13,7 @@ pub(super) struct Location {
     pub(super) is_in_path: bool,
 }
 
-impl Location {
+impl BucketLocation {
     /// The readings in path style and in virtual-hosted style, or `None` if there is neither. Only the server knows
     /// whether `https://a.example.com/b` is the bucket `b`, or the prefix `b` of the bucket `a`.
     pub(super) fn candidates(url: &str, region: &str) -> Option<Vec<Self>> {
@@ -43,12 +43,12 @@ impl Location {
 
 #[cfg(test)]
 mod tests {
-    use super::Location;
+    use super::BucketLocation;
 
     #[test]
     fn url_is_read_in_each_style_that_fits() {
         let readings = |url| {
-            let all = Location::candidates(url, "r").unwrap_or_default();
+            let all = BucketLocation::candidates(url, "r").unwrap_or_default();
             Vec::from_iter(all.iter().map(|it| format!("{} {}", it.bucket.base_url(), it.prefix)))
         };
         assert_eq!(readings("https://a.example/b/c/"), ["https://a.example/b/ c/", "https://a.example/ b/c/"]);

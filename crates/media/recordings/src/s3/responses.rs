@@ -70,24 +70,24 @@ impl Listing {
 /// The result of DeleteObjects, which reports failures with the status 200.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Deletion {
-    deleted: Vec<Deleted>,
-    error: Vec<Failure>,
+pub(super) struct DeleteResponse {
+    deleted: Vec<DeletedObject>,
+    error: Vec<ErrorResponse>,
     /// The whole request has failed.
     code: Option<String>,
 }
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-struct Deleted {
+struct DeletedObject {
     delete_marker: bool,
 }
 
-impl Deletion {
+impl DeleteResponse {
     /// Whether a delete marker was added or removed. Fails if any object was not deleted.
     pub(super) fn has_marked(body: &[u8]) -> io::Result<bool> {
         let Self { deleted, error, code } = if body.is_empty() { Self::default() } else { parse(body)? };
-        let mut failures = error.into_iter().chain(code.map(|code| Failure { code }));
+        let mut failures = error.into_iter().chain(code.map(|code| ErrorResponse { code }));
         // All nodes delete the same recordings.
         match failures.find(|it| !matches!(&*it.code, "NoSuchKey" | "NoSuchVersion")) {
             Some(failure) => Err(failure.into_error(200)),
@@ -99,11 +99,11 @@ impl Deletion {
 /// An error response. Its other fields can repeat the signed request.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
-pub(super) struct Failure {
+pub(super) struct ErrorResponse {
     code: String,
 }
 
-impl Failure {
+impl ErrorResponse {
     /// The error for a response with this HTTP status; see [`super::is_outage`].
     pub(super) fn into_error(self, status: u16) -> io::Error {
         let code: String = self.code.chars().filter(char::is_ascii_alphanumeric).take(64).collect();
@@ -144,7 +144,7 @@ mod tests {
     }
 
     #[test]
-    fn cut_or_foreign_document_is_no_listing() {
+    fn truncated_or_unrelated_xml_is_not_a_listing() {
         for xml in ["", "<ListAllMyBucketsResult/>", "<R><IsTruncated>false</IsTruncated><Contents><Key>days/2026"] {
             assert!(parse::<Listing>(xml.as_bytes()).is_err(), "{xml}");
         }

@@ -1,11 +1,11 @@
 //! Sends signed requests, and repeats those that fail. A signed URL is a credential, so no error contains one.
 
-use super::credentials::Source;
-use super::responses::{Failure, parse};
+use super::credentials::CredentialSource;
+use super::responses::{ErrorResponse, parse};
 use crate::S3Config;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use md5::{Digest as _, Md5};
-use net::certificates::trust::Authorities;
+use net::certificates::trust::CaCertificates;
 use primitives::backoff::Backoff;
 use rusty_s3::{Credentials, Method, S3Action};
 use std::io::{self, ErrorKind};
@@ -13,25 +13,26 @@ use std::time::Duration;
 use ureq::http::{self, Request};
 
 /// The most requests at the same time.
-pub(crate) const CONNECTIONS: usize = 64;
+pub(crate) const MAX_CONCURRENT_REQUESTS: usize = 64;
 /// How long a signature is valid. S3 tolerates the same difference between clocks.
-const VALIDITY: Duration = Duration::from_secs(15 * 60);
-const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
+const SIGNATURE_VALIDITY: Duration = Duration::from_secs(15 * 60);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
 
 /// How long a request is tried.
 #[derive(Clone, Copy)]
-pub(crate) struct Patience {
+pub(crate) struct RetryPolicy {
     attempts: u32,
     /// The limits for one attempt, and for all of them.
     each: Duration,
     total: Duration,
 }
 
-impl Patience {
+impl RetryPolicy {
     /// For audio that exists only in memory meanwhile, and can go to the disks instead.
     pub(crate) const LIVE: Self = Self { attempts: 3, each: Duration::from_secs(2), total: Duration::from_secs(2) };
     /// For downloads and deletions of recordings.
-    pub(crate) const USUAL: Self = Self { attempts: 6, each: Duration::from_secs(10), total: Duration::from_secs(20) };
+    pub(crate) const STANDARD: Self =
+        Self { attempts: 6, each: Duration::from_secs(10), total: Duration::from_secs(20) };
     /// One failed request of thousands would fail a whole backup.
     pub(crate) const BACKUP: Self =
         Self { attempts: 8, each: Duration::from_secs(60), total: Duration::from_secs(180) };
@@ -51,42 +52,42 @@ pub(super) fn signed<'a, 'b, A: S3Action<'a>>(mut action: A, body: &'b [u8]) -> 
         request = request.header("content-md5", &checksum);
         action.headers_mut().insert("content-md5", checksum);
     }
-    request.uri(action.sign(VALIDITY).as_str()).body(body)
+    request.uri(action.sign(SIGNATURE_VALIDITY).as_str()).body(body)
 }
 
 /// The connections to a server, and the keys for it.
 pub(super) struct Transport {
     agent: ureq::Agent,
-    keys: Source,
+    keys: CredentialSource,
 }
 
 impl Transport {
     pub(super) fn new(config: &S3Config) -> Result<Self, (&'static str, String)> {
-        let keys = Source::of(config).ok_or_else(|| {
+        let keys = CredentialSource::of(config).ok_or_else(|| {
             let what = "write either `access_key` and `secret_key`, with any `session_token`, or `credentials_file`";
             ("recording.s3.access_key", what.to_owned())
         })?;
         let read = |path: &std::path::PathBuf| {
             let read = std::fs::read(path).map_err(|error| error.to_string());
-            let authorities = read.and_then(|pem| Authorities::from_pem(&pem));
+            let authorities = read.and_then(|pem| CaCertificates::from_pem(&pem));
             authorities.map_err(|error| ("recording.s3.ca", format!("{}: {error}", path.display())))
         };
         let ca = config.ca.as_ref().map(read).transpose()?;
-        let agent = net::http::config(Patience::USUAL.each)
-            .max_idle_connections(CONNECTIONS)
-            .max_idle_connections_per_host(CONNECTIONS);
+        let agent = net::http::config(RetryPolicy::STANDARD.each)
+            .max_idle_connections(MAX_CONCURRENT_REQUESTS)
+            .max_idle_connections_per_host(MAX_CONCURRENT_REQUESTS);
         Ok(Self { agent: net::http::client(agent, ca.as_ref()), keys })
     }
 
     /// Sends an idempotent request, signed again for each attempt, and `read`s the body of a successful response.
     pub(super) fn send<'b, T>(
         &self,
-        Patience { mut attempts, each, total }: Patience,
+        RetryPolicy { mut attempts, each, total }: RetryPolicy,
         request: impl Fn(&Credentials) -> http::Result<Request<&'b [u8]>>,
         read: impl Fn(Vec<u8>) -> io::Result<T>,
     ) -> io::Result<T> {
         let began = supervise::now().mono;
-        let (mut backoff, mut left) = (BACKOFF.with_jitter(began.as_micros()), total);
+        let (mut backoff, mut left) = (RETRY_BACKOFF.with_jitter(began.as_micros()), total);
         loop {
             let request = self.keys.current().and_then(|keys| request(&keys).map_err(io::Error::other));
             let result = request.and_then(|request| self.attempt(request, each.min(left))).and_then(&read);
@@ -108,6 +109,6 @@ impl Transport {
             return Ok(body);
         }
         // A proxy may answer with a page that is not XML.
-        Err(parse::<Failure>(&body).unwrap_or_default().into_error(response.status().as_u16()))
+        Err(parse::<ErrorResponse>(&body).unwrap_or_default().into_error(response.status().as_u16()))
     }
 }

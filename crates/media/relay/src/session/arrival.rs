@@ -10,15 +10,15 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// A party that has sent this many packets here stays, and draws the other one over. PJSIP follows after ten.
-const ARRIVED: u64 = 25;
+const MIN_ARRIVED_PACKETS: u64 = 25;
 
 /// The silence before each report. It is repeated because the call may have been busy.
-const SILENCE: [Duration; 4] =
+const SILENCE_REPORT_DELAYS: [Duration; 4] =
     [Duration::from_secs(1), Duration::from_secs(3), Duration::from_secs(9), Duration::from_secs(27)];
 
 /// The wait for the parties' media after a takeover.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Arrival {
+pub(super) struct ArrivalCheck {
     /// Since when the number of packets from both parties together has been `packets`.
     silence: Option<Instant>,
     packets: u64,
@@ -29,11 +29,11 @@ impl Session {
     /// Returns [`Event::Missing`] if a party has contacted this relay after a takeover, but neither sends its RTP here.
     pub fn poll_missing(&mut self, now: Instant) -> Option<Event> {
         let mut arrival = self.arrival.take()?;
-        let limit = *SILENCE.get(usize::from(arrival.reports))?;
+        let limit = *SILENCE_REPORT_DELAYS.get(usize::from(arrival.reports))?;
         let stream = self.streams.get(self.audio())?;
         let [a, b] = stream.received();
         // Parties that alternate between the two relays seem to lose half of their packets.
-        if a.max(b) >= ARRIVED + 2 * stream.lost() {
+        if a.max(b) >= MIN_ARRIVED_PACKETS + 2 * stream.lost() {
             return None;
         }
         if std::mem::replace(&mut arrival.packets, a + b) != a + b {

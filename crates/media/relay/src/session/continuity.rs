@@ -7,11 +7,11 @@ use primitives::clock::Instant;
 use std::time::Duration;
 
 /// An interval without packets that is longer than any packet time, in microseconds.
-const PAUSE_US: u64 = 200_000;
+const MIN_PAUSE_US: u64 = 200_000;
 /// The shortest gap that counts. Shorter ones show as loss or jitter.
-const SHORTEST_GAP: Duration = Duration::from_secs(2);
+const MIN_GAP: Duration = Duration::from_secs(2);
 /// The shortest gap that counts if a hold or the end of the call follows, because parties stop sending before they signal.
-const SHORTEST_LAST_GAP: Duration = Duration::from_secs(4);
+const MIN_FINAL_GAP: Duration = Duration::from_secs(4);
 /// The longest usual interval between RTCP reports (RFC 3550 §6.2).
 const REPORT_INTERVAL: Duration = Duration::from_millis(7_500);
 /// A party whose RTCP has stopped for five report intervals is gone (RFC 3550 §6.3.5).
@@ -22,11 +22,11 @@ const OUTAGE_PACKETS: u16 = 25;
 const COMFORT_NOISE: u8 = 13;
 const G729: u8 = 18;
 /// The length of a G.729 frame. No codec's speech is shorter, but silence descriptors are.
-const SHORTEST_SPEECH_BYTES: u16 = 10;
+const MIN_SPEECH_BYTES: u16 = 10;
 
 /// Whether a party must send audio.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Expected {
+pub(super) enum AudioExpectation {
     /// Before the answer, on hold, or during a fax.
     #[default]
     No,
@@ -38,7 +38,7 @@ pub(super) enum Expected {
 /// The gaps in one party's audio.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Continuity {
-    expected: Expected,
+    expected: AudioExpectation,
     /// The arrival of the last packet, or the time since which audio is expected if that is later.
     last: Instant,
     /// The payload type and payload length of the last packet that was not an RFC 4733 event.
@@ -64,7 +64,7 @@ pub(super) struct Continuity {
 impl Continuity {
     /// Whether a packet that arrives now ends a pause, and must first be given to [`Self::end_pause`].
     pub(super) const fn has_paused(&self, now: Instant) -> bool {
-        now.as_micros() > self.last.as_micros() + PAUSE_US
+        now.as_micros() > self.last.as_micros() + MIN_PAUSE_US
     }
 
     pub(super) const fn record(&mut self, now: Instant, header: &Header, is_event: bool) {
@@ -80,7 +80,7 @@ impl Continuity {
     #[cold]
     pub(super) fn end_pause(&mut self, now: Instant, has_marker: bool, missing: u16) {
         self.is_cut_off |= self.is_heard && missing >= OUTAGE_PACKETS;
-        let is_talkspurt = has_marker && self.is_heard && !self.is_cut_off && self.expected != Expected::No;
+        let is_talkspurt = has_marker && self.is_heard && !self.is_cut_off && self.expected != AudioExpectation::No;
         self.suppresses |= is_talkspurt && !self.has_announced_silence();
         if let Some(gap) = self.gap(now).filter(|_| !is_talkspurt && !self.is_moving && !self.may_be_muted(now)) {
             self.add(gap);
@@ -98,7 +98,7 @@ impl Continuity {
     }
 
     /// Starts or stops expecting audio.
-    pub(super) fn expect(&mut self, now: Instant, expected: Expected) {
+    pub(super) fn expect(&mut self, now: Instant, expected: AudioExpectation) {
         if expected != self.expected {
             self.add(self.open_gap(now).unwrap_or_default());
             self.ended_muted_ms = self.muted_ms(now);
@@ -114,12 +114,12 @@ impl Continuity {
 
     /// Forgets the gaps so far, but not how the party behaves.
     pub(super) const fn restart(&mut self) {
-        (self.expected, self.ended_gaps_ms, self.lost_in_gaps, self.ended_muted_ms) = (Expected::No, 0, 0, 0);
+        (self.expected, self.ended_gaps_ms, self.lost_in_gaps, self.ended_muted_ms) = (AudioExpectation::No, 0, 0, 0);
     }
 
     /// Skips the time in which the relay read no packets, and returns how much of the party's audio that held up.
     pub(super) fn skip_stall(&mut self, now: Instant, since: Instant) -> Duration {
-        if self.expected == Expected::No || self.has_paused(since) {
+        if self.expected == AudioExpectation::No || self.has_paused(since) {
             return Duration::ZERO;
         }
         now.since(std::mem::replace(&mut self.last, now))
@@ -136,7 +136,7 @@ impl Continuity {
     }
 
     fn open_pause(&self, now: Instant) -> Option<Duration> {
-        self.gap(now).filter(|gap| !self.is_heard || *gap >= SHORTEST_LAST_GAP)
+        self.gap(now).filter(|gap| !self.is_heard || *gap >= MIN_FINAL_GAP)
     }
 
     /// Whether the party may be muted, or the report that would show it is not due yet.
@@ -156,8 +156,9 @@ impl Continuity {
     }
 
     fn gap(&self, now: Instant) -> Option<Duration> {
-        let is_expected = self.expected == Expected::Yes || (self.expected == Expected::OnceHeard && self.is_heard);
-        Some(now.since(self.last)).filter(|gap| is_expected && *gap >= SHORTEST_GAP && !self.is_deliberate(now))
+        let is_expected =
+            self.expected == AudioExpectation::Yes || (self.expected == AudioExpectation::OnceHeard && self.is_heard);
+        Some(now.since(self.last)).filter(|gap| is_expected && *gap >= MIN_GAP && !self.is_deliberate(now))
     }
 
     /// Whether the party has gone over to sending only RTCP. A muted phone may do that, but so does a gateway that has
@@ -182,8 +183,8 @@ impl Continuity {
     fn has_announced_silence(&self) -> bool {
         self.last_payload.is_some_and(|(payload_type, length)| {
             // Annex B appends two bytes to any speech frames (RFC 3551 §4.5.6).
-            let is_annex_b = payload_type == G729 && length % SHORTEST_SPEECH_BYTES == 2;
-            payload_type == COMFORT_NOISE || length < SHORTEST_SPEECH_BYTES || is_annex_b
+            let is_annex_b = payload_type == G729 && length % MIN_SPEECH_BYTES == 2;
+            payload_type == COMFORT_NOISE || length < MIN_SPEECH_BYTES || is_annex_b
         })
     }
 

@@ -4,10 +4,10 @@ use super::rtp::u32_at;
 use primitives::clock::Instant;
 
 /// The highest event code that is a DTMF digit. Higher codes are flash hook and other signals (RFC 4733 §3.2).
-const LAST_DIGIT: u8 = 15;
+const MAX_DIGIT_EVENT: u8 = 15;
 
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Digits {
+pub(super) struct DtmfTracker {
     count: u32,
     /// The last packet of a digit: its arrival time, its code, and the RTP timestamp of the digit's start, which all
     /// its packets carry (RFC 4733 §2.2.2).
@@ -16,10 +16,10 @@ pub(super) struct Digits {
     is_consumed: bool,
 }
 
-impl Digits {
+impl DtmfTracker {
     /// Processes one telephone-event packet. One digit consists of several packets, including retransmissions.
     pub(super) fn record(&mut self, now: Instant, timestamp: u32, payload: &[u8]) {
-        let Some(code @ ..=LAST_DIGIT) = u32_at(payload, 0).map(|word| (word >> 24) as u8) else { return };
+        let Some(code @ ..=MAX_DIGIT_EVENT) = u32_at(payload, 0).map(|word| (word >> 24) as u8) else { return };
         if self.last.replace((now, code, timestamp)).is_none_or(|(.., last)| last != timestamp) {
             self.count = self.count.saturating_add(1);
         }
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn the_packets_of_one_event_are_one_digit() {
-        let mut digits = Digits::default();
+        let mut digits = DtmfTracker::default();
         for end in [0, 0, 0x80, 0x80, 0x80] {
             digits.record(Instant::ORIGIN, 1000, &[5, end, 0, 160]);
         }

@@ -1,10 +1,10 @@
 //! The ICE and DTLS state machine for one side, and its results.
 
-use super::Own;
-use super::guard::Guard;
-use super::learn::Learn;
-use crate::{Protection, Remote, Update};
-use dtls::{Endpoint, Failure, Output};
+use super::SessionContext;
+use super::latch::RtpLatch;
+use super::srtp_guard::SrtpGuard;
+use crate::{Protection, RemoteAddress, Update};
+use dtls::{Endpoint, KeyExchangeError, Output};
 use primitives::clock::Instant;
 use srtp::Keys;
 use std::net::{IpAddr, SocketAddr};
@@ -14,27 +14,27 @@ use std::net::{IpAddr, SocketAddr};
 pub(super) struct Handshake {
     endpoint: Option<Box<Endpoint>>,
     /// The handshake result that is still to be reported. It is boxed because most sessions have none.
-    outcome: Option<Box<Outcome>>,
+    outcome: Option<Box<HandshakeOutcome>>,
 }
 
 /// The result of a handshake.
-pub(super) enum Outcome {
+pub(super) enum HandshakeOutcome {
     /// The keys for sending and for receiving.
     Secured([Keys; 2]),
     /// The party wants to replace keys that another node negotiated.
     Renews,
-    Failed(Failure),
+    Failed(KeyExchangeError),
 }
 
 impl Handshake {
     /// Applies a side's negotiated ICE and DTLS parameters. The handshake timeout does not start before the call is
     /// answered, because many browsers ignore SDP until then.
-    pub(super) fn update(&mut self, now: Instant, own: &Own, update: &Update) {
+    pub(super) fn update(&mut self, now: Instant, own: &SessionContext, update: &Update) {
         let (Some(terms), Some(identity)) = (&update.handshake, &own.identity) else {
             self.endpoint = None;
             return;
         };
-        let remote = if let Remote::At(address) = update.remote { Some(address) } else { None };
+        let remote = if let RemoteAddress::At(address) = update.remote { Some(address) } else { None };
         if let Some(endpoint) = &mut self.endpoint {
             if endpoint.is_foreign() && update.protection == Protection::Awaited {
                 endpoint.renew(now, terms, remote);
@@ -107,9 +107,9 @@ impl Handshake {
     pub(super) fn poll_transmit(
         &mut self,
         now: Instant,
-        own: &Own,
-        guard: &mut Guard,
-        place: &mut Learn,
+        own: &SessionContext,
+        guard: &mut SrtpGuard,
+        place: &mut RtpLatch,
     ) -> Option<(SocketAddr, Vec<u8>)> {
         while let Some(output) = self.endpoint.as_mut()?.poll_output() {
             match output {
@@ -117,17 +117,17 @@ impl Handshake {
                 Output::Selected(address) => place.choose(Some(address)),
                 Output::Keys(found) => {
                     let Some([ours, theirs]) = srtp_keys(&found) else { continue };
-                    self.outcome = Some(Box::new(Outcome::Secured([ours.clone(), theirs.clone()])));
+                    self.outcome = Some(Box::new(HandshakeOutcome::Secured([ours.clone(), theirs.clone()])));
                     guard.set(now, own.wall(now), Protection::Keys { ours, theirs }, None);
                 }
-                Output::Renews => self.outcome = Some(Box::new(Outcome::Renews)),
-                Output::Failed(failure) => self.outcome = Some(Box::new(Outcome::Failed(failure))),
+                Output::Renews => self.outcome = Some(Box::new(HandshakeOutcome::Renews)),
+                Output::Failed(failure) => self.outcome = Some(Box::new(HandshakeOutcome::Failed(failure))),
             }
         }
         None
     }
 
-    pub(super) fn take_outcome(&mut self) -> Option<Outcome> {
+    pub(super) fn take_outcome(&mut self) -> Option<HandshakeOutcome> {
         self.outcome.take().map(|outcome| *outcome)
     }
 }

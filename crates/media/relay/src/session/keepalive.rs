@@ -1,11 +1,12 @@
 //! Recognises non-RTP NAT keepalives (RFC 6263 §4). They are not forwarded, but reveal the party's address.
 
 /// The magic cookie of STUN (RFC 8489 §5).
-const STUN: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
+const STUN_MAGIC_COOKIE: [u8; 4] = [0x21, 0x12, 0xa4, 0x42];
 
 /// Whether a packet is a keepalive: empty, a few line breaks or zero bytes, or STUN.
 pub(super) fn is_one(packet: &[u8]) -> bool {
-    let is_stun = || packet.first().is_some_and(|first| first >> 6 == 0) && packet.get(4..8) == Some(&STUN);
+    let is_stun =
+        || packet.first().is_some_and(|first| first >> 6 == 0) && packet.get(4..8) == Some(&STUN_MAGIC_COOKIE);
     (packet.len() <= 8 && packet.iter().all(|byte| matches!(byte, 0 | b'\r' | b'\n'))) || is_stun()
 }
 

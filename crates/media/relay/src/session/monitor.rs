@@ -3,16 +3,16 @@
 use super::Session;
 use super::continuity::millis;
 use super::stream::Stream;
-use crate::{Event, Gaps, Side, Stats};
+use crate::{AudioGaps, Event, Side, Stats};
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// The number of undecryptable packets from a side that indicates a key mismatch. It equals one second of audio.
-const FOREIGN: u32 = 50;
+const KEY_MISMATCH_PACKETS: u32 = 50;
 
 /// The state of a session's audio monitoring.
 #[derive(Default)]
-pub(super) struct Monitor {
+pub(super) struct AudioMonitor {
     /// The answer, takeover or transfer from which gaps are counted.
     since: Instant,
     /// For each side, the ended gaps in milliseconds and whether one was open, as last reported.
@@ -53,7 +53,7 @@ impl Session {
 
     /// Records that another party has answered on `side`. Gaps and statistics are counted anew for its CDR row.
     pub fn handle_transfer(&mut self, now: Instant, side: Side) {
-        self.monitor = Monitor { since: now, key_check: self.monitor.key_check, ..Monitor::default() };
+        self.monitor = AudioMonitor { since: now, key_check: self.monitor.key_check, ..AudioMonitor::default() };
         self.streams.iter_mut().for_each(|stream| stream.restart_figures(side));
         self.lost_reported = self.streams.iter().map(Stream::lost).sum();
         self.expect_audio(now);
@@ -86,7 +86,7 @@ impl Session {
         let stream = self.streams.get(self.audio())?;
         let is_unreadable = |at: usize| {
             stream.received()[at] == before.received[at]
-                && stream.foreign()[at].saturating_sub(before.foreign[at]) >= FOREIGN
+                && stream.foreign()[at].saturating_sub(before.foreign[at]) >= KEY_MISMATCH_PACKETS
         };
         Side::BOTH.into_iter().find(|side| is_unreadable(side.index())).map(|side| Event::Unreadable { side })
     }
@@ -107,9 +107,9 @@ impl Session {
     }
 
     /// A side's gaps, in whichever streams have carried the audio.
-    fn gaps(&self, now: Instant, side: Side) -> Gaps {
+    fn gaps(&self, now: Instant, side: Side) -> AudioGaps {
         let all = self.streams.iter().map(|stream| stream.continuity(side));
-        all.fold(Gaps::default(), |sum, continuity| Gaps {
+        all.fold(AudioGaps::default(), |sum, continuity| AudioGaps {
             ended_ms: sum.ended_ms.saturating_add(continuity.ended_gaps_ms()),
             open_ms: continuity.open_gap(now).map_or(sum.open_ms, millis),
         })

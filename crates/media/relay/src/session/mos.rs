@@ -1,7 +1,7 @@
 //! MOS estimation: the E-model (ITU-T G.107) reduced to delay, loss and codec.
 
 /// The E-model rating R of an undisturbed connection with default values (G.107 §7.7).
-const BEST: f32 = 93.2;
+const BASE_R_FACTOR: f32 = 93.2;
 /// Delay added by the receiver's buffer and one frame, in milliseconds, on top of twice the jitter.
 const RECEIVER_DELAY_MS: f32 = 40.0;
 
@@ -25,7 +25,7 @@ pub(super) fn estimate(payload_type: u8, loss_percent: f32, jitter_ms: f32, one_
     let delay_impairment = 0.024 * delay + 0.11 * (delay - 177.3).max(0.0);
     let (own, robustness) = impairment(payload_type);
     let loss_impairment = own + (95.0 - own) * loss_percent / (loss_percent + robustness);
-    score(BEST - delay_impairment - loss_impairment)
+    score(BASE_R_FACTOR - delay_impairment - loss_impairment)
 }
 
 /// Converts an E-model rating R to a MOS (G.107 annex B).
@@ -45,7 +45,7 @@ mod tests {
     }
 
     #[test]
-    fn loss_delay_jitter_and_a_thin_codec_each_make_it_worse() {
+    fn loss_delay_jitter_and_a_low_bitrate_codec_each_lower_the_mos() {
         let clean = estimate(0, 0.0, 0.0, 10.0);
         assert!(estimate(0, 5.0, 0.0, 10.0) < clean - 0.3);
         assert!(estimate(0, 0.0, 0.0, 400.0) < clean - 0.3);

@@ -12,11 +12,11 @@ const MAX_MISORDER: u16 = 100;
 const MAX_STEP_S: f32 = 1.0;
 /// The longest packet delay that most jitter buffers tolerate, in seconds. Later packets count as missed in the MOS
 /// estimate.
-const BUFFER_S: f32 = 0.2;
+const JITTER_BUFFER_S: f32 = 0.2;
 
 /// The statistics of the RTP received from one side, over all the SSRCs that it has used.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Reception {
+pub(super) struct ReceptionStats {
     received: u64,
     bytes: u64,
     /// The packets expected before the sender last changed its SSRC or restarted its sequence numbers.
@@ -26,7 +26,7 @@ pub(super) struct Reception {
     jitter_sum_s: f64,
     jitter_samples: u32,
     jitter_s: f32,
-    source: Option<Source>,
+    source: Option<SequenceState>,
     ssrc_changes: u32,
     last: Option<Instant>,
     /// Packets were discarded on purpose since the last one that was counted.
@@ -35,7 +35,7 @@ pub(super) struct Reception {
 
 /// The sequence number state of one SSRC.
 #[derive(Clone, Copy, Debug)]
-struct Source {
+struct SequenceState {
     ssrc: u32,
     base: u16,
     highest: u16,
@@ -48,7 +48,7 @@ struct Source {
     behind_s: f32,
 }
 
-impl Source {
+impl SequenceState {
     const fn new(now: Instant, header: &Header) -> Self {
         let (ssrc, timestamp) = (header.ssrc, header.timestamp);
         let (base, highest) = (header.sequence, header.sequence);
@@ -60,7 +60,7 @@ impl Source {
     }
 }
 
-impl Reception {
+impl ReceptionStats {
     /// Counts a valid packet. `clock_hz` is 0 for payloads whose timestamps do not give jitter.
     pub(super) fn record(&mut self, now: Instant, header: &Header, length: usize, clock_hz: u32) {
         self.received += 1;
@@ -68,7 +68,7 @@ impl Reception {
         self.last = Some(now);
         let has_skipped = std::mem::take(&mut self.has_skipped);
         let Some(mut source) = self.source else {
-            self.source = Some(Source::new(now, header));
+            self.source = Some(SequenceState::new(now, header));
             return;
         };
         if source.ssrc != header.ssrc {
@@ -122,12 +122,12 @@ impl Reception {
     fn begin_again(&mut self, now: Instant, header: &Header, earlier: u64) {
         let counted = self.source.filter(|_| self.received > 1);
         self.expected_before += counted.map_or(0, |source| source.expected()) + earlier;
-        self.source = Some(Source::new(now, header));
+        self.source = Some(SequenceState::new(now, header));
     }
 
     /// Updates the interarrival jitter: J += (|D| − J) / 16, where D is how much the spacing of two packets changed in
     /// transit.
-    fn jitter(&mut self, source: &mut Source, now: Instant, header: &Header, clock_hz: u32) {
+    fn jitter(&mut self, source: &mut SequenceState, now: Instant, header: &Header, clock_hz: u32) {
         if clock_hz == 0 {
             return;
         }
@@ -147,11 +147,11 @@ impl Reception {
 
     /// Counts late packets. Packets delayed in transit arrive in a burst until they catch up. If they continue at the
     /// normal pace instead, the sender paused or the path got longer, and the listener's buffer adapts.
-    fn note_late(&mut self, source: &mut Source, came_s: f32, sent_s: f32) {
+    fn note_late(&mut self, source: &mut SequenceState, came_s: f32, sent_s: f32) {
         let makes_up = came_s < sent_s / 2.0;
         let before = if makes_up { source.behind_s } else { 0.0 };
         source.behind_s = (before + came_s - sent_s).max(0.0);
-        self.late += u64::from(makes_up && source.behind_s > BUFFER_S);
+        self.late += u64::from(makes_up && source.behind_s > JITTER_BUFFER_S);
     }
 
     pub(super) const fn received(&self) -> u64 {
@@ -227,8 +227,8 @@ mod tests {
     }
 
     /// Feeds 20 ms packets that arrive on time except for the delay `late_us`.
-    fn receive(sequences: impl IntoIterator<Item = u16>, late_us: impl Fn(u64) -> u64) -> Reception {
-        let mut reception = Reception::default();
+    fn receive(sequences: impl IntoIterator<Item = u16>, late_us: impl Fn(u64) -> u64) -> ReceptionStats {
+        let mut reception = ReceptionStats::default();
         for (n, sequence) in (0_u64..).zip(sequences) {
             let header = header(1, sequence, u32::from(sequence).wrapping_mul(160));
             reception.record(Instant::from_micros(n * 20_000 + late_us(n)), &header, 172, 8000);
@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn a_clean_stream_over_the_end_of_the_sequence_has_no_loss() {
+    fn sequence_wraparound_is_not_counted_as_loss() {
         let clean = receive((0..500).map(|n: u16| n.wrapping_add(65_300)), |_| 0);
         assert_eq!((clean.received(), clean.lost()), (500, 0));
     }
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn another_ssrc_or_a_jump_begins_again() {
+    fn new_ssrc_or_sequence_jump_restarts_tracking() {
         let jumped = receive([1, 2, 3, 20_000, 20_001, 20_002], |_| 0);
         assert_eq!((jumped.received(), jumped.lost()), (6, 0));
         let mut changed = receive([1, 2, 3], |_| 0);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_at_once_after_a_pause_is_too_late_and_not_lost() {
+    fn burst_after_a_pause_counts_as_late_and_not_lost() {
         // No packets arrive during the first half of every 0.9 s.
         let paused = receive(0..900, |n| 450_000_u64.saturating_sub(n % 45 * 20_000));
         assert_eq!((paused.lost(), paused.repeated()), (0, 0));
@@ -289,7 +289,7 @@ mod tests {
     }
 
     #[test]
-    fn what_comes_twice_is_counted_once() {
+    fn duplicate_packets_are_counted_once() {
         let doubled = receive((0..200).map(|n| n / 2), |_| 0);
         assert_eq!((doubled.lost(), doubled.repeated()), (0, 100));
         assert_eq!(receive(0..100, |_| 0).repeated(), 0);
@@ -301,7 +301,7 @@ mod tests {
             packets in proptest::collection::vec((0_u32..3, any::<u16>(), any::<u32>(), 0_u64..10_000_000), 0..200),
             near in any::<bool>(),
         ) {
-            let (mut reception, mut now, count) = (Reception::default(), 0, packets.len() as u64);
+            let (mut reception, mut now, count) = (ReceptionStats::default(), 0, packets.len() as u64);
             for (ssrc, sequence, timestamp, pause_us) in packets {
                 now += pause_us;
                 let sequence = if near { sequence % 300 } else { sequence };

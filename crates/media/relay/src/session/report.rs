@@ -1,27 +1,27 @@
 //! Derives a side's round-trip time to the relay, and the loss on the way to it, from RTCP.
 
-use super::rtcp::Heard;
+use super::rtcp::ReportBlock;
 use primitives::clock::Instant;
 
 /// The longest plausible RTCP round-trip time, in seconds. A longer one indicates a faulty clock.
 const MAX_ROUND_TRIP_S: f32 = 30.0;
 
 /// The most packets between two comparable reports. A larger step is a restart of the sequence (RFC 3550 A.1).
-const MAX_INTERVAL: u32 = 3000;
+const MAX_REPORT_GAP_PACKETS: u32 = 3000;
 
 /// A side that reports none of so many packets does not receive them. They last longer than the longest usual report
 /// interval (RFC 3550 §6.2), because some stacks put their blocks into only one kind of report.
-const UNHEARD_PACKETS: u32 = 400;
+const MAX_UNREPORTED_PACKETS: u32 = 400;
 
 /// The last sender reports for the other side, kept to time the matching receiver report (RFC 3550 §6.4.1). There are
 /// two, because the media engine may send its own instead of the party's.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Sent {
+pub(super) struct RecentSenderReports {
     ntp_middles: [u32; 2],
     times: [Instant; 2],
 }
 
-impl Sent {
+impl RecentSenderReports {
     pub(super) const fn record(&mut self, now: Instant, ntp_middle: u32) {
         (self.ntp_middles, self.times) = ([ntp_middle, self.ntp_middles[0]], [now, self.times[0]]);
     }
@@ -34,7 +34,7 @@ impl Sent {
 
 /// The counters of a report block.
 #[derive(Clone, Copy, Debug)]
-struct Counters {
+struct ReportCounters {
     ssrc: u32,
     highest: u32,
     /// Without the packets that never left the relay.
@@ -44,10 +44,10 @@ struct Counters {
 
 /// The measurements taken from one side's RTCP reports.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Reported {
+pub(super) struct RtcpMeasurements {
     packets: u32,
     round_trip_s: Option<f32>,
-    last: Option<Counters>,
+    last: Option<ReportCounters>,
     /// Sums over the intervals between reports. A first report's own totals may date from before a takeover.
     expected: u32,
     lost: i32,
@@ -56,14 +56,14 @@ pub(super) struct Reported {
     unheard: u32,
 }
 
-impl Reported {
+impl RtcpMeasurements {
     pub(super) const fn count(&mut self) {
         self.packets = self.packets.saturating_add(1);
     }
 
     /// Checks that a report, before it is [recorded](Self::record), shows progress in the stream `ssrc`, of which `sent`
     /// packets have left. RTCP counts no loss after the last packet received, so audio that stops shows only here.
-    pub(super) fn check_progress(&mut self, heard: Option<Heard>, ssrc: Option<u32>, sent: u32) {
+    pub(super) fn check_progress(&mut self, heard: Option<ReportBlock>, ssrc: Option<u32>, sent: u32) {
         // Before their first packet, some peers send a block of zeros instead of none.
         let positions = [self.last.map(|it| (it.ssrc, it.highest)), heard.map(|it| (it.ssrc, it.highest))];
         let is_stuck = match positions.map(|position| position.filter(|it| *it != (0, 0))) {
@@ -82,12 +82,12 @@ impl Reported {
     /// side's delay (DLSR), so it depends only on our clock.
     ///
     /// `unsent` counts the stream's packets that were lost before the relay or dropped in it.
-    pub(super) fn record(&mut self, now: Instant, heard: Heard, sent: &Sent, unsent: u32) {
-        let Heard { ssrc, highest, jitter, .. } = heard;
+    pub(super) fn record(&mut self, now: Instant, heard: ReportBlock, sent: &RecentSenderReports, unsent: u32) {
+        let ReportBlock { ssrc, highest, jitter, .. } = heard;
         let lost = heard.lost.wrapping_sub(unsent.cast_signed());
-        if let Some(last) = self.last.replace(Counters { ssrc, highest, lost, jitter })
+        if let Some(last) = self.last.replace(ReportCounters { ssrc, highest, lost, jitter })
             && last.ssrc == ssrc
-            && let expected @ ..=MAX_INTERVAL = highest.wrapping_sub(last.highest)
+            && let expected @ ..=MAX_REPORT_GAP_PACKETS = highest.wrapping_sub(last.highest)
         {
             self.expected = self.expected.saturating_add(expected);
             self.lost = self.lost.saturating_add(lost.wrapping_sub(last.lost));
@@ -111,12 +111,12 @@ impl Reported {
     /// stacks never fill in a report block, and their packets look the same.
     pub(super) fn acknowledges_nothing(&self) -> bool {
         let has_reported = self.expected > 0 || self.last.is_some_and(|last| (last.ssrc, last.highest) != (0, 0));
-        self.unheard >= UNHEARD_PACKETS && !has_reported
+        self.unheard >= MAX_UNREPORTED_PACKETS && !has_reported
     }
 
     /// The loss between the relay and the side; `None` until it has sent two reports, and a report block.
     pub(super) fn loss_percent(&self) -> Option<f32> {
-        let unheard = if self.unheard >= UNHEARD_PACKETS { self.unheard as f32 } else { 0.0 };
+        let unheard = if self.unheard >= MAX_UNREPORTED_PACKETS { self.unheard as f32 } else { 0.0 };
         let expected = self.expected as f32 + unheard;
         (expected > 0.0 && !self.acknowledges_nothing())
             .then(|| ((self.lost as f32 + unheard) * 100.0 / expected).clamp(0.0, 100.0))
@@ -134,13 +134,13 @@ mod tests {
 
     #[test]
     fn the_round_trip_leaves_out_the_time_that_the_side_kept_the_report() {
-        let (mut sent, mut reported) = (Sent::default(), Reported::default());
+        let (mut sent, mut reported) = (RecentSenderReports::default(), RtcpMeasurements::default());
         sent.record(Instant::from_micros(1_000_000), 42);
         let half_a_second = 32_768;
-        let heard = Heard { last_report: 42, delay: half_a_second, ..Heard::default() };
+        let heard = ReportBlock { last_report: 42, delay: half_a_second, ..ReportBlock::default() };
         reported.record(Instant::from_micros(1_580_000), heard, &sent, 0);
         assert!((reported.round_trip_ms().expect("measured") - 80.0).abs() < 0.1);
-        reported.record(Instant::from_micros(9_000_000), Heard { last_report: 41, ..heard }, &sent, 0);
+        reported.record(Instant::from_micros(9_000_000), ReportBlock { last_report: 41, ..heard }, &sent, 0);
         assert!((reported.round_trip_ms().expect("kept") - 80.0).abs() < 0.1, "an older report is not timed");
     }
 }

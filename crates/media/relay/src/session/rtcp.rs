@@ -7,18 +7,18 @@ const RECEIVER_REPORT: u8 = 201;
 const BYE: u8 = 203;
 const PAYLOAD_FEEDBACK: u8 = 206;
 /// The RTCP packet types, which RFC 5761 §4 keeps distinct from RTP payload types.
-const TYPES: std::ops::RangeInclusive<u8> = 192..=223;
-const BLOCK: usize = 24;
+const PACKET_TYPES: std::ops::RangeInclusive<u8> = 192..=223;
+const REPORT_BLOCK_BYTES: usize = 24;
 
 /// The fields that the relay reads from a compound packet. If there are several reports, the last one wins.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Reports {
+pub(super) struct CompoundReport {
     /// The middle 32 bits of a sender report's NTP time, which the other end returns as LSR.
     pub(super) sent: Option<u32>,
     /// A sender report's count of the RTP packets sent.
     pub(super) packets: Option<u32>,
     /// The report block that describes what the sender of this RTCP packet has received.
-    pub(super) heard: Option<Heard>,
+    pub(super) heard: Option<ReportBlock>,
     /// There is a sender or receiver report, with or without a block.
     pub(super) has_report: bool,
     /// The sender is leaving (RFC 3550 §6.6).
@@ -29,7 +29,7 @@ pub(super) struct Reports {
 
 /// A report block (RFC 3550 §6.4.1).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Heard {
+pub(super) struct ReportBlock {
     /// The stream that the block describes.
     pub(super) ssrc: u32,
     /// The highest sequence number received, extended by its wraps.
@@ -46,7 +46,7 @@ pub(super) struct Heard {
 
 /// Whether a packet on the RTP port is RTCP, judging by its second byte (RFC 5761 §4).
 pub(super) fn is_muxed(packet: &[u8]) -> bool {
-    packet.get(1).is_some_and(|second| TYPES.contains(second))
+    packet.get(1).is_some_and(|second| PACKET_TYPES.contains(second))
 }
 
 /// Whether a packet looks like SRTCP, of which only the first eight bytes are readable (RFC 3711 §3.4).
@@ -56,11 +56,11 @@ pub(super) fn is_encrypted(packet: &[u8]) -> bool {
 
 /// Parses a compound packet; `None` unless its packet lengths add up to the whole. The first need not be a report (RFC
 /// 5506).
-pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
-    let mut reports = Reports::default();
+pub(super) fn parse(mut packet: &[u8]) -> Option<CompoundReport> {
+    let mut reports = CompoundReport::default();
     loop {
         let (&[first, kind], words) = (packet.first_chunk::<2>()?, u16_at(packet, 2)?);
-        if first >> 6 != 2 || !TYPES.contains(&kind) {
+        if first >> 6 != 2 || !PACKET_TYPES.contains(&kind) {
             return None;
         }
         let (one, rest) = packet.split_at_checked(4 + 4 * usize::from(words))?;
@@ -85,13 +85,13 @@ pub(super) fn parse(mut packet: &[u8]) -> Option<Reports> {
 }
 
 /// The last of `count` report blocks that begin at `start`. The outer `None` means that the packet is too short.
-fn last_block(report: &[u8], start: usize, count: usize) -> Option<Option<Heard>> {
-    if report.len() < start + count * BLOCK {
+fn last_block(report: &[u8], start: usize, count: usize) -> Option<Option<ReportBlock>> {
+    if report.len() < start + count * REPORT_BLOCK_BYTES {
         return None;
     }
     let Some(last) = count.checked_sub(1) else { return Some(None) };
-    let at = start + last * BLOCK;
-    let heard = Heard {
+    let at = start + last * REPORT_BLOCK_BYTES;
+    let heard = ReportBlock {
         ssrc: u32_at(report, at)?,
         highest: u32_at(report, at + 8)?,
         jitter: u32_at(report, at + 12)?,
@@ -109,7 +109,7 @@ pub(super) mod tests {
     use proptest::prelude::*;
 
     pub(in super::super) fn block(fraction_lost: u8, last_report: u32, delay: u32) -> Vec<u8> {
-        let mut block = vec![0; BLOCK];
+        let mut block = vec![0; REPORT_BLOCK_BYTES];
         block[4] = fraction_lost;
         block[16..20].copy_from_slice(&last_report.to_be_bytes());
         block[20..24].copy_from_slice(&delay.to_be_bytes());
@@ -131,7 +131,7 @@ pub(super) mod tests {
     }
 
     #[test]
-    fn a_sender_report_with_a_block_and_a_description() {
+    fn sender_report_with_a_block_and_sdes_is_parsed() {
         let mut heard = block(64, 7, 9);
         // Two more packets arrived than were sent.
         heard[5..8].copy_from_slice(&[0xff, 0xff, 0xfe]);
@@ -139,7 +139,7 @@ pub(super) mod tests {
         packet.extend_from_slice(&[0x81, 202, 0, 1, 0, 0, 0, 1]);
         let reports = parse(&packet).expect("valid");
         assert_eq!(reports.sent, Some(0x1234_5678));
-        assert_eq!(reports.heard, Some(Heard { lost: -2, last_report: 7, delay: 9, ..Heard::default() }));
+        assert_eq!(reports.heard, Some(ReportBlock { lost: -2, last_report: 7, delay: 9, ..ReportBlock::default() }));
     }
 
     #[test]

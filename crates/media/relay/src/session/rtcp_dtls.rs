@@ -3,33 +3,38 @@
 //! Many such peers run no second handshake and protect RTCP with the keys of RTP, so a failure here ends no call. The
 //! keys are not in the checkpoint: after a takeover this peer's RTCP is dropped until it starts new handshakes.
 
-use super::Own;
-use super::guard::Guard;
+use super::SessionContext;
 use super::handshake::srtp_keys;
-use crate::{Protection, Remote, Update};
-use dtls::{Endpoint, Output, Terms};
+use super::srtp_guard::SrtpGuard;
+use crate::{Protection, RemoteAddress, Update};
+use dtls::{Endpoint, Output, SdpParameters};
 use primitives::clock::Instant;
 use std::net::{IpAddr, SocketAddr};
 
 /// DTLS on the RTCP port of one side.
 pub(super) struct RtcpDtls {
     endpoint: Endpoint,
-    guard: Guard,
+    guard: SrtpGuard,
 }
 
 impl RtcpDtls {
     /// Returns the RTCP port's DTLS association after an SDP update; `None` unless the side uses DTLS and a separate
     /// RTCP port.
-    pub(super) fn updated(former: Option<Box<Self>>, now: Instant, own: &Own, update: &Update) -> Option<Box<Self>> {
+    pub(super) fn updated(
+        former: Option<Box<Self>>,
+        now: Instant,
+        own: &SessionContext,
+        update: &Update,
+    ) -> Option<Box<Self>> {
         let terms = update.handshake.as_deref().filter(|_| !update.rtcp_mux)?;
         // We offer no ICE candidate for this port, so with ICE its address is unverified and we send nothing first.
         let remote = match update.remote {
-            Remote::At(rtp) if terms.ice.is_none() => {
+            RemoteAddress::At(rtp) if terms.ice.is_none() => {
                 update.rtcp.or_else(|| Some(SocketAddr::new(rtp.ip(), rtp.port().checked_add(1)?)))
             }
-            Remote::At(_) | Remote::Nowhere | Remote::Unknown { .. } => None,
+            RemoteAddress::At(_) | RemoteAddress::Nowhere | RemoteAddress::Unknown { .. } => None,
         };
-        let terms = Terms { ice: None, ..terms.clone() };
+        let terms = SdpParameters { ice: None, ..terms.clone() };
         if let Some(mut dtls) = former {
             dtls.endpoint.update(now, &terms, remote);
             return Some(dtls);
@@ -40,7 +45,7 @@ impl RtcpDtls {
         if own.is_answered {
             endpoint.expect(now);
         }
-        Some(Box::new(Self { endpoint, guard: Guard::default() }))
+        Some(Box::new(Self { endpoint, guard: SrtpGuard::default() }))
     }
 
     /// Signals that the call is answered, so the handshake may start.
@@ -75,7 +80,7 @@ impl RtcpDtls {
     }
 
     /// Installs new keys, and returns the next datagram to send.
-    pub(super) fn poll_transmit(&mut self, now: Instant, own: &Own) -> Option<(SocketAddr, Vec<u8>)> {
+    pub(super) fn poll_transmit(&mut self, now: Instant, own: &SessionContext) -> Option<(SocketAddr, Vec<u8>)> {
         loop {
             match self.endpoint.poll_output()? {
                 Output::Send { to, bytes } => return Some((to, bytes)),
@@ -89,7 +94,7 @@ impl RtcpDtls {
     }
 
     /// The SRTP state with the keys from the RTCP port's own DTLS handshake; `None` until that handshake is complete.
-    pub(super) fn guard(&mut self) -> Option<&mut Guard> {
+    pub(super) fn guard(&mut self) -> Option<&mut SrtpGuard> {
         Some(&mut self.guard).filter(|guard| guard.has_keys())
     }
 }

@@ -65,7 +65,7 @@ mod tests {
     }
 
     #[test]
-    fn a_plain_header() {
+    fn plain_header_is_parsed() {
         let bytes = packet(0x80, &[1, 2, 3]);
         let header = Header::parse(&bytes).expect("valid");
         assert_eq!((header.payload_type, header.sequence), (8, 0x1234));
@@ -80,7 +80,7 @@ mod tests {
     }
 
     #[test]
-    fn broken_promises_are_refused() {
+    fn malformed_headers_are_rejected() {
         assert_eq!(Header::parse(&packet(0x80, &[])[..11]), None, "short");
         assert_eq!(Header::parse(&packet(0x40, &[])), None, "version 1");
         assert_eq!(Header::parse(&packet(0x81, &[1, 2])), None, "a source is missing");
@@ -99,7 +99,7 @@ mod tests {
         }
 
         #[test]
-        fn any_first_byte_over_a_real_packet(first in any::<u8>(), rest in proptest::collection::vec(any::<u8>(), 0..90)) {
+        fn any_first_byte_is_parsed_or_rejected(first in any::<u8>(), rest in proptest::collection::vec(any::<u8>(), 0..90)) {
             let bytes = packet(first, &rest);
             let _ = Header::parse(&bytes).map(|header| header.payload_of(&bytes).len());
         }

@@ -2,22 +2,25 @@
 
 mod bundle;
 mod direct;
-mod figures;
+mod stats;
 
 use super::continuity::Continuity;
-use super::dtmf::Digits;
-use super::guard::Guard;
-use super::handshake::{Handshake, Outcome};
-use super::learn::{Learn, Numbers, Probation, Reports, SendTargets};
-use super::quality::Reception;
-use super::report::{Reported, Sent};
+use super::dtmf::DtmfTracker;
+use super::handshake::{Handshake, HandshakeOutcome};
+use super::latch::{Probation, RtcpLatch, RtpLatch, SendTargets, StreamPosition};
+use super::quality::ReceptionStats;
+use super::report::{RecentSenderReports, RtcpMeasurements};
 use super::rtcp_dtls::RtcpDtls;
 use super::rtp::Header;
-use super::{Own, Route, Verdict, keepalive, rtcp};
-use crate::{Component, Drops, Payload, PayloadKind, Protection, Protocol, Reason, Remote, Side, Stage, Update};
+use super::srtp_guard::SrtpGuard;
+use super::{Route, SessionContext, Verdict, keepalive, rtcp};
+use crate::{
+    Component, DropCounts, DropReason, NegotiationStage, Payload, PayloadKind, Protection, Protocol, RemoteAddress,
+    Side, Update,
+};
 use primitives::clock::{Instant, Wall};
 use smallvec::SmallVec;
-use srtp::Progress;
+use srtp::IndexSnapshot;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
@@ -26,7 +29,7 @@ const DEFAULT_CLOCK_HZ: u32 = 8000;
 
 /// Counters for a side's non-RTP datagrams.
 #[derive(Clone, Copy, Default)]
-struct Datagrams {
+struct DatagramCounters {
     packets: u64,
     bytes: u64,
     last: Option<Instant>,
@@ -35,8 +38,8 @@ struct Datagrams {
 /// The state of one side of a stream: its SDP parameters, latched addresses, encryption and statistics.
 #[derive(Default)]
 struct Party {
-    rtp: Learn,
-    rtcp: Reports,
+    rtp: RtpLatch,
+    rtcp: RtcpLatch,
     probation: Probation,
     /// Whether this side's offer/answer exchange is complete.
     is_described: bool,
@@ -49,20 +52,20 @@ struct Party {
     sends: bool,
     /// The format of this side's packets after decryption.
     protocol: Protocol,
-    guard: Guard,
+    guard: SrtpGuard,
     handshake: Handshake,
     rtcp_dtls: Option<Box<RtcpDtls>>,
     /// The stream whose port and keys this side uses.
     bundle: Option<u8>,
     payloads: SmallVec<[Payload; 8]>,
-    reception: Reception,
+    reception: ReceptionStats,
     continuity: Continuity,
     dscp: Option<u8>,
-    datagrams: Datagrams,
-    digits: Digits,
-    sent: Sent,
-    reported: Reported,
-    dropped: Drops,
+    datagrams: DatagramCounters,
+    digits: DtmfTracker,
+    sent: RecentSenderReports,
+    reported: RtcpMeasurements,
+    dropped: DropCounts,
     /// The number of packets from this party's known hosts that failed to decrypt.
     foreign: u32,
     /// Whether a packet from one of its hosts was dropped.
@@ -80,7 +83,7 @@ pub(super) struct Stream {
 }
 
 impl Stream {
-    pub(super) fn update(&mut self, now: Instant, own: &Own, mut update: Update) {
+    pub(super) fn update(&mut self, now: Instant, own: &SessionContext, mut update: Update) {
         self.parties.iter_mut().for_each(|party| party.probation = Probation::new(&own.latch_from));
         let (party, other) = self.of(update.side);
         // DTLS keys that did not come from this stream's own handshake have been used before.
@@ -89,7 +92,7 @@ impl Stream {
             party.guard.expect_used_keys();
         }
         update.protocol = readable(update.protocol, &update.protection);
-        if let Stage::Offered { to_new } = update.stage {
+        if let NegotiationStage::Offered { to_new } = update.stage {
             if to_new {
                 other.leave(now, own, update.protocol);
             }
@@ -148,7 +151,11 @@ impl Stream {
     }
 
     /// The next handshake datagram for a side, and the port to send it from.
-    pub(super) fn poll_transmit(&mut self, now: Instant, own: &Own) -> Option<(Side, Component, SocketAddr, Vec<u8>)> {
+    pub(super) fn poll_transmit(
+        &mut self,
+        now: Instant,
+        own: &SessionContext,
+    ) -> Option<(Side, Component, SocketAddr, Vec<u8>)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
         parties.find_map(|(side, party)| {
             if let Some((to, bytes)) = party.handshake.poll_transmit(now, own, &mut party.guard, &mut party.rtp) {
@@ -160,7 +167,7 @@ impl Stream {
     }
 
     /// Takes a handshake's result, if there is one.
-    pub(super) fn take_outcome(&mut self) -> Option<(Side, Outcome)> {
+    pub(super) fn take_outcome(&mut self) -> Option<(Side, HandshakeOutcome)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
         parties.find_map(|(side, party)| Some((side, party.handshake.take_outcome()?)))
     }
@@ -172,7 +179,7 @@ impl Stream {
         side: Side,
         component: Component,
         packet: &mut [u8],
-    ) -> Result<usize, Reason> {
+    ) -> Result<usize, DropReason> {
         let opened = self.parties[side.index()].open(now, component, packet);
         opened.inspect_err(|reason| self.drop_packet(side, *reason))
     }
@@ -184,12 +191,12 @@ impl Stream {
         is_rtcp: bool,
         buffer: &mut [u8],
         length: usize,
-    ) -> Result<usize, Reason> {
+    ) -> Result<usize, DropReason> {
         let party = &mut self.parties[side.index()];
         party.guard_of(is_rtcp).seal(is_rtcp, buffer, length)
     }
 
-    pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<(Side, Box<[Progress; 2]>)> {
+    pub(super) fn poll_progress(&mut self, now: Instant, wall: Wall) -> Option<(Side, Box<[IndexSnapshot; 2]>)> {
         let mut parties = Side::BOTH.into_iter().zip(&mut self.parties);
         parties.find_map(|(side, party)| {
             party.guard.follow_reset(now, wall);
@@ -203,7 +210,7 @@ impl Stream {
     }
 
     /// The RTP latching of side A and side B.
-    pub(super) fn latches(&mut self) -> impl Iterator<Item = &mut Learn> {
+    pub(super) fn latches(&mut self) -> impl Iterator<Item = &mut RtpLatch> {
         self.parties.iter_mut().map(|party| &mut party.rtp)
     }
 
@@ -239,7 +246,7 @@ impl Stream {
         let (from, to) = self.of(side);
         let decided = if from.protocol == Protocol::Srtp && !to.guard.is_open() {
             // An end-to-end encrypted packet cannot be re-encrypted for the other side.
-            Err(Reason::Keyless)
+            Err(DropReason::Keyless)
         } else if component == Component::Rtcp || from.multiplexes(packet) {
             from.handle_rtcp(now, component, source, packet, to)
         } else {
@@ -288,7 +295,7 @@ impl Stream {
         if side == Side::A { (a, b) } else { (b, a) }
     }
 
-    pub(super) fn drop_packet(&mut self, side: Side, reason: Reason) {
+    pub(super) fn drop_packet(&mut self, side: Side, reason: DropReason) {
         self.parties[side.index()].dropped.count(reason);
     }
 
@@ -317,11 +324,11 @@ impl Stream {
         self.parties.each_ref().map(|party| party.foreign)
     }
 
-    pub(super) fn note_dropped(&mut self, side: Side, source: SocketAddr, reason: Reason) {
+    pub(super) fn note_dropped(&mut self, side: Side, source: SocketAddr, reason: DropReason) {
         let party = &mut self.parties[side.index()];
         if party.rtp.knows(source) {
             party.has_tried = true;
-            party.foreign = party.foreign.saturating_add(u32::from(reason == Reason::Forged));
+            party.foreign = party.foreign.saturating_add(u32::from(reason == DropReason::Forged));
         }
     }
 
@@ -351,7 +358,7 @@ const fn readable(protocol: Protocol, protection: &Protection) -> Protocol {
 }
 
 impl Party {
-    fn update(&mut self, now: Instant, own: &Own, update: Update) {
+    fn update(&mut self, now: Instant, own: &SessionContext, update: Update) {
         let has_shaken = self.handshake.is_some() && self.guard.has_keys();
         self.handshake.update(now, own, &update);
         self.rtcp_dtls = RtcpDtls::updated(self.rtcp_dtls.take(), now, own, &update);
@@ -373,8 +380,8 @@ impl Party {
             self.rtp.reopen(now);
         }
         // An ICE party often signals no address.
-        self.receives_nothing = update.remote == Remote::Nowhere && !is_found;
-        self.is_described = update.stage == Stage::Agreed;
+        self.receives_nothing = update.remote == RemoteAddress::Nowhere && !is_found;
+        self.is_described = update.stage == NegotiationStage::Agreed;
         self.rtcp_mux = update.rtcp_mux;
         (self.sends, self.receives) = flows;
         self.protocol = update.protocol;
@@ -388,12 +395,12 @@ impl Party {
         }
         self.rtp.choose(None);
         match update.remote {
-            Remote::At(address) => {
+            RemoteAddress::At(address) => {
                 self.host = None;
                 self.signal(now, address, update.rtcp);
             }
-            Remote::Nowhere => {}
-            Remote::Unknown { host, port } => {
+            RemoteAddress::Nowhere => {}
+            RemoteAddress::Unknown { host, port } => {
                 let named = Some((host, port));
                 if self.host != named {
                     self.rtp.search(now, port);
@@ -410,9 +417,9 @@ impl Party {
     }
 
     /// Resets this side for a new party, keeping its statistics.
-    fn leave(&mut self, now: Instant, own: &Own, protocol: Protocol) {
+    fn leave(&mut self, now: Instant, own: &SessionContext, protocol: Protocol) {
         self.rtp.forget();
-        self.rtcp = Reports::default();
+        self.rtcp = RtcpLatch::default();
         (self.probation, self.host) = (Probation::new(&own.latch_from), None);
         (self.is_described, self.receives_nothing, self.rtcp_mux) = (false, false, false);
         (self.sends, self.receives) = (false, false);
@@ -423,7 +430,7 @@ impl Party {
     }
 
     /// Decrypts a packet. NAT keepalives are never encrypted.
-    fn open(&mut self, now: Instant, component: Component, packet: &mut [u8]) -> Result<usize, Reason> {
+    fn open(&mut self, now: Instant, component: Component, packet: &mut [u8]) -> Result<usize, DropReason> {
         if self.protocol != Protocol::Datagrams && keepalive::is_one(packet) {
             return Ok(packet.len());
         }
@@ -433,34 +440,40 @@ impl Party {
 
     /// The SRTP state for packets on the RTP port or, with `is_rtcp_port`, on the RTCP port. The latter has its own
     /// keys if it had its own DTLS handshake.
-    fn guard_of(&mut self, is_rtcp_port: bool) -> &mut Guard {
+    fn guard_of(&mut self, is_rtcp_port: bool) -> &mut SrtpGuard {
         let own = self.rtcp_dtls.as_mut().filter(|_| is_rtcp_port).and_then(|dtls| dtls.guard());
         own.unwrap_or(&mut self.guard)
     }
 
     /// Handles an RTP packet. Latching comes before the other checks, because a party that is on hold or sends an
     /// unnegotiated payload still reveals its address.
-    fn handle_rtp(&mut self, now: Instant, source: SocketAddr, packet: &[u8], to: &Self) -> Result<Verdict, Reason> {
+    fn handle_rtp(
+        &mut self,
+        now: Instant,
+        source: SocketAddr,
+        packet: &[u8],
+        to: &Self,
+    ) -> Result<Verdict, DropReason> {
         let Some(header) = Header::parse(packet) else {
             if keepalive::is_one(packet) && self.is_awaited() {
                 self.rtp.accept_sign(source, &mut self.probation);
             }
-            return Err(Reason::Malformed);
+            return Err(DropReason::Malformed);
         };
         if !self.is_awaited() {
-            return Err(Reason::Early);
+            return Err(DropReason::Early);
         }
-        let numbers = Numbers { ssrc: header.ssrc, sequence: header.sequence };
+        let numbers = StreamPosition { ssrc: header.ssrc, sequence: header.sequence };
         if self.guard.proves() {
             self.rtp.prove(numbers);
         }
         if !self.rtp.accept_rtp(now, source, numbers, &mut self.probation) {
-            return Err(Reason::Source);
+            return Err(DropReason::Source);
         }
         self.last_sign = Some(now);
         if !self.sends {
             self.reception.skip();
-            return Err(Reason::Held);
+            return Err(DropReason::Held);
         }
         // Unnegotiated payloads pass as they would without a relay: comfort noise, a codec that was offered but not
         // answered, or a modem codec that two gateways switch to between themselves.
@@ -477,7 +490,7 @@ impl Party {
         match kind {
             PayloadKind::Audio => self.payload = Some(header.payload_type),
             PayloadKind::TelephoneEvent if self.digits.continues_consumed(header.timestamp, has_marker) => {
-                return Err(Reason::Payload);
+                return Err(DropReason::Payload);
             }
             PayloadKind::TelephoneEvent => self.digits.record(now, header.timestamp, header.payload_of(packet)),
             PayloadKind::Other => {}
@@ -494,25 +507,25 @@ impl Party {
         source: SocketAddr,
         packet: &[u8],
         to: &Self,
-    ) -> Result<Verdict, Reason> {
+    ) -> Result<Verdict, DropReason> {
         if packet.is_empty() {
-            return Err(Reason::Malformed);
+            return Err(DropReason::Malformed);
         }
         if !self.is_awaited() {
-            return Err(Reason::Early);
+            return Err(DropReason::Early);
         }
         // Drop late audio after a switch to fax; the receiver would read it as a fax packet with a wrong sequence
         // number.
         let is_late = |header: Header| Some(header.ssrc) == self.reception.ssrc();
         if self.reception.ssrc().is_some() && Header::parse(packet).is_some_and(is_late) {
-            return Err(Reason::Payload);
+            return Err(DropReason::Payload);
         }
         if !self.rtp.accept_datagram(now, source, &mut self.probation) {
-            return Err(Reason::Source);
+            return Err(DropReason::Source);
         }
         self.last_sign = Some(now);
         if !self.sends {
-            return Err(Reason::Held);
+            return Err(DropReason::Held);
         }
         self.datagrams.packets += 1;
         self.datagrams.bytes += packet.len() as u64;
@@ -527,11 +540,11 @@ impl Party {
     }
 
     /// This side's media destinations, if it receives media.
-    fn places(&self) -> Result<SendTargets, Reason> {
+    fn places(&self) -> Result<SendTargets, DropReason> {
         if !self.receives {
-            return Err(Reason::Held);
+            return Err(DropReason::Held);
         }
-        self.rtp.places().ok_or(Reason::NoRemote)
+        self.rtp.places().ok_or(DropReason::NoRemote)
     }
 
     /// The socket from which this side gets RTCP, and its destinations.
@@ -556,22 +569,22 @@ impl Party {
         source: SocketAddr,
         packet: &[u8],
         to: &mut Self,
-    ) -> Result<Verdict, Reason> {
+    ) -> Result<Verdict, DropReason> {
         let is_readable = self.protocol != Protocol::Srtp;
         let reports = match is_readable {
-            true => rtcp::parse(packet).ok_or(Reason::Malformed)?,
-            false if rtcp::is_encrypted(packet) => rtcp::Reports::default(),
-            false => return Err(Reason::Malformed),
+            true => rtcp::parse(packet).ok_or(DropReason::Malformed)?,
+            false if rtcp::is_encrypted(packet) => rtcp::CompoundReport::default(),
+            false => return Err(DropReason::Malformed),
         };
         if !self.is_awaited() {
-            return Err(Reason::Early);
+            return Err(DropReason::Early);
         }
         let is_its = match component {
             Component::Rtp => self.rtp.accept_sign(source, &mut self.probation),
             Component::Rtcp => self.rtcp.accept(now, source, &self.rtp),
         };
         if !is_its {
-            return Err(Reason::Source);
+            return Err(DropReason::Source);
         }
         self.last_sign = Some(now);
         self.reported.count();
@@ -588,7 +601,7 @@ impl Party {
             self.rtp.note_lost(heard.lost.saturating_add(repeated));
         }
         let (component, places) = to.rtcp_places();
-        let (to, also) = places.ok_or(Reason::NoRemote)?;
+        let (to, also) = places.ok_or(DropReason::NoRemote)?;
         if let Some(ntp_middle) = reports.sent {
             self.sent.record(now, ntp_middle);
         }

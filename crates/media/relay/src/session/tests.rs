@@ -6,7 +6,10 @@ mod silence;
 
 use super::rtcp::tests::{block, report};
 use super::{Session, Verdict};
-use crate::{Component, Event, Payload, PayloadKind, Protocol, Reason, Remote, Side, SideStats, Stage, Update};
+use crate::{
+    Component, DropReason, Event, NegotiationStage, Payload, PayloadKind, Protocol, RemoteAddress, Side, SideStats,
+    Update,
+};
 use primitives::clock::Instant;
 use proptest::prelude::*;
 use smallvec::SmallVec;
@@ -17,8 +20,8 @@ use std::time::Duration;
 const A: &str = "192.0.2.1:4000";
 const B: &str = "198.51.100.1:6000";
 const STRANGER: &str = "203.0.113.66:4000";
-const SILENCE: Duration = Duration::from_secs(60);
-const TIMEOUT: Duration = Duration::from_secs(10);
+const MEDIA_TIMEOUT: Duration = Duration::from_secs(60);
+const GAP_TIMEOUT: Duration = Duration::from_secs(10);
 
 fn address(text: &str) -> SocketAddr {
     text.parse().expect("an address")
@@ -42,7 +45,7 @@ fn update(side: Side) -> Update {
 
 /// Both sides have sent their SDP.
 fn session() -> Session {
-    let mut session = Session::new(at(0), 1, SILENCE);
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     session.handle_update(at(0), update(Side::A));
     session.handle_update(at(0), update(Side::B));
     session
@@ -50,9 +53,9 @@ fn session() -> Session {
 
 /// The same, but side A names an address that means nothing here.
 fn behind_nat() -> Session {
-    let mut session = Session::new(at(0), 1, SILENCE);
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     session.latch_from(nat_pool());
-    session.handle_update(at(0), Update { remote: Remote::At(address("10.0.0.5:4000")), ..update(Side::A) });
+    session.handle_update(at(0), Update { remote: RemoteAddress::At(address("10.0.0.5:4000")), ..update(Side::A) });
     session.handle_update(at(0), update(Side::B));
     session
 }
@@ -115,10 +118,10 @@ fn audio_goes_from_each_side_to_the_other() {
 }
 
 #[test]
-fn a_party_behind_a_nat_is_answered_where_it_was_heard() {
+fn party_behind_a_nat_gets_media_at_its_source_address() {
     let mut session = behind_nat();
     let outside = "203.0.113.9:31000";
-    assert_eq!(to_a(&mut session, 4_980, outside, &rtp(8, 0, 7)), Verdict::Drop(Reason::Source), "not proven yet");
+    assert_eq!(to_a(&mut session, 4_980, outside, &rtp(8, 0, 7)), Verdict::Drop(DropReason::Source), "not proven yet");
     assert_eq!(to_a(&mut session, 5_000, outside, &rtp(8, 1, 7)), forward(Component::Rtp, address(B)));
     assert_eq!(to_b(&mut session, 5_001, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(outside)));
 }
@@ -136,29 +139,29 @@ fn rtcp_behind_a_nat_comes_from_the_host_of_the_rtp() {
 }
 
 #[test]
-fn a_stranger_can_neither_inject_nor_draw_audio() {
+fn unknown_source_can_neither_inject_nor_receive_audio() {
     let mut session = session();
     assert!(matches!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Forward { .. }));
     for n in 2..50 {
-        assert_eq!(to_a(&mut session, u64::from(n) * 20, STRANGER, &rtp(8, n, 66)), Verdict::Drop(Reason::Source));
+        assert_eq!(to_a(&mut session, u64::from(n) * 20, STRANGER, &rtp(8, n, 66)), Verdict::Drop(DropReason::Source));
     }
     assert_eq!(to_b(&mut session, 2_000, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
-    assert_eq!(side(&session, Side::A).dropped.of(Reason::Source), 48);
+    assert_eq!(side(&session, Side::A).dropped.of(DropReason::Source), 48);
     assert_eq!(side(&session, Side::A).packets, 1);
 }
 
 #[test]
-fn what_is_no_media_passes_not_and_teaches_nothing() {
+fn non_media_packets_are_dropped_and_do_not_latch() {
     let mut session = session();
     for _ in 0..2 {
-        assert_eq!(to_a(&mut session, 1, STRANGER, &[0x80; 5]), Verdict::Drop(Reason::Malformed));
-        assert_eq!(to_a(&mut session, 1, STRANGER, b"OPTIONS sip:you SIP/2.0"), Verdict::Drop(Reason::Malformed));
+        assert_eq!(to_a(&mut session, 1, STRANGER, &[0x80; 5]), Verdict::Drop(DropReason::Malformed));
+        assert_eq!(to_a(&mut session, 1, STRANGER, b"OPTIONS sip:you SIP/2.0"), Verdict::Drop(DropReason::Malformed));
     }
     assert_eq!(to_b(&mut session, 2, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
     assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::B, stream: 0 }));
     assert_eq!(session.poll_event(), None);
     let a = side(&session, Side::A);
-    assert_eq!((a.packets, a.dropped.total(), a.dropped.of(Reason::Malformed)), (0, 4, 4));
+    assert_eq!((a.packets, a.dropped.total(), a.dropped.of(DropReason::Malformed)), (0, 4, 4));
 }
 
 #[test]
@@ -175,7 +178,7 @@ fn a_nat_keepalive_locates_a_party() {
 }
 
 #[test]
-fn what_was_not_negotiated_passes_from_where_the_party_is() {
+fn unnegotiated_payload_type_passes_from_the_partys_address() {
     let mut session = session();
     assert_eq!(to_a(&mut session, 1, A, &rtp(13, 1, 7)), forward(Component::Rtp, address(B)), "noise in a pause");
     assert_eq!(to_a(&mut session, 2, A, &rtp(0, 2, 7)), forward(Component::Rtp, address(B)));
@@ -185,13 +188,13 @@ fn what_was_not_negotiated_passes_from_where_the_party_is() {
 
 #[test]
 fn rest_of_a_consumed_digit_is_dropped_and_kept_from_the_kernel() {
-    const MARKER: u8 = 0x80;
+    const MARKER_BIT: u8 = 0x80;
     let is_direct = |session: &Session| session.direct(Side::A, 0).expect("latched").payload_types & 1 << 101 != 0;
-    for next in [digit(101, 2), digit(MARKER | 101, 1)] {
+    for next in [digit(101, 2), digit(MARKER_BIT | 101, 1)] {
         let mut session = session();
         to_a(&mut session, 1, A, &digit(101, 1));
         session.consume_digits(0);
-        assert_eq!(to_a(&mut session, 2, A, &digit(101, 1)), Verdict::Drop(Reason::Payload));
+        assert_eq!(to_a(&mut session, 2, A, &digit(101, 1)), Verdict::Drop(DropReason::Payload));
         assert!(!is_direct(&session));
         assert_eq!(to_a(&mut session, 3, A, &next), forward(Component::Rtp, address(B)));
         assert!(is_direct(&session));
@@ -199,7 +202,7 @@ fn rest_of_a_consumed_digit_is_dropped_and_kept_from_the_kernel() {
 }
 
 #[test]
-fn digits_with_a_number_of_the_senders_own_get_the_one_that_the_other_side_knows() {
+fn dtmf_payload_type_is_rewritten_for_the_receiver() {
     let mut session = session();
     let mut own = update(Side::A);
     own.payloads.push(Payload { forward_as: 101, ..payload(96, PayloadKind::TelephoneEvent) });
@@ -221,7 +224,7 @@ fn fax(session: &mut Session, ports: [u16; 2]) {
     for side in Side::BOTH {
         let mut fax = update(side);
         let host = address(if side == Side::A { A } else { B }).ip();
-        fax.remote = Remote::At(SocketAddr::new(host, ports[side.index()]));
+        fax.remote = RemoteAddress::At(SocketAddr::new(host, ports[side.index()]));
         (fax.protocol, fax.payloads) = (Protocol::Datagrams, SmallVec::new());
         session.handle_update(at(10_000), fax);
     }
@@ -237,14 +240,18 @@ fn a_call_goes_over_to_fax_and_back() {
     let mut session = session();
     to_a(&mut session, 1, A, &rtp(8, 1, 7));
     to_b(&mut session, 1, B, &rtp(8, 1, 8));
-    assert_eq!(to_a(&mut session, 2, A, &udptl(0)), Verdict::Drop(Reason::Malformed), "not before it was agreed");
+    assert_eq!(to_a(&mut session, 2, A, &udptl(0)), Verdict::Drop(DropReason::Malformed), "not before it was agreed");
     fax(&mut session, [4000, 6002]);
     for n in 0..5 {
         assert_eq!(to_a(&mut session, 10_001, A, &udptl(n)), forward(Component::Rtp, address("198.51.100.1:6002")));
         assert_eq!(to_b(&mut session, 10_001, "198.51.100.1:6002", &udptl(n)), forward(Component::Rtp, address(A)));
     }
-    assert_eq!(to_a(&mut session, 10_002, A, &rtp(8, 2, 7)), Verdict::Drop(Reason::Payload), "audio that comes late");
-    assert_eq!(to_a(&mut session, 10_003, STRANGER, &udptl(9)), Verdict::Drop(Reason::Source));
+    assert_eq!(
+        to_a(&mut session, 10_002, A, &rtp(8, 2, 7)),
+        Verdict::Drop(DropReason::Payload),
+        "audio that comes late"
+    );
+    assert_eq!(to_a(&mut session, 10_003, STRANGER, &udptl(9)), Verdict::Drop(DropReason::Source));
     assert_eq!(side(&session, Side::A).packets, 6);
     assert_eq!(session.handle_timeout(at(69_000)), None, "fax is a sign of life");
     assert!(matches!(session.handle_timeout(at(71_000)), Some(Event::Silence { quiet }) if quiet.as_secs() == 60));
@@ -254,25 +261,25 @@ fn a_call_goes_over_to_fax_and_back() {
 }
 
 #[test]
-fn who_sends_fax_from_the_start_is_heard() {
-    let mut session = Session::new(at(0), 1, SILENCE);
+fn fax_sent_from_the_start_is_forwarded() {
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     fax(&mut session, [4000, 6000]);
     session.handle_answer(at(10_000));
     to_a(&mut session, 10_001, A, &udptl(0));
     assert_eq!(session.poll_event(), Some(Event::FirstPacket { side: Side::A, stream: 0 }));
     to_b(&mut session, 10_001, B, &udptl(0));
-    assert_eq!(session.poll_gaps(at(30_000), TIMEOUT), None);
+    assert_eq!(session.poll_gaps(at(30_000), GAP_TIMEOUT), None);
 }
 
 #[test]
-fn a_stream_may_come_later() {
+fn stream_can_be_added_later() {
     let mut session = session();
     let mut video = update(Side::A);
     video.stream = 1;
     session.handle_update(at(1), video.clone());
     let packet = rtp(8, 1, 9);
     let second = |session: &mut Session| session.handle_packet(at(2), Side::A, 1, Component::Rtp, address(A), &packet);
-    assert_eq!(second(&mut session), Verdict::Drop(Reason::Early));
+    assert_eq!(second(&mut session), Verdict::Drop(DropReason::Early));
     session.add_stream();
     session.handle_update(at(3), video);
     session.handle_update(at(3), Update { stream: 1, ..update(Side::B) });
@@ -283,25 +290,25 @@ fn a_stream_may_come_later() {
 }
 
 #[test]
-fn nothing_is_taken_before_an_offer() {
-    let mut session = Session::new(at(0), 1, SILENCE);
-    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Drop(Reason::Early));
+fn packets_before_an_offer_are_dropped() {
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
+    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Drop(DropReason::Early));
     session.handle_update(at(2), update(Side::A));
-    assert_eq!(to_a(&mut session, 3, A, &rtp(8, 2, 7)), Verdict::Drop(Reason::Held), "B cannot receive yet");
-    assert_eq!(to_b(&mut session, 3, B, &rtp(8, 1, 8)), Verdict::Drop(Reason::Early));
+    assert_eq!(to_a(&mut session, 3, A, &rtp(8, 2, 7)), Verdict::Drop(DropReason::Held), "B cannot receive yet");
+    assert_eq!(to_b(&mut session, 3, B, &rtp(8, 1, 8)), Verdict::Drop(DropReason::Early));
 }
 
 /// Side A has offered, and takes what it is sent.
 fn offered(to_new: bool) -> Update {
-    Update { stage: Stage::Offered { to_new }, sends: false, ..update(Side::A) }
+    Update { stage: NegotiationStage::Offered { to_new }, sends: false, ..update(Side::A) }
 }
 
 #[test]
-fn who_has_offered_hears_what_overtakes_the_answer() {
-    let mut session = Session::new(at(0), 1, SILENCE);
+fn offerer_receives_media_that_arrives_before_the_answer() {
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     session.expect([address(A).ip(), address(B).ip()]);
     session.handle_update(at(0), offered(true));
-    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Drop(Reason::Early), "nobody has said where B is");
+    assert_eq!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Drop(DropReason::Early), "nobody has said where B is");
     assert_eq!(to_b(&mut session, 1, B, &rtp(8, 1, 8)), forward(Component::Rtp, address(A)));
     assert_eq!(session.poll_timeout(), None, "nobody is missed yet");
     session.handle_update(at(20), update(Side::A));
@@ -310,53 +317,53 @@ fn who_has_offered_hears_what_overtakes_the_answer() {
     assert_eq!(to_a(&mut session, 21, A, &rtp(8, 2, 7)), forward(Component::Rtp, address(B)));
     // The carrier gave up, and the next one is called.
     session.handle_update(at(1_000), offered(true));
-    assert_eq!(to_a(&mut session, 1_001, A, &rtp(8, 3, 7)), Verdict::Drop(Reason::Held));
+    assert_eq!(to_a(&mut session, 1_001, A, &rtp(8, 3, 7)), Verdict::Drop(DropReason::Held));
     to_b(&mut session, 1_001, STRANGER, &rtp(8, 1, 9));
-    assert_eq!(to_b(&mut session, 1_002, STRANGER, &rtp(8, 2, 9)), Verdict::Drop(Reason::Source));
+    assert_eq!(to_b(&mut session, 1_002, STRANGER, &rtp(8, 2, 9)), Verdict::Drop(DropReason::Source));
     session.expect([address(A).ip(), address(STRANGER).ip()]);
     assert_eq!(to_b(&mut session, 1_003, STRANGER, &rtp(8, 3, 9)), forward(Component::Rtp, address(A)));
 }
 
 #[test]
-fn the_first_word_after_a_hold_is_heard() {
+fn first_packet_after_a_hold_is_forwarded() {
     let mut session = session();
     to_b(&mut session, 1, B, &rtp(8, 1, 8));
     session.handle_update(at(2), Update { receives: false, ..update(Side::A) });
     session.handle_update(at(2), Update { sends: false, ..update(Side::B) });
-    assert_eq!(to_b(&mut session, 3, B, &rtp(8, 2, 8)), Verdict::Drop(Reason::Held));
+    assert_eq!(to_b(&mut session, 3, B, &rtp(8, 2, 8)), Verdict::Drop(DropReason::Held));
     session.handle_update(at(4), offered(false));
     assert_eq!(to_b(&mut session, 5, B, &rtp(8, 3, 8)), forward(Component::Rtp, address(A)));
     assert!(matches!(to_a(&mut session, 5, A, &rtp(8, 1, 7)), Verdict::Forward { .. }), "its music goes on");
 }
 
 #[test]
-fn who_wants_nothing_sent_may_still_play_music() {
+fn holding_party_may_still_send_music() {
     let mut session = session();
     to_a(&mut session, 1, A, &rtp(8, 1, 7));
-    let held = Update { remote: Remote::Nowhere, receives: false, ..update(Side::A) };
+    let held = Update { remote: RemoteAddress::Nowhere, receives: false, ..update(Side::A) };
     session.handle_update(at(2), held);
     assert_eq!(to_a(&mut session, 3, A, &rtp(8, 2, 7)), forward(Component::Rtp, address(B)));
     let from_b = |session: &mut Session, component, packet: &[u8]| {
         let port = 6000 + component as u16;
         session.handle_packet(at(4), Side::B, 0, component, SocketAddr::new(address(B).ip(), port), packet)
     };
-    assert_eq!(from_b(&mut session, Component::Rtp, &rtp(8, 1, 8)), Verdict::Drop(Reason::Held));
-    assert_eq!(from_b(&mut session, Component::Rtcp, &report(201, 0, &[])), Verdict::Drop(Reason::NoRemote));
+    assert_eq!(from_b(&mut session, Component::Rtp, &rtp(8, 1, 8)), Verdict::Drop(DropReason::Held));
+    assert_eq!(from_b(&mut session, Component::Rtcp, &report(201, 0, &[])), Verdict::Drop(DropReason::NoRemote));
     session.handle_update(at(5), update(Side::A));
     assert_eq!(from_b(&mut session, Component::Rtp, &rtp(8, 2, 8)), forward(Component::Rtp, address(A)));
 }
 
 #[test]
-fn a_host_by_name_is_learnt_until_it_is_found() {
-    let mut session = Session::new(at(0), 1, SILENCE);
+fn named_host_is_latched_until_dns_resolves_it() {
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     session.latch_from(nat_pool());
     let named = |host: Option<&str>| Update {
-        remote: Remote::Unknown { host: host.map(Into::into), port: 4000 },
+        remote: RemoteAddress::Unknown { host: host.map(Into::into), port: 4000 },
         ..update(Side::A)
     };
     session.handle_update(at(0), named(Some("media-0.pbx.example")));
     session.handle_update(at(0), update(Side::B));
-    assert_eq!(to_b(&mut session, 1, B, &rtp(8, 1, 8)), Verdict::Drop(Reason::NoRemote));
+    assert_eq!(to_b(&mut session, 1, B, &rtp(8, 1, 8)), Verdict::Drop(DropReason::NoRemote));
     to_a(&mut session, 2, "203.0.113.9:4000", &rtp(8, 1, 7));
     assert!(matches!(to_a(&mut session, 3, "203.0.113.9:4000", &rtp(8, 2, 7)), Verdict::Forward { .. }));
     assert_eq!(to_b(&mut session, 4, B, &rtp(8, 2, 8)), forward(Component::Rtp, address("203.0.113.9:4000")));
@@ -376,11 +383,11 @@ fn on_hold_no_audio_passes_but_rtcp_does() {
     let mut hold = update(Side::B);
     hold.receives = false;
     session.handle_update(at(1), hold.clone());
-    assert_eq!(to_a(&mut session, 2, A, &rtp(8, 1, 7)), Verdict::Drop(Reason::Held));
+    assert_eq!(to_a(&mut session, 2, A, &rtp(8, 1, 7)), Verdict::Drop(DropReason::Held));
     assert!(matches!(to_b(&mut session, 2, B, &rtp(8, 1, 8)), Verdict::Forward { .. }), "sendonly");
     hold.sends = false;
     session.handle_update(at(3), hold);
-    assert_eq!(to_b(&mut session, 4, B, &rtp(8, 2, 8)), Verdict::Drop(Reason::Held));
+    assert_eq!(to_b(&mut session, 4, B, &rtp(8, 2, 8)), Verdict::Drop(DropReason::Held));
     let rtcp = report(201, 0, &[]);
     let verdict = session.handle_packet(at(5), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), &rtcp);
     assert_eq!(verdict, forward_rtcp(Component::Rtcp, address("198.51.100.1:6001")));
@@ -390,12 +397,12 @@ fn on_hold_no_audio_passes_but_rtcp_does() {
 }
 
 #[test]
-fn a_reinvite_to_another_address_opens_learning_again() {
+fn reinvite_to_another_address_reopens_latching() {
     let mut session = session();
     assert!(matches!(to_a(&mut session, 1, A, &rtp(8, 1, 7)), Verdict::Forward { .. }));
-    session.handle_update(at(9_000), Update { remote: Remote::At(address(STRANGER)), ..update(Side::A) });
+    session.handle_update(at(9_000), Update { remote: RemoteAddress::At(address(STRANGER)), ..update(Side::A) });
     assert!(matches!(to_a(&mut session, 9_001, STRANGER, &rtp(8, 1, 9)), Verdict::Forward { .. }));
-    assert_eq!(to_a(&mut session, 9_002, A, &rtp(8, 2, 7)), Verdict::Drop(Reason::Source));
+    assert_eq!(to_a(&mut session, 9_002, A, &rtp(8, 2, 7)), Verdict::Drop(DropReason::Source));
     assert_eq!(side(&session, Side::A).ssrc_changes, 1);
 }
 
@@ -413,7 +420,7 @@ fn a_new_ssrc_is_counted_and_is_no_loss() {
 }
 
 #[test]
-fn digits_are_counted_and_keep_out_of_the_codec() {
+fn digits_are_counted_and_do_not_change_the_reported_codec() {
     let mut session = session();
     to_a(&mut session, 0, A, &rtp(8, 1, 7));
     for _ in 0..3 {
@@ -461,7 +468,7 @@ fn a_party_that_receives_duplicates_is_still_sent_to_at_both_ports() {
 }
 
 #[test]
-fn pauses_that_a_listener_hears_lower_the_score_and_are_no_loss() {
+fn audible_pauses_lower_the_mos_but_are_not_loss() {
     let mut session = session();
     for n in 0..900 {
         // A host that gives half of the processor: what came in the first half of every 0.9 s is read at its end.
@@ -483,13 +490,13 @@ fn multiplexed_rtcp_goes_to_the_port_that_each_side_wants() {
     assert_eq!(to_a(&mut session, 1, A, &rtcp), forward_rtcp(Component::Rtcp, address("198.51.100.1:6001")));
     let verdict = session.handle_packet(at(2), Side::B, 0, Component::Rtcp, address("198.51.100.1:6001"), &rtcp);
     assert_eq!(verdict, forward_rtcp(Component::Rtp, address(A)));
-    assert_eq!(to_a(&mut session, 3, STRANGER, &rtcp), Verdict::Drop(Reason::Source));
+    assert_eq!(to_a(&mut session, 3, STRANGER, &rtcp), Verdict::Drop(DropReason::Source));
     let rtcp = report(201, 0, &[block(0, 0, 0)]);
     assert_eq!(to_b(&mut session, 3, B, &rtcp), forward_rtcp(Component::Rtp, address(A)), "B does so unasked");
 }
 
 #[test]
-fn what_is_encrypted_or_no_rtcp_is_not_taken_for_it() {
+fn srtcp_and_rtp_are_not_accepted_as_plain_rtcp() {
     let mut session = session();
     let mut from_a =
         |packet: &[u8]| session.handle_packet(at(1), Side::A, 0, Component::Rtcp, address("192.0.2.1:4001"), packet);
@@ -500,13 +507,13 @@ fn what_is_encrypted_or_no_rtcp_is_not_taken_for_it() {
     encrypted[8..].iter_mut().for_each(|byte| *byte ^= 0x5a);
     encrypted.extend_from_slice(&[0x80, 0, 0, 1]);
     encrypted.extend_from_slice(&[0xa5; 10]);
-    assert_eq!(from_a(&encrypted), Verdict::Drop(Reason::Malformed));
-    assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(Reason::Malformed));
-    assert_eq!(from_a(&[0xff; 40]), Verdict::Drop(Reason::Malformed));
+    assert_eq!(from_a(&encrypted), Verdict::Drop(DropReason::Malformed));
+    assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(DropReason::Malformed));
+    assert_eq!(from_a(&[0xff; 40]), Verdict::Drop(DropReason::Malformed));
 }
 
 #[test]
-fn of_encrypted_streams_rtcp_passes_unread() {
+fn rtcp_of_encrypted_streams_is_forwarded_unparsed() {
     let mut session = session();
     for side in Side::BOTH {
         session.handle_update(at(0), Update { protocol: Protocol::Srtp, ..update(side) });
@@ -519,8 +526,8 @@ fn of_encrypted_streams_rtcp_passes_unread() {
     };
     // The tap could not read it.
     assert_eq!(from_a(&encrypted), forward(Component::Rtcp, address("198.51.100.1:6001")));
-    assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(Reason::Malformed));
-    assert_eq!(from_a(&[0x80, 200]), Verdict::Drop(Reason::Malformed));
+    assert_eq!(from_a(&rtp(8, 1, 7)), Verdict::Drop(DropReason::Malformed));
+    assert_eq!(from_a(&[0x80, 200]), Verdict::Drop(DropReason::Malformed));
     assert_eq!(session.handle_timeout(at(100_000)), None, "a muted party is there");
     assert_eq!(side(&session, Side::A).downstream_jitter_ms, None);
 }
@@ -530,5 +537,5 @@ fn rtcp_from_another_host_is_refused() {
     let mut session = session();
     let rtcp = report(201, 0, &[]);
     let verdict = session.handle_packet(at(2), Side::A, 0, Component::Rtcp, address(STRANGER), &rtcp);
-    assert_eq!(verdict, Verdict::Drop(Reason::Source));
+    assert_eq!(verdict, Verdict::Drop(DropReason::Source));
 }

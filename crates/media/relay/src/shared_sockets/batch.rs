@@ -13,37 +13,37 @@ use std::ops::Range;
 use std::os::fd::AsRawFd;
 
 /// The most packets per system call.
-pub(crate) const BATCH: usize = 64;
+pub(crate) const MAX_BATCH_PACKETS: usize = 64;
 
 /// The buffers for one batch of incoming packets.
-pub(crate) struct Inbox(Vec<Incoming>);
+pub(crate) struct Inbox(Vec<IncomingPacket>);
 
 #[derive(Clone)]
 #[repr(C)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingPacket {
     /// [`PACKET_BYTES`] if the packet was truncated.
     pub(crate) length: usize,
     control_length: usize,
     control: [u8; CONTROL_BYTES],
     source: [u8; size_of::<libc::sockaddr_in6>()],
     /// Last, so that a small packet is next to the other fields in the cache.
-    pub(crate) buffer: [u8; PACKET_BYTES + srtp::TRAILER],
+    pub(crate) buffer: [u8; PACKET_BYTES + srtp::MAX_TRAILER_BYTES],
 }
 
 /// The forwarded packets that wait to be sent together. `T` identifies where each arrived.
 pub(crate) struct Outbox<T> {
-    packets: Vec<Outgoing<T>>,
+    packets: Vec<OutgoingPacket<T>>,
     bytes: Vec<u8>,
 }
 
-struct Outgoing<T> {
+struct OutgoingPacket<T> {
     envelope: Envelope,
     /// The UDP header and the packet, in [`Outbox::bytes`].
     bytes: Range<usize>,
     origin: T,
 }
 
-impl Incoming {
+impl IncomingPacket {
     /// The packet's source, destination and DSCP.
     pub(crate) fn details(&self) -> Option<(SocketAddr, SocketAddr, u8)> {
         let (destination, dscp) = wire::details(&self.control[..self.control_length])?;
@@ -53,11 +53,14 @@ impl Incoming {
 
 impl Inbox {
     pub(crate) fn new() -> Self {
-        Self(vec![Incoming { length: 0, control_length: 0, control: [0; _], source: [0; _], buffer: [0; _] }; BATCH])
+        Self(vec![
+            IncomingPacket { length: 0, control_length: 0, control: [0; _], source: [0; _], buffer: [0; _] };
+            MAX_BATCH_PACKETS
+        ])
     }
 
-    /// Reads up to [`BATCH`] packets without waiting.
-    pub(crate) fn receive(&mut self, socket: &Socket) -> &mut [Incoming] {
+    /// Reads up to [`MAX_BATCH_PACKETS`] packets without waiting.
+    pub(crate) fn receive(&mut self, socket: &Socket) -> &mut [IncomingPacket] {
         let (mut headers, mut parts) = empty();
         for ((header, part), incoming) in headers.iter_mut().zip(&mut parts).zip(&mut self.0) {
             *part = libc::iovec { iov_base: incoming.buffer.as_mut_ptr().cast(), iov_len: PACKET_BYTES };
@@ -68,8 +71,9 @@ impl Inbox {
             (message.msg_control, message.msg_controllen) = (incoming.control.as_mut_ptr().cast(), CONTROL_BYTES as _);
         }
         // SAFETY: each header points to buffers of the stated lengths, which nothing else uses during the call.
-        let count =
-            unsafe { libc::recvmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), BATCH as _, 0, std::ptr::null_mut()) };
+        let count = unsafe {
+            libc::recvmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), MAX_BATCH_PACKETS as _, 0, std::ptr::null_mut())
+        };
         let received = &mut self.0[..usize::try_from(count).unwrap_or(0)];
         for (incoming, header) in received.iter_mut().zip(&headers) {
             (incoming.length, incoming.control_length) = (header.msg_len as _, header.msg_hdr.msg_controllen as _);
@@ -94,13 +98,13 @@ impl<T: Copy> Outbox<T> {
         let (envelope, start) = (Envelope::new(from.local(component), to, from.dscp, packet)?, self.bytes.len());
         self.bytes.extend_from_slice(&envelope.udp);
         self.bytes.extend_from_slice(packet);
-        self.packets.push(Outgoing { envelope, bytes: start..self.bytes.len(), origin });
+        self.packets.push(OutgoingPacket { envelope, bytes: start..self.bytes.len(), origin });
         Ok(())
     }
 
     /// Sends all packets. `done` gets the origin of each, and its length unless the kernel refused it.
     pub(crate) fn flush(&mut self, sockets: &SharedSockets, worker: usize, mut done: impl FnMut(T, Option<usize>)) {
-        let is_ipv4 = |packet: &Outgoing<T>| packet.envelope.host.is_ipv4();
+        let is_ipv4 = |packet: &OutgoingPacket<T>| packet.envelope.host.is_ipv4();
         for mut rest in self.packets.chunk_by(|one, next| is_ipv4(one) == is_ipv4(next)) {
             while let Some(first) = rest.first() {
                 let sent = self.send(&sockets.group(worker, is_ipv4(first)).sender, rest);
@@ -117,10 +121,11 @@ impl<T: Copy> Outbox<T> {
         self.bytes.clear();
     }
 
-    /// Sends up to [`BATCH`] packets, as far as the first that the kernel refuses. Returns their number.
-    fn send(&self, socket: &Socket, packets: &[Outgoing<T>]) -> usize {
+    /// Sends up to [`MAX_BATCH_PACKETS`] packets, as far as the first that the kernel refuses. Returns their number.
+    fn send(&self, socket: &Socket, packets: &[OutgoingPacket<T>]) -> usize {
         let (mut headers, mut parts) = empty();
-        for ((header, part), Outgoing { envelope, bytes, .. }) in headers.iter_mut().zip(&mut parts).zip(packets) {
+        for ((header, part), OutgoingPacket { envelope, bytes, .. }) in headers.iter_mut().zip(&mut parts).zip(packets)
+        {
             let (bytes, control, message) = (&self.bytes[bytes.clone()], envelope.control(), &mut header.msg_hdr);
             *part = libc::iovec { iov_base: bytes.as_ptr().cast_mut().cast(), iov_len: bytes.len() };
             (message.msg_iov, message.msg_iovlen) = (std::ptr::from_mut(part), 1);
@@ -128,13 +133,14 @@ impl<T: Copy> Outbox<T> {
             (message.msg_control, message.msg_controllen) = (control.as_ptr().cast_mut().cast(), control.len() as _);
         }
         // SAFETY: so many headers point to live buffers of the stated lengths, which the kernel only reads.
-        let sent =
-            unsafe { libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), packets.len().min(BATCH) as _, 0) };
+        let sent = unsafe {
+            libc::sendmmsg(socket.as_raw_fd(), headers.as_mut_ptr(), packets.len().min(MAX_BATCH_PACKETS) as _, 0)
+        };
         usize::try_from(sent).unwrap_or(0)
     }
 }
 
-const fn empty() -> ([libc::mmsghdr; BATCH], [libc::iovec; BATCH]) {
+const fn empty() -> ([libc::mmsghdr; MAX_BATCH_PACKETS], [libc::iovec; MAX_BATCH_PACKETS]) {
     // SAFETY: both consist of integers and raw pointers.
     unsafe { std::mem::zeroed() }
 }

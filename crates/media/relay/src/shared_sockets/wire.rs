@@ -9,8 +9,8 @@ use std::net::{IpAddr, SocketAddr};
 /// Room for a packet's two control messages.
 pub(super) const CONTROL_BYTES: usize = 72;
 /// The alignment of a control message, and the size of its length field. Its level and type follow.
-const WORD: usize = size_of::<usize>();
-const HEADER: usize = size_of::<libc::cmsghdr>();
+const WORD_BYTES: usize = size_of::<usize>();
+const CMSG_HEADER_BYTES: usize = size_of::<libc::cmsghdr>();
 
 /// What a raw socket needs to send a packet.
 pub(super) struct Envelope {
@@ -59,11 +59,11 @@ impl Envelope {
     }
 
     fn add_control(&mut self, level: i32, kind: i32, data: &[u8]) {
-        let message = &mut self.control[self.control_length..][..HEADER + data.len()];
-        message[..WORD].copy_from_slice(&(HEADER + data.len()).to_ne_bytes());
-        message[WORD..HEADER].copy_from_slice([level, kind].map(i32::to_ne_bytes).as_flattened());
-        message[HEADER..].copy_from_slice(data);
-        self.control_length += message.len().next_multiple_of(WORD);
+        let message = &mut self.control[self.control_length..][..CMSG_HEADER_BYTES + data.len()];
+        message[..WORD_BYTES].copy_from_slice(&(CMSG_HEADER_BYTES + data.len()).to_ne_bytes());
+        message[WORD_BYTES..CMSG_HEADER_BYTES].copy_from_slice([level, kind].map(i32::to_ne_bytes).as_flattened());
+        message[CMSG_HEADER_BYTES..].copy_from_slice(data);
+        self.control_length += message.len().next_multiple_of(WORD_BYTES);
     }
 }
 
@@ -89,14 +89,14 @@ pub(super) fn request_details(socket: &Socket, is_ipv4: bool) -> io::Result<()> 
 pub(super) fn details(mut control: &[u8]) -> Option<(SocketAddr, u8)> {
     let (mut destination, mut class) = (None, 0);
     while let Some(length) = field(control, 0).map(usize::from_ne_bytes) {
-        let data = control.get(HEADER..length)?;
-        match [field(control, WORD)?, field(control, WORD + 4)?].map(i32::from_ne_bytes) {
+        let data = control.get(CMSG_HEADER_BYTES..length)?;
+        match [field(control, WORD_BYTES)?, field(control, WORD_BYTES + 4)?].map(i32::from_ne_bytes) {
             [IPPROTO_IP, IP_ORIGDSTADDR] | [IPPROTO_IPV6, IPV6_ORIGDSTADDR] => destination = address(data),
             [IPPROTO_IP, IP_TOS] => class = *data.first()?,
             [IPPROTO_IPV6, IPV6_TCLASS] => class = i32::from_ne_bytes(field(data, 0)?) as u8,
             _ => {}
         }
-        control = control.get(length.next_multiple_of(WORD)..).unwrap_or_default();
+        control = control.get(length.next_multiple_of(WORD_BYTES)..).unwrap_or_default();
     }
     Some((destination?, class >> 2))
 }

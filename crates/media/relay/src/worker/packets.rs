@@ -1,24 +1,24 @@
 //! The packet path of one session: reads its sockets, asks the session core, and sends.
 
 use super::PACKET_BYTES;
-use crate::counters::Tally;
+use crate::counters::LocalCounters;
 use crate::session::{Session, Transmit, Verdict};
 use crate::shared_sockets::Outbox;
-use crate::slots::{Slot, Token};
-use crate::{Component, Reason, Rtcp, Side};
+use crate::slots::{SessionSlot, SocketToken};
+use crate::{Component, DropReason, RtcpPacket, Side};
 use primitives::clock::Instant;
 use std::net::SocketAddr;
 
 /// The most packets read from one socket in one iteration of the worker's loop.
-const BURST: usize = 16;
+const MAX_BURST_PACKETS: usize = 16;
 /// The most packets skipped on one socket after a pause: over a minute of audio. It keeps a flood from holding the worker.
-const BACKLOG: usize = 4096;
+const MAX_SKIPPED_PACKETS: usize = 4096;
 
 /// Where the outcome of a packet goes.
-pub(super) struct Output<'w> {
-    pub(super) tally: &'w mut Tally,
+pub(super) struct PacketOutput<'w> {
+    pub(super) tally: &'w mut LocalCounters,
     /// Takes a packet that leaves through a shared socket. The worker counts it when flushing.
-    pub(super) outbox: Option<&'w mut Outbox<Token>>,
+    pub(super) outbox: Option<&'w mut Outbox<SocketToken>>,
 }
 
 /// Shows a session a packet that is not forwarded.
@@ -37,13 +37,20 @@ pub(super) fn skip(
     }
 }
 
-impl Slot {
+impl SessionSlot {
     /// Reads a ready socket once, or in a burst if it was also ready in the previous round.
-    pub(super) fn read(&mut self, now: Instant, round: u16, token: Token, buffer: &mut [u8], tally: &mut Tally) {
+    pub(super) fn read(
+        &mut self,
+        now: Instant,
+        round: u16,
+        token: SocketToken,
+        buffer: &mut [u8],
+        tally: &mut LocalCounters,
+    ) {
         let (stream, side) = (usize::from(token.stream), token.side.index());
         let Some(sides) = self.ready.get_mut(stream) else { return };
         let last = std::mem::replace(&mut sides[side][token.component as usize], round);
-        let burst = if last == round.wrapping_sub(1) { BURST } else { 1 };
+        let burst = if last == round.wrapping_sub(1) { MAX_BURST_PACKETS } else { 1 };
         if self.service.is_some() && token.component == Component::Rtp {
             self.session
                 .sample_dscp(token.side, token.stream, || self.endpoints[stream][side].rtp.as_ref()?.peek_dscp());
@@ -51,26 +58,39 @@ impl Slot {
         self.read_burst(now, burst, token, buffer, tally);
     }
 
-    fn read_burst(&mut self, now: Instant, burst: usize, token: Token, buffer: &mut [u8], tally: &mut Tally) {
+    fn read_burst(
+        &mut self,
+        now: Instant,
+        burst: usize,
+        token: SocketToken,
+        buffer: &mut [u8],
+        tally: &mut LocalCounters,
+    ) {
         for _ in 0..burst {
             let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
             let Some(socket) = endpoint.socket(token.component) else { break };
             let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
-            self.pass(now, token, source, buffer, length, Output { tally, outbox: None });
+            self.pass(now, token, source, buffer, length, PacketOutput { tally, outbox: None });
         }
     }
 
     /// Forwards what is left in the sockets of an endpoint that has become shared, and closes them.
-    pub(super) fn close_sockets(&mut self, now: Instant, token: Token, buffer: &mut [u8], tally: &mut Tally) {
+    pub(super) fn close_sockets(
+        &mut self,
+        now: Instant,
+        token: SocketToken,
+        buffer: &mut [u8],
+        tally: &mut LocalCounters,
+    ) {
         for component in [Component::Rtp, Component::Rtcp] {
-            self.read_burst(now, BACKLOG, Token { component, ..token }, buffer, tally);
+            self.read_burst(now, MAX_SKIPPED_PACKETS, SocketToken { component, ..token }, buffer, tally);
         }
         let endpoint = &mut self.endpoints[usize::from(token.stream)][token.side.index()];
         (endpoint.rtp, endpoint.rtcp) = (None, None);
     }
 
     /// Counts a packet that the worker dropped without the session's verdict.
-    pub(super) fn count_drop(&mut self, token: Token, reason: Reason, tally: &mut Tally) {
+    pub(super) fn count_drop(&mut self, token: SocketToken, reason: DropReason, tally: &mut LocalCounters) {
         self.session.handle_drop(token.side, token.stream, reason);
         tally.dropped(reason);
     }
@@ -80,7 +100,7 @@ impl Slot {
         for (stream, sides) in (0_u8..).zip(&self.endpoints) {
             for (side, endpoint) in Side::BOTH.into_iter().zip(sides) {
                 for (component, socket) in endpoint.sockets() {
-                    for _ in 0..BACKLOG {
+                    for _ in 0..MAX_SKIPPED_PACKETS {
                         let Ok((length, source)) = socket.recv_from(&mut buffer[..PACKET_BYTES]) else { break };
                         skip(&mut self.session, now, (side, stream, component), source, &mut buffer[..length]);
                     }
@@ -93,16 +113,16 @@ impl Slot {
     pub(super) fn pass(
         &mut self,
         now: Instant,
-        token: Token,
+        token: SocketToken,
         source: SocketAddr,
         buffer: &mut [u8],
         length: usize,
-        Output { tally, outbox }: Output<'_>,
+        PacketOutput { tally, outbox }: PacketOutput<'_>,
     ) {
         if length == PACKET_BYTES {
-            return self.count_drop(token, Reason::Malformed, tally);
+            return self.count_drop(token, DropReason::Malformed, tally);
         }
-        let Token { stream, side, component, .. } = token;
+        let SocketToken { stream, side, component, .. } = token;
         if self.session.handle_handshake(now, side, stream, component, source, &buffer[..length]) {
             self.endpoints[usize::from(stream)][side.index()].confirm(component);
             return self.answer(now);
@@ -115,7 +135,7 @@ impl Slot {
             }
         };
         let stream = self.session.demultiplex(side, stream, &buffer[..length]);
-        let token = Token { stream, ..token };
+        let token = SocketToken { stream, ..token };
         match self.session.handle_packet(now, side, stream, component, source, &buffer[..length]) {
             Verdict::Forward { is_rtcp, .. }
                 if self.service.is_some() && self.serve(now, token, &buffer[..length], is_rtcp, tally) =>
@@ -146,7 +166,7 @@ impl Slot {
                         Some((port, outbox)) => outbox.push(token, (port, component), &buffer[..length], to),
                         None => from.send_to(component, &buffer[..length], to).map(|bytes| tally.forwarded(bytes)),
                     };
-                    sent.map_err(|_| Reason::Send)
+                    sent.map_err(|_| DropReason::Send)
                 });
                 sent.unwrap_or_else(|reason| self.count_drop(token, reason, tally));
             }
@@ -165,10 +185,10 @@ impl Slot {
 
     /// Whether the engine needs a packet that cannot be forwarded for this `reason`: the other side is a local party,
     /// which has no address, or it holds while the other calls of a bridge still listen.
-    fn is_for_engine(&self, token: Token, reason: Reason) -> bool {
+    fn is_for_engine(&self, token: SocketToken, reason: DropReason) -> bool {
         let Some(service) = &self.service else { return false };
         let is_mixed = || !service.engine.plan().links.is_empty() && self.session.may_send(token.side, token.stream);
-        reason == Reason::NoRemote || (reason == Reason::Held && is_mixed())
+        reason == DropReason::NoRemote || (reason == DropReason::Held && is_mixed())
     }
 
     /// Runs due handshake timers.
@@ -191,11 +211,11 @@ impl Slot {
     }
 
     /// Copies an RTCP packet, with its original addresses, to the session's RTCP receiver (tap), if it has one.
-    fn mirror_rtcp(&self, token: Token, from: SocketAddr, packet: &[u8]) {
+    fn mirror_rtcp(&self, token: SocketToken, from: SocketAddr, packet: &[u8]) {
         let Some(tap) = &self.tap else { return };
         let endpoint = &self.endpoints[usize::from(token.stream)][token.side.index()];
         if let Some(to) = endpoint.local(token.component) {
-            tap(Rtcp { from, to, packet });
+            tap(RtcpPacket { from, to, packet });
         }
     }
 }

@@ -3,12 +3,12 @@
 //! A new port starts with sockets of its own, because binding them proves that no other program uses it.
 
 use super::Worker;
-use super::packets::Output;
-use crate::port_pool::Pair;
-use crate::shared_sockets::{BATCH, Inbox, Outbox, SharedSockets};
-use crate::slots::{Slot, Slots, Token};
-use crate::sys::{Poller, Ready};
-use crate::{Component, Reason, SessionId, Side};
+use super::packets::PacketOutput;
+use crate::port_pool::PortPair;
+use crate::shared_sockets::{Inbox, MAX_BATCH_PACKETS, Outbox, SharedSockets};
+use crate::slots::{SessionSlot, SessionSlots, SocketToken};
+use crate::sys::{Poller, ReadyEvents};
+use crate::{Component, DropReason, SessionId, Side};
 use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
 use socket2::Socket;
@@ -18,28 +18,28 @@ use std::os::fd::AsFd;
 use std::sync::Arc;
 
 /// The most batches per round from each of a group's receivers. Flooded ports thus get little of a busy worker.
-const BATCHES: [usize; 2] = [8, 1];
+const MAX_BATCHES_PER_ROUND: [usize; 2] = [8, 1];
 /// The most batches skipped on one socket after a pause: more than its buffer holds.
-const BACKLOG: usize = 512;
+const MAX_SKIPPED_BATCHES: usize = 512;
 
 /// A worker's state for its shared sockets.
-pub(super) struct Sharing {
+pub(super) struct SharedSocketState {
     sockets: Arc<SharedSockets>,
     inbox: Inbox,
-    outbox: Outbox<Token>,
-    owners: Owners,
+    outbox: Outbox<SocketToken>,
+    owners: PortOwners,
     /// The sessions that have changed in this round.
     changed: Vec<SessionId>,
 }
 
 /// The last user of each RTP address. Entries are never removed, so each use checks its entry.
 #[derive(Default)]
-struct Owners(FxHashMap<SocketAddr, Token>);
+struct PortOwners(FxHashMap<SocketAddr, SocketToken>);
 
-impl Owners {
-    fn find<'s>(&self, slots: &'s mut Slots, local: SocketAddr) -> Option<(&'s mut Slot, Token)> {
+impl PortOwners {
+    fn find<'s>(&self, slots: &'s mut SessionSlots, local: SocketAddr) -> Option<(&'s mut SessionSlot, SocketToken)> {
         let component = if local.port() & 1 == 0 { Component::Rtp } else { Component::Rtcp };
-        let token = Token { component, ..*self.0.get(&SocketAddr::new(local.ip(), local.port() & !1))? };
+        let token = SocketToken { component, ..*self.0.get(&SocketAddr::new(local.ip(), local.port() & !1))? };
         let slot = slots.at(token.slot)?;
         let port = slot.endpoints.get(usize::from(token.stream))?[token.side.index()].shared.as_ref()?;
         let is_open = component == Component::Rtp || !slot.session.is_muxed(token.side, token.stream);
@@ -47,16 +47,18 @@ impl Owners {
     }
 }
 
-impl Sharing {
+impl SharedSocketState {
     pub(super) fn new(sockets: Arc<SharedSockets>, worker: usize, poller: &Poller) -> io::Result<Self> {
         receivers(&sockets, worker).try_for_each(|(token, (socket, _))| poller.add(socket.as_fd(), token))?;
-        Ok(Self { sockets, inbox: Inbox::new(), outbox: Outbox::new(), owners: Owners::default(), changed: vec![] })
+        Ok(Self { sockets, inbox: Inbox::new(), outbox: Outbox::new(), owners: PortOwners::default(), changed: vec![] })
     }
 }
 
 /// A worker's receivers with their epoll tokens, which name no slot, and their batches per round.
 fn receivers(sockets: &SharedSockets, worker: usize) -> impl Iterator<Item = (u64, (&Socket, usize))> {
-    (0..Token::WAKEUP).rev().zip(sockets.groups(worker).iter().flat_map(|group| group.receivers.iter().zip(BATCHES)))
+    (0..SocketToken::WAKEUP)
+        .rev()
+        .zip(sockets.groups(worker).iter().flat_map(|group| group.receivers.iter().zip(MAX_BATCHES_PER_ROUND)))
 }
 
 impl Worker {
@@ -68,11 +70,11 @@ impl Worker {
     /// Moves the streams of changed sessions to the shared sockets. Video stays, because its bursts exceed a port's
     /// share of them.
     pub(super) fn share_changed(&mut self, now: Instant, buffer: &mut [u8]) {
-        let Some(Sharing { sockets, owners, changed, .. }) = &mut self.sharing else { return };
+        let Some(SharedSocketState { sockets, owners, changed, .. }) = &mut self.sharing else { return };
         for id in changed.drain(..) {
             let (Some(index), Some(slot)) = (self.slots.index_of(id), self.slots.by_id(id)) else { continue };
             for (stream, side) in (0..slot.endpoints.len() as u8).flat_map(|it| Side::BOTH.map(|side| (it, side))) {
-                let token = Token { slot: index, stream, side, component: Component::Rtp };
+                let token = SocketToken { slot: index, stream, side, component: Component::Rtp };
                 let endpoint = &mut slot.endpoints[usize::from(stream)][side.index()];
                 let Some(rtp) = endpoint.local(Component::Rtp) else { continue };
                 if endpoint.shared.is_none() && slot.session.is_audio_or_fax(stream) {
@@ -89,8 +91,8 @@ impl Worker {
     }
 
     /// Forwards the packets of the shared sockets that are ready. Returns whether more may be waiting.
-    pub(super) fn read_shared(&mut self, now: Instant, ready: &Ready) -> bool {
-        let Some(Sharing { sockets, inbox, outbox, owners, .. }) = &mut self.sharing else { return false };
+    pub(super) fn read_shared(&mut self, now: Instant, ready: &ReadyEvents) -> bool {
+        let Some(SharedSocketState { sockets, inbox, outbox, owners, .. }) = &mut self.sharing else { return false };
         let mut is_full = |socket: &Socket| {
             let batch = inbox.receive(socket);
             for packet in batch.iter_mut() {
@@ -98,14 +100,18 @@ impl Worker {
                 let Some((slot, token)) = owners.find(&mut self.slots, local) else {
                     let shared = &self.handle.shared;
                     if let Some(address) = shared.options.addresses.iter().position(|ip| *ip == local.ip()) {
-                        shared.handle_stray(now, self.index, Pair { address: address as u8, port: local.port() & !1 });
+                        shared.handle_stray(
+                            now,
+                            self.index,
+                            PortPair { address: address as u8, port: local.port() & !1 },
+                        );
                     }
                     continue;
                 };
                 if slot.service.is_some() && token.component == Component::Rtp {
                     slot.session.sample_dscp(token.side, token.stream, || Some((source, dscp)));
                 }
-                let output = Output { tally: &mut self.tally, outbox: Some(&mut *outbox) };
+                let output = PacketOutput { tally: &mut self.tally, outbox: Some(&mut *outbox) };
                 slot.pass(now, token, source, &mut packet.buffer, packet.length, output);
                 slot.offload(&self.handle.shared, self.index, token);
                 self.timers.arm(slot);
@@ -113,10 +119,10 @@ impl Worker {
             }
             outbox.flush(sockets, self.index, |origin, sent| match (sent, self.slots.at(origin.slot)) {
                 (Some(bytes), _) => self.tally.forwarded(bytes),
-                (None, Some(slot)) => slot.count_drop(origin, Reason::Send, &mut self.tally),
+                (None, Some(slot)) => slot.count_drop(origin, DropReason::Send, &mut self.tally),
                 (None, None) => {}
             });
-            batch.len() == BATCH
+            batch.len() == MAX_BATCH_PACKETS
         };
         let mut has_more = false;
         for (token, (socket, batches)) in receivers(sockets, self.index) {
@@ -125,11 +131,11 @@ impl Worker {
         has_more
     }
 
-    /// Empties the shared sockets, like [`Slot::skip_backlog`].
+    /// Empties the shared sockets, like [`SessionSlot::skip_backlog`].
     pub(super) fn skip_shared_backlog(&mut self, now: Instant) {
-        let Some(Sharing { sockets, inbox, owners, .. }) = &mut self.sharing else { return };
+        let Some(SharedSocketState { sockets, inbox, owners, .. }) = &mut self.sharing else { return };
         for (_, (socket, _)) in receivers(sockets, self.index) {
-            for _ in 0..BACKLOG {
+            for _ in 0..MAX_SKIPPED_BATCHES {
                 let batch = inbox.receive(socket);
                 for packet in batch.iter_mut() {
                     let Some((source, local, _)) = packet.details() else { continue };
@@ -137,7 +143,7 @@ impl Worker {
                     let port = (token.side, token.stream, token.component);
                     super::packets::skip(&mut slot.session, now, port, source, &mut packet.buffer[..packet.length]);
                 }
-                if batch.len() < BATCH {
+                if batch.len() < MAX_BATCH_PACKETS {
                     break;
                 }
             }

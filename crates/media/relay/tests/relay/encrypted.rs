@@ -3,9 +3,10 @@
 use primitives::clock::{Instant, Wall};
 use relay::session::{Session, Verdict};
 use relay::{
-    Component, Event, Options, Payload, PayloadKind, Port, Protection, Protocol, Reason, Relay, Rtcp, Side, Update,
+    Component, DropReason, Event, Options, Payload, PayloadKind, PortRequest, Protection, Protocol, Relay, RtcpPacket,
+    Side, Update,
 };
-use srtp::{Keys, Progress, Protector, Suite, TRAILER, Unprotector};
+use srtp::{IndexSnapshot, Keys, MAX_TRAILER_BYTES, Protector, Suite, Unprotector};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::sync::mpsc::channel;
@@ -13,7 +14,7 @@ use std::time::Duration;
 
 const A: &str = "192.0.2.1:4000";
 const B: &str = "198.51.100.1:6000";
-const ELSEWHERE: &str = "203.0.113.66:4000";
+const OTHER_ADDRESS: &str = "203.0.113.66:4000";
 const TODAY: Wall = Wall(1_790_000_000_000);
 
 fn address(text: &str) -> SocketAddr {
@@ -41,12 +42,12 @@ struct Phone {
 impl Phone {
     fn new(protection: &Protection) -> Self {
         let Protection::Keys { ours, theirs } = protection else { panic!("a phone with keys") };
-        let begin = Progress::default();
+        let begin = IndexSnapshot::default();
         Self { protector: Protector::new(theirs), unprotector: Unprotector::new(ours, &begin, TODAY) }
     }
 
     fn seal(&mut self, packet: &[u8]) -> Vec<u8> {
-        let mut buffer = [packet, &[0; TRAILER]].concat();
+        let mut buffer = [packet, &[0; MAX_TRAILER_BYTES]].concat();
         let sealed = match is_report(packet) {
             true => self.protector.seal_rtcp(&mut buffer, packet.len()),
             false => self.protector.seal_rtp(&mut buffer, packet.len()),
@@ -79,7 +80,7 @@ fn rtp(payload_type: u8, sequence: u16) -> Vec<u8> {
     packet
 }
 
-const REPORT: [u8; 8] = [0x80, 201, 0, 1, 0, 0, 0, 7];
+const RECEIVER_REPORT: [u8; 8] = [0x80, 201, 0, 1, 0, 0, 0, 7];
 
 fn update(side: Side, protection: Protection) -> Update {
     let remote = if side == Side::A { A } else { B };
@@ -101,8 +102,8 @@ fn session(a: Protection, b: Protection) -> Session {
 }
 
 /// A packet from one side, as it is forwarded to the other.
-fn pass(session: &mut Session, ms: u64, side: Side, source: &str, packet: &[u8]) -> Result<Vec<u8>, Reason> {
-    let mut buffer = [packet, &[0; TRAILER]].concat();
+fn pass(session: &mut Session, ms: u64, side: Side, source: &str, packet: &[u8]) -> Result<Vec<u8>, DropReason> {
+    let mut buffer = [packet, &[0; MAX_TRAILER_BYTES]].concat();
     let length = session.open(at(ms), side, 0, Component::Rtp, &mut buffer[..packet.len()])?;
     match session.handle_packet(at(ms), side, 0, Component::Rtp, address(source), &buffer[..length]) {
         Verdict::Forward { payload_type, is_rtcp, .. } => {
@@ -126,9 +127,13 @@ fn an_encrypted_side_and_a_plain_one_hear_each_other() {
         let sealed = pass(&mut session, 1, Side::B, B, &rtp(8, 1)).expect("forwarded");
         assert_ne!(sealed[12..172], rtp(8, 1)[12..]);
         assert_eq!(phone.open(&sealed), rtp(8, 1), "{suite}");
-        assert_eq!(pass(&mut session, 2, Side::A, A, &phone.seal(&REPORT)), Ok(REPORT.to_vec()), "{suite}");
-        let sealed = pass(&mut session, 2, Side::B, B, &REPORT).expect("forwarded");
-        assert_eq!(phone.open(&sealed), REPORT, "{suite}");
+        assert_eq!(
+            pass(&mut session, 2, Side::A, A, &phone.seal(&RECEIVER_REPORT)),
+            Ok(RECEIVER_REPORT.to_vec()),
+            "{suite}"
+        );
+        let sealed = pass(&mut session, 2, Side::B, B, &RECEIVER_REPORT).expect("forwarded");
+        assert_eq!(phone.open(&sealed), RECEIVER_REPORT, "{suite}");
     }
 }
 
@@ -150,7 +155,7 @@ fn two_encrypted_sides_have_keys_and_suites_of_their_own() {
 }
 
 #[test]
-fn digits_are_counted_and_get_their_number_before_they_are_sealed() {
+fn digits_are_counted_and_renumbered_before_encryption() {
     let both = [protected(Suite::AeadAes128Gcm, 1), protected(Suite::AesCm128HmacSha1_32, 11)];
     let mut phones = both.each_ref().map(Phone::new);
     let [a, b] = both;
@@ -167,14 +172,14 @@ fn digits_are_counted_and_get_their_number_before_they_are_sealed() {
 #[test]
 fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
-    for (source, reported) in [(A, Some(Event::Unreadable { side: Side::A })), (ELSEWHERE, None)] {
+    for (source, reported) in [(A, Some(Event::Unreadable { side: Side::A })), (OTHER_ADDRESS, None)] {
         let mut session = session(protection.clone(), Protection::Clear);
         session.handle_answer(at(0));
         let mut foreign = Phone::new(&protected(Suite::AesCm128HmacSha1_80, 7));
         for n in 1..=100 {
             let sealed = foreign.seal(&rtp(8, n));
-            assert_eq!(pass(&mut session, u64::from(n) * 20, Side::A, source, &sealed), Err(Reason::Forged));
-            session.handle_undecrypted(Side::A, 0, address(source), Reason::Forged);
+            assert_eq!(pass(&mut session, u64::from(n) * 20, Side::A, source, &sealed), Err(DropReason::Forged));
+            session.handle_undecrypted(Side::A, 0, address(source), DropReason::Forged);
             pass(&mut session, u64::from(n) * 20, Side::B, B, &rtp(8, n)).expect("forwarded");
         }
         assert_eq!(session.poll_unreadable(at(10_000), Duration::from_secs(10)), reported);
@@ -182,31 +187,35 @@ fn a_party_with_wrong_keys_is_reported_and_no_other_source_is_latched() {
 }
 
 #[test]
-fn a_side_that_is_to_be_encrypted_takes_and_gets_nothing_plain() {
+fn side_awaiting_keys_neither_sends_nor_receives_plain_rtp() {
     let protection = protected(Suite::AesCm128HmacSha1_80, 1);
     let mut phone = Phone::new(&protection);
     let mut session = session(Protection::Awaited, Protection::Clear);
-    assert_eq!(pass(&mut session, 1, Side::A, A, &rtp(8, 1)), Err(Reason::Keyless));
-    assert_eq!(pass(&mut session, 1, Side::B, B, &rtp(8, 1)), Err(Reason::Keyless));
+    assert_eq!(pass(&mut session, 1, Side::A, A, &rtp(8, 1)), Err(DropReason::Keyless));
+    assert_eq!(pass(&mut session, 1, Side::B, B, &rtp(8, 1)), Err(DropReason::Keyless));
     session.handle_update(at(2), update(Side::A, protection));
-    assert_eq!(pass(&mut session, 3, Side::A, A, &rtp(8, 2)), Err(Reason::Forged));
-    assert_eq!(pass(&mut session, 3, Side::A, A, &REPORT), Err(Reason::Malformed));
+    assert_eq!(pass(&mut session, 3, Side::A, A, &rtp(8, 2)), Err(DropReason::Forged));
+    assert_eq!(pass(&mut session, 3, Side::A, A, &RECEIVER_REPORT), Err(DropReason::Malformed));
     let sealed = phone.seal(&rtp(8, 3));
     assert_eq!(pass(&mut session, 4, Side::A, A, &sealed), Ok(rtp(8, 3)));
-    assert_eq!(pass(&mut session, 4, Side::A, A, &sealed), Err(Reason::Repeated));
+    assert_eq!(pass(&mut session, 4, Side::A, A, &sealed), Err(DropReason::Repeated));
     let a = session.stats(at(0)).side(Side::A).expect("one stream").clone();
-    assert_eq!((a.packets, a.dropped.of(Reason::Forged), a.dropped.of(Reason::Repeated)), (1, 1, 1));
+    assert_eq!((a.packets, a.dropped.of(DropReason::Forged), a.dropped.of(DropReason::Repeated)), (1, 1, 1));
     // An end-to-end encrypted packet cannot be forwarded to a side that uses our keys.
     session.handle_update(at(5), update(Side::B, Protection::Passed));
-    assert_eq!(pass(&mut session, 6, Side::B, B, &rtp(8, 2)), Err(Reason::Keyless));
+    assert_eq!(pass(&mut session, 6, Side::B, B, &rtp(8, 2)), Err(DropReason::Keyless));
 }
 
 #[test]
-fn what_keeps_a_nat_open_needs_no_keys() {
+fn nat_keepalives_need_no_keys() {
     let protection = protected(Suite::AeadAes128Gcm, 1);
     let (mut phone, mut session) = (Phone::new(&protection), session(protection, Protection::Clear));
-    session.expect([address(ELSEWHERE).ip(), address(B).ip()]);
-    assert_eq!(pass(&mut session, 1, Side::A, ELSEWHERE, b"\r\n"), Err(Reason::Malformed), "it goes no further");
+    session.expect([address(OTHER_ADDRESS).ip(), address(B).ip()]);
+    assert_eq!(
+        pass(&mut session, 1, Side::A, OTHER_ADDRESS, b"\r\n"),
+        Err(DropReason::Malformed),
+        "it goes no further"
+    );
     let to = |session: &mut Session| match session.handle_packet(
         at(2),
         Side::B,
@@ -218,7 +227,7 @@ fn what_keeps_a_nat_open_needs_no_keys() {
         Verdict::Forward { to, .. } => Some(to),
         Verdict::Drop(_) => None,
     };
-    assert_eq!(to(&mut session), Some(address(ELSEWHERE)), "and tells where the party is");
+    assert_eq!(to(&mut session), Some(address(OTHER_ADDRESS)), "and tells where the party is");
     // One authenticated packet outweighs two unauthenticated ones.
     let elsewhere = "203.0.113.99:1234";
     assert_eq!(pass(&mut session, 3, Side::A, elsewhere, &phone.seal(&rtp(8, 1))), Ok(rtp(8, 1)));
@@ -235,7 +244,7 @@ fn packets_under_the_former_keys_may_come_late() {
     session.handle_update(at(1_000), update(Side::A, next));
     assert_eq!(pass(&mut session, 1_001, Side::A, A, &old.seal(&rtp(8, 2))), Ok(rtp(8, 2)));
     assert_eq!(pass(&mut session, 1_020, Side::A, A, &new.seal(&rtp(8, 3))), Ok(rtp(8, 3)));
-    assert_eq!(pass(&mut session, 4_001, Side::A, A, &old.seal(&rtp(8, 4))), Err(Reason::Forged));
+    assert_eq!(pass(&mut session, 4_001, Side::A, A, &old.seal(&rtp(8, 4))), Err(DropReason::Forged));
     let sealed = pass(&mut session, 4_002, Side::B, B, &rtp(8, 1)).expect("forwarded");
     assert_eq!(new.open(&sealed), rtp(8, 1));
 }
@@ -278,7 +287,7 @@ fn play(session: &mut Session, phone: &mut Phone, sequences: impl IntoIterator<I
 }
 
 /// The session of a node that takes the call over `ms` after [`TODAY`].
-fn take_over(protection: &Protection, progress: Option<Arc<[Progress; 2]>>, ms: u64) -> Session {
+fn take_over(protection: &Protection, progress: Option<Arc<[IndexSnapshot; 2]>>, ms: u64) -> Session {
     let mut next = Session::new(at(7), 1, Duration::from_secs(60));
     next.introduce(at(7), Wall(TODAY.0 + ms), None);
     next.handle_update(at(7), Update { progress, resumes: true, ..update(Side::A, protection.clone()) });
@@ -297,7 +306,7 @@ fn no_index_is_reused_over_several_takeovers_whatever_the_checkpoint_has() {
         play(&mut session, &mut phone, 910..1_200);
         // The sender restarts its sequence at each takeover, and every node starts from the same checkpoint.
         for (takeover, first) in [(1, 20), (2, 20), (3, 950), (4, 65_500)] {
-            let report = pass(&mut session, 10, Side::B, B, &REPORT).expect("forwarded");
+            let report = pass(&mut session, 10, Side::B, B, &RECEIVER_REPORT).expect("forwarded");
             phone.open(&report);
             session = take_over(&protection, progress.clone(), 4_000 + takeover);
             assert_eq!(play(&mut session, &mut phone, (0..100).map(|n: u16| n.wrapping_add(first))), 100);
@@ -322,7 +331,7 @@ fn rtcp_matches_a_replaced_ssrc_in_both_directions() {
     let (mut phone, mut session) = (Phone::new(&protection), take_over(&protection, None, 1));
     let ssrc = pass(&mut session, 10, Side::B, B, &rtp(8, 1)).expect("forwarded")[8..12].to_vec();
     assert_ne!(ssrc, [0, 0, 0, 7]);
-    let with_name = |ssrc: &[u8]| [&REPORT[..4], ssrc, &[0x81, 202, 0, 2], ssrc, &[1, 1, b'x', 0]].concat();
+    let with_name = |ssrc: &[u8]| [&RECEIVER_REPORT[..4], ssrc, &[0x81, 202, 0, 2], ssrc, &[1, 1, b'x', 0]].concat();
     let sealed = pass(&mut session, 10, Side::B, B, &with_name(&[0, 0, 0, 7])).expect("forwarded");
     assert_eq!(phone.open(&sealed), with_name(&ssrc));
     let about = |ssrc: &[u8]| [&[0x81, 201, 0, 7, 0, 0, 0, 9], ssrc, &[0; 20]].concat();
@@ -396,13 +405,13 @@ fn hear(party: &UdpSocket) -> Vec<u8> {
 
 /// Side A multiplexes RTCP with RTP and side B does not. The tap receives the reports decrypted.
 #[test]
-fn on_sockets_too_and_reports_are_reported_decrypted() {
+fn srtp_works_on_sockets_and_tapped_rtcp_is_decrypted() {
     let mut options = Options::new(vec![Ipv4Addr::new(127, 0, 7, 30).into()], 30000..=30099);
     options.workers = 1;
     let relay = Relay::start(options).expect("started");
     let (sender, copies) = channel();
-    let tap = move |rtcp: Rtcp<'_>| sender.send(rtcp.packet.to_vec()).expect("the test listens");
-    let port = Port { peer: Ipv4Addr::LOCALHOST.into(), held: None };
+    let tap = move |rtcp: RtcpPacket<'_>| sender.send(rtcp.packet.to_vec()).expect("the test listens");
+    let port = PortRequest { peer: Ipv4Addr::LOCALHOST.into(), held: None };
     let call = relay.handle().allocate_for(&[[port; 2]], Box::new(|_| {}), Some(Box::new(tap))).expect("ports");
     let (parties, reports) = ([party(), party()], party());
     let both = [protected(Suite::AeadAes256Gcm, 1), protected(Suite::AesCm128HmacSha1_80, 11)];
@@ -422,12 +431,12 @@ fn on_sockets_too_and_reports_are_reported_decrypted() {
             assert_eq!(phones[from.other().index()].open(&heard), rtp(0, n));
         }
     }
-    parties[0].send_to(&phones[0].seal(&REPORT), local[0]).expect("sent");
-    assert_eq!(phones[1].open(&hear(&reports)), REPORT);
-    assert_eq!(copies.recv_timeout(Duration::from_secs(10)).as_deref(), Ok(&REPORT[..]));
+    parties[0].send_to(&phones[0].seal(&RECEIVER_REPORT), local[0]).expect("sent");
+    assert_eq!(phones[1].open(&hear(&reports)), RECEIVER_REPORT);
+    assert_eq!(copies.recv_timeout(Duration::from_secs(10)).as_deref(), Ok(&RECEIVER_REPORT[..]));
     let beside = SocketAddr::new(local[1].ip(), local[1].port() + 1);
-    reports.send_to(&phones[1].seal(&REPORT), beside).expect("sent");
-    assert_eq!(phones[0].open(&hear(&parties[0])), REPORT);
+    reports.send_to(&phones[1].seal(&RECEIVER_REPORT), beside).expect("sent");
+    assert_eq!(phones[0].open(&hear(&parties[0])), RECEIVER_REPORT);
     // The longest packet that is taken can still be sealed.
     let long = [&rtp(0, 30)[..], &[7; 1859]].concat();
     let sealed = phones[1].seal(&long);

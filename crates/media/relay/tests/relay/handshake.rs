@@ -1,16 +1,16 @@
 //! A side that gets its keys by a handshake of DTLS on the port of its audio.
 
-use dtls::{Endpoint, Failure, Identity, Output, Terms};
+use dtls::{Endpoint, Identity, KeyExchangeError, Output, SdpParameters};
 use primitives::clock::{Instant, Wall};
 use relay::session::{Session, Transmit, Verdict};
-use relay::{Component, Event, Options, Protection, Reason, Relay, Remote, Side, Update};
-use srtp::{Keys, Protector, TRAILER};
+use relay::{Component, DropReason, Event, Options, Protection, Relay, RemoteAddress, Side, Update};
+use srtp::{Keys, MAX_TRAILER_BYTES, Protector};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
 const PHONE: &str = "192.0.2.1:4000";
-const PORT: &str = "192.0.2.200:30000";
+const RELAY_ADDRESS: &str = "192.0.2.200:30000";
 const OTHER: &str = "198.51.100.1:6000";
 
 fn address(text: &str) -> SocketAddr {
@@ -21,8 +21,8 @@ fn identity() -> Arc<Identity> {
     Arc::new(Identity::generate(std::time::Instant::now()).expect("a certificate"))
 }
 
-fn terms(active: bool, theirs: &Identity) -> Terms {
-    Terms { active, theirs: vec![theirs.fingerprint().clone()], ice: None }
+fn terms(active: bool, theirs: &Identity) -> SdpParameters {
+    SdpParameters { active, theirs: vec![theirs.fingerprint().clone()], ice: None }
 }
 
 /// Both ends, and what is between them.
@@ -48,7 +48,7 @@ impl Call {
         };
         session.handle_update(now, secured);
         session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
-        let mut phone = Endpoint::new(phone, &terms(true, &ours), Some(address(PORT)));
+        let mut phone = Endpoint::new(phone, &terms(true, &ours), Some(address(RELAY_ADDRESS)));
         phone.expect(now);
         Self { session, ours, phone, now, keys: None }
     }
@@ -59,7 +59,7 @@ impl Call {
             while let Some(output) = self.phone.poll_output() {
                 match output {
                     Output::Send { to, bytes } => {
-                        assert_eq!(to, address(PORT));
+                        assert_eq!(to, address(RELAY_ADDRESS));
                         assert!(self.session.handle_handshake(
                             self.now,
                             Side::A,
@@ -75,7 +75,7 @@ impl Call {
             }
             while let Some(Transmit { side: Side::A, to, bytes, .. }) = self.session.poll_transmit(self.now) {
                 assert_eq!(to, address(PHONE));
-                self.phone.handle_datagram(self.now, address(PORT), &bytes);
+                self.phone.handle_datagram(self.now, address(RELAY_ADDRESS), &bytes);
             }
             if let Some(event) = self.session.poll_event() {
                 return event;
@@ -87,7 +87,7 @@ impl Call {
         panic!("nothing came of the handshake");
     }
 
-    fn pass(&mut self, packet: &[u8]) -> Result<Vec<u8>, Reason> {
+    fn pass(&mut self, packet: &[u8]) -> Result<Vec<u8>, DropReason> {
         let mut packet = packet.to_vec();
         let length = self.session.open(self.now, Side::A, 0, Component::Rtp, &mut packet)?;
         packet.truncate(length);
@@ -121,7 +121,7 @@ fn a_handshake_from_an_unknown_host_is_not_answered() {
 fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
-    assert_eq!(call.pass(&rtp()), Err(Reason::Keyless), "nothing passes before");
+    assert_eq!(call.pass(&rtp()), Err(DropReason::Keyless), "nothing passes before");
     let Event::Secured { side: Side::A, stream: 0, ours, theirs } = call.shake() else { panic!("keys") };
     let keys = std::iter::from_fn(|| call.phone.poll_output()).find_map(|output| match output {
         Output::Keys(keys) => Some(keys),
@@ -132,10 +132,10 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
     assert_eq!(Keys::from_bytes(suite, &keys.ours).as_ref(), Ok(&theirs));
     assert_eq!(Keys::from_bytes(suite, &keys.theirs).as_ref(), Ok(&ours));
     let (mut protector, mut buffer) = (Protector::new(&theirs), rtp());
-    buffer.extend_from_slice(&[0; TRAILER]);
+    buffer.extend_from_slice(&[0; MAX_TRAILER_BYTES]);
     let length = protector.seal_rtp(&mut buffer, rtp().len()).expect("sealed");
     assert_eq!(call.pass(&buffer[..length]), Ok(rtp()));
-    assert_eq!(call.pass(&plain(2)), Err(Reason::Forged), "and nothing plain after");
+    assert_eq!(call.pass(&plain(2)), Err(DropReason::Forged), "and nothing plain after");
     // A refresh that arrives before the call knows the keys does not remove them.
     let refresh = Update {
         protection: Protection::Awaited,
@@ -143,7 +143,7 @@ fn a_handshake_on_the_port_of_the_audio_gives_its_keys() {
         ..Update::new(0, Side::A, Some(address(PHONE)))
     };
     call.session.handle_update(call.now, refresh);
-    assert_eq!(call.pass(&buffer[..length]), Err(Reason::Repeated));
+    assert_eq!(call.pass(&buffer[..length]), Err(DropReason::Repeated));
 }
 
 #[test]
@@ -152,7 +152,7 @@ fn a_second_handshake_on_the_rtcp_port_gives_the_keys_of_rtcp() {
     let mut call = Call::new(&phone, &phone);
     assert!(matches!(call.shake(), Event::Secured { .. }));
     let (now, source) = (call.now, address("192.0.2.1:4001"));
-    let mut second = Endpoint::new(&phone, &terms(true, &call.ours), Some(address(PORT)));
+    let mut second = Endpoint::new(&phone, &terms(true, &call.ours), Some(address(RELAY_ADDRESS)));
     second.expect(now);
     let keys = loop {
         match second.poll_output().expect("the handshake goes on") {
@@ -164,12 +164,12 @@ fn a_second_handshake_on_the_rtcp_port_gives_the_keys_of_rtcp() {
         }
         while let Some(Transmit { component, to, bytes, .. }) = call.session.poll_transmit(now) {
             assert_eq!((component, to), (Component::Rtcp, source));
-            second.handle_datagram(now, address(PORT), &bytes);
+            second.handle_datagram(now, address(RELAY_ADDRESS), &bytes);
         }
     };
     assert_eq!(call.session.poll_event(), None, "the keys of RTP stay");
     let keys = Keys::from_bytes(keys.suite.name().parse().expect("a known suite"), &keys.ours).expect("valid");
-    let mut report = [&[0x80, 201, 0, 1, 0, 0, 0, 7][..], &[0; TRAILER]].concat();
+    let mut report = [&[0x80, 201, 0, 1, 0, 0, 0, 7][..], &[0; MAX_TRAILER_BYTES]].concat();
     let length = Protector::new(&keys).seal_rtcp(&mut report, 8).expect("sealed");
     assert_eq!(call.session.open(now, Side::A, 0, Component::Rtcp, &mut report[..length]), Ok(8));
 }
@@ -180,23 +180,23 @@ fn a_peer_that_does_not_match_the_sdp_gets_no_keys() {
     let mut call = Call::new(&phone, &stranger);
     call.session.handle_answer(call.now);
     let Event::Insecure { side: Side::A, reason, .. } = call.shake() else { panic!("a failure") };
-    assert_eq!(reason, Failure::WrongCertificate);
-    assert_eq!(call.pass(&rtp()), Err(Reason::Keyless));
+    assert_eq!(reason, KeyExchangeError::WrongCertificate);
+    assert_eq!(call.pass(&rtp()), Err(DropReason::Keyless));
 }
 
 #[test]
 fn a_party_that_begins_no_handshake_is_reported() {
     let phone = identity();
     let mut call = Call::new(&phone, &phone);
-    call.now = call.now + dtls::SETUP_TIME;
+    call.now = call.now + dtls::SETUP_TIMEOUT;
     call.session.drive_handshakes(call.now);
     assert_eq!(call.session.poll_event(), None, "a browser heeds no description while the call rings");
     call.session.handle_answer(call.now);
-    call.now = call.now + dtls::SETUP_TIME;
+    call.now = call.now + dtls::SETUP_TIMEOUT;
     call.session.drive_handshakes(call.now);
     assert_eq!(call.session.poll_transmit(call.now), None);
     let reported = call.session.poll_event();
-    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
+    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: KeyExchangeError::NoHandshake }));
 }
 
 #[test]
@@ -217,7 +217,7 @@ fn after_a_takeover_a_new_handshake_yields_keys_once_our_certificate_is_signalle
     call.session.handle_update(now, update(Protection::Keys { ours: ours.clone(), theirs }));
     call.session.handle_update(now, Update::new(0, Side::B, Some(address(OTHER))));
     let begin = |call: &mut Call| {
-        call.phone = Endpoint::new(&phone, &terms(true, &node), Some(address(PORT)));
+        call.phone = Endpoint::new(&phone, &terms(true, &node), Some(address(RELAY_ADDRESS)));
         call.phone.expect(call.now);
         call.shake()
     };
@@ -228,7 +228,7 @@ fn after_a_takeover_a_new_handshake_yields_keys_once_our_certificate_is_signalle
 }
 
 #[test]
-fn after_a_takeover_a_party_without_keys_is_late_as_well() {
+fn handshake_times_out_after_a_takeover_too() {
     let (ours, phone, now) = (identity(), identity(), Instant::from_micros(1_000_000));
     let mut session = Session::new(now, 1, Duration::from_secs(60));
     session.introduce(now, Wall::default(), Some(ours));
@@ -240,23 +240,23 @@ fn after_a_takeover_a_party_without_keys_is_late_as_well() {
         ..Update::new(0, Side::A, Some(address(PHONE)))
     };
     session.handle_update(now, goes_on);
-    let late = now + dtls::SETUP_TIME;
+    let late = now + dtls::SETUP_TIMEOUT;
     assert_eq!(session.next_handshake(), Some(late));
     session.drive_handshakes(late);
     assert_eq!(session.poll_transmit(late), None);
     let reported = session.poll_event();
-    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: Failure::NoHandshake }));
+    assert_eq!(reported, Some(Event::Insecure { side: Side::A, stream: 0, reason: KeyExchangeError::NoHandshake }));
 }
 
 #[test]
-fn a_party_that_names_its_host_is_asked_there_once_that_is_found() {
+fn handshake_goes_to_a_named_host_once_it_is_resolved() {
     let (phone, now) = (identity(), Instant::from_micros(1_000_000));
     let mut session = Session::new(now, 1, Duration::from_secs(60));
     session.introduce(now, Wall::default(), Some(identity()));
     let named = Update {
         protection: Protection::Awaited,
         handshake: Some(Arc::new(terms(true, &phone))),
-        remote: Remote::Unknown { host: Some("phone.example".into()), port: 4000 },
+        remote: RemoteAddress::Unknown { host: Some("phone.example".into()), port: 4000 },
         ..Update::new(0, Side::A, None)
     };
     session.handle_update(now, named);

@@ -2,13 +2,13 @@
 
 mod shared;
 
-use relay::{Event, Options, Payload, PayloadKind, Port, Reason, Relay, Side, SideStats, Update};
+use relay::{DropReason, Event, Options, Payload, PayloadKind, PortRequest, Relay, Side, SideStats, Update};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
-const EVENTS: u8 = 101;
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
+const DTMF_PAYLOAD_TYPE: u8 = 101;
 
 fn options(ip: IpAddr) -> Options {
     Options { workers: 2, ..Options::new(vec![ip], 31_000..=31_099) }
@@ -20,7 +20,7 @@ fn host(last: u8) -> IpAddr {
 }
 
 fn rtp(payload_type: u8, ssrc: u8, sequence: u16, payload: &[u8]) -> Vec<u8> {
-    let timestamp = if payload_type == EVENTS { 0 } else { u32::from(sequence) * 160 };
+    let timestamp = if payload_type == DTMF_PAYLOAD_TYPE { 0 } else { u32::from(sequence) * 160 };
     [&[0x80, payload_type][..], &sequence.to_be_bytes(), &timestamp.to_be_bytes(), &[0, 0, 0, ssrc], payload].concat()
 }
 
@@ -30,14 +30,14 @@ fn audio(sequence: u16) -> Vec<u8> {
 
 fn party(ip: IpAddr) -> UdpSocket {
     let socket = UdpSocket::bind((ip, 0)).expect("a free port");
-    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     socket
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "{what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "{what}");
         std::thread::yield_now();
     }
 }
@@ -68,7 +68,8 @@ impl Call {
         relay.handle().follow_lease(|| Some(Duration::from_secs(60)));
         let (sender, events) = channel();
         let sink = Box::new(move |event| drop(sender.send(event)));
-        let allocation = relay.handle().allocate_for(&[[Port { peer: ip, held: None }; 2]], sink, None).expect("ports");
+        let allocation =
+            relay.handle().allocate_for(&[[PortRequest { peer: ip, held: None }; 2]], sink, None).expect("ports");
         let (id, local) = (allocation.id, allocation.local[0]);
         let call = Self { relay, id, local, parties: [party(ip), party(ip)], events, sequence: 0 };
         Side::BOTH.into_iter().for_each(|side| call.update(side, |_| {}));
@@ -94,7 +95,9 @@ impl Call {
     fn update(&self, side: Side, change: impl FnOnce(&mut Update)) {
         let mut update = Update::new(0, side, self.parties[side.index()].local_addr().ok());
         let payload = |number, kind| Payload { number, forward_as: number, kind, clock_hz: 8000 };
-        update.payloads.extend([payload(0, PayloadKind::Audio), payload(EVENTS, PayloadKind::TelephoneEvent)]);
+        update
+            .payloads
+            .extend([payload(0, PayloadKind::Audio), payload(DTMF_PAYLOAD_TYPE, PayloadKind::TelephoneEvent)]);
         change(&mut update);
         self.relay.handle().update(self.id, update).expect("queued");
         self.settle();
@@ -102,7 +105,7 @@ impl Call {
 
     /// Waits until the worker has handled the commands so far and published its counters.
     fn settle(&self) {
-        let dropped = || self.relay.handle().gauges().dropped(Reason::Malformed);
+        let dropped = || self.relay.handle().gauges().dropped(DropReason::Malformed);
         let before = dropped();
         self.parties[1].send_to(&[0xff], self.local[1]).expect("sent");
         until("the worker catches up", || dropped() > before);
@@ -130,7 +133,7 @@ impl Call {
     }
 
     /// Sends a packet to A's port, which the relay must drop for `reason`.
-    fn assert_dropped(&self, from: &UdpSocket, reason: Reason) {
+    fn assert_dropped(&self, from: &UdpSocket, reason: DropReason) {
         let before = self.relay.handle().gauges().dropped(reason);
         from.send_to(&audio(self.sequence + 5000), self.local[0]).expect("sent");
         until("the packet is dropped", || self.relay.handle().gauges().dropped(reason) > before);
@@ -139,7 +142,7 @@ impl Call {
     fn end(&self) -> SideStats {
         self.relay.handle().release(self.id);
         loop {
-            if let Event::Released(stats) = self.events.recv_timeout(TIMEOUT).expect("an event") {
+            if let Event::Released(stats) = self.events.recv_timeout(WAIT_TIMEOUT).expect("an event") {
                 return stats.side(Side::A).expect("one stream").clone();
             }
         }
@@ -150,7 +153,7 @@ impl Call {
 fn both_paths_deliver_and_count_the_same() {
     let mut packets = Vec::from_iter((1..200).filter(|sequence| sequence % 10 != 5).map(audio));
     packets.swap(50, 51);
-    packets.extend((200..205).map(|sequence| rtp(EVENTS, 7, sequence, &[5, 0, 0, 160])));
+    packets.extend((200..205).map(|sequence| rtp(DTMF_PAYLOAD_TYPE, 7, sequence, &[5, 0, 0, 160])));
     // Those that the kernel leaves to the socket: too large, too short, and with a header extension.
     packets.extend([rtp(0, 7, 205, &[1; 1400]), rtp(13, 7, 206, &[1]), rtp(0, 7, 207, &[0; 20])]);
     *packets.last_mut().and_then(|packet| packet.first_mut()).expect("a packet") = 0x90;
@@ -195,11 +198,11 @@ fn the_kernel_stops_at_the_end_of_the_lease_and_resumes_with_the_next() {
 }
 
 #[test]
-fn a_stranger_a_hold_a_move_and_the_release_are_obeyed() {
+fn fast_path_honours_source_filtering_hold_address_change_and_release() {
     let Some(mut call) = Call::offloaded(options(host(3))) else { return };
-    call.assert_dropped(&party(host(99)), Reason::Source);
+    call.assert_dropped(&party(host(99)), DropReason::Source);
     call.update(Side::B, |update| update.receives = false);
-    call.assert_dropped(&call.parties[0], Reason::Held);
+    call.assert_dropped(&call.parties[0], DropReason::Held);
     call.update(Side::B, |_| {});
     call.talk_until_offloaded();
 
@@ -222,7 +225,7 @@ fn renumbered_payloads_and_multiplexed_rtcp_take_the_socket() {
     call.update(Side::B, |update| update.rtcp_mux = true);
     call.talk_until_offloaded();
     let before = call.in_kernel();
-    assert_eq!(call.send_media(&rtp(EVENTS, 7, 900, &[5, 0, 0, 160]))[1], 96);
+    assert_eq!(call.send_media(&rtp(DTMF_PAYLOAD_TYPE, 7, 900, &[5, 0, 0, 160]))[1], 96);
     let report = [&[0x80, 200, 0, 6, 0, 0, 0, 7][..], &[0; 20]].concat();
     assert_eq!(call.send_media(&report), report);
     assert_eq!((call.in_kernel(), call.end().rtcp_packets), (before, 1));
@@ -294,7 +297,7 @@ fn audio_that_stops_in_the_kernel_is_a_gap() {
     let stopped = Instant::now();
     call.talk(1);
     loop {
-        if let Event::Gaps([a, _]) = call.events.recv_timeout(TIMEOUT).expect("an event")
+        if let Event::Gaps([a, _]) = call.events.recv_timeout(WAIT_TIMEOUT).expect("an event")
             && a.open_ms > 0
         {
             // The kernel's time of arrival is converted to the relay's clock.

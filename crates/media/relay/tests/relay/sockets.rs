@@ -1,11 +1,13 @@
 //! The relay on real sockets: audio passes, ports are freed, silence is detected, and a stranger's packets are dropped.
 
-use relay::{Error, Event, Options, Port, Ports, Reason, Relay, Remote, Rtcp, Side, Tap, Update};
+use relay::{
+    DropReason, Error, Event, Options, PortRequest, Ports, Relay, RemoteAddress, RtcpPacket, RtcpTap, Side, Update,
+};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::mpsc::{Receiver, channel};
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(10);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Each test has an address of its own, so that none takes another's ports.
 fn options(last: u8, ports: std::ops::RangeInclusive<u16>) -> Options {
@@ -16,7 +18,7 @@ fn options(last: u8, ports: std::ops::RangeInclusive<u16>) -> Options {
 
 fn party() -> UdpSocket {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
-    socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    socket.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     socket
 }
 
@@ -40,10 +42,10 @@ fn call(relay: &Relay) -> Call {
     tapped(relay, None)
 }
 
-fn tapped(relay: &Relay, tap: Option<Tap>) -> Call {
+fn tapped(relay: &Relay, tap: Option<RtcpTap>) -> Call {
     let (sender, events) = channel();
     let sink = move |event| sender.send(event).expect("the test listens");
-    let port = Port { peer: Ipv4Addr::LOCALHOST.into(), held: None };
+    let port = PortRequest { peer: Ipv4Addr::LOCALHOST.into(), held: None };
     let allocation = relay.handle().allocate_for(&[[port; 2]], Box::new(sink), tap).expect("ports");
     let parties = [party(), party()];
     for side in Side::BOTH {
@@ -63,14 +65,14 @@ impl Call {
     }
 
     fn event(&self) -> Event {
-        self.events.recv_timeout(TIMEOUT).expect("an event")
+        self.events.recv_timeout(WAIT_TIMEOUT).expect("an event")
     }
 }
 
 fn until(what: &str, mut holds: impl FnMut() -> bool) {
     let began = Instant::now();
     while !holds() {
-        assert!(began.elapsed() < TIMEOUT, "{what}");
+        assert!(began.elapsed() < WAIT_TIMEOUT, "{what}");
         std::thread::yield_now();
     }
 }
@@ -96,31 +98,31 @@ fn two_parties_hear_each_other_from_the_ports_that_they_were_given() {
 }
 
 #[test]
-fn a_stranger_is_not_heard_and_is_counted() {
+fn packets_from_an_unknown_source_are_dropped_and_counted() {
     let relay = Relay::start(options(2, 30000..=30099)).expect("started");
     let call = call(&relay);
     call.send_media(Side::A, &rtp(1, b"mine"));
     let mut injected = rtp(2, b"injected");
     injected[11] = 66;
     party().send_to(&injected, call.local[0]).expect("sent");
-    until("the stranger is counted", || relay.handle().gauges().dropped(Reason::Source) == 1);
+    until("the stranger is counted", || relay.handle().gauges().dropped(DropReason::Source) == 1);
     assert_eq!(call.send_media(Side::A, &rtp(2, b"mine")).0, rtp(2, b"mine"));
 }
 
 #[test]
-fn what_is_longer_than_a_packet_can_be_is_not_passed_on_cut_off() {
+fn oversized_datagram_is_dropped_and_not_truncated() {
     let relay = Relay::start(options(10, 30000..=30099)).expect("started");
     let call = call(&relay);
     call.parties[0].send_to(&rtp(1, &[0x55; 3000]), call.local[0]).expect("sent");
     assert_eq!(call.send_media(Side::A, &rtp(2, b"next")).0, rtp(2, b"next"));
-    until("it is counted", || relay.handle().gauges().dropped(Reason::Malformed) == 1);
+    until("it is counted", || relay.handle().gauges().dropped(DropReason::Malformed) == 1);
 }
 
 #[test]
 fn only_rtcp_is_copied_to_a_session_tap() {
     let relay = Relay::start(options(11, 30000..=30099)).expect("started");
     let (sender, copies) = channel();
-    let tap = move |rtcp: Rtcp<'_>| {
+    let tap = move |rtcp: RtcpPacket<'_>| {
         sender.send((rtcp.from, rtcp.to, rtcp.packet.to_vec())).expect("the test listens");
     };
     let call = tapped(&relay, Some(Box::new(tap)));
@@ -134,16 +136,16 @@ fn only_rtcp_is_copied_to_a_session_tap() {
     let beside = |address: SocketAddr| SocketAddr::new(address.ip(), address.port() + 1);
     call.parties[0].send_to(&[0x80, 201, 0, 9, 0, 0, 0, 7], call.local[0]).expect("sent");
     call.parties[0].send_to(&report(7), call.local[0]).expect("sent");
-    let copy = copies.recv_timeout(TIMEOUT).expect("the report of A");
+    let copy = copies.recv_timeout(WAIT_TIMEOUT).expect("the report of A");
     assert_eq!(copy, (call.parties[0].local_addr().expect("bound"), call.local[0], report(7).to_vec()));
     call.parties[1].send_to(&[0xff; 40], beside(call.local[1])).expect("sent");
     call.parties[1].send_to(&report(8), beside(call.local[1])).expect("sent");
-    let copy = copies.recv_timeout(TIMEOUT).expect("the report of B");
+    let copy = copies.recv_timeout(WAIT_TIMEOUT).expect("the report of B");
     assert_eq!(copy, (call.parties[1].local_addr().expect("bound"), beside(call.local[1]), report(8).to_vec()));
-    until("both pieces of junk are counted", || relay.handle().gauges().dropped(Reason::Malformed) == 2);
+    until("both pieces of junk are counted", || relay.handle().gauges().dropped(DropReason::Malformed) == 2);
     relay.handle().release(call.id);
     while !matches!(call.event(), Event::Released(_)) {}
-    assert!(copies.recv_timeout(TIMEOUT).is_err(), "no audio and no junk, and the tap goes with its session");
+    assert!(copies.recv_timeout(WAIT_TIMEOUT).is_err(), "no audio and no junk, and the tap goes with its session");
 }
 
 #[test]
@@ -252,7 +254,7 @@ fn a_gateway_that_sends_from_another_port_receives_at_its_signalled_one() {
 
 /// A PBX behind us forwards a call back to us, and has both ends send their audio past it.
 #[test]
-fn audio_that_is_led_back_to_us_stays_within_the_node() {
+fn hairpinned_audio_stays_within_the_node() {
     let mut options = options(15, 30000..=30099);
     options.advertise = vec!["203.0.113.1".parse().expect("an address")];
     let relay = Relay::start(options).expect("started");
@@ -272,12 +274,12 @@ fn audio_that_is_led_back_to_us_stays_within_the_node() {
 }
 
 #[test]
-fn a_party_that_is_named_is_met_at_the_address_of_its_family() {
+fn host_name_resolves_to_an_address_of_the_matching_family() {
     let relay = Relay::start(options(16, 30000..=30099)).expect("started");
     let call = call(&relay);
     let host: std::sync::Arc<str> = "media.example".into();
     let port = call.parties[1].local_addr().expect("bound").port();
-    let remote = Remote::Unknown { host: Some(host.clone()), port };
+    let remote = RemoteAddress::Unknown { host: Some(host.clone()), port };
     relay.handle().update(call.id, Update { remote, ..Update::new(0, Side::B, None) }).expect("queued");
     let addresses = [IpAddr::from(Ipv6Addr::LOCALHOST), Ipv4Addr::LOCALHOST.into()];
     relay.handle().locate(call.id, Side::B, host, addresses.into_iter().collect());
@@ -285,7 +287,7 @@ fn a_party_that_is_named_is_met_at_the_address_of_its_family() {
 }
 
 #[test]
-fn on_all_addresses_a_party_is_answered_from_the_one_that_it_asked() {
+fn wildcard_socket_replies_from_the_address_that_the_party_sent_to() {
     let mut options = Options::new(vec![Ipv4Addr::UNSPECIFIED.into()], 31000..=31099);
     (options.workers, options.advertise) = (1, vec![Ipv4Addr::new(127, 0, 7, 17).into()]);
     let relay = Relay::start(options).expect("started");
@@ -298,8 +300,8 @@ fn on_all_addresses_a_party_is_answered_from_the_one_that_it_asked() {
 }
 
 /// The port request of a session that holds `ports` and whose parties are at these addresses.
-fn held(ports: &Ports, peers: [IpAddr; 2]) -> Vec<[Port; 2]> {
-    let port = |local: SocketAddr, peer| Port { peer, held: Some(local) };
+fn held(ports: &Ports, peers: [IpAddr; 2]) -> Vec<[PortRequest; 2]> {
+    let port = |local: SocketAddr, peer| PortRequest { peer, held: Some(local) };
     ports.iter().map(|[a, b]| [port(*a, peers[0]), port(*b, peers[1])]).collect()
 }
 
@@ -315,13 +317,13 @@ fn a_session_gets_a_second_stream_and_another_family() {
     assert_eq!(handle.reallocate(call.id, &held(&begun, [v4; 2])).expect("nothing to do"), begun);
 
     let mut ports = held(&begun, [v4, v6]);
-    ports.push([Port { peer: v4, held: None }, Port { peer: v6, held: None }]);
+    ports.push([PortRequest { peer: v4, held: None }, PortRequest { peer: v6, held: None }]);
     let local = handle.reallocate(call.id, &ports).expect("ports");
     assert_eq!((local.len(), local[0][0]), (2, call.local[0]), "what fits stays");
     assert_eq!(local.iter().map(|sides| sides.map(|at| at.is_ipv6())).collect::<Vec<_>>(), [[false, true]; 2]);
 
     let callee = UdpSocket::bind((v6, 0)).expect("a free port");
-    callee.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    callee.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     for stream in 0..2 {
         for (side, party) in [(Side::A, &call.parties[0]), (Side::B, &callee)] {
             let update = Update::new(stream, side, Some(party.local_addr().expect("bound")));
@@ -342,10 +344,10 @@ fn a_session_gets_a_second_stream_and_another_family() {
 }
 
 #[test]
-fn what_cannot_be_given_changes_nothing() {
+fn failed_reallocation_changes_nothing() {
     let relay = Relay::start(options(13, 30000..=30005)).expect("started");
     let call = call(&relay);
-    let port = Port { peer: Ipv4Addr::LOCALHOST.into(), held: None };
+    let port = PortRequest { peer: Ipv4Addr::LOCALHOST.into(), held: None };
     let mut ports = held(&[call.local].into_iter().collect(), [port.peer; 2]);
     ports.push([port; 2]);
     assert!(matches!(relay.handle().reallocate(call.id, &ports), Err(Error::PortsExhausted)));
@@ -355,15 +357,15 @@ fn what_cannot_be_given_changes_nothing() {
 
 #[test]
 fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
-    use transcoder::{Codec, Content, Encoding, Format, Leg, Plan};
+    use transcoder::{Codec, Encoding, EnginePlan, Format, Leg, PayloadContent};
     let leg = |codec, number| Leg {
-        formats: vec![Format { number, clock_hz: 8000, content: Content::Audio(codec), forward_as: None }],
+        formats: vec![Format { number, clock_hz: 8000, content: PayloadContent::Audio(codec), forward_as: None }],
         encoding: Some(Encoding { codec, number, ptime_ms: 20, max_bitrate: None }),
         ..Leg::default()
     };
     let relay = Relay::start(options(53, 30000..=30099)).expect("started");
     let (call, handle) = (call(&relay), relay.handle());
-    let plan = Plan { legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)], ..Plan::default() };
+    let plan = EnginePlan { legs: [leg(Codec::Pcmu, 0), leg(Codec::Pcma, 8)], ..EnginePlan::default() };
     handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
     until("the engine counts against the budget", || handle.budget().utilisation() > 0.0);
     let (heard, source) = call.send_media(Side::A, &rtp(1, &[0xff; 160]));
@@ -379,11 +381,11 @@ fn session_moves_to_an_engine_worker_and_keeps_its_ports_and_commands() {
 fn listener_gets_the_audio_and_changes_no_packet() {
     let relay = Relay::start(options(53, 30100..=30199)).expect("started");
     let (call, handle) = (call(&relay), relay.handle());
-    let plan = transcoder::Plan { is_passive: true, ..transcoder::Plan::default() };
+    let plan = transcoder::EnginePlan { is_passive: true, ..transcoder::EnginePlan::default() };
     handle.command_engine(call.id, relay::EngineCommand::Configure(Some(plan)));
     let (sender, levels) = std::sync::mpsc::channel();
     let listener = move |frame: &transcoder::Frame| _ = sender.send(frame.samples[0][0]);
-    handle.listen(call.id, relay::Purpose::Recording, Some(Box::new(listener)));
+    handle.listen(call.id, relay::ListenerPurpose::Recording, Some(Box::new(listener)));
     until("the tap runs", || levels.try_recv().is_ok());
     for packet in [5, 6, 6, 2].map(|sequence| rtp(sequence, &[0x90; 160])) {
         assert_eq!(call.send_media(Side::A, &packet).0, packet);
@@ -409,7 +411,7 @@ fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
     let probe = party();
     until("the port is read again", || {
         probe.send_to(b"not RTCP", (call.local[0].ip(), call.local[0].port() + 1)).expect("sent");
-        relay.handle().gauges().dropped(Reason::Malformed) > 0
+        relay.handle().gauges().dropped(DropReason::Malformed) > 0
     });
     call.send_media(Side::A, &rtp(2, b"audio"));
 }
@@ -417,8 +419,8 @@ fn the_rtcp_port_is_closed_while_rtcp_is_multiplexed() {
 #[test]
 fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
     use std::sync::atomic::{AtomicU64, Ordering};
-    static SECONDS: AtomicU64 = AtomicU64::new(1);
-    let clock = || primitives::clock::Instant::ORIGIN + Duration::from_secs(SECONDS.load(Ordering::SeqCst));
+    static CLOCK_SECONDS: AtomicU64 = AtomicU64::new(1);
+    let clock = || primitives::clock::Instant::ORIGIN + Duration::from_secs(CLOCK_SECONDS.load(Ordering::SeqCst));
     let relay = Relay::start(Options { workers: 1, clock, ..options(60, 30000..=30999) }).expect("started");
     let is_closed = |port: SocketAddr| UdpSocket::bind(port).is_ok();
     let ended = call(&relay);
@@ -428,7 +430,7 @@ fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
     let early = call(&relay);
     assert!(early.local.iter().all(|port| !ended.local.contains(port)));
 
-    SECONDS.store(8, Ordering::SeqCst);
+    CLOCK_SECONDS.store(8, Ordering::SeqCst);
     ended.parties[1].send_to(&rtp(1, b"private"), ended.local[1]).expect("sent");
     until("the port that still gets audio is closed", || is_closed(ended.local[1]));
     // The worker has completed a round at the new time once it forwards in a later one.
@@ -440,7 +442,7 @@ fn a_port_is_reused_after_its_quarantine_unless_its_former_party_still_sends() {
 
     relay.handle().release(next.id);
     while !matches!(next.event(), Event::Released(_)) {}
-    SECONDS.store(24, Ordering::SeqCst);
+    CLOCK_SECONDS.store(24, Ordering::SeqCst);
     until("unused ports are closed", || next.local.into_iter().all(is_closed));
 }
 

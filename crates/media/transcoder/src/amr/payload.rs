@@ -3,12 +3,12 @@
 /// The frame type that carries nothing.
 const NO_DATA: u8 = 15;
 /// The codec mode request that requests nothing.
-const NO_REQUEST: u8 = 15;
+const NO_MODE_REQUEST: u8 = 15;
 
 /// A frame in the storage format that the libraries use (RFC 4867 §5.3): a header byte, then at most 477 bits.
 pub(super) type Frame = [u8; 64];
 /// A frame that the decoder conceals.
-pub(super) const LOST: Frame = {
+pub(super) const LOST_FRAME: Frame = {
     let mut frame = [0; 64];
     frame[0] = NO_DATA << 3;
     frame
@@ -68,7 +68,7 @@ impl AmrFormat {
         if self.is_octet_aligned { 8 } else { width as usize }
     }
 
-    /// The frames of a payload, with damaged ones as [`LOST`]; `None` if it is malformed or has more than `limit`.
+    /// The frames of a payload, with damaged ones as [`LOST_FRAME`]; `None` if it is malformed or has more than `limit`.
     pub(super) fn unpack(self, payload: &[u8], limit: usize) -> Option<Vec<Frame>> {
         let mut position = self.padded(4);
         // Returns a field in the highest bits of a byte.
@@ -81,7 +81,7 @@ impl AmrFormat {
         let (mut frames, mut has_more) = (Vec::new(), true);
         while has_more {
             let entry = read(6).filter(|_| frames.len() < limit)?;
-            let mut frame = LOST;
+            let mut frame = LOST_FRAME;
             (has_more, frame[0]) = (entry & 0x80 != 0, entry & 0x7f);
             frames.push(frame);
         }
@@ -91,7 +91,7 @@ impl AmrFormat {
                 *byte = read(width)?;
             }
             if frame[0] & 4 == 0 || bits == 0 {
-                *frame = LOST;
+                *frame = LOST_FRAME;
             }
         }
         // The length also reveals a peer that uses the other framing (RFC 4867 §4.5.1).
@@ -110,7 +110,7 @@ impl AmrFormat {
             position += self.padded(width);
             Some(())
         };
-        write(NO_REQUEST << 4, 4)?;
+        write(NO_MODE_REQUEST << 4, 4)?;
         for (index, frame) in frames.iter().enumerate() {
             write(u8::from(index + 1 < frames.len()) << 7 | type_of(frame) << 3 | 4, 6)?;
         }
@@ -128,7 +128,7 @@ mod tests {
 
     /// A frame of AMR at 7.4 kbit/s whose 148 bits are all set.
     fn frame() -> Frame {
-        let mut frame = LOST;
+        let mut frame = LOST_FRAME;
         frame[1..19].fill(0xff);
         (frame[0], frame[19]) = (4 << 3 | 4, 0xf0);
         frame

@@ -2,7 +2,7 @@
 
 use super::call_ref::CallRef;
 use super::message::{ApiRequest, CallMessage, reply_of};
-use super::{Calls, NoCall};
+use super::{Calls, NewCallError};
 use crate::random;
 use ::call::{CallId, Input};
 use proto::{CallAction, CallControlReply, PlaceCallRequest};
@@ -12,15 +12,15 @@ use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
-const TIMEOUT: Duration = Duration::from_millis(500);
-const POLL: Duration = Duration::from_millis(5);
+const STANDBY_TIMEOUT: Duration = Duration::from_millis(500);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 impl Calls {
     /// Places a call from this node, and waits for its standby node. `None` if this node takes no new call.
     pub async fn place(self: &Arc<Self>, request: PlaceCallRequest) -> Option<CallControlReply> {
         self.takes_new().ok().filter(|()| self.directory.len() < self.limit)?;
         let id = random::with(|random| self.cluster.mint(random))?;
-        let call = self.directory.adopt::<NoCall>(id, None, || self.spawn(id, None)).ok()??;
+        let call = self.directory.adopt::<NewCallError>(id, None, || self.spawn(id, None)).ok()??;
         self.request(id, &call, Input::Place(Box::new(request))).await
     }
 
@@ -46,10 +46,10 @@ impl Calls {
         let is_needed = || self.replication.has_backup(id) && self.is_here(id) && !call.slot.has_ended();
         let replicated = async {
             while is_needed() && !call.slot.replica(|replica| replica.is_kept_after(before)) {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
-        let is_replicated = reply.refusal.is_none() && timeout(TIMEOUT, replicated).await.is_ok();
+        let is_replicated = reply.refusal.is_none() && timeout(STANDBY_TIMEOUT, replicated).await.is_ok();
         Some(CallControlReply { is_replicated, ..reply })
     }
 }

@@ -5,9 +5,9 @@
 
 use super::Calls;
 use super::call_ref::CallRef;
-use super::message::{CallMessage, Mail};
+use super::message::{CallActorMessage, CallMessage};
 use super::slot::CallSlot;
-use super::turn::{Taken, Turn, Turns};
+use super::turn::{DeliveryOutcome, Turn, TurnRunner};
 use ::call::{Call, CallId, Input};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -36,24 +36,24 @@ pub(super) enum CallStart {
 pub(super) struct CallActor;
 
 /// The state of a call's actor: a reference to the call.
-pub(super) struct Held {
+pub(super) struct CallActorState {
     id: CallId,
     me: CallRef,
     here: Arc<Calls>,
 }
 
 impl Actor for CallActor {
-    type Msg = Mail;
-    type State = Held;
+    type Msg = CallActorMessage;
+    type State = CallActorState;
     type Arguments = (CallContext, CallStart);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Mail>,
+        myself: ActorRef<CallActorMessage>,
         (context, how): Self::Arguments,
-    ) -> Result<Held, ActorProcessingErr> {
+    ) -> Result<CallActorState, ActorProcessingErr> {
         let (now, CallContext { id, slot, here }) = (supervise::now(), context);
-        let held = Held { id, me: CallRef { actor: myself, slot }, here };
+        let held = CallActorState { id, me: CallRef { actor: myself, slot }, here };
         match how {
             // The call was created before its actor, so its INVITE does not wait for this.
             CallStart::Invite => Ok(held),
@@ -67,20 +67,25 @@ impl Actor for CallActor {
         }
     }
 
-    async fn handle(&self, _: ActorRef<Mail>, mail: Mail, held: &mut Held) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        _: ActorRef<CallActorMessage>,
+        mail: CallActorMessage,
+        held: &mut CallActorState,
+    ) -> Result<(), ActorProcessingErr> {
         let taken = match mail {
-            Mail::Call(message) => held.turns().take(*message),
-            Mail::Failed(why) => Taken::Failed(why),
+            CallActorMessage::Call(message) => held.turns().take(*message),
+            CallActorMessage::Failed(why) => DeliveryOutcome::Failed(why),
         };
         held.me.slot.taken();
         match taken {
-            Taken::Failed(why) => Err(why.into()),
-            Taken::Done | Taken::Vacant(_) => Ok(()),
+            DeliveryOutcome::Failed(why) => Err(why.into()),
+            DeliveryOutcome::Done | DeliveryOutcome::Vacant(_) => Ok(()),
         }
     }
 }
 
-impl Held {
+impl CallActorState {
     /// Lets `take` process the first input of a restored call. If that panics, the call is simply removed, because its
     /// supervisor has not seen it yet.
     fn begin(self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<Self, ActorProcessingErr> {
@@ -88,7 +93,7 @@ impl Held {
         Ok(self)
     }
 
-    fn turns(&self) -> Turns<'_> {
-        Turns { id: self.id, slot: &self.me.slot, actor: Some(&self.me.actor), here: &self.here }
+    fn turns(&self) -> TurnRunner<'_> {
+        TurnRunner { id: self.id, slot: &self.me.slot, actor: Some(&self.me.actor), here: &self.here }
     }
 }

@@ -4,16 +4,16 @@
 
 use super::Calls;
 use super::message::CallMessage;
-use crate::cluster::Carried;
+use crate::cluster::ForwardedMessage;
 use ::call::{CallId, Input};
-use mesh::{Kind, NodeMessage};
+use mesh::{MessageKind, NodeMessage};
 use proto::{Body as _, BridgeMessage, BridgeReport};
 use relay::EngineCommand;
 use std::sync::Arc;
 use transcoder::LinkFrame;
 
 /// The first inter-node protocol version with bridges. An older node could not take their calls over.
-const PROTOCOL: u32 = 16;
+const BRIDGE_PROTOCOL: u32 = 16;
 
 /// Sends the report of the call `from`.
 pub(super) fn send(here: &Arc<Calls>, from: CallId, (to, report): (CallId, BridgeReport)) {
@@ -22,7 +22,7 @@ pub(super) fn send(here: &Arc<Calls>, from: CallId, (to, report): (CallId, Bridg
         let here = Arc::downgrade(here);
         Box::new(move |frame: LinkFrame| here.upgrade().map_or((), |here| send_audio(&here, frame)))
     });
-    let has_older = || here.cluster.replicated().members().values().any(|member| member.protocol < PROTOCOL);
+    let has_older = || here.cluster.replicated().members().values().any(|member| member.protocol < BRIDGE_PROTOCOL);
     if !report.join.is_empty() && has_older() {
         return refuse(here, [to, from], 501, "join needs all nodes upgraded");
     }
@@ -66,10 +66,11 @@ fn deliver(here: &Calls, calls: [CallId; 2], message: BridgeMessage) {
 }
 
 fn forward(here: &Calls, [from, to]: [CallId; 2], mut message: BridgeMessage) -> Option<()> {
-    let node = here.cluster.next_holder(to, &message.tried).filter(|_| message.tried.len() < Carried::MAX_TRIED)?;
+    let node =
+        here.cluster.next_holder(to, &message.tried).filter(|_| message.tried.len() < ForwardedMessage::MAX_HOPS)?;
     message.tried.push(here.cluster.me());
     let body = BridgeMessage { from: from.to_string(), to: to.to_string(), ..message }.to_body();
-    here.cluster.mesh()?.cast(node, NodeMessage { kind: Kind::Bridge, body }).ok()
+    here.cluster.mesh()?.cast(node, NodeMessage { kind: MessageKind::Bridge, body }).ok()
 }
 
 fn refuse(here: &Calls, calls: [CallId; 2], status: u32, reason: &str) {

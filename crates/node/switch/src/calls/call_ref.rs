@@ -6,10 +6,10 @@
 
 use super::Calls;
 use super::lingering;
-use super::message::{CallMessage, Mail};
+use super::message::{CallActorMessage, CallMessage};
 use super::slot::CallSlot;
-use super::turn::{Taken, Turns};
-use crate::transport::Handling;
+use super::turn::{DeliveryOutcome, TurnRunner};
+use crate::transport::DispatchMode;
 use ::call::CallId;
 use ractor::{ActorRef, MessagingErr};
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub struct CallRef {
     /// The call's actor.
-    pub actor: ActorRef<Mail>,
+    pub actor: ActorRef<CallActorMessage>,
     /// The call's state, which outlives its actor.
     pub slot: Arc<CallSlot>,
 }
@@ -38,12 +38,12 @@ impl CallRef {
             metrics::counter!("tandem_queue_full_total", "queue" => "call").increment(1);
             return Err(None);
         }
-        let sent = self.actor.cast(Mail::Call(Box::new(message)));
+        let sent = self.actor.cast(CallActorMessage::Call(Box::new(message)));
         sent.inspect_err(|_| self.slot.taken()).map_err(|error| match error {
-            MessagingErr::SendErr(Mail::Call(message)) => Some(*message),
-            MessagingErr::SendErr(Mail::Failed(_)) | MessagingErr::ChannelClosed | MessagingErr::InvalidActorType => {
-                None
-            }
+            MessagingErr::SendErr(CallActorMessage::Call(message)) => Some(*message),
+            MessagingErr::SendErr(CallActorMessage::Failed(_))
+            | MessagingErr::ChannelClosed
+            | MessagingErr::InvalidActorType => None,
         })
     }
 }
@@ -77,13 +77,13 @@ impl DirectoryEntry {
 
     /// Delivers a message; returns `false` if it is dropped. With inline handling, an idle call processes it
     /// immediately, so the caller must not hold a lock or be processing any call's input.
-    pub fn hand(&self, here: &Arc<Calls>, id: CallId, message: CallMessage, handling: Handling) -> bool {
+    pub fn hand(&self, here: &Arc<Calls>, id: CallId, message: CallMessage, handling: DispatchMode) -> bool {
         match self {
             Self::Lingering(slot) => {
                 lingering::take(here, id, slot, message);
                 true
             }
-            Self::Actor(call) if handling == Handling::Inline && call.slot.expect_none_before() => {
+            Self::Actor(call) if handling == DispatchMode::Inline && call.slot.expect_none_before() => {
                 drive(here, id, call, message)
             }
             Self::Actor(call) => queue(here, id, call, message),
@@ -107,14 +107,14 @@ fn queue(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) ->
 /// Processes a message for an idle call on the current thread. The message must already be included in the call's count
 /// of pending messages.
 fn drive(here: &Arc<Calls>, id: CallId, call: &CallRef, message: CallMessage) -> bool {
-    let taken = Turns { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
+    let taken = TurnRunner { id, slot: &call.slot, actor: Some(&call.actor), here }.take(message);
     call.slot.taken();
     match taken {
-        Taken::Done => true,
+        DeliveryOutcome::Done => true,
         // The actor has not started the call yet, or it has just failed, ended or moved; leave it to the actor.
-        Taken::Vacant(message) => queue(here, id, call, message),
-        Taken::Failed(why) => {
-            let is_sent = call.slot.expect(false) && call.actor.cast(Mail::Failed(why)).is_ok();
+        DeliveryOutcome::Vacant(message) => queue(here, id, call, message),
+        DeliveryOutcome::Failed(why) => {
+            let is_sent = call.slot.expect(false) && call.actor.cast(CallActorMessage::Failed(why)).is_ok();
             if !is_sent {
                 here.give_up(id, &call.slot);
             }

@@ -1,9 +1,9 @@
 //! Counts other nodes' calls that signal through this node's sockets. A node queries this before it drains or stops.
 
 use super::Calls;
-use crate::cluster::Wire;
-use ::call::Dependence;
-use mesh::{Kind, Reply};
+use crate::cluster::WireFormat;
+use ::call::EdgeDependence;
+use mesh::{MessageKind, Reply};
 use placement::NodeId;
 use proto::Encoding;
 use serde::{Deserialize, Serialize};
@@ -11,22 +11,22 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::task::JoinSet;
 
-/// The first inter-node protocol version with [`Kind::Dependents`].
-const PROTOCOL: u32 = 8;
+/// The first inter-node protocol version with [`MessageKind::Dependents`].
+const DEPENDENTS_PROTOCOL: u32 = 8;
 /// The timeout for another node to report how many of its calls depend on this node. It must be shorter than the
 /// one-second timeout of the API query that triggers the count.
-const TIMEOUT: Duration = Duration::from_millis(600);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(600);
 
 /// Counts of the calls on other nodes that signal through one node's sockets.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Dependents {
     /// The total number of calls that signal through the node's sockets.
     pub(crate) calls: u64,
-    /// How many of the dependent calls a restart of the node would harm right now: see [`Dependence::InProgress`].
+    /// How many of the dependent calls a restart of the node would harm right now: see [`EdgeDependence::InProgress`].
     pub(crate) in_progress: u64,
 }
 
-impl Wire for Dependents {
+impl WireFormat for Dependents {
     type Protobuf = proto::DependentCalls;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -40,9 +40,9 @@ impl Wire for Dependents {
 
 /// Asks for [`Dependents`]. Older nodes send an empty body, and ignore the one that they receive.
 #[derive(Serialize, Deserialize)]
-struct Query;
+struct DependentsQuery;
 
-impl Wire for Query {
+impl WireFormat for DependentsQuery {
     type Protobuf = proto::CountDependentCalls;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -62,8 +62,9 @@ pub(crate) async fn ask(here: &Calls) -> (Dependents, bool) {
     let (mut sum, mut is_complete, mut asked) = (Dependents::default(), true, JoinSet::new());
     for peer in peers.iter().flatten().filter(has_calls) {
         let (cluster, node) = (Arc::clone(&here.cluster), peer.id);
-        if replicated.member(node).is_some_and(|member| member.protocol >= PROTOCOL) {
-            asked.spawn(async move { cluster.ask(node, Kind::Dependents, Query, TIMEOUT).await });
+        if replicated.member(node).is_some_and(|member| member.protocol >= DEPENDENTS_PROTOCOL) {
+            asked
+                .spawn(async move { cluster.ask(node, MessageKind::Dependents, DependentsQuery, QUERY_TIMEOUT).await });
         } else {
             is_complete = false;
         }
@@ -91,7 +92,7 @@ pub(crate) fn answer(here: &Arc<Calls>, node: NodeId, encoding: Encoding, reply:
             for (_, call) in here.directory.part(part).into_iter().filter(|(_, call)| !call.slot.has_left()) {
                 let dependence = call.slot.turn().dependence_on(node);
                 sum.calls += u64::from(dependence.is_some());
-                sum.in_progress += u64::from(dependence == Some(Dependence::InProgress));
+                sum.in_progress += u64::from(dependence == Some(EdgeDependence::InProgress));
             }
             tokio::task::yield_now().await;
         }

@@ -15,7 +15,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-const STRIPES: usize = 64;
+const LOCK_STRIPES: usize = 64;
 
 /// Identifies an initial INVITE, its retransmissions and its CANCEL (RFC 3261 §17.2.3). A keyed hash, so that an
 /// attacker cannot force collisions.
@@ -31,7 +31,7 @@ impl InviteKey {
 
 /// The two keys under which the call directory finds an initial INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Keys {
+pub(super) struct DirectoryKeys {
     /// The key of the INVITE's transaction.
     pub(super) invite: InviteKey,
     /// A key that is the same whichever way the INVITE was routed, because a proxy may send it over two paths (RFC 3261
@@ -56,9 +56,9 @@ pub struct Directory {
 impl Default for Directory {
     fn default() -> Self {
         Self {
-            by_id: (0..STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
-            by_invite: (0..STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
-            by_request: (0..STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
+            by_id: (0..LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
+            by_invite: (0..LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
+            by_request: (0..LOCK_STRIPES).map(|_| Mutex::new(FxHashMap::default())).collect(),
             secret: [random::seed(), random::seed()],
             live: AtomicUsize::new(0),
         }
@@ -100,12 +100,12 @@ impl Directory {
     }
 
     /// The existing call for an initial INVITE, or a vacant entry for creating it.
-    pub(crate) fn entry(&self, key: InviteKey) -> Entry<'_> {
+    pub(crate) fn entry(&self, key: InviteKey) -> InviteEntry<'_> {
         let invites = self.by_invite[stripe_of(key.0)].lock();
         let found = invites.get(&key).and_then(|id| Some((*id, self.find(*id)?)));
         match found {
-            Some((id, call)) => Entry::Call(id, call),
-            None => Entry::Vacant(Vacant { directory: self, invites, key }),
+            Some((id, call)) => InviteEntry::Call(id, call),
+            None => InviteEntry::Vacant(VacantInvite { directory: self, invites, key }),
         }
     }
 
@@ -149,12 +149,12 @@ impl Directory {
 
     /// The number of separately locked partitions (stripes) of the directory.
     pub(crate) const fn parts(&self) -> usize {
-        STRIPES
+        LOCK_STRIPES
     }
 
     /// The calls that have an actor in one partition of the directory.
     pub(crate) fn part(&self, part: usize) -> Vec<(CallId, CallRef)> {
-        let stripe = self.by_id[part % STRIPES].lock();
+        let stripe = self.by_id[part % LOCK_STRIPES].lock();
         stripe.iter().filter_map(|(id, place)| Some((*id, place.actor()?.clone()))).collect()
     }
 
@@ -219,22 +219,22 @@ impl Directory {
 }
 
 /// The result of looking up an initial INVITE.
-pub(crate) enum Entry<'d> {
+pub(crate) enum InviteEntry<'d> {
     /// The existing call.
     Call(CallId, DirectoryEntry),
     /// No call exists yet.
-    Vacant(Vacant<'d>),
+    Vacant(VacantInvite<'d>),
 }
 
 /// A vacant entry for a new call. It holds a lock so that the call is created only once; do not keep it, or let any
 /// call process an input while holding it.
-pub(crate) struct Vacant<'d> {
+pub(crate) struct VacantInvite<'d> {
     directory: &'d Directory,
     invites: MutexGuard<'d, Map<InviteKey, CallId>>,
     key: InviteKey,
 }
 
-impl Vacant<'_> {
+impl VacantInvite<'_> {
     /// Creates the call with `spawn`, exactly once even if copies of its INVITE arrive concurrently or through
     /// different proxies. For a copy from another proxy it returns the existing call, which recognises and rejects that
     /// copy.
@@ -245,7 +245,7 @@ impl Vacant<'_> {
     pub(super) fn begin<E>(
         mut self,
         request: InviteKey,
-        spawn: impl FnOnce(Keys) -> Result<(CallId, CallRef), E>,
+        spawn: impl FnOnce(DirectoryKeys) -> Result<(CallId, CallRef), E>,
     ) -> Result<(CallId, DirectoryEntry), E> {
         let directory = self.directory;
         let mut requests = directory.by_request[stripe_of(request.0)].lock();
@@ -253,7 +253,7 @@ impl Vacant<'_> {
         if let Some(found) = merged.filter(|(_, call)| !call.slot().has_ended()) {
             return Ok(found);
         }
-        let (id, call) = spawn(Keys { invite: self.key, request })?;
+        let (id, call) = spawn(DirectoryKeys { invite: self.key, request })?;
         let call = DirectoryEntry::Actor(call);
         directory.stripe(id).lock().insert(id, call.clone());
         self.invites.insert(self.key, id);
@@ -265,5 +265,5 @@ impl Vacant<'_> {
 
 /// The directory partition for a key or call ID. Both are random, so their low bits are evenly distributed.
 fn stripe_of(bits: u64) -> usize {
-    usize::try_from(bits % STRIPES as u64).unwrap_or(0)
+    usize::try_from(bits % LOCK_STRIPES as u64).unwrap_or(0)
 }

@@ -4,7 +4,7 @@ use super::Calls;
 use super::message::CallMessage;
 use crate::counters;
 use crate::random;
-use crate::transport::Handling;
+use crate::transport::DispatchMode;
 use ::call::CallId;
 use bytes::Bytes;
 use placement::NodeId;
@@ -24,7 +24,7 @@ pub(crate) fn deliver(here: &Arc<Calls>, bytes: Bytes, tried: &[NodeId]) {
     let Some(id) = call_of(&message) else { return counters::reject("no_dialog") };
     let flow = Flow::between_calls();
     if let Some(call) = here.directory.find(id).filter(|call| !call.slot().has_left()) {
-        call.hand(here, id, CallMessage::Sip { bytes, flow }, Handling::Queued);
+        call.hand(here, id, CallMessage::Sip { bytes, flow }, DispatchMode::Queued);
         return;
     }
     let cluster = &here.cluster;

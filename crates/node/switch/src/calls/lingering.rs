@@ -7,9 +7,9 @@
 
 use super::Calls;
 use super::message::CallMessage;
-use super::slot::{CallSlot, Rung};
-use super::turn::{Taken, Turns};
-use crate::transport::Handling;
+use super::slot::{CallSlot, TimerStatus};
+use super::turn::{DeliveryOutcome, TurnRunner};
+use crate::transport::DispatchMode;
 use ::call::CallId;
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use std::sync::Arc;
 ///
 /// A panic is contained, as it would be with an actor, and the call is removed. Its CDR is already closed.
 pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message: CallMessage) {
-    if let Taken::Failed(why) = (Turns { id, slot, actor: None, here }).take(message) {
+    if let DeliveryOutcome::Failed(why) = (TurnRunner { id, slot, actor: None, here }).take(message) {
         tracing::error!(call = %id, reason = %why, "call: panic in an ended call that was kept to answer retransmissions; its state is discarded");
         supervise::worker_failed("call");
     }
@@ -27,8 +27,8 @@ pub(super) fn take(here: &Arc<Calls>, id: CallId, slot: &Arc<CallSlot>, message:
 pub(super) fn ring(here: &Arc<Calls>, id: CallId) {
     let Some(place) = here.directory.find(id) else { return };
     match place.slot().rung(supervise::now().mono) {
-        Rung::Due => drop(place.hand(here, id, CallMessage::Timer, Handling::Inline)),
-        Rung::Later(at) => here.timers.arm(at, id),
-        Rung::Never => {}
+        TimerStatus::Due => drop(place.hand(here, id, CallMessage::Timer, DispatchMode::Inline)),
+        TimerStatus::Later(at) => here.timers.arm(at, id),
+        TimerStatus::Never => {}
     }
 }

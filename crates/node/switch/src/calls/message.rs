@@ -1,6 +1,6 @@
 //! The messages that a call receives, by sender.
 
-use crate::effects::Waited;
+use crate::effects::AdmissionResult;
 use ::call::{Input, Summary};
 use bytes::Bytes;
 use proto::CallControlReply;
@@ -28,11 +28,11 @@ pub enum CallMessage {
     /// From this node: a request to place the call, or to add an action.
     Api(Box<ApiRequest>),
     /// From a trunk's or account's limits: the result of waiting for a channel.
-    Channel(Box<Waited>),
+    Channel(Box<AdmissionResult>),
     /// From the standby node: it has stored the call's checkpoint, so the effects that were held back may proceed.
     Kept,
     /// From the task that moves the call to another node.
-    Move(Move),
+    Move(MoveStep),
     /// From a test: panic, to exercise the supervisor. No network input can trigger this.
     Fail,
 }
@@ -50,7 +50,7 @@ pub(super) fn reply_of(call: &::call::Call, refusal: Option<&str>) -> CallContro
 }
 
 /// A step in moving a call to another node.
-pub enum Move {
+pub enum MoveStep {
     /// Asks the call for a checkpoint to hand to another node; the reply is `None` if it cannot move right now. After
     /// returning a checkpoint, the call sends no more SIP messages.
     Pack(RpcReplyPort<Option<Bytes>>),
@@ -72,7 +72,7 @@ pub enum Move {
 }
 
 /// A message to a call's actor.
-pub enum Mail {
+pub enum CallActorMessage {
     /// A message for the call. Boxed, because every idle actor has room for several of its messages.
     Call(Box<CallMessage>),
     /// The call panicked with this message while running outside its actor, so the actor must fail.

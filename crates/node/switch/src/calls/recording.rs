@@ -11,8 +11,8 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 /// The longest wait for the standby node, which is shorter than the timeout of a query from another node.
-const TIMEOUT: Duration = Duration::from_millis(700);
-const POLL: Duration = Duration::from_millis(5);
+const STANDBY_TIMEOUT: Duration = Duration::from_millis(700);
+const POLL_INTERVAL: Duration = Duration::from_millis(5);
 
 /// The result of a request to pause or resume a recording.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -36,7 +36,11 @@ impl Media {
         supervise::spawn(async move {
             // A node may take a call a moment before its storage is set up.
             let mut recorder = Arc::clone(media.recordings.wait().await).recorder(id.to_string(), accounts, on_loss);
-            media.relay.listen(session, relay::Purpose::Recording, Some(Box::new(move |frame| recorder.hear(frame))));
+            media.relay.listen(
+                session,
+                relay::ListenerPurpose::Recording,
+                Some(Box::new(move |frame| recorder.hear(frame))),
+            );
         });
     }
 }
@@ -68,16 +72,16 @@ impl Calls {
         ask(&call).await?;
         let replicated = async {
             while ask(&call).await.and_then(|summary| summary.recording).is_some_and(|state| state.is_pending) {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
             while self.replication.has_backup(id) && !call.slot.replica(|replica| replica.is_kept_after(before)) {
-                sleep(POLL).await;
+                sleep(POLL_INTERVAL).await;
             }
         };
         // A call that is moving has already been packed for its next node, and that of a fenced node may be elsewhere.
         let now = supervise::now().mono;
         let is_safe = SendPermission::of(self, &call.slot, now, now) == SendPermission::Free
-            && timeout(TIMEOUT, replicated).await.is_ok();
+            && timeout(STANDBY_TIMEOUT, replicated).await.is_ok();
         Some(if is_safe { PauseOutcome::Done } else { PauseOutcome::NotReplicated })
     }
 }

@@ -2,7 +2,7 @@
 //! party must never get messages from both.
 
 use super::Calls;
-use super::slot::{CallSlot, Stage};
+use super::slot::{CallSlot, CallStage};
 use ::call::Effect;
 use primitives::clock::Instant;
 
@@ -25,15 +25,15 @@ impl SendPermission {
     /// lease. `carries_until` is when this node stops relaying a moved call's media.
     pub(super) fn of(here: &Calls, slot: &CallSlot, now: Instant, carries_until: Instant) -> Self {
         match slot.stage() {
-            Stage::Leaving => return Self::Mute,
-            Stage::Left if now < carries_until => return Self::Mute,
-            Stage::Left => return Self::Gone,
-            Stage::New | Stage::Live | Stage::Ended | Stage::Lingering | Stage::Failed => {}
+            CallStage::Leaving => return Self::Mute,
+            CallStage::Left if now < carries_until => return Self::Mute,
+            CallStage::Left => return Self::Gone,
+            CallStage::New | CallStage::Live | CallStage::Ended | CallStage::Lingering | CallStage::Failed => {}
         }
         let Some(incarnation) = slot.replicated_in() else { return Self::Free };
         match (here.cluster.holds_lease(now), incarnation == here.cluster.incarnation()) {
             (true, true) => Self::Free,
-            (true, false) if slot.stage() == Stage::Lingering => Self::Gone,
+            (true, false) if slot.stage() == CallStage::Lingering => Self::Gone,
             _ if here.stall.has_just_woken(now) => Self::Mute,
             _ => Self::Restricted,
         }

@@ -6,11 +6,11 @@
 //! and the unconfirmed releases may be locked under it. Values needed for every message are atomics.
 
 use super::crash::CrashState;
-use super::directory::{InviteKey, Keys};
-use crate::credit::{Reservations, Unbilled};
+use super::directory::{DirectoryKeys, InviteKey};
+use crate::credit::{Reservations, UnbilledLegs};
 use crate::replication::Replica;
-use ::call::record::Row;
-use ::call::{Call, Dependence, Effect, Lines};
+use ::call::record::CdrRow;
+use ::call::{BlfUsers, Call, EdgeDependence, Effect};
 use bytes::Bytes;
 use ledger::credit::Reservation;
 use parking_lot::{Mutex, MutexGuard};
@@ -25,14 +25,14 @@ use trace::CallTrace;
 use tracing::Span;
 
 /// Maximum queued messages per call. More are dropped and counted, and SIP retransmits them.
-const PENDING: u32 = 64;
+const MAX_QUEUED_MESSAGES: u32 = 64;
 /// How long after it was written a call's serialised checkpoint is dropped from this node's memory. By then the call is
 /// most likely established and idle, and the checkpoint can be recreated from it.
-const QUIET: Duration = Duration::from_secs(4);
+const CHECKPOINT_CACHE_TTL: Duration = Duration::from_secs(4);
 
 /// A call's lifecycle stage on this node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum Stage {
+pub enum CallStage {
     /// The call has not processed any input yet.
     #[default]
     New,
@@ -50,7 +50,7 @@ pub enum Stage {
     Failed,
 }
 
-impl Stage {
+impl CallStage {
     const ALL: [Self; 7] =
         [Self::New, Self::Live, Self::Ended, Self::Lingering, Self::Leaving, Self::Left, Self::Failed];
 }
@@ -60,7 +60,7 @@ impl Stage {
 pub struct CallSlot {
     /// The number of messages queued or being handled.
     pending: AtomicU32,
-    /// The index of the call's [`Stage`] in [`Stage::ALL`]; changed only while the call processes an input.
+    /// The index of the call's [`CallStage`] in [`CallStage::ALL`]; changed only while the call processes an input.
     stage: AtomicU8,
     /// Whether the call was ever replicated to a standby. If not, the checks of its replication state, which run
     /// several times per input, are skipped.
@@ -68,7 +68,7 @@ pub struct CallSlot {
     /// Whether the call has ever held an account's channel. If not, no turn needs the lock to look for a spare one.
     has_pool: AtomicBool,
     turn: Mutex<TurnState>,
-    shared: Mutex<Shared>,
+    shared: Mutex<SharedCallState>,
     /// The key of the initial INVITE.
     pub(super) key: Option<InviteKey>,
     /// The key that identifies the initial INVITE even if a proxy sends it again over another path.
@@ -82,12 +82,12 @@ pub(crate) struct TurnState {
     pub(super) call: Option<Box<Call>>,
     /// The call's tracing span, created at its first input if per-call spans are used.
     pub(super) span: Option<Span>,
-    pub(crate) memory: Memory,
+    pub(crate) memory: CallData,
 }
 
 /// The node's data about a call that is kept from one of its inputs to the next.
 #[derive(Default)]
-pub(crate) struct Memory {
+pub(crate) struct CallData {
     /// An effect held back while this node has no lease (permission from the cluster to act for its calls). All later
     /// effects wait behind it.
     pub(super) stash: Option<Box<Effect>>,
@@ -95,7 +95,7 @@ pub(crate) struct Memory {
     pub(super) trying: Option<Box<(Effect, Instant)>>,
     /// Finished CDR rows that another node may write as well. They are held until the call is known to belong to this
     /// node.
-    pub(super) held_rows: Vec<Row>,
+    pub(super) held_rows: Vec<CdrRow>,
     /// The revision of the configuration tables that the call uses throughout its setup.
     pub(super) view: Option<Weak<View>>,
     /// Until when this node relays the media of a call that has moved to another node.
@@ -117,12 +117,12 @@ impl TurnState {
     }
 
     /// The SIP users in the call.
-    pub(super) fn lines(&self) -> Lines {
-        self.call.as_ref().map_or_else(Lines::new, |call| call.lines())
+    pub(super) fn lines(&self) -> BlfUsers {
+        self.call.as_ref().map_or_else(BlfUsers::new, |call| call.lines())
     }
 
     /// How the call depends on the sockets of another node.
-    pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<Dependence> {
+    pub(crate) fn dependence_on(&self, node: placement::NodeId) -> Option<EdgeDependence> {
         self.call.as_ref()?.dependence_on(node)
     }
 
@@ -139,7 +139,7 @@ impl TurnState {
 
 /// The part of a call's state that other threads may access while the call processes an input.
 #[derive(Default)]
-struct Shared {
+struct SharedCallState {
     crash: CrashState,
     /// The trunks on which the call holds a channel, one entry per channel. A channel not listed here is never
     /// released.
@@ -149,7 +149,7 @@ struct Shared {
     /// The credit reserved by the call's legs.
     reservations: Reservations,
     /// The call's answered, chargeable legs that have no final CDR yet.
-    unbilled: Unbilled,
+    unbilled: UnbilledLegs,
     is_watched: bool,
     /// The relay session, once there is one.
     media: Option<relay::SessionId>,
@@ -168,7 +168,7 @@ struct CallTimer {
 
 /// What a call's timer means when it fires, given the call's current deadline.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Rung {
+pub(super) enum TimerStatus {
     /// The deadline has passed.
     Due,
     /// The deadline has moved to this time.
@@ -185,7 +185,7 @@ impl CallSlot {
     }
 
     /// Creates the per-call state for a new call that is about to receive the INVITE with these keys.
-    pub(super) fn beginning(keys: Option<Keys>, call: Call) -> Self {
+    pub(super) fn beginning(keys: Option<DirectoryKeys>, call: Call) -> Self {
         let turn = TurnState { call: Some(Box::new(call)), ..TurnState::default() };
         let (key, request) = keys.map(|keys| (keys.invite, keys.request)).unzip();
         Self { key, request, turn: Mutex::new(turn), ..Self::default() }
@@ -193,23 +193,23 @@ impl CallSlot {
 
     /// The call's lifecycle stage on this node.
     #[must_use]
-    pub fn stage(&self) -> Stage {
-        Stage::ALL.get(usize::from(self.stage.load(Ordering::Acquire))).copied().unwrap_or_default()
+    pub fn stage(&self) -> CallStage {
+        CallStage::ALL.get(usize::from(self.stage.load(Ordering::Acquire))).copied().unwrap_or_default()
     }
 
     /// Sets the call's lifecycle stage. Use it only while holding the lock under which the call processes inputs.
-    pub(super) fn set_stage(&self, stage: Stage) {
+    pub(super) fn set_stage(&self, stage: CallStage) {
         self.stage.store(stage as u8, Ordering::Release);
     }
 
     /// Whether another node now controls the call.
     pub(crate) fn has_left(&self) -> bool {
-        self.stage() == Stage::Left
+        self.stage() == CallStage::Left
     }
 
     /// Whether the call has ended.
     pub(crate) fn has_ended(&self) -> bool {
-        matches!(self.stage(), Stage::Ended | Stage::Lingering)
+        matches!(self.stage(), CallStage::Ended | CallStage::Lingering)
     }
 
     /// Locks the call to process one input (a turn). The caller must not hold a lock or be in any call's turn.
@@ -226,7 +226,7 @@ impl CallSlot {
     /// Counts a message that is about to be queued for the call. Returns `false` if the message is subject to the queue
     /// limit (`is_bounded`) and the queue is full.
     pub(super) fn expect(&self, is_bounded: bool) -> bool {
-        let fits = self.pending.fetch_add(1, Ordering::Relaxed) < PENDING || !is_bounded;
+        let fits = self.pending.fetch_add(1, Ordering::Relaxed) < MAX_QUEUED_MESSAGES || !is_bounded;
         if !fits {
             self.taken();
         }
@@ -276,7 +276,8 @@ impl CallSlot {
     /// was fenced (excluded from the cluster) and rejoined as incarnation `incarnation`. The other nodes must then confirm
     /// that none of them has the call.
     pub(crate) fn is_in_doubt(&self, incarnation: u64) -> bool {
-        matches!(self.stage(), Stage::New | Stage::Live | Stage::Ended) && self.is_of_former_incarnation(incarnation)
+        matches!(self.stage(), CallStage::New | CallStage::Live | CallStage::Ended)
+            && self.is_of_former_incarnation(incarnation)
     }
 
     /// Until when the call's effects are held back to wait for the standby's acknowledgement of a checkpoint.
@@ -318,7 +319,7 @@ impl CallSlot {
     /// The call's restorable checkpoint and its time; `None` if it has none yet or has ended. The caller must not hold
     /// a lock or be processing any call's input.
     pub(crate) fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)> {
-        let is_whole = |shared: &Shared| matches!(shared.crash, CrashState::Whole(_));
+        let is_whole = |shared: &SharedCallState| matches!(shared.crash, CrashState::Whole(_));
         if let Some(mut shared) = Some(self.shared.lock()).filter(|shared| !is_whole(shared)) {
             return shared.crash.checkpoint();
         }
@@ -337,7 +338,7 @@ impl CallSlot {
         let Some(_idle) = self.try_turn() else { return };
         let mut shared = self.shared.lock();
         if let CrashState::Checkpoint(_, written) = shared.crash
-            && now.since(written) > QUIET
+            && now.since(written) > CHECKPOINT_CACHE_TTL
         {
             shared.crash = CrashState::Whole(written);
         }
@@ -447,7 +448,7 @@ impl CallSlot {
     }
 
     /// Runs `work` on the call's answered, chargeable legs that have no final CDR yet.
-    pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut Unbilled) -> R) -> R {
+    pub(crate) fn unbilled<R>(&self, work: impl FnOnce(&mut UnbilledLegs) -> R) -> R {
         work(&mut self.shared.lock().unbilled)
     }
 
@@ -492,13 +493,13 @@ impl CallSlot {
 
     /// Handles the firing of the call's timer: returns whether its deadline has passed, has been postponed or no longer
     /// exists.
-    pub(super) fn rung(&self, now: Instant) -> Rung {
+    pub(super) fn rung(&self, now: Instant) -> TimerStatus {
         let timer = &mut self.shared.lock().timer;
         timer.armed = timer.deadline.filter(|deadline| *deadline > now);
         match (timer.armed, timer.deadline) {
-            (Some(later), _) => Rung::Later(later),
-            (None, Some(_)) => Rung::Due,
-            (None, None) => Rung::Never,
+            (Some(later), _) => TimerStatus::Later(later),
+            (None, Some(_)) => TimerStatus::Due,
+            (None, None) => TimerStatus::Never,
         }
     }
 }
@@ -512,7 +513,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_written_of_a_quiet_call_is_let_go_and_of_one_in_its_turn_never() {
+    fn cached_checkpoint_is_dropped_when_idle_but_never_during_a_turn() {
         let slot = CallSlot::default();
         let is_written = || matches!(slot.shared.lock().crash, CrashState::Checkpoint(..));
         slot.set_crash(CrashState::Checkpoint(Bytes::from_static(b"state"), at(10)));
@@ -529,7 +530,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_more_is_noted_of_a_call_that_is_forgotten_and_what_it_had_is_given_back() {
+    fn forgotten_call_releases_its_resources_and_acquires_no_more() {
         let (slot, trunk, account) = (CallSlot::default(), Arc::from("trunk"), Name::from("account"));
         assert!(slot.took(&trunk) && slot.add_reservation(1, &account, Reservation::default()).is_none());
         assert_eq!(slot.gave_all().len(), 1);
@@ -538,17 +539,17 @@ mod tests {
     }
 
     #[test]
-    fn each_stage_is_read_as_it_was_noted() {
+    fn each_stage_reads_back_as_it_was_set() {
         let slot = CallSlot::default();
-        assert_eq!(slot.stage(), Stage::New);
-        for stage in Stage::ALL {
+        assert_eq!(slot.stage(), CallStage::New);
+        for stage in CallStage::ALL {
             slot.set_stage(stage);
             assert_eq!(slot.stage(), stage);
         }
     }
 
     #[test]
-    fn only_so_many_messages_of_peers_wait_and_what_the_call_has_asked_for_always_passes() {
+    fn peer_messages_are_bounded_but_requested_results_are_always_queued() {
         let slot = CallSlot::default();
         assert!(slot.expect_none_before() && !slot.expect_none_before(), "one is being handled");
         assert_eq!((0..100).filter(|_| slot.expect(true)).count(), 63);

@@ -11,20 +11,20 @@ use tracing::Span;
 use tracing::span::Entered;
 
 thread_local! {
-    static TURN: Cell<Option<CallId>> = const { Cell::new(None) };
+    static CURRENT_CALL: Cell<Option<CallId>> = const { Cell::new(None) };
 }
-static BY_LINE: AtomicBool = AtomicBool::new(false);
+static USES_LAZY_SPANS: AtomicBool = AtomicBool::new(false);
 
 /// Disables per-call tracing spans, because this process's `tracing` subscriber creates a span for each log line
 /// itself.
 pub fn use_lazy_spans() {
-    BY_LINE.store(true, Ordering::Relaxed);
+    USES_LAZY_SPANS.store(true, Ordering::Relaxed);
 }
 
 /// The ID of the call whose input this thread is processing. Always `None` unless per-call tracing spans are disabled.
 #[must_use]
 pub fn turn() -> Option<CallId> {
-    TURN.get()
+    CURRENT_CALL.get()
 }
 
 /// A call's root span. It has error level, so that it is enabled whenever any logging is.
@@ -34,36 +34,36 @@ fn of(id: CallId) -> Span {
 
 /// Marks the current thread as processing a call, until dropped.
 #[derive(Debug)]
-pub struct Turn {
+pub struct CurrentCallGuard {
     before: Option<CallId>,
 }
 
-impl Turn {
+impl CurrentCallGuard {
     /// Marks this thread as processing the call.
     #[must_use]
     pub fn of(id: CallId) -> Self {
-        Self { before: TURN.replace(Some(id)) }
+        Self { before: CURRENT_CALL.replace(Some(id)) }
     }
 }
 
-impl Drop for Turn {
+impl Drop for CurrentCallGuard {
     fn drop(&mut self) {
-        TURN.set(self.before);
+        CURRENT_CALL.set(self.before);
     }
 }
 
 /// A guard that attributes log lines to a call while it processes one input, through either its span or a thread-local
 /// call ID.
 #[expect(dead_code, reason = "what is in it ends as it is dropped")]
-pub(super) enum Within<'a> {
+pub(super) enum LogScope<'a> {
     Span(Entered<'a>),
-    Named(Turn),
+    Named(CurrentCallGuard),
 }
 
 /// Enters a call's logging context. `span` caches its span, if it has one.
-pub(super) fn enter(span: &mut Option<Span>, id: CallId) -> Within<'_> {
-    if BY_LINE.load(Ordering::Relaxed) {
-        return Within::Named(Turn::of(id));
+pub(super) fn enter(span: &mut Option<Span>, id: CallId) -> LogScope<'_> {
+    if USES_LAZY_SPANS.load(Ordering::Relaxed) {
+        return LogScope::Named(CurrentCallGuard::of(id));
     }
-    Within::Span(span.get_or_insert_with(|| of(id)).enter())
+    LogScope::Span(span.get_or_insert_with(|| of(id)).enter())
 }

@@ -7,23 +7,23 @@
 
 mod api;
 mod ownership;
-mod storing;
+mod storage;
 mod trying;
 
 use super::Calls;
 use super::call_ref::CallRef;
 use super::crash::CrashState;
 use super::inter_call;
-use super::message::{CallMessage, Mail, Move};
+use super::message::{CallActorMessage, CallMessage, MoveStep};
 use super::redirect;
 use super::send_permission::SendPermission;
-use super::slot::{CallSlot, Memory, Stage, TurnState};
+use super::slot::{CallData, CallSlot, CallStage, TurnState};
 use super::span;
 use crate::counters;
-use crate::effects::{Performed, Waited};
-use crate::feed::Report;
-use ::call::effect::{Event, MediaSide};
-use ::call::record::Record;
+use crate::effects::{AdmissionResult, EffectOutcome};
+use crate::feed::EventReport;
+use ::call::effect::{MediaSide, MetricEvent};
+use ::call::record::CdrOperation;
 use ::call::{Call, CallId, Effect, Input};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
@@ -36,10 +36,10 @@ use std::time::Duration;
 
 /// How often a call that may not send, for example while this node has no lease, checks whether it may again. Meanwhile
 /// its peers retransmit and its timers wait.
-const LOOK: Duration = Duration::from_millis(100);
+const PERMISSION_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The result of delivering a message to a call.
-pub(super) enum Taken {
+pub(super) enum DeliveryOutcome {
     /// The call has handled the message.
     Done,
     /// The call has not begun or is already over, so the message is returned.
@@ -50,15 +50,15 @@ pub(super) enum Taken {
 
 /// Processes the inputs of one call, one at a time.
 #[derive(Clone, Copy)]
-pub(super) struct Turns<'a> {
+pub(super) struct TurnRunner<'a> {
     pub(super) id: CallId,
     pub(super) slot: &'a Arc<CallSlot>,
     /// The mailbox of the call's actor; `None` if the call no longer has an actor.
-    pub(super) actor: Option<&'a ActorRef<Mail>>,
+    pub(super) actor: Option<&'a ActorRef<CallActorMessage>>,
     pub(super) here: &'a Arc<Calls>,
 }
 
-impl Turns<'_> {
+impl TurnRunner<'_> {
     /// Puts a restored call into its slot and lets `take` process its first input.
     ///
     /// # Errors
@@ -66,20 +66,21 @@ impl Turns<'_> {
     pub(super) fn begin(&self, call: Box<Call>, take: impl FnOnce(&mut Turn<'_>)) -> Result<(), String> {
         let mut state = self.slot.turn();
         let trace = std::mem::take(&mut state.memory.trace);
-        *state = TurnState { call: Some(call), span: state.span.take(), memory: Memory { trace, ..Memory::default() } };
-        self.slot.set_stage(Stage::Live);
+        *state =
+            TurnState { call: Some(call), span: state.span.take(), memory: CallData { trace, ..CallData::default() } };
+        self.slot.set_stage(CallStage::Live);
         self.guarded(&mut state, take)
     }
 
     /// Processes one message.
-    pub(super) fn take(&self, message: CallMessage) -> Taken {
+    pub(super) fn take(&self, message: CallMessage) -> DeliveryOutcome {
         let mut state = self.slot.turn();
         if state.call.is_none() {
-            return Taken::Vacant(message);
+            return DeliveryOutcome::Vacant(message);
         }
         match self.guarded(&mut state, |turn| turn.take(supervise::now(), message)) {
-            Ok(()) => Taken::Done,
-            Err(why) => Taken::Failed(why),
+            Ok(()) => DeliveryOutcome::Done,
+            Err(why) => DeliveryOutcome::Failed(why),
         }
     }
 
@@ -90,7 +91,7 @@ impl Turns<'_> {
         let TurnState { call: Some(call), span, memory } = state else { return Ok(()) };
         let within = span::enter(span, self.id);
         let done = catch_unwind(AssertUnwindSafe(|| {
-            let Turns { id, slot, actor, here } = *self;
+            let TurnRunner { id, slot, actor, here } = *self;
             let mut turn = Turn { id, call, slot, actor, here, memory, whole, asked: false, over: false };
             take(&mut turn);
             (turn.over, turn.whole)
@@ -118,15 +119,15 @@ impl Turns<'_> {
     /// closed. The other is a call that another node may have, because this node must not contact its parties.
     fn fail(&self, state: &mut TurnState) {
         let stage = self.slot.stage();
-        let is_elsewhere = matches!(stage, Stage::Leaving | Stage::Left);
-        if is_elsewhere || stage == Stage::Lingering {
+        let is_elsewhere = matches!(stage, CallStage::Leaving | CallStage::Left);
+        if is_elsewhere || stage == CallStage::Lingering {
             state.span = None;
             self.here.forget_in_turn(self.id, self.slot, &mut state.memory.trace);
         }
         if is_elsewhere {
             self.here.effects.records.abandon(self.id);
         }
-        self.slot.set_stage(Stage::Failed);
+        self.slot.set_stage(CallStage::Failed);
     }
 
     /// Removes a finished call, or stops the actor of one that only has retransmissions left to answer.
@@ -140,16 +141,16 @@ impl Turns<'_> {
             return;
         }
         let Some(call) = &state.call else { return };
-        if self.slot.stage() == Stage::Live && call.has_ended() {
-            self.slot.set_stage(Stage::Ended);
+        if self.slot.stage() == CallStage::Live && call.has_ended() {
+            self.slot.set_stage(CallStage::Ended);
         }
         if let Some(actor) = self.actor
-            && self.slot.stage() == Stage::Ended
+            && self.slot.stage() == CallStage::Ended
             && state.memory.stash.is_none()
             && state.memory.held_rows.is_empty()
             && call.is_lingering()
         {
-            self.slot.set_stage(Stage::Lingering);
+            self.slot.set_stage(CallStage::Lingering);
             self.here.directory.linger(self.id, Arc::clone(self.slot));
             // Queued messages are handled first, and new ones find the call in the directory. An actor that has not
             // started reading its mailbox cannot be drained, but its mailbox is empty, because every message found the
@@ -175,9 +176,9 @@ pub(super) struct Turn<'a> {
     id: CallId,
     call: &'a mut Call,
     slot: &'a Arc<CallSlot>,
-    actor: Option<&'a ActorRef<Mail>>,
+    actor: Option<&'a ActorRef<CallActorMessage>>,
     here: &'a Arc<Calls>,
-    memory: &'a mut Memory,
+    memory: &'a mut CallData,
     /// Set if no snapshot for recovery from a panic has to be kept after this input, because the idle call itself can
     /// serve as one. Holds the time of the last checkpoint.
     whole: Option<Instant>,
@@ -200,14 +201,14 @@ impl Turn<'_> {
             SendPermission::Gone => return self.abandon(),
             // A hangup ends the call on whichever node gets it.
             SendPermission::Mute
-                if self.slot.stage() == Stage::Leaving
+                if self.slot.stage() == CallStage::Leaving
                     && matches!(&message, CallMessage::Sip { bytes, .. } if bytes.starts_with(b"BYE ")) => {}
             SendPermission::Mute if matches!(message, CallMessage::Sip { .. } | CallMessage::Timer) => {
-                return self.arm(Some(now.mono + LOOK));
+                return self.arm(Some(now.mono + PERMISSION_POLL_INTERVAL));
             }
             // Timers are suspended while an effect is held back.
             SendPermission::Restricted if self.memory.stash.is_some() && matches!(message, CallMessage::Timer) => {
-                return self.arm(Some(now.mono + LOOK));
+                return self.arm(Some(now.mono + PERMISSION_POLL_INTERVAL));
             }
             SendPermission::Mute | SendPermission::Restricted | SendPermission::Free => {}
         }
@@ -250,8 +251,8 @@ impl Turn<'_> {
             CallMessage::Channel(waited) => self.channel(now, *waited),
             // The held effects resume below.
             CallMessage::Kept => {}
-            CallMessage::Move(Move::GiveUp) if self.is_in_doubt() => return self.give_up(now),
-            CallMessage::Move(Move::Yield) if self.is_tentative() => return self.yield_call(),
+            CallMessage::Move(MoveStep::GiveUp) if self.is_in_doubt() => return self.give_up(now),
+            CallMessage::Move(MoveStep::Yield) if self.is_tentative() => return self.yield_call(),
             CallMessage::Move(step) => self.move_on(now, step),
             CallMessage::Fail => panic!("a test asked for it"),
         }
@@ -259,8 +260,8 @@ impl Turn<'_> {
     }
 
     fn input(&mut self, now: Now, input: Input) {
-        if self.slot.stage() == Stage::New {
-            self.slot.set_stage(Stage::Live);
+        if self.slot.stage() == CallStage::New {
+            self.slot.set_stage(CallStage::Live);
         }
         if let Input::MediaFreed(stats) = &input {
             self.here.effects.traces.figures(&mut self.memory.trace, now, stats);
@@ -270,10 +271,10 @@ impl Turn<'_> {
     }
 
     /// Resumes the call with the result of its wait for a channel.
-    fn channel(&mut self, now: Now, waited: Waited) {
+    fn channel(&mut self, now: Now, waited: AdmissionResult) {
         // Without an actor the call has ended, and the resources in its slot are released with it.
         let Some(me) = self.me() else { return };
-        if let Performed::Answer(input) = self.here.effects.waited(&me, now, waited) {
+        if let EffectOutcome::Answer(input) = self.here.effects.waited(&me, now, waited) {
             self.input(now, input);
         }
     }
@@ -287,7 +288,7 @@ impl Turn<'_> {
     fn log_undecryptable(&self, now: Now, side: MediaSide, reason: &str) {
         let call = self.call.summary(now);
         let trunk = if side == MediaSide::A { call.ingress_trunk } else { call.egress_trunk };
-        if reason == ::call::record::UNREADABLE {
+        if reason == ::call::record::UNDECRYPTABLE_MEDIA {
             tracing::info!(%trunk, ?side, reason, "call: failed to decrypt a party's audio");
         } else {
             tracing::info!(%trunk, ?side, reason, "media: ICE or DTLS with a party failed; ending the call");
@@ -305,7 +306,7 @@ impl Turn<'_> {
 
     fn receive(&mut self, now: Now, bytes: Bytes, flow: Flow) {
         self.here.effects.traces.received(self.id, &mut self.memory.trace, now, &bytes, &flow);
-        let is_new = self.slot.stage() == Stage::New;
+        let is_new = self.slot.stage() == CallStage::New;
         let Ok(message) = Message::parse(bytes) else {
             counters::reject("unparsable");
             // The first message can only be the initial INVITE, so without it there is no call.
@@ -323,7 +324,7 @@ impl Turn<'_> {
             if wants_answer {
                 let bytes = Builder::response(&message, refusal.code, Some(refusal.reason), "").finish();
                 let outline = Outline::response(message.method(), refusal.code, &bytes);
-                let sent = trace::Sent { bytes: &bytes, to: &flow, outline, handed: true };
+                let sent = trace::OutgoingMessage { bytes: &bytes, to: &flow, outline, handed: true };
                 self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
                 self.here.effects.outlet.send_back(bytes, &message, &flow);
             }
@@ -347,7 +348,7 @@ impl Turn<'_> {
     }
 
     fn permission(&self, now: Now) -> SendPermission {
-        if self.slot.stage() == Stage::Leaving && self.call.is_ended_by_party() {
+        if self.slot.stage() == CallStage::Leaving && self.call.is_ended_by_party() {
             return SendPermission::Restricted;
         }
         SendPermission::of(self.here, self.slot, now.mono, self.memory.carries_until)
@@ -396,21 +397,21 @@ impl Turn<'_> {
     fn execute(&mut self, now: Now, effect: Effect, permission: SendPermission, asked: bool) {
         match effect {
             Effect::Ended => self.over = true,
-            Effect::Record(Record::Close(row)) if permission != SendPermission::Free => {
+            Effect::Record(CdrOperation::Close(row)) if permission != SendPermission::Free => {
                 self.hold_row(*row);
             }
-            Effect::Record(Record::Close(row)) => self.close_row(now, row),
+            Effect::Record(CdrOperation::Close(row)) => self.close_row(now, row),
             Effect::Checkpoint(point) => self.checkpoint(now, point),
             Effect::Send { bytes, to, outline, .. } if to.is_between_calls() => {
-                let sent = trace::Sent { bytes: &bytes, to: &to, outline, handed: true };
+                let sent = trace::OutgoingMessage { bytes: &bytes, to: &to, outline, handed: true };
                 self.here.effects.traces.sent(self.id, &mut self.memory.trace, now, sent);
                 inter_call::send(self.here, bytes);
             }
             Effect::Bridge(report) if !permission.may_report(report.1.status != 0 && !asked) => {}
             Effect::Bridge(report) => super::bridges::send(self.here, self.id, *report),
             Effect::Visit(report) => super::visits::report(self.here, self.here.cluster.me(), *report),
-            Effect::Event(Event::Moved { .. }) if self.is_tentative() => self.yield_call(),
-            Effect::Event(Event::Moved { remote, outcome }) => {
+            Effect::Event(MetricEvent::Moved { .. }) if self.is_tentative() => self.yield_call(),
+            Effect::Event(MetricEvent::Moved { remote, outcome }) => {
                 self.here.effects.traces.followed(&mut self.memory.trace, now, remote, outcome);
                 self.call.note_moved(now);
                 self.here.takeover.moved(self.id, self.slot, now.mono, remote, outcome);
@@ -440,8 +441,8 @@ impl Turn<'_> {
             | Effect::ActionEnded(_)
             | Effect::Event(_)
             | Effect::Note(_)) => match self.perform(now, other) {
-                Performed::Done => {}
-                Performed::Answer(input) => self.input(now, input),
+                EffectOutcome::Done => {}
+                EffectOutcome::Answer(input) => self.input(now, input),
             },
         }
     }
@@ -454,7 +455,7 @@ impl Turn<'_> {
         let waits = permission == SendPermission::Mute || self.memory.stash.is_some();
         // The audio of an ended call stops with its billing, even if its BYEs must wait. A moving call may continue on
         // its new node.
-        if waits && self.call.has_ended() && !matches!(self.slot.stage(), Stage::Leaving | Stage::Left) {
+        if waits && self.call.has_ended() && !matches!(self.slot.stage(), CallStage::Leaving | CallStage::Left) {
             self.here.effects.media.free(self.slot);
         }
         if !self.over {
@@ -478,16 +479,16 @@ impl Turn<'_> {
     }
 
     fn arm_next(&self, now: Now, waits: bool) {
-        let look =
-            (waits || self.memory.cancelled.is_some() || !self.memory.held_rows.is_empty()).then(|| now.mono + LOOK);
+        let look = (waits || self.memory.cancelled.is_some() || !self.memory.held_rows.is_empty())
+            .then(|| now.mono + PERMISSION_POLL_INTERVAL);
         let own = self.call.poll_timeout().into_iter().chain(self.trying_due()).min().filter(|_| !waits);
         self.arm(own.into_iter().chain(look).chain(self.slot.held_until()).min());
     }
 
-    fn perform(&mut self, now: Now, effect: Effect) -> Performed {
-        if let Effect::Event(Event::Attempt { direction: ::call::effect::Direction::Egress, .. }) = effect {
+    fn perform(&mut self, now: Now, effect: Effect) -> EffectOutcome {
+        if let Effect::Event(MetricEvent::Attempt { direction: ::call::effect::Direction::Egress, .. }) = effect {
             let row = || self.here.contexts.with(|cx| self.call.offered_row(cx, now));
-            self.here.effects.feed.report(|| row().map(Box::new).map(Report::Offered));
+            self.here.effects.feed.report(|| row().map(Box::new).map(EventReport::Offered));
         }
         self.here.effects.perform(self.id, (self.slot, &mut self.memory.trace), self.actor, now, self.call, effect)
     }

@@ -7,8 +7,8 @@ use super::message::CallMessage;
 use crate::cluster::ShardOwner;
 use crate::{registrations, subscriptions};
 use ::call::{CallId, Input};
-use coordinator::{Coordinator, Line, Lines, Verdicts};
-use mesh::{Kind, NodeMessage, Reply};
+use coordinator::{Coordinator, PhoneState, PhoneStates, Verdicts};
+use mesh::{MessageKind, NodeMessage, Reply};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
 use primitives::clock::Instant;
@@ -23,10 +23,10 @@ use tokio::task::JoinSet;
 use transcoder::RoomFrame;
 
 /// The pause between two looks at the agents' lines, while callers wait.
-const LOOK: Duration = Duration::from_millis(500);
+const AGENT_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// How long calls may take to be restored and to report, after a node has gone or shards have moved. Until then, a
 /// caller could be overtaken, and an agent in a call could appear idle.
-const SETTLE: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 const QUERY_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// This node's part in queues and rooms.
@@ -42,7 +42,7 @@ fn owner(here: &Calls, tables: &Tables, venue: &str) -> ShardOwner {
 }
 
 fn message(content: Content) -> NodeMessage {
-    NodeMessage { kind: Kind::Visit, body: VisitMessage { content: Some(content) }.to_body() }
+    NodeMessage { kind: MessageKind::Visit, body: VisitMessage { content: Some(content) }.to_body() }
 }
 
 fn cast(here: &Calls, to: NodeId, message: NodeMessage) {
@@ -55,7 +55,7 @@ pub(super) fn report(here: &Calls, from: NodeId, report: VisitReport) {
     let (view, now) = (here.contexts.tables.view(), supervise::now().mono);
     match owner(here, view.tables(), &report.venue) {
         ShardOwner::Ours => {
-            let is_settled = report.is_admitted || !here.cluster.has_moved_shards(now, SETTLE);
+            let is_settled = report.is_admitted || !here.cluster.has_moved_shards(now, SETTLE_TIME);
             let verdicts = here.visits.coordinator.lock().handle_report(now, view.tables(), (from, report), is_settled);
             deliver(here, verdicts);
             here.visits.reported.notify_one();
@@ -127,9 +127,9 @@ async fn answer(here: &Arc<Calls>, query: &VisitQuery) -> VisitStatus {
 }
 
 /// Finds out which of these users are in a call on any node, and which of the others are registered.
-async fn lines(here: &Arc<Calls>, users: Vec<Name>) -> Lines {
+async fn lines(here: &Arc<Calls>, users: Vec<Name>) -> PhoneStates {
     if users.is_empty() {
-        return Lines::new();
+        return PhoneStates::new();
     }
     let busy = subscriptions::busy_users(here, users.iter().map(|user| Box::from(&**user)).collect()).await;
     let mut lookups = JoinSet::new();
@@ -139,10 +139,10 @@ async fn lines(here: &Arc<Calls>, users: Vec<Name>) -> Lines {
         let (registrar, is_busy) = (Arc::clone(&here.effects.registrar), busy.contains_key(&*user));
         lookups.spawn(async move {
             if is_busy {
-                return (user, Line::Busy);
+                return (user, PhoneState::Busy);
             }
             let is_offline = registrations::find(&registrar, &aor).await.is_empty();
-            (user, if is_offline { Line::Offline } else { Line::Idle })
+            (user, if is_offline { PhoneState::Offline } else { PhoneState::Idle })
         });
     }
     lookups.join_all().await.into_iter().collect()
@@ -178,13 +178,13 @@ async fn distribute(here: &Arc<Calls>) {
         let watched = here.visits.coordinator.lock().watched(view.tables());
         let (lines, now) = (lines(here, Vec::from_iter(watched)).await, supervise::now().mono);
         if std::mem::replace(&mut nodes, here.cluster.in_service().len()) > nodes {
-            paused_until = now + SETTLE;
+            paused_until = now + SETTLE_TIME;
         }
         let may_decide = here.cluster.holds_lease(now) || here.cluster.is_alone();
-        if may_decide && now >= paused_until && !here.cluster.has_moved_shards(now, SETTLE) {
+        if may_decide && now >= paused_until && !here.cluster.has_moved_shards(now, SETTLE_TIME) {
             let verdicts = here.visits.coordinator.lock().distribute(now, view.tables(), (asked, &lines));
             deliver(here, verdicts);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(AGENT_POLL_INTERVAL).await;
     }
 }

@@ -6,28 +6,28 @@ use super::message::CallMessage;
 use super::slot::CallSlot;
 use crate::media::Media;
 use ::call::Input;
-use ::call::effect::voicemail::{Action, Reply, Request};
+use ::call::effect::voicemail::{VoicemailAction, VoicemailReply, VoicemailRequest};
 use recordings::{Object, Store, voice};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::{Mutex, mpsc};
 
 /// The most requests that wait for the service.
-const WAITING: usize = 4096;
+const MAX_QUEUED_REQUESTS: usize = 4096;
 /// The most objects of a recording that wait for the service: more than the longest one has.
-const SEGMENTS: usize = 2 * schema::Voicemail::MAX_SECONDS as usize;
+const MAX_QUEUED_SEGMENTS: usize = 2 * schema::Voicemail::MAX_SECONDS as usize;
 
 /// A call's request. The call gets `reply` when the job is dropped, so it gets one whatever happens to the service.
-pub struct Job {
+pub struct VoicemailJob {
     /// The request.
-    pub request: Request,
-    /// The audio of an [`Action::Record`]. It is closed when the recording stops on this node.
+    pub request: VoicemailRequest,
+    /// The audio of an [`VoicemailAction::Record`]. It is closed when the recording stops on this node.
     pub audio: Option<mpsc::Receiver<Object>>,
-    /// The result; [`Reply::Failed`] at first.
-    pub reply: Reply,
+    /// The result; [`VoicemailReply::Failed`] at first.
+    pub reply: VoicemailReply,
     call: Option<CallRef>,
 }
 
-impl Drop for Job {
+impl Drop for VoicemailJob {
     fn drop(&mut self) {
         if let Some(call) = self.call.as_ref().filter(|call| !call.slot.has_left()) {
             let input = Input::Voicemail(Box::new((self.request.clone(), self.reply.clone())));
@@ -41,13 +41,13 @@ pub struct Voicemail {
     /// The storage of audio, once it is open.
     pub store: OnceLock<Arc<Store>>,
     /// The requests of the calls, in order.
-    pub jobs: Mutex<mpsc::Receiver<Job>>,
-    sender: mpsc::Sender<Job>,
+    pub jobs: Mutex<mpsc::Receiver<VoicemailJob>>,
+    sender: mpsc::Sender<VoicemailJob>,
 }
 
 impl Default for Voicemail {
     fn default() -> Self {
-        let (sender, jobs) = mpsc::channel(WAITING);
+        let (sender, jobs) = mpsc::channel(MAX_QUEUED_REQUESTS);
         Self { store: OnceLock::new(), jobs: Mutex::new(jobs), sender }
     }
 }
@@ -62,17 +62,19 @@ impl Calls {
 
 impl Media {
     /// Executes [`call::Effect::Voicemail`].
-    pub(crate) fn ask_mailbox(&self, slot: &CallSlot, call: Option<CallRef>, request: Request) {
+    pub(crate) fn ask_mailbox(&self, slot: &CallSlot, call: Option<CallRef>, request: VoicemailRequest) {
         // The call's new node continues the recording, which must not be delivered before it is complete.
         if slot.has_left() {
             return;
         }
-        let (purpose, speaker) = (relay::Purpose::Voicemail(request.side.index()), request.side.other().index());
+        let (purpose, speaker) =
+            (relay::ListenerPurpose::Voicemail(request.side.index()), request.side.other().index());
         let mut audio = None;
         match (&request.action, slot.media()) {
-            (Action::Record(take), Some(session)) => {
-                let (sender, receiver) = mpsc::channel(SEGMENTS);
-                let mut recorder = voice::Recorder::new(take.id.clone(), Box::new(move |it| drop(sender.try_send(it))));
+            (VoicemailAction::Record(take), Some(session)) => {
+                let (sender, receiver) = mpsc::channel(MAX_QUEUED_SEGMENTS);
+                let mut recorder =
+                    voice::VoiceRecorder::new(take.id.clone(), Box::new(move |it| drop(sender.try_send(it))));
                 self.relay.listen(
                     session,
                     purpose,
@@ -80,10 +82,11 @@ impl Media {
                 );
                 audio = Some(receiver);
             }
-            (Action::Save(_), Some(session)) => self.relay.listen(session, purpose, None),
+            (VoicemailAction::Save(_), Some(session)) => self.relay.listen(session, purpose, None),
             _ => {}
         }
-        if self.voicemail.sender.try_send(Job { request, audio, reply: Reply::Failed, call }).is_err() {
+        if self.voicemail.sender.try_send(VoicemailJob { request, audio, reply: VoicemailReply::Failed, call }).is_err()
+        {
             metrics::counter!("tandem_queue_full_total", "queue" => "voicemail").increment(1);
         }
     }

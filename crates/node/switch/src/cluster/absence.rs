@@ -2,45 +2,45 @@
 //! §5.1), so only the shard's owner sends one, and only after the shard's calls have had time to be handed over.
 
 use arc_swap::ArcSwap;
-use placement::{Cluster, SHARDS};
+use placement::{Cluster, SHARD_COUNT};
 use primitives::clock::Instant;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// The time allowed for a shard's calls to be handed over after the shard moves to this node. Until it has passed, an
 /// unknown call of that shard may still arrive.
-const HANDED_OVER: Duration = Duration::from_secs(10);
+const HANDOVER_GRACE: Duration = Duration::from_secs(10);
 
 /// For each shard, when this node first saw its current epoch, which changes with the shard's owner.
-pub(super) struct Epochs(ArcSwap<Vec<Seen>>);
+pub(super) struct ShardEpochs(ArcSwap<Vec<ObservedEpoch>>);
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Seen {
+struct ObservedEpoch {
     epoch: u32,
     /// When this node first saw the shard's current epoch; `None` if no calls from before that time can exist.
     since: Option<Instant>,
 }
 
-impl Epochs {
+impl ShardEpochs {
     /// Records each shard's epoch at node startup. A member that has `returned` after a restart may still be given its
     /// calls back.
     pub(super) fn new(cluster: &Cluster, returned: bool, now: Instant) -> Self {
         let since = returned.then_some(now);
-        let seen = (0..SHARDS).map(|number| Seen { epoch: cluster.shard(number).epoch, since });
+        let seen = (0..SHARD_COUNT).map(|number| ObservedEpoch { epoch: cluster.shard(number).epoch, since });
         Self(ArcSwap::from_pointee(seen.collect()))
     }
 
     /// Records the shards whose epoch has changed in the cluster state.
     pub(super) fn follow(&self, cluster: &Cluster, now: Instant) {
         let before = self.0.load();
-        let moved = |number: u16, was: Seen| cluster.shard(number).epoch != was.epoch;
-        if !(0..SHARDS).zip(before.iter()).any(|(number, was)| moved(number, *was)) {
+        let moved = |number: u16, was: ObservedEpoch| cluster.shard(number).epoch != was.epoch;
+        if !(0..SHARD_COUNT).zip(before.iter()).any(|(number, was)| moved(number, *was)) {
             return;
         }
-        let seen = (0..SHARDS).zip(before.iter()).map(|(number, was)| match moved(number, *was) {
+        let seen = (0..SHARD_COUNT).zip(before.iter()).map(|(number, was)| match moved(number, *was) {
             // A shard's first owner has no calls to take over.
-            true if was.epoch == 0 => Seen { epoch: cluster.shard(number).epoch, since: was.since },
-            true => Seen { epoch: cluster.shard(number).epoch, since: Some(now) },
+            true if was.epoch == 0 => ObservedEpoch { epoch: cluster.shard(number).epoch, since: was.since },
+            true => ObservedEpoch { epoch: cluster.shard(number).epoch, since: Some(now) },
             false => *was,
         });
         self.0.store(Arc::new(seen.collect()));
@@ -55,7 +55,7 @@ impl Epochs {
     /// ID from `epoch` means that the call does not exist.
     pub(super) fn is_complete(&self, shard: u16, epoch: u32, now: Instant) -> bool {
         let Some(seen) = self.0.load().get(usize::from(shard)).copied() else { return true };
-        epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > HANDED_OVER)
+        epoch <= seen.epoch && seen.since.is_none_or(|since| now.since(since) > HANDOVER_GRACE)
     }
 }
 
@@ -86,11 +86,11 @@ mod tests {
 
     #[test]
     fn a_new_cluster_knows_all_of_its_calls_and_a_node_that_returns_waits() {
-        let epochs = Epochs::new(&Cluster::default(), false, after(1));
+        let epochs = ShardEpochs::new(&Cluster::default(), false, after(1));
         let cluster = founded();
         epochs.follow(&cluster, after(2));
         assert!(epochs.is_complete(0, 1, after(2)));
-        let epochs = Epochs::new(&cluster, true, after(1));
+        let epochs = ShardEpochs::new(&cluster, true, after(1));
         assert!(!epochs.is_complete(0, 1, after(11)));
         assert!(epochs.is_complete(0, 1, after(12)));
     }
@@ -98,7 +98,7 @@ mod tests {
     #[test]
     fn a_shard_that_moved_is_complete_later_and_the_others_stay_so() {
         let mut cluster = founded();
-        let epochs = Epochs::new(&cluster, false, after(1));
+        let epochs = ShardEpochs::new(&cluster, false, after(1));
         move_first(&mut cluster, None);
         epochs.follow(&cluster, after(20));
         epochs.follow(&cluster, after(25));
@@ -109,7 +109,7 @@ mod tests {
 
     #[test]
     fn a_call_of_an_unknown_epoch_is_not_reported_absent() {
-        let epochs = Epochs::new(&founded(), false, after(1));
+        let epochs = ShardEpochs::new(&founded(), false, after(1));
         assert!(!epochs.is_complete(0, 2, after(100)));
     }
 }

@@ -2,30 +2,30 @@
 
 mod wire;
 
-use super::{Cluster, Wire as _};
-use mesh::Kind;
+use super::{Cluster, WireFormat as _};
+use mesh::MessageKind;
 use placement::NodeId;
-use protection::auth::{Event, Monitor, Notice, Output, Reason, Subject};
+use protection::auth::{BanCause, BanSubject, Event, Monitor, MonitorOutput, Notice};
 use std::collections::{BTreeMap, VecDeque};
-use wire::Batch;
+use wire::AuthEventBatch;
 
 /// The first inter-node protocol version that supports the exchange of authentication events.
-const PROTOCOL: u32 = 9;
+const AUTH_EVENTS_PROTOCOL: u32 = 9;
 /// The most authentication events per inter-node message.
-const BATCH: usize = 2_048;
+const MAX_BATCH_EVENTS: usize = 2_048;
 /// The most messages of an authentication state snapshot that are sent to one node at a time, so that they do not fill
 /// the link to it.
 const SNAPSHOT_BATCHES: usize = 16;
 
 /// Sends this node's authentication events, such as failed passwords and bans, to the other nodes.
 #[derive(Default)]
-pub(super) struct Sender {
+pub(super) struct AuthEventSender {
     /// The reachable nodes with their incarnations (membership periods), and the part of the authentication state's
     /// snapshot that each still needs.
-    peers: BTreeMap<(NodeId, u64), VecDeque<Batch>>,
+    peers: BTreeMap<(NodeId, u64), VecDeque<AuthEventBatch>>,
 }
 
-impl Sender {
+impl AuthEventSender {
     /// Sends the new authentication events to all reachable nodes, and a snapshot of the authentication state to those
     /// that have just become reachable. A lost message only makes its recipient more lenient.
     pub(super) fn follow(&mut self, cluster: &Cluster, monitor: &Monitor) {
@@ -34,10 +34,10 @@ impl Sender {
         let mut former = std::mem::take(&mut self.peers);
         let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
         let news = if peers.is_empty() { VecDeque::new() } else { batches(&output.events) };
-        for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
+        for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= AUTH_EVENTS_PROTOCOL) {
             let key = (peer.id, peer.incarnation);
             let mut snapshot = former.remove(&key).unwrap_or_else(|| batches(&monitor.snapshot(supervise::now().mono)));
-            let send = |batch: &Batch| cluster.cast(peer.id, Kind::Auth, batch.clone());
+            let send = |batch: &AuthEventBatch| cluster.cast(peer.id, MessageKind::Auth, batch.clone());
             let sent = snapshot.iter().take(SNAPSHOT_BATCHES).take_while(|batch| send(batch)).count();
             snapshot.drain(..sent);
             news.iter().for_each(|batch| _ = send(batch));
@@ -48,14 +48,14 @@ impl Sender {
 
 /// Applies another node's authentication events; `false` if they cannot be decoded.
 pub(super) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
-    Batch::decode(message).map(|Batch(events)| monitor.apply(supervise::now().mono, events)).is_some()
+    AuthEventBatch::decode(message).map(|AuthEventBatch(events)| monitor.apply(supervise::now().mono, events)).is_some()
 }
 
-fn batches(events: &[Event]) -> VecDeque<Batch> {
-    events.chunks(BATCH).map(|batch| Batch(batch.to_vec())).collect()
+fn batches(events: &[Event]) -> VecDeque<AuthEventBatch> {
+    events.chunks(MAX_BATCH_EVENTS).map(|batch| AuthEventBatch(batch.to_vec())).collect()
 }
 
-fn report(output: &Output) {
+fn report(output: &MonitorOutput) {
     if output.replays > 0 {
         metrics::counter!("tandem_sip_rejected_total", "reason" => "replayed").increment(output.replays);
     }
@@ -71,14 +71,14 @@ fn report(output: &Output) {
             Notice::Banned(ban) => {
                 let (subject, seconds) = (&ban.subject, ban.remaining.as_secs());
                 match subject {
-                    Subject::Source(_) => metrics::counter!("tandem_sources_banned_total").increment(1),
-                    Subject::User(_) => metrics::counter!("tandem_users_banned_total").increment(1),
+                    BanSubject::Source(_) => metrics::counter!("tandem_sources_banned_total").increment(1),
+                    BanSubject::User(_) => metrics::counter!("tandem_users_banned_total").increment(1),
                 }
                 match ban.reason {
-                    Reason::Guessing => {
+                    BanCause::Guessing => {
                         tracing::warn!(%subject, seconds, "auth: too many wrong passwords; temporarily banned")
                     }
-                    Reason::Scanning => {
+                    BanCause::Scanning => {
                         tracing::warn!(%subject, seconds, "auth: too many requests without credentials; temporarily banned")
                     }
                 }

@@ -1,13 +1,13 @@
 //! Selects the encoding of a message between actors. Unknown versions are rejected.
 
 use bytes::Bytes;
-use proto::legacy::parcel;
+use proto::legacy::binary;
 use proto::{Body, Encoding};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 /// A message or an answer. Its serde form is what older nodes read, and must not change.
-pub(crate) trait Wire: Serialize + DeserializeOwned {
+pub(crate) trait WireFormat: Serialize + DeserializeOwned {
     /// Its definition in `proto/`.
     type Protobuf: Body;
 
@@ -28,7 +28,7 @@ pub(crate) trait Wire: Serialize + DeserializeOwned {
 
     fn encode(self, encoding: Encoding) -> Bytes {
         match encoding {
-            Encoding::Legacy if self.has_legacy_form() => parcel::encode(&self),
+            Encoding::Legacy if self.has_legacy_form() => binary::encode(&self),
             Encoding::Legacy | Encoding::Protobuf => self.into_protobuf().to_body(),
         }
     }
@@ -36,7 +36,7 @@ pub(crate) trait Wire: Serialize + DeserializeOwned {
     /// Decodes either encoding; `None` if the body is corrupt or has an unknown version.
     fn decode(body: &[u8]) -> Option<Self> {
         match Encoding::of(body) {
-            Encoding::Legacy => parcel::decode(body).map(Self::after_postcard),
+            Encoding::Legacy => binary::decode(body).map(Self::after_postcard),
             Encoding::Protobuf => Self::from_protobuf(Body::from_body(body)?),
         }
     }
@@ -44,7 +44,7 @@ pub(crate) trait Wire: Serialize + DeserializeOwned {
 
 /// Asserts that bodies of older nodes are still read and written, and lose nothing in protobuf.
 #[cfg(test)]
-pub(crate) fn assert_compatible<T: Wire>(released: &[&[u8]]) {
+pub(crate) fn assert_compatible<T: WireFormat>(released: &[&[u8]]) {
     for body in released {
         let protobuf = T::decode(body).unwrap_or_else(|| panic!("{body:?} is unreadable")).encode(Encoding::Protobuf);
         assert_eq!(Encoding::of(&protobuf), Encoding::Protobuf);

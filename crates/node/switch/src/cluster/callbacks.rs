@@ -3,9 +3,9 @@
 //! Emergency calls are rare, so every node regularly sends its whole list to all others. The list thereby survives the
 //! loss of any node, and reaches a node that has restarted.
 
-use super::{Cluster, Wire};
-use ::call::{Callbacks, EmergencyCaller};
-use mesh::Kind;
+use super::{Cluster, WireFormat};
+use ::call::{EmergencyCallbacks, EmergencyCaller};
+use mesh::MessageKind;
 use primitives::clock::Instant;
 use proto::EmergencyCallback;
 
@@ -14,15 +14,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The first inter-node protocol version that supports the list.
-const PROTOCOL: u32 = 12;
+const CALLBACKS_PROTOCOL: u32 = 12;
 /// The interval at which a list that is not empty is sent.
-const INTERVAL: Duration = Duration::from_secs(5);
+const SEND_INTERVAL: Duration = Duration::from_secs(5);
 
 /// DIDs, each with the seconds that are left.
 #[derive(Clone, Serialize, Deserialize)]
-struct Message(Vec<(EmergencyCaller, u32)>);
+struct CallbacksMessage(Vec<(EmergencyCaller, u32)>);
 
-impl Wire for Message {
+impl WireFormat for CallbacksMessage {
     type Protobuf = proto::EmergencyCallbacks;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -51,7 +51,7 @@ impl Wire for Message {
 /// This node's list.
 #[derive(Default)]
 pub(crate) struct SharedCallbacks {
-    pub(crate) list: Arc<Callbacks>,
+    pub(crate) list: Arc<EmergencyCallbacks>,
     next_round: parking_lot::Mutex<Instant>,
 }
 
@@ -66,14 +66,14 @@ impl SharedCallbacks {
     pub(super) fn follow(&self, cluster: &Cluster) {
         let (now, mut next_round) = (supervise::now().mono, self.next_round.lock());
         if now >= *next_round {
-            *next_round = now + INTERVAL;
+            *next_round = now + SEND_INTERVAL;
             send(cluster, &self.list.all(now));
         }
     }
 
     /// Merges another node's list; `false` if it cannot be decoded.
     pub(super) fn receive(&self, message: &[u8]) -> bool {
-        let Some(Message(list)) = Message::decode(message) else { return false };
+        let Some(CallbacksMessage(list)) = CallbacksMessage::decode(message) else { return false };
         let list = list.into_iter().map(|(caller, seconds)| (caller, Duration::from_secs(seconds.into())));
         count(self.list.expect(supervise::now().mono, list));
         true
@@ -86,10 +86,10 @@ fn send(cluster: &Cluster, list: &[(EmergencyCaller, Duration)]) {
     }
     // One second less makes up for the time in transit, so that nodes do not keep extending each other's periods.
     let seconds = |left: &Duration| u32::try_from(left.as_secs().saturating_sub(1)).unwrap_or(u32::MAX);
-    let message = Message(list.iter().map(|(caller, left)| (caller.clone(), seconds(left))).collect());
+    let message = CallbacksMessage(list.iter().map(|(caller, left)| (caller.clone(), seconds(left))).collect());
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
-        cluster.cast(peer.id, Kind::Callbacks, message.clone());
+    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= CALLBACKS_PROTOCOL) {
+        cluster.cast(peer.id, MessageKind::Callbacks, message.clone());
     }
 }
 
@@ -106,6 +106,6 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Message>(&[b"\x01\x01\x0c+14155550100\x09"]);
+        assert_compatible::<CallbacksMessage>(&[b"\x01\x01\x0c+14155550100\x09"]);
     }
 }

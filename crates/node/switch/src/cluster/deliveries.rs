@@ -3,9 +3,9 @@
 //!
 //! Each node remembers its own deliveries. A PBX may forward through any node, which then queries the others.
 
-use crate::cluster::{Cluster, Wire};
-use ::call::effect::Delivery;
-use mesh::{Kind, Reply};
+use crate::cluster::{Cluster, WireFormat};
+use ::call::effect::CallDelivery;
+use mesh::{MessageKind, Reply};
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use proto::Encoding;
@@ -17,14 +17,14 @@ use tokio::task::JoinSet;
 
 /// How long a call that was delivered to a customer's PBX is remembered at least, so that the PBX may forward it. This
 /// covers an IVR menu and a ring timeout. The call is forgotten after twice this time at the latest.
-const WINDOW: Duration = Duration::from_secs(300);
+const RETENTION_WINDOW: Duration = Duration::from_secs(300);
 /// The most delivered calls remembered per time window. Beyond that they are forgotten sooner.
-const CAPACITY: usize = 100_000;
+const MAX_CALLS_PER_WINDOW: usize = 100_000;
 /// How long a forwarded call waits for other nodes to confirm its original caller ID before it proceeds with the
 /// trunk's default caller ID.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const QUERY_TIMEOUT: Duration = Duration::from_millis(500);
 /// The first inter-node protocol version that supports the query for delivered calls.
-const PROTOCOL: u32 = 8;
+const DELIVERIES_PROTOCOL: u32 = 8;
 
 /// The calls that this node recently delivered to customers, by caller ID and account.
 #[derive(Default)]
@@ -33,17 +33,17 @@ pub(crate) struct Deliveries(Mutex<Generations>);
 #[derive(Default)]
 struct Generations {
     started: Instant,
-    current: HashSet<Delivery>,
-    previous: HashSet<Delivery>,
+    current: HashSet<CallDelivery>,
+    previous: HashSet<CallDelivery>,
 }
 
 impl Generations {
     fn expire(&mut self, now: Instant) {
         let age = now.since(self.started);
-        if age >= 2 * WINDOW {
+        if age >= 2 * RETENTION_WINDOW {
             *self = Self { started: now, ..Self::default() };
-        } else if age >= WINDOW {
-            self.rotate(self.started + WINDOW);
+        } else if age >= RETENTION_WINDOW {
+            self.rotate(self.started + RETENTION_WINDOW);
         }
     }
 
@@ -54,17 +54,17 @@ impl Generations {
 }
 
 impl Deliveries {
-    pub(crate) fn remember(&self, now: Instant, delivery: Delivery) {
+    pub(crate) fn remember(&self, now: Instant, delivery: CallDelivery) {
         let mut generations = self.0.lock();
         generations.expire(now);
-        if generations.current.len() >= CAPACITY {
+        if generations.current.len() >= MAX_CALLS_PER_WINDOW {
             metrics::counter!("tandem_queue_full_total", "queue" => "deliveries").increment(1);
             generations.rotate(now);
         }
         generations.current.insert(delivery);
     }
 
-    pub(crate) fn contains(&self, now: Instant, delivery: &Delivery) -> bool {
+    pub(crate) fn contains(&self, now: Instant, delivery: &CallDelivery) -> bool {
         let mut generations = self.0.lock();
         generations.expire(now);
         generations.current.contains(delivery) || generations.previous.contains(delivery)
@@ -73,29 +73,29 @@ impl Deliveries {
     /// Answers another node's query whether this node recently delivered a caller to an account; `false` if the query
     /// cannot be decoded.
     pub(crate) fn answer(&self, query: &[u8], reply: Option<Reply>) -> bool {
-        let (Some(delivery), Some(reply)) = (Delivery::decode(query), reply) else { return false };
-        reply.send(Found(self.contains(supervise::now().mono, &delivery)).encode(Encoding::of(query)));
+        let (Some(delivery), Some(reply)) = (CallDelivery::decode(query), reply) else { return false };
+        reply.send(DeliveryAnswer(self.contains(supervise::now().mono, &delivery)).encode(Encoding::of(query)));
         true
     }
 }
 
 /// Whether any other node recently delivered a call from this caller to this account.
-pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &Delivery) -> bool {
+pub(crate) async fn query_peers(cluster: Arc<Cluster>, delivery: &CallDelivery) -> bool {
     let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
     let mut queries = JoinSet::new();
-    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= PROTOCOL) {
+    for peer in peers.iter().filter(|peer| peer.is_up() && peer.protocol >= DELIVERIES_PROTOCOL) {
         let (cluster, query, node) = (Arc::clone(&cluster), delivery.clone(), peer.id);
-        queries.spawn(async move { cluster.ask(node, Kind::Call, query, TIMEOUT).await });
+        queries.spawn(async move { cluster.ask(node, MessageKind::Call, query, QUERY_TIMEOUT).await });
     }
     while let Some(answer) = queries.join_next().await {
-        if let Some(Found(true)) = answer.ok().flatten().and_then(|answer| Found::decode(&answer)) {
+        if let Some(DeliveryAnswer(true)) = answer.ok().flatten().and_then(|answer| DeliveryAnswer::decode(&answer)) {
             return true;
         }
     }
     false
 }
 
-impl Wire for Delivery {
+impl WireFormat for CallDelivery {
     type Protobuf = proto::FindDeliveredCall;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -109,9 +109,9 @@ impl Wire for Delivery {
 
 /// The answer to a query.
 #[derive(Serialize, Deserialize)]
-struct Found(bool);
+struct DeliveryAnswer(bool);
 
-impl Wire for Found {
+impl WireFormat for DeliveryAnswer {
     type Protobuf = proto::DeliveredCall;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -130,18 +130,18 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Delivery>(&[b"\x01\x04acme\x0c+14155550100"]);
-        assert_compatible::<Found>(&[&[1, 0], &[1, 1]]);
+        assert_compatible::<CallDelivery>(&[b"\x01\x04acme\x0c+14155550100"]);
+        assert_compatible::<DeliveryAnswer>(&[&[1, 0], &[1, 1]]);
     }
 
     #[test]
     fn delivery_is_remembered_for_its_account_for_one_to_two_windows() {
         let to =
-            |account: &str| Delivery { account: account.into(), caller: "+14155550100".parse().expect("a number") };
-        let (deliveries, start) = (Deliveries::default(), Instant::default() + 10 * WINDOW);
+            |account: &str| CallDelivery { account: account.into(), caller: "+14155550100".parse().expect("a number") };
+        let (deliveries, start) = (Deliveries::default(), Instant::default() + 10 * RETENTION_WINDOW);
         deliveries.remember(start, to("acme"));
         assert!(!deliveries.contains(start, &to("other")));
-        assert!(deliveries.contains(start + WINDOW, &to("acme")));
-        assert!(!deliveries.contains(start + 2 * WINDOW, &to("acme")));
+        assert!(deliveries.contains(start + RETENTION_WINDOW, &to("acme")));
+        assert!(!deliveries.contains(start + 2 * RETENTION_WINDOW, &to("acme")));
     }
 }

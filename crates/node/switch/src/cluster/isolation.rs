@@ -8,10 +8,10 @@ use std::time::Duration;
 
 /// How long this node must be without a lease (its permission to serve shards) before it counts as isolated. During a
 /// shorter gap, calls wait.
-const LONG: Duration = Duration::from_secs(2);
+const ISOLATION_THRESHOLD: Duration = Duration::from_secs(2);
 /// The most time without a lease that is counted between two checks. This keeps a stalled process from counting as
 /// isolated: it has no lease when it resumes, but regains one immediately.
-const STEP: Duration = Duration::from_millis(400);
+const MAX_COUNTED_GAP: Duration = Duration::from_millis(400);
 
 /// Detects that this node is isolated, by tracking how long it has been without a lease (its permission to serve
 /// shards).
@@ -37,10 +37,10 @@ impl IsolationDetector {
             }
             return;
         }
-        let step = if before == Instant::ORIGIN { Duration::ZERO } else { now.since(before).min(STEP) };
+        let step = if before == Instant::ORIGIN { Duration::ZERO } else { now.since(before).min(MAX_COUNTED_GAP) };
         let step = u64::try_from(step.as_micros()).unwrap_or(0);
         let lasts = self.lasts.fetch_add(step, Ordering::Relaxed) + step;
-        if u128::from(lasts) >= LONG.as_micros() && !self.is_long.swap(true, Ordering::Relaxed) {
+        if u128::from(lasts) >= ISOLATION_THRESHOLD.as_micros() && !self.is_long.swap(true, Ordering::Relaxed) {
             tracing::warn!(
                 "cluster: this node is isolated; calls and registrations continue within its share of each trunk's limits, and the tables cannot change"
             );

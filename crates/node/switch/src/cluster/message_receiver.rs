@@ -1,13 +1,13 @@
 //! Decodes messages from other nodes and dispatches them to this node's components. Undecodable messages are counted
 //! and dropped.
 
-use super::carried::Carried;
-use super::{Wire as _, auth_events};
+use super::forwarded_sip::ForwardedMessage;
+use super::{WireFormat as _, auth_events};
 use crate::calls::{Calls, bridges, dependents, visits};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
 use bytes::Bytes;
-use mesh::{Kind, NodeMessage, Receiver, Reply, RpcReply};
+use mesh::{MessageKind, NodeMessage, Receiver, Reply, RpcReply};
 use placement::NodeId;
 use proto::{Encoding, Method};
 use sip::Flow;
@@ -26,11 +26,11 @@ pub trait QueryHandler: Send + Sync + 'static {
 /// components, and drops messages until they exist.
 #[derive(Default)]
 pub(crate) struct MessageReceiver {
-    inside: OnceLock<Inside>,
+    inside: OnceLock<Recipients>,
     handler: OnceLock<Arc<dyn QueryHandler>>,
 }
 
-struct Inside {
+struct Recipients {
     calls: Arc<Calls>,
     dispatcher: Arc<Dispatcher>,
     registrations: Registrations,
@@ -40,7 +40,7 @@ impl MessageReceiver {
     /// Starts dispatching messages to these components.
     pub(crate) fn open(&self, calls: Arc<Calls>, dispatcher: Arc<Dispatcher>, registrations: Registrations) {
         // Called only once, by the node that created it.
-        let _ = self.inside.set(Inside { calls, dispatcher, registrations });
+        let _ = self.inside.set(Recipients { calls, dispatcher, registrations });
     }
 
     /// Sets the handler for queries about this node.
@@ -53,31 +53,31 @@ impl Receiver for MessageReceiver {
     fn receive(&self, from: NodeId, message: NodeMessage, reply: Option<Reply>) {
         let Some(inside) = self.inside.get() else { return };
         let read = match message.kind {
-            Kind::Sip => inside.sip(&message),
-            Kind::SipReply => inside.send(&message),
-            Kind::Trunk => inside.calls.effects.trunks.receive(&message.body),
-            Kind::Reach => {
+            MessageKind::Sip => inside.sip(&message),
+            MessageKind::SipReply => inside.send(&message),
+            MessageKind::Trunk => inside.calls.effects.trunks.receive(&message.body),
+            MessageKind::Reach => {
                 inside.calls.effects.trunks.receive_reach(&inside.calls.effects.media.relay, from, &message.body, reply)
             }
-            Kind::Registration => inside.registrations.receive(from, &message.body, reply),
-            Kind::Query => {
+            MessageKind::Registration => inside.registrations.receive(from, &message.body, reply),
+            MessageKind::Query => {
                 if let (Some(handler), Some(reply)) = (self.handler.get(), reply) {
                     handler.handle_legacy(message.body, reply);
                 }
                 true
             }
-            Kind::Checkpoint => inside.calls.takeover.receive(&inside.calls, from, &message.body, reply),
-            Kind::Records => reply.is_some_and(|reply| {
+            MessageKind::Checkpoint => inside.calls.takeover.receive(&inside.calls, from, &message.body, reply),
+            MessageKind::Records => reply.is_some_and(|reply| {
                 inside.calls.effects.records.receive(&*inside.calls, from, &message.body, |answer| reply.send(answer))
             }),
-            Kind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
-            Kind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
-            Kind::Visit => visits::receive(&inside.calls, from, &message.body, reply).is_some(),
-            Kind::Bridge => bridges::receive(&inside.calls, &message.body).is_some(),
-            Kind::Lines => inside.dispatcher.subscriptions.answer(&message.body, reply),
-            Kind::Subscriptions => inside.dispatcher.subscriptions.receive(&message.body, reply),
-            Kind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
-            Kind::Dependents => {
+            MessageKind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
+            MessageKind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
+            MessageKind::Visit => visits::receive(&inside.calls, from, &message.body, reply).is_some(),
+            MessageKind::Bridge => bridges::receive(&inside.calls, &message.body).is_some(),
+            MessageKind::Lines => inside.dispatcher.subscriptions.answer(&message.body, reply),
+            MessageKind::Subscriptions => inside.dispatcher.subscriptions.receive(&message.body, reply),
+            MessageKind::Call => inside.calls.effects.deliveries.answer(&message.body, reply),
+            MessageKind::Dependents => {
                 reply.map(|reply| dependents::answer(&inside.calls, from, Encoding::of(&message.body), reply)).is_some()
             }
         };
@@ -93,16 +93,16 @@ impl Receiver for MessageReceiver {
     }
 }
 
-impl Inside {
+impl Recipients {
     fn sip(&self, message: &NodeMessage) -> bool {
-        let Some(carried) = Carried::decode(&message.body) else { return false };
+        let Some(carried) = ForwardedMessage::decode(&message.body) else { return false };
         self.dispatcher.carried(carried);
         true
     }
 
     /// Sends a SIP message through a local socket on behalf of another node.
     fn send(&self, message: &NodeMessage) -> bool {
-        let Some(carried) = Carried::decode(&message.body) else { return false };
+        let Some(carried) = ForwardedMessage::decode(&message.body) else { return false };
         let outlet = &self.calls.effects.outlet;
         outlet.messages.count_sent(&carried.bytes);
         let flow = Flow { edge: 0, ..carried.flow };

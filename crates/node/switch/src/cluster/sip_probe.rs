@@ -1,7 +1,7 @@
 //! Probes the SIP address of a node that is unreachable over the mesh (RFC 3261 §11). A site that has only lost its
 //! inter-site links still carries its calls, which must not be taken over.
 
-use crate::transport::net::{Datagrams, Net, readable};
+use crate::transport::net::{DatagramSocket, Net, readable};
 use mesh::SipProbe;
 use sip::{Builder, Method, Name};
 use std::io;
@@ -12,23 +12,23 @@ use std::time::Duration;
 use tokio::net::lookup_host;
 
 /// The timeout for the OPTIONS probe of another node's SIP address.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The retransmission interval, in case a datagram is lost.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRANSMIT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Probes another node's SIP address with OPTIONS, over UDP from a dedicated port.
-pub(crate) struct Probe(pub(crate) Arc<dyn Net>);
+pub(crate) struct OptionsProbe(pub(crate) Arc<dyn Net>);
 
-impl SipProbe for Probe {
+impl SipProbe for OptionsProbe {
     fn answers<'a>(&'a self, address: &'a str) -> Pin<Box<dyn Future<Output = bool> + Send + 'a>> {
         Box::pin(async move { self.is_running(address).await == Some(true) })
     }
 }
 
-impl Probe {
+impl OptionsProbe {
     /// Whether a node responds at `address` or its port is closed; `None` if neither is known.
     pub(crate) async fn is_running(&self, address: &str) -> Option<bool> {
-        tokio::time::timeout(TIMEOUT, ask(&*self.0, address)).await.ok()?
+        tokio::time::timeout(PROBE_TIMEOUT, ask(&*self.0, address)).await.ok()?
     }
 }
 
@@ -42,7 +42,7 @@ async fn ask(net: &dyn Net, address: &str) -> Option<bool> {
         if let Err(error) = socket.try_send(&request, to) {
             return failed(error);
         }
-        match tokio::time::timeout(AGAIN, receive(&*socket, &mut buffer)).await {
+        match tokio::time::timeout(RETRANSMIT_INTERVAL, receive(&*socket, &mut buffer)).await {
             Ok(Ok(length)) => return buffer[..length].starts_with(b"SIP/2.0 ").then_some(true),
             Ok(Err(error)) => return failed(error),
             Err(_) => {}
@@ -50,7 +50,7 @@ async fn ask(net: &dyn Net, address: &str) -> Option<bool> {
     }
 }
 
-async fn receive(socket: &dyn Datagrams, buffer: &mut [u8]) -> io::Result<usize> {
+async fn receive(socket: &dyn DatagramSocket, buffer: &mut [u8]) -> io::Result<usize> {
     loop {
         readable(socket).await?;
         match socket.try_receive(buffer) {
@@ -77,12 +77,12 @@ pub(crate) fn request(to: SocketAddr, local: SocketAddr) -> bytes::Bytes {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::transport::System;
+    use crate::transport::SystemNet;
     use tokio::net::UdpSocket;
 
     #[tokio::test]
-    async fn who_answers_is_there_and_who_does_not_is_not() {
-        let probe = Probe(Arc::new(System));
+    async fn probe_succeeds_only_if_the_address_responds() {
+        let probe = OptionsProbe(Arc::new(SystemNet));
         let there = UdpSocket::bind("127.0.75.1:0").await.expect("free");
         let address = there.local_addr().expect("bound").to_string();
         let answering = supervise::spawn(async move {

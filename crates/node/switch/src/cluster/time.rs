@@ -4,14 +4,14 @@ use super::Cluster;
 use primitives::clock::Wall;
 
 /// Clocks that are at most this far apart confirm each other.
-const AGREEMENT_MS: u64 = 3_600_000;
+const MAX_CLOCK_SKEW_MS: u64 = 3_600_000;
 
 /// The latest time that more than half of the clocks have reached, if more than half are close to it.
 #[must_use]
 pub fn majority_time(mut times: Vec<Wall>) -> Option<Wall> {
     times.sort_unstable();
     let median = times[times.len().checked_sub(1)? / 2];
-    let close = times.iter().filter(|time| time.0.abs_diff(median.0) <= AGREEMENT_MS).count();
+    let close = times.iter().filter(|time| time.0.abs_diff(median.0) <= MAX_CLOCK_SKEW_MS).count();
     (close * 2 > times.len()).then_some(median)
 }
 
@@ -31,6 +31,6 @@ impl Cluster {
     #[must_use]
     pub fn corrected_time(&self, own: Wall) -> Wall {
         let times = self.other_clocks().into_iter().flatten().chain([own]).collect();
-        majority_time(times).filter(|time| time.0.abs_diff(own.0) > AGREEMENT_MS).unwrap_or(own)
+        majority_time(times).filter(|time| time.0.abs_diff(own.0) > MAX_CLOCK_SKEW_MS).unwrap_or(own)
     }
 }

@@ -4,34 +4,34 @@
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::credit::{Reservations, Reserved, Waiter};
-use crate::effects::{AdmissionStage, CallEffects, Performed, Purpose, Waited};
+use crate::credit::{CreditWaiter, Reservations, ReserveOutcome};
+use crate::effects::{AdmissionResult, AdmissionStage, CallEffects, ChannelPurpose, EffectOutcome};
 use ::call::effect::Reservation as RequiredCredit;
-use ::call::input::Refused;
-use ::call::record::{NO_CREDIT, Record, Row};
+use ::call::input::ChannelRefusal;
+use ::call::record::{CdrOperation, CdrRow, NO_CREDIT};
 use ::call::{Call, Input};
 use ledger::bundle_book::{BundleBook, units};
-use ledger::credit::{Limits, Money, Refusal, Reservation, Terms, Want};
+use ledger::credit::{CreditRefusal, CreditTerms, LimitScope, Money, Reservation, ReservationRequest};
 use schema::{Account, Name};
 use std::ops::ControlFlow;
 
 /// An attempt waiting for credit.
-struct Attempt {
+struct AttemptWaiter {
     call: CallRef,
-    purpose: Purpose,
+    purpose: ChannelPurpose,
     number: u32,
     account: Name,
     fallback: Option<Box<RequiredCredit>>,
 }
 
 /// An answered leg waiting for more credit.
-struct Talking {
+struct AnsweredLegWaiter {
     call: CallRef,
     attempt: u32,
     account: Name,
 }
 
-impl Waiter for Attempt {
+impl CreditWaiter for AttemptWaiter {
     fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
         let Self { call, purpose, number, account, .. } = *self;
         // Record it before notifying the call, so that it is released if the call is removed.
@@ -42,27 +42,27 @@ impl Waiter for Attempt {
         call.slot.reservations(|reservations| reservations.take(number, &account))
     }
 
-    fn refused(self: Box<Self>, why: Refusal) {
+    fn refused(self: Box<Self>, why: CreditRefusal) {
         let Self { call, mut purpose, fallback, .. } = *self;
         let result = if fall_back(&mut purpose, fallback) { Ok(()) } else { Err(refused(why)) };
         call.cast(waited(purpose, result));
     }
 }
 
-impl Waiter for Talking {
+impl CreditWaiter for AnsweredLegWaiter {
     fn granted(self: Box<Self>, reservation: Reservation) -> Option<Reservation> {
         let unclaimed = self.call.slot.add_reservation(self.attempt, &self.account, reservation);
         self.notify();
         unclaimed
     }
 
-    fn refused(self: Box<Self>, why: Refusal) {
+    fn refused(self: Box<Self>, why: CreditRefusal) {
         count_unless_bundle(&self.account, why);
         self.notify();
     }
 }
 
-impl Talking {
+impl AnsweredLegWaiter {
     /// Reports the leg's total credit reservation to its call, which then computes how long it may continue.
     fn notify(&self) {
         self.call.cast(CallMessage::Input(Box::new(reserved(&self.call.slot, self.attempt, &self.account))));
@@ -70,36 +70,36 @@ impl Talking {
 }
 
 /// Makes `fallback` an attempt's next reservation, and returns whether there is one.
-fn fall_back(purpose: &mut Purpose, fallback: Option<Box<RequiredCredit>>) -> bool {
-    let (Purpose::Egress { wants, .. }, Some(fallback)) = (purpose, fallback) else { return false };
+fn fall_back(purpose: &mut ChannelPurpose, fallback: Option<Box<RequiredCredit>>) -> bool {
+    let (ChannelPurpose::Egress { wants, .. }, Some(fallback)) = (purpose, fallback) else { return false };
     wants.push(*fallback);
     true
 }
 
-fn waited(purpose: Purpose, result: Result<(), Refused>) -> CallMessage {
-    CallMessage::Channel(Box::new(Waited { purpose, step: AdmissionStage::Money, result }))
+fn waited(purpose: ChannelPurpose, result: Result<(), ChannelRefusal>) -> CallMessage {
+    CallMessage::Channel(Box::new(AdmissionResult { purpose, step: AdmissionStage::Money, result }))
 }
 
-fn refused(why: Refusal) -> Refused {
+fn refused(why: CreditRefusal) -> ChannelRefusal {
     count(why);
     match why {
-        Refusal::Empty => Refused::Credit,
-        Refusal::Unreachable | Refusal::Crowded => Refused::NoBooks,
+        CreditRefusal::Empty => ChannelRefusal::Credit,
+        CreditRefusal::Unreachable | CreditRefusal::Crowded => ChannelRefusal::NoBooks,
     }
 }
 
 /// A call that a bundle refuses continues with money.
-fn count_unless_bundle(book: &str, why: Refusal) {
+fn count_unless_bundle(book: &str, why: CreditRefusal) {
     if BundleBook::named(book).is_none() {
         count(why);
     }
 }
 
-fn count(why: Refusal) {
+fn count(why: CreditRefusal) {
     let reason = match why {
-        Refusal::Empty => "empty",
-        Refusal::Unreachable => "unreachable",
-        Refusal::Crowded => "crowded",
+        CreditRefusal::Empty => "empty",
+        CreditRefusal::Unreachable => "unreachable",
+        CreditRefusal::Crowded => "crowded",
     };
     metrics::counter!("tandem_credit_refused_total", "reason" => reason).increment(1);
 }
@@ -108,13 +108,17 @@ impl CallEffects {
     /// Reserves credit from each paying account, once an attempt has all its channels. Returns `Continue` if all of it
     /// is granted immediately. Otherwise returns `Break`, with a refusal or with `Done` if the call must wait. After a
     /// refusal, closing the attempt's CDR releases the reservations already made.
-    pub(crate) fn enter_credit(&self, me: &CallRef, mut purpose: Purpose) -> ControlFlow<Performed, Purpose> {
-        while let Purpose::Egress { attempt, wants, .. } = &mut purpose
+    pub(crate) fn enter_credit(
+        &self,
+        me: &CallRef,
+        mut purpose: ChannelPurpose,
+    ) -> ControlFlow<EffectOutcome, ChannelPurpose> {
+        while let ChannelPurpose::Egress { attempt, wants, .. } = &mut purpose
             && let Some(wants) = wants.pop()
         {
             let number = *attempt;
-            let wait = || -> Box<dyn Waiter> {
-                Box::new(Attempt {
+            let wait = || -> Box<dyn CreditWaiter> {
+                Box::new(AttemptWaiter {
                     call: me.clone(),
                     purpose: purpose.clone(),
                     number,
@@ -123,21 +127,21 @@ impl CallEffects {
                 })
             };
             match self.credit.reserve(&wants.account, missing(&me.slot, number, &wants), wait) {
-                Reserved::Now(reservation) => {
+                ReserveOutcome::Now(reservation) => {
                     self.credit.begun.kept.increment(1);
                     self.note_reservation(&me.slot, number, &wants.account, reservation);
                 }
-                Reserved::Uncounted => {}
-                Reserved::Refused(why) => {
+                ReserveOutcome::Uncounted => {}
+                ReserveOutcome::Refused(why) => {
                     if fall_back(&mut purpose, wants.fallback) {
                         continue;
                     }
                     self.leave(&me.slot, purpose.leg(), false);
-                    return ControlFlow::Break(Performed::Answer(purpose.refusal().input(refused(why))));
+                    return ControlFlow::Break(EffectOutcome::Answer(purpose.refusal().input(refused(why))));
                 }
-                Reserved::Later => {
+                ReserveOutcome::Later => {
                     self.credit.begun.asked.increment(1);
-                    return ControlFlow::Break(Performed::Done);
+                    return ControlFlow::Break(EffectOutcome::Done);
                 }
             }
         }
@@ -151,23 +155,24 @@ impl CallEffects {
         me: Option<CallRef>,
         attempt: u32,
         wants: &RequiredCredit,
-    ) -> Performed {
+    ) -> EffectOutcome {
         let want = missing(slot, attempt, wants);
         if let Some(me) = me.filter(|_| want.most > Money::ZERO) {
-            let wait =
-                || -> Box<dyn Waiter> { Box::new(Talking { call: me, attempt, account: wants.account.clone() }) };
+            let wait = || -> Box<dyn CreditWaiter> {
+                Box::new(AnsweredLegWaiter { call: me, attempt, account: wants.account.clone() })
+            };
             match self.credit.reserve(&wants.account, want, wait) {
-                Reserved::Now(reservation) => self.note_reservation(slot, attempt, &wants.account, reservation),
+                ReserveOutcome::Now(reservation) => self.note_reservation(slot, attempt, &wants.account, reservation),
                 // Report enough for the next period; with nothing, the call would end immediately.
-                Reserved::Uncounted => {
+                ReserveOutcome::Uncounted => {
                     let account = wants.account.clone();
-                    return Performed::Answer(Input::Reserved { attempt, account, total: wants.amount.most });
+                    return EffectOutcome::Answer(Input::Reserved { attempt, account, total: wants.amount.most });
                 }
-                Reserved::Refused(why) => count_unless_bundle(&wants.account, why),
-                Reserved::Later => return Performed::Done,
+                ReserveOutcome::Refused(why) => count_unless_bundle(&wants.account, why),
+                ReserveOutcome::Later => return EffectOutcome::Done,
             }
         }
-        Performed::Answer(reserved(slot, attempt, &wants.account))
+        EffectOutcome::Answer(reserved(slot, attempt, &wants.account))
     }
 
     fn note_reservation(&self, slot: &CallSlot, attempt: u32, account: &Name, reservation: Reservation) {
@@ -178,14 +183,14 @@ impl CallEffects {
 
     /// Settles a leg's credit when `record` closes its CDR row: the cost counts as spent, and the rest of its
     /// reservations is released.
-    pub(crate) fn charge(&self, slot: &CallSlot, record: &Record) {
-        let Record::Close(row) = record else { return };
+    pub(crate) fn charge(&self, slot: &CallSlot, record: &CdrOperation) {
+        let CdrOperation::Close(row) = record else { return };
         if row.answered.is_some() && *row.reason == *NO_CREDIT {
             metrics::counter!("tandem_credit_ended_total").increment(1);
         }
         if let Some(deal) = row.deal.as_deref().filter(|_| row.answered.is_some()) {
             let view = self.trunks.view();
-            let is_limited = |payer: &Name| view.account(payer).is_some_and(|account| Terms::may_hold(account));
+            let is_limited = |payer: &Name| view.account(payer).is_some_and(|account| CreditTerms::may_hold(account));
             // Most accounts have no credit limit, so their amounts are not computed here.
             let costs =
                 deal.payers().any(is_limited).then(|| ledger::costs(view.tables(), deal, row.duration_ms, row.started));
@@ -201,7 +206,7 @@ impl CallEffects {
     }
 
     /// Counts a leg's billed seconds against an account's bundles, also those for which it has reserved money.
-    fn charge_bundles(&self, slot: &CallSlot, row: &Row, account: &Account) {
+    fn charge_bundles(&self, slot: &CallSlot, row: &CdrRow, account: &Account) {
         for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(&account.name)) {
             let Some(bundle) = BundleBook::of(account, tariff, row.ended) else { continue };
             let (book, billed) = (bundle.name(), tariff.charge(row.duration_ms));
@@ -236,7 +241,7 @@ impl CallEffects {
         let all = call.reservations();
         for (attempt, account, amount) in all.iter().cloned() {
             let of_leg = all.iter().filter(|(other, ..)| *other == attempt).map(|(_, name, _)| &**name);
-            let limits = Limits::of(&account, of_leg);
+            let limits = LimitScope::of(&account, of_leg);
             let inherited = failed.map(|node| (node, limits.funds(call.spent(attempt, &account))));
             let reservation = self.credit.adopt(&account, limits.funds(amount), inherited);
             self.note_reservation(slot, attempt, &account, reservation);
@@ -254,8 +259,8 @@ fn reserved(slot: &CallSlot, attempt: u32, account: &Name) -> Input {
 }
 
 /// The credit that a leg still needs beyond what it has reserved.
-fn missing(slot: &CallSlot, attempt: u32, wants: &RequiredCredit) -> Want {
+fn missing(slot: &CallSlot, attempt: u32, wants: &RequiredCredit) -> ReservationRequest {
     let total = slot.reservations(|reservations| reservations.total(attempt, &wants.account));
     let rest = |amount: Money| (amount - total).max(Money::ZERO);
-    Want { least: rest(wants.amount.least), most: rest(wants.amount.most), ..wants.amount }
+    ReservationRequest { least: rest(wants.amount.least), most: rest(wants.amount.most), ..wants.amount }
 }

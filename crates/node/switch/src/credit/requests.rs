@@ -1,8 +1,8 @@
 //! The task that submits this node's credit requests to the ledger, reads the results and runs the accounts' timers.
 
-use super::{Credit, INHERITED_BUNDLED, Wallet};
+use super::{BUNDLE_TAKEOVER_PROTOCOL, Credit, Wallet};
 use crate::error::Error;
-use ledger::credit::{CreditRequest, Entry, REVIEW_INTERVAL};
+use ledger::credit::{BalanceOperation, CreditRequest, REVIEW_INTERVAL};
 use primitives::clock::Instant;
 use ractor::ActorCell;
 use std::sync::Arc;
@@ -11,14 +11,14 @@ use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
 /// The longest that the task that submits credit requests sleeps when nothing wakes it.
-const LOOK: Duration = Duration::from_secs(5);
+const MAX_SLEEP: Duration = Duration::from_secs(5);
 
 /// The most accounts whose credit requests share one Raft log entry, which must fit in one inter-node message. The rest
 /// go in the next entry.
-const TOGETHER: usize = 2_048;
+const MAX_BATCH_ACCOUNTS: usize = 2_048;
 
 /// The credit requests currently being proposed to the ledger, and the pending result.
-struct Entering {
+struct InFlightRequests {
     requests: Vec<(Arc<Wallet>, CreditRequest)>,
     ended: JoinHandle<Result<(), raft_store::Error>>,
 }
@@ -34,7 +34,7 @@ pub(crate) async fn spawn(credit: Arc<Credit>, supervisor: ActorCell) -> Result<
 async fn serve(credit: Arc<Credit>) -> String {
     let mut changes = credit.tables.books_watch();
     let mut seen = credit.tables.books().version();
-    let mut entering: Option<Entering> = None;
+    let mut entering: Option<InFlightRequests> = None;
     credit.restart();
     let mut reviewed_at = supervise::now().mono;
     loop {
@@ -47,7 +47,7 @@ async fn serve(credit: Arc<Credit>) -> String {
         if entering.is_none() {
             entering = credit.enter();
         }
-        let pause = next.map_or(LOOK, |next| next.since(supervise::now().mono).min(LOOK));
+        let pause = next.map_or(MAX_SLEEP, |next| next.since(supervise::now().mono).min(MAX_SLEEP));
         tokio::select! {
             () = credit.wake.notified() => {}
             is_there = changed(&mut changes) => {
@@ -57,7 +57,7 @@ async fn serve(credit: Arc<Credit>) -> String {
                 seen = credit.read_changed(seen);
             }
             entered = ended(&mut entering) => {
-                if let Some(Entering { requests, .. }) = entering.take() {
+                if let Some(InFlightRequests { requests, .. }) = entering.take() {
                     credit.entered(&requests, entered);
                 }
             }
@@ -71,7 +71,7 @@ async fn changed(changes: &mut watch::Receiver<u64>) -> bool {
 }
 
 /// Waits for the result of the credit requests being proposed to the ledger; never returns if there are none.
-async fn ended(entering: &mut Option<Entering>) -> Result<(), raft_store::Error> {
+async fn ended(entering: &mut Option<InFlightRequests>) -> Result<(), raft_store::Error> {
     match entering {
         Some(entering) => match (&mut entering.ended).await {
             Ok(entered) => entered,
@@ -116,28 +116,28 @@ impl Credit {
     }
 
     /// Submits the pending credit requests to the ledger, if there are any.
-    fn enter(&self) -> Option<Entering> {
+    fn enter(&self) -> Option<InFlightRequests> {
         let mut requests: Vec<(Arc<Wallet>, CreditRequest)> = {
             let mut waiting = self.requests.lock();
-            let some = waiting.len().min(TOGETHER);
+            let some = waiting.len().min(MAX_BATCH_ACCOUNTS);
             waiting.drain(..some).collect()
         };
         if requests.is_empty() {
             return None;
         }
-        if !self.all_support(INHERITED_BUNDLED) {
+        if !self.all_support(BUNDLE_TAKEOVER_PROTOCOL) {
             // An older member would ignore the field, and so compute another ledger.
             for (wallet, request) in &mut requests {
                 request.inherited_bundled.clear();
                 wallet.state.lock().member.forget_inherited_bundled();
             }
         }
-        let entries: Vec<Entry> = {
+        let entries: Vec<BalanceOperation> = {
             let ledger = self.tables.ledger();
             requests.iter().flat_map(|(wallet, request)| ledger.credit_entries(&wallet.name, request.clone())).collect()
         };
         let tables = self.tables.clone();
-        Some(Entering { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
+        Some(InFlightRequests { requests, ended: supervise::spawn(async move { tables.money(entries).await }) })
     }
 
     fn entered(&self, requests: &[(Arc<Wallet>, CreditRequest)], entered: Result<(), raft_store::Error>) {

@@ -6,10 +6,10 @@ use schema::Name;
 
 /// A call's credit reservations, by leg and account.
 #[derive(Default)]
-pub(crate) struct Reservations(Vec<Leg>);
+pub(crate) struct Reservations(Vec<LegReservation>);
 
 /// One leg's credit reservation from one account. The attempt number identifies the leg.
-struct Leg {
+struct LegReservation {
     attempt: u32,
     account: Name,
     reservation: Reservation,
@@ -17,7 +17,7 @@ struct Leg {
     is_kept: bool,
 }
 
-impl Leg {
+impl LegReservation {
     fn is(&self, attempt: u32, account: &str) -> bool {
         self.attempt == attempt && *self.account == *account
     }
@@ -29,7 +29,7 @@ impl Reservations {
     pub(crate) fn add(&mut self, attempt: u32, account: &Name, reservation: Reservation) {
         match self.0.iter_mut().find(|leg| leg.is(attempt, account)) {
             Some(leg) => leg.reservation = leg.reservation.with(reservation),
-            None => self.0.push(Leg { attempt, account: account.clone(), reservation, is_kept: false }),
+            None => self.0.push(LegReservation { attempt, account: account.clone(), reservation, is_kept: false }),
         }
     }
 
@@ -66,7 +66,7 @@ impl Reservations {
         self.take_if(|leg| leg.is_kept && is_over(leg.attempt))
     }
 
-    fn take_if(&mut self, selects: impl FnMut(&mut Leg) -> bool) -> Vec<(Name, Reservation)> {
+    fn take_if(&mut self, selects: impl FnMut(&mut LegReservation) -> bool) -> Vec<(Name, Reservation)> {
         self.0.extract_if(.., selects).map(|leg| (leg.account, leg.reservation)).collect()
     }
 
@@ -79,11 +79,15 @@ impl Reservations {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ledger::credit::{Day, Funds, Member, Run, Terms};
+    use ledger::credit::{CreditTerms, Day, Funds, NodeCredit, NodeRun};
     use primitives::clock::Instant;
 
     fn reservation(amount: i64) -> Reservation {
-        Member::new(Run::default(), Terms::default(), false).adopt(Instant::ORIGIN, Day(1), Funds::both(Money(amount)))
+        NodeCredit::new(NodeRun::default(), CreditTerms::default(), false).adopt(
+            Instant::ORIGIN,
+            Day(1),
+            Funds::both(Money(amount)),
+        )
     }
 
     #[test]
@@ -98,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn a_leg_gives_back_once_what_it_has() {
+    fn leg_releases_its_reservation_once() {
         let (mut reservations, account) = (Reservations::default(), Name::from("a"));
         [(1, 5), (1, 2), (2, 1)]
             .into_iter()

@@ -2,10 +2,10 @@
 //! fraud detection.
 
 use crate::calls::Calls;
-use ::call::record::Record;
+use ::call::record::CdrOperation;
 use ledger::credit::Money;
 use primitives::clock::Instant;
-use rating::Deal;
+use rating::LegRating;
 use schema::Name;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -13,37 +13,37 @@ use std::time::Duration;
 
 /// A call's chargeable legs, from their answer until their final CDR.
 #[derive(Default)]
-pub(crate) struct Unbilled(Vec<Leg>);
+pub(crate) struct UnbilledLegs(Vec<UnbilledLeg>);
 
-struct Leg {
+struct UnbilledLeg {
     /// The attempt that created the leg.
     attempt: u32,
-    deal: Arc<Deal>,
+    deal: Arc<LegRating>,
     /// When the leg's CDR was opened on this node, and the leg's duration at that time.
     opened: Instant,
     lasted: Duration,
 }
 
-impl Leg {
+impl UnbilledLeg {
     fn lasts_ms(&self, now: Instant) -> u64 {
         u64::try_from((self.lasted + now.since(self.opened)).as_millis()).unwrap_or(u64::MAX)
     }
 }
 
-impl Unbilled {
+impl UnbilledLegs {
     /// Updates the list of chargeable legs when the call opens, ends or closes a CDR row.
-    pub(crate) fn follow(&mut self, record: &Record, now: Instant) {
+    pub(crate) fn follow(&mut self, record: &CdrOperation, now: Instant) {
         match record {
-            Record::Open(row) => {
+            CdrOperation::Open(row) => {
                 let Some(deal) = row.deal.as_ref().filter(|deal| deal.payers().next().is_some()) else { return };
                 let lasted = Duration::from_millis(row.duration_ms);
-                let leg = Leg { attempt: row.attempt, deal: Arc::clone(deal), opened: now, lasted };
+                let leg = UnbilledLeg { attempt: row.attempt, deal: Arc::clone(deal), opened: now, lasted };
                 // A leg that stays while the other is transferred has its CDR opened again.
                 self.0.retain(|known| known.attempt != row.attempt);
                 self.0.push(leg);
             }
-            Record::End(_) | Record::Revise(_) => {}
-            Record::Close(row) => self.0.retain(|leg| leg.attempt != row.attempt),
+            CdrOperation::End(_) | CdrOperation::Revise(_) => {}
+            CdrOperation::Close(row) => self.0.retain(|leg| leg.attempt != row.attempt),
         }
     }
 }

@@ -21,8 +21,8 @@ impl Dispatcher {
         if self.admit(flow) {
             self.answer(bytes, flow, |request| {
                 // The ACK for this tag is dropped.
-                let mut response = Builder::response(request, 480, Some("Test Complete"), shedding::TAG);
-                response.add_as(alg::HEADER, alg::checksums(request));
+                let mut response = Builder::response(request, 480, Some("Test Complete"), shedding::TO_TAG_PREFIX);
+                response.add_as(alg::CHECKSUM_HEADER, alg::checksums(request));
                 response.finish()
             });
         }

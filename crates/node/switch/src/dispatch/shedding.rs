@@ -7,13 +7,13 @@ use memchr::memmem::Finder;
 use metrics::Counter;
 use protection::overload::{Decision, Request, Source};
 use routing::View;
-use sip::peek::{Peek, Rejection};
+use sip::peek::{OverloadRejection, Peek};
 use sip::uri::Uri;
 use sip::{Flow, Method};
 use std::sync::LazyLock;
 
 /// The prefix of the To tag in overload rejections, so that their ACKs can be recognised and dropped at once.
-pub(super) const TAG: &str = "overload";
+pub(super) const TO_TAG_PREFIX: &str = "overload";
 /// The Retry-After, in seconds, for calls rejected because of overload. A peer sends nothing at all for this long (RFC
 /// 3261 §21.5.4), so it is short.
 const CALL_RETRY_S: u32 = 1;
@@ -23,10 +23,10 @@ const REGISTRATION_RETRY_S: u32 = 10;
 /// The most digits of an emergency number with a country code or a service code in front, such as `*67112`.
 const EMERGENCY_DIGITS: usize = 7;
 
-static CREDENTIALS: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"Authorization:"));
+static AUTHORIZATION_FINDER: LazyLock<Finder<'static>> = LazyLock::new(|| Finder::new(b"Authorization:"));
 static REJECTED_CALLS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload"));
 static REJECTED_REGISTRATIONS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("overload_registration"));
-static DEFERRED: LazyLock<Counter> = LazyLock::new(|| counters::rejections("backlog"));
+static DEFERRED_REQUESTS: LazyLock<Counter> = LazyLock::new(|| counters::rejections("backlog"));
 
 impl Dispatcher {
     /// Responds 503 to this out-of-dialog request, or drops it, if overload control says so. Returns whether it did.
@@ -34,7 +34,7 @@ impl Dispatcher {
         let is_call = matches!(peek.method, Some(Method::Invite | Method::Message));
         let classify = |delay| {
             let source = if is_call { self.caller(peek, &arrival.flow)? } else { Source::Registrations };
-            let needs_challenge = !matches!(source, Source::Trunk(_)) && CREDENTIALS.find(bytes).is_none();
+            let needs_challenge = !matches!(source, Source::Trunk(_)) && AUTHORIZATION_FINDER.find(bytes).is_none();
             // Deferring helps only against a backlog in the socket.
             let is_retransmitted = !arrival.flow.transport.is_reliable() && !arrival.waited.is_zero();
             Some(Request { source, delay, needs_challenge, is_retransmitted })
@@ -42,7 +42,7 @@ impl Dispatcher {
         let loss_percent = match self.calls.overload.decide(key.bits(), arrival.waited, classify) {
             Decision::Admit => return false,
             Decision::Defer => {
-                DEFERRED.increment(1);
+                DEFERRED_REQUESTS.increment(1);
                 return true;
             }
             Decision::Reject { loss_percent } => loss_percent,
@@ -51,10 +51,10 @@ impl Dispatcher {
         let random = (key.bits() >> 32) as u32;
         let retry_after_s = if is_call { CALL_RETRY_S } else { 1 + random % REGISTRATION_RETRY_S };
         // Responses of equal length can be batched.
-        let mut tag = String::with_capacity(TAG.len() + 8);
-        tag.push_str(TAG);
+        let mut tag = String::with_capacity(TO_TAG_PREFIX.len() + 8);
+        tag.push_str(TO_TAG_PREFIX);
         tag.extend((0..8_u32).rev().filter_map(|digit| char::from_digit((random >> (4 * digit)) & 0xf, 16)));
-        let rejection = Rejection { tag: &tag, retry_after_s, loss_percent, now: supervise::now().wall };
+        let rejection = OverloadRejection { tag: &tag, retry_after_s, loss_percent, now: supervise::now().wall };
         if let (Some(method), Some((response, flow))) = (peek.method, peek.reject(arrival.flow, rejection)) {
             let outlet = &self.calls.effects.outlet;
             if arrival.waited.is_zero() {

@@ -1,6 +1,6 @@
 //! Sends the GET request of a lookup by HTTP.
 
-use ::lookup::http::{self, LONGEST_BODY};
+use ::lookup::http::{self, MAX_BODY_BYTES};
 use ::lookup::{Answer, Failure, Request};
 use schema::Lookup;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::sync::Semaphore;
 
 /// The most concurrent requests per lookup, each on a blocking thread. Further ones wait within their timeout.
-const CONCURRENT: usize = 64;
+const MAX_CONCURRENT_REQUESTS: usize = 64;
 
 /// The connections to one server. It follows no redirect and uses no proxy, since the operator has approved only that
 /// URL.
@@ -20,9 +20,9 @@ pub(super) struct Pool {
 impl Pool {
     pub(super) fn new(row: &Lookup) -> Self {
         let config = net::http::config(Duration::from_millis(row.timeout_ms.into()))
-            .max_idle_connections(CONCURRENT)
-            .max_idle_connections_per_host(CONCURRENT);
-        Self { agent: net::http::client(config, None), slots: Arc::new(Semaphore::new(CONCURRENT)) }
+            .max_idle_connections(MAX_CONCURRENT_REQUESTS)
+            .max_idle_connections_per_host(MAX_CONCURRENT_REQUESTS);
+        Self { agent: net::http::client(config, None), slots: Arc::new(Semaphore::new(MAX_CONCURRENT_REQUESTS)) }
     }
 
     pub(super) async fn query(&self, request: &Request) -> Result<Answer, Failure> {
@@ -36,7 +36,7 @@ impl Pool {
                 get = get.header("authorization", authorization);
             }
             let mut response = get.call().map_err(|error| failure(&error))?;
-            let body = response.body_mut().with_config().limit(LONGEST_BODY).read_to_vec();
+            let body = response.body_mut().with_config().limit(MAX_BODY_BYTES).read_to_vec();
             http::answer(&request, response.status().as_u16(), &body.map_err(|error| failure(&error))?)
         });
         sent.await.unwrap_or(Err(Failure::Unreachable))

@@ -1,7 +1,7 @@
 //! Sends the INVITE of a lookup by SIP, and completes its transaction even if the call has stopped waiting.
 
-use crate::clients::Clients;
-use crate::transport::Sent;
+use crate::clients::ClientTransactions;
+use crate::transport::SendOutcome;
 use crate::{hops, random};
 use ::lookup::{Answer, Failure, Request, redirect};
 use bytes::Bytes;
@@ -15,11 +15,11 @@ use tokio::time::{Instant, sleep_until};
 use transport::resolver::Resolver;
 
 /// How long after the deadline a response is still acknowledged.
-const GRACE: Duration = Duration::from_secs(2);
+const LATE_RESPONSE_GRACE: Duration = Duration::from_secs(2);
 
 /// Queries a redirect server. The caller enforces the deadline `until`.
 pub(super) async fn query(
-    clients: &Arc<Clients>,
+    clients: &Arc<ClientTransactions>,
     resolver: &Resolver,
     server: &Gateway,
     request: &Request,
@@ -36,7 +36,7 @@ pub(super) async fn query(
 }
 
 struct Transaction {
-    clients: Arc<Clients>,
+    clients: Arc<ClientTransactions>,
     flow: Flow,
     branch: String,
     until: Instant,
@@ -69,7 +69,7 @@ impl Transaction {
             .finish()
     }
 
-    fn send(&self, bytes: Bytes) -> Sent {
+    fn send(&self, bytes: Bytes) -> SendOutcome {
         self.clients.outlet.send(bytes, &self.flow)
     }
 
@@ -79,7 +79,7 @@ impl Transaction {
         let (mut responses, _waiting) = self.clients.listen(&self.branch);
         let is_reliable = self.flow.transport.is_reliable();
         let mut machine = ClientInvite::new(supervise::now().mono, invite.clone(), is_reliable, self.clients.timers());
-        if self.send(invite) == Sent::Unreachable {
+        if self.send(invite) == SendOutcome::Unreachable {
             return;
         }
         let mut is_cancelled = false;
@@ -103,7 +103,7 @@ impl Transaction {
                         return;
                     }
                 }
-                () = sleep_until(if is_late { self.until + GRACE } else { resend }) => {
+                () = sleep_until(if is_late { self.until + LATE_RESPONSE_GRACE } else { resend }) => {
                     if is_late {
                         return;
                     }

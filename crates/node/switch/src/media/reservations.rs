@@ -3,7 +3,7 @@
 
 use super::Media;
 use ::call::CallId;
-use ::call::effect::Wanted;
+use ::call::effect::PortRequests;
 use parking_lot::Mutex;
 use primitives::clock::Instant;
 use rustc_hash::FxHashMap;
@@ -11,13 +11,13 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 /// How long ports stay reserved for a call that never asks for them, because it ended on the way.
-const EXPIRY: Duration = Duration::from_secs(10);
+const RESERVATION_TTL: Duration = Duration::from_secs(10);
 /// The port pairs of a call with one stream.
-const PLAIN_CALL: usize = 2;
+const PLAIN_CALL_PAIRS: usize = 2;
 
 /// The port pairs reserved for each call, and until when.
 #[derive(Default)]
-pub(super) struct Reservations {
+pub(super) struct PortReservations {
     calls: Mutex<FxHashMap<CallId, (usize, Instant)>>,
     /// Their sum, so that other calls normally take no lock.
     pairs: AtomicUsize,
@@ -32,7 +32,7 @@ impl Media {
         }
         let fits = pairs <= self.unreserved();
         if fits {
-            calls.insert(id, (pairs, supervise::now().mono + EXPIRY));
+            calls.insert(id, (pairs, supervise::now().mono + RESERVATION_TTL));
             self.reservations.pairs.fetch_add(pairs, Relaxed);
         }
         fits
@@ -41,7 +41,7 @@ impl Media {
     /// Keeps a call's reservation, if it has one, while its move is delayed by up to `delay`.
     pub(crate) fn extend_reservation(&self, id: CallId, delay: Duration) {
         if let Some((_, until)) = self.reservations.calls.lock().get_mut(&id) {
-            *until = supervise::now().mono + delay + EXPIRY;
+            *until = supervise::now().mono + delay + RESERVATION_TTL;
         }
     }
 
@@ -55,7 +55,7 @@ impl Media {
     }
 
     /// Whether a call can have these ports without taking those reserved for others.
-    pub(crate) fn may_allocate(&self, id: CallId, wanted: &Wanted) -> bool {
+    pub(crate) fn may_allocate(&self, id: CallId, wanted: &PortRequests) -> bool {
         self.reservations.pairs.load(Relaxed) == 0
             || wanted.iter().flatten().filter(|port| port.held.is_none()).count() <= self.unreserved()
             || self.reservations.calls.lock().contains_key(&id)
@@ -66,7 +66,7 @@ impl Media {
         let (now, mut calls) = (supervise::now().mono, self.reservations.calls.lock());
         calls.retain(|_, (_, until)| now < *until);
         self.reservations.pairs.store(calls.values().map(|(pairs, _)| pairs).sum(), Relaxed);
-        self.unreserved() < PLAIN_CALL
+        self.unreserved() < PLAIN_CALL_PAIRS
     }
 
     fn unreserved(&self) -> usize {

@@ -1,9 +1,9 @@
 //! Declares the actors of the call path, in their starting order.
 
-use super::{Others, enter};
+use super::{ClusterServices, enter};
+use crate::components::Components;
 use crate::dispatch::Dispatcher;
 use crate::error::Error;
-use crate::parts::Parts;
 use crate::registrations::{self, Registrations};
 use crate::transport::{self, Inbox};
 use crate::{calls, cluster, credit, trunks};
@@ -11,10 +11,10 @@ use placement::NodeId;
 use ractor::{Actor, ActorCell};
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Child, Plan, Strategy, Supervisor};
+use supervise::{Child, Strategy, Supervisor, SupervisorSpec};
 use trace::{hep, otlp};
 
-type Started = Result<ActorCell, Error>;
+type StartResult = Result<ActorCell, Error>;
 
 /// The tables run on the mesh's runtime, because the leader's lease depends on Raft's heartbeats.
 fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::Service>) -> Child {
@@ -31,13 +31,13 @@ fn tables_child(keeper: raft_store::Tables, mesh: Option<mesh::Service>) -> Chil
 
 /// The call path's branch of the tree. Children start in dependency order, and a failure restarts all later ones.
 pub(super) fn plan(
-    parts: &Arc<Parts>,
+    parts: &Arc<Components>,
     names: (String, String),
     registrations: &Registrations,
     inbox: Arc<Dispatcher>,
-    others: Others,
-) -> Plan {
-    let Others { keeper, mesh, .. } = others;
+    others: ClusterServices,
+) -> SupervisorSpec {
+    let ClusterServices { keeper, mesh, .. } = others;
     let tables = tables_child(keeper, mesh.clone());
     let mesh = mesh.map(|service| {
         Child::new("mesh", move |up| {
@@ -98,15 +98,15 @@ pub(super) fn plan(
         Some(events),
         Some(transports(parts, inbox)),
     ];
-    Plan { name: "node", strategy: Strategy::RestForOne, children: children.into_iter().flatten().collect() }
+    SupervisorSpec { name: "node", strategy: Strategy::RestForOne, children: children.into_iter().flatten().collect() }
 }
 
-fn transports(parts: &Arc<Parts>, inbox: Arc<Dispatcher>) -> Child {
+fn transports(parts: &Arc<Components>, inbox: Arc<Dispatcher>) -> Child {
     child(parts, "transports", move |parts, up| {
         let inbox = Arc::clone(&inbox);
         async move {
             // Leave early requests unanswered, because a rejected phone only retries after a minute.
-            let until = supervise::now().mono + cluster::SETTLE;
+            let until = supervise::now().mono + cluster::STARTUP_LEASE_TIMEOUT;
             while parts.cluster.is_entering() && supervise::now().mono < until {
                 // A rejected node must finish starting to report why.
                 if tokio::time::timeout(Duration::from_millis(10), parts.cluster.expelled()).await.is_ok() {
@@ -122,31 +122,31 @@ fn transports(parts: &Arc<Parts>, inbox: Arc<Dispatcher>) -> Child {
     })
 }
 
-fn queue(parts: &Arc<Parts>, length: fn(&Parts) -> u64) -> impl Fn() -> u64 + use<> {
+fn queue(parts: &Arc<Components>, length: fn(&Components) -> u64) -> impl Fn() -> u64 + use<> {
     let parts = Arc::clone(parts);
     move || length(&parts)
 }
 
-fn child<F, R>(parts: &Arc<Parts>, name: &'static str, start: F) -> Child
+fn child<F, R>(parts: &Arc<Components>, name: &'static str, start: F) -> Child
 where
-    F: Fn(Arc<Parts>, ActorCell) -> R + Send + Sync + 'static,
-    R: Future<Output = Started> + Send + 'static,
+    F: Fn(Arc<Components>, ActorCell) -> R + Send + Sync + 'static,
+    R: Future<Output = StartResult> + Send + 'static,
 {
     let parts = Arc::clone(parts);
     Child::new(name, move |up| start(Arc::clone(&parts), up))
 }
 
-async fn supervised(plan: Plan, up: ActorCell) -> Started {
+async fn supervised(plan: SupervisorSpec, up: ActorCell) -> StartResult {
     let (actor, _) = Actor::spawn_linked(None, Supervisor, plan, up).await?;
     Ok(actor.get_cell())
 }
 
 /// Builds the supervision tree entry for the actor that exports this node's call traces over OTLP.
-fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue) -> Child {
+fn traces(parts: &Arc<Components>, (node, site): (String, String), queue: otlp::SpanQueue) -> Child {
     child(parts, "otlp", move |parts, up| {
         let (queue, node, site) = (queue.clone(), node.clone(), site.clone());
         async move {
-            let origin = otlp::Origin { node, site, number: parts.cluster.me() };
+            let origin = otlp::OriginNode { node, site, number: parts.cluster.me() };
             let name_of = move |node: NodeId| {
                 let replicated = parts.cluster.replicated();
                 replicated.member(node).map_or_else(|| node.to_string(), |member| member.name.to_string())
@@ -157,7 +157,7 @@ fn traces(parts: &Arc<Parts>, (node, site): (String, String), queue: otlp::Queue
 }
 
 /// The supervision plan for the media relay: one actor per packet worker.
-fn relay_plan(parts: &Arc<Parts>) -> Plan {
+fn relay_plan(parts: &Arc<Components>) -> SupervisorSpec {
     let shards = (0..parts.relay.shards()).map(|index| {
         let relay = parts.relay.clone();
         Child::new("relay_shard", move |up| {
@@ -165,5 +165,5 @@ fn relay_plan(parts: &Arc<Parts>) -> Plan {
             async move { Ok::<_, Error>(relay::spawn_shard(&relay, index, up).await?.get_cell()) }
         })
     });
-    Plan { name: "relay", strategy: Strategy::OneForOne, children: shards.collect() }
+    SupervisorSpec { name: "relay", strategy: Strategy::OneForOne, children: shards.collect() }
 }

@@ -1,10 +1,10 @@
 //! The actor of one active address of record.
 
-use super::reader::{self, Asked};
-use super::shard::Registering;
-use super::{Registrar, placed, push};
+use super::reader::{self, RegisterAuth};
+use super::supervisor::QueuedRegister;
+use super::{Registrar, distributed, push};
 use crate::{counters, random};
-use ::registrar::{Accepted, Aor, Limits, Reject};
+use ::registrar::{Aor, Limits, RegisterResponse, Reject};
 use bytes::Bytes;
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use sip::{Builder, Message, Name};
@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 /// The idle time after which an AoR's actor stops. The actor lives from a digest challenge to its response, but not
 /// until a refresh an hour later.
-const IDLE: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The most by which a registration's expiry is shortened, in thousandths. It is small because some phones ignore the
 /// granted expiry, and refresh shortly before the one that they requested.
@@ -23,8 +23,8 @@ const SPREAD_PERMILLE: u64 = 100;
 
 pub(super) struct AorActor;
 
-pub(super) enum Act {
-    Register(Box<Registering>),
+pub(super) enum AorMessage {
+    Register(Box<QueuedRegister>),
     /// A connection has closed. Holds the node that had it and the connection's ID.
     Closed(placement::NodeId, u64),
     /// Remove all bindings, and report whether there were any.
@@ -33,43 +33,52 @@ pub(super) enum Act {
     Sleep,
 }
 
-pub(super) struct Arguments {
+pub(super) struct AorArguments {
     pub(super) registrar: Arc<Registrar>,
     pub(super) name: Arc<str>,
 }
 
-pub(super) struct State {
+pub(super) struct AorActorState {
     registrar: Arc<Registrar>,
     aor: Aor,
     idle: Option<JoinHandle<()>>,
 }
 
 impl Actor for AorActor {
-    type Msg = Act;
-    type State = State;
-    type Arguments = Arguments;
+    type Msg = AorMessage;
+    type State = AorActorState;
+    type Arguments = AorArguments;
 
-    async fn pre_start(&self, _: ActorRef<Act>, arguments: Arguments) -> Result<State, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        _: ActorRef<AorMessage>,
+        arguments: AorArguments,
+    ) -> Result<AorActorState, ActorProcessingErr> {
         let aor = arguments.registrar.contacts.wake(&arguments.name, supervise::now());
-        Ok(State { registrar: arguments.registrar, aor, idle: None })
+        Ok(AorActorState { registrar: arguments.registrar, aor, idle: None })
     }
 
-    async fn handle(&self, myself: ActorRef<Act>, act: Act, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        myself: ActorRef<AorMessage>,
+        act: AorMessage,
+        state: &mut AorActorState,
+    ) -> Result<(), ActorProcessingErr> {
         match act {
-            Act::Register(registering) => {
+            AorMessage::Register(registering) => {
                 state.register(&registering).await;
                 state.rest(&myself);
             }
-            Act::Closed(edge, connection) => {
+            AorMessage::Closed(edge, connection) => {
                 state.closed(edge, connection);
                 state.rest(&myself);
             }
-            Act::Unregister(reply) => {
+            AorMessage::Unregister(reply) => {
                 // The requester may have timed out.
                 let _ = reply.send(state.unregister().await);
                 state.rest(&myself);
             }
-            Act::Sleep => {
+            AorMessage::Sleep => {
                 // Messages that arrived meanwhile are handled first.
                 let _ = myself.drain();
             }
@@ -78,28 +87,28 @@ impl Actor for AorActor {
     }
 }
 
-impl State {
-    async fn register(&mut self, registering: &Registering) {
-        let Registering { request, flow, .. } = registering;
+impl AorActorState {
+    async fn register(&mut self, registering: &QueuedRegister) {
+        let QueuedRegister { request, flow, .. } = registering;
         let source = flow.remote.ip();
         if self.registrar.contexts.auth.is_blocked(supervise::now().mono, source) {
             return counters::reject("banned");
         }
         let response = match reader::authenticate(&self.registrar, request, flow) {
-            Asked::Challenge(value) => {
+            RegisterAuth::Challenge(value) => {
                 Builder::response(request, 401, None, &self.tag()).header(Name::WwwAuthenticate, value).finish()
             }
-            Asked::Refuse(403, _) if self.registrar.contexts.auth.is_throttled(source) => return,
-            Asked::Refuse(code, reason) => Builder::response(request, code, Some(reason), &self.tag()).finish(),
-            Asked::User { name, grant } => {
+            RegisterAuth::Refuse(403, _) if self.registrar.contexts.auth.is_throttled(source) => return,
+            RegisterAuth::Refuse(code, reason) => Builder::response(request, code, Some(reason), &self.tag()).finish(),
+            RegisterAuth::User { name, grant } => {
                 // The AoR's other phones may have registered with the shard's previous owner.
-                placed::gather(&self.registrar, self.aor.name()).await;
+                distributed::gather(&self.registrar, self.aor.name()).await;
                 let now = supervise::now();
                 // Another node may have written the row since.
                 self.aor = self.registrar.contacts.wake(self.aor.name(), now);
-                let before = placed::edges(&self.aor);
+                let before = distributed::edges(&self.aor);
                 self.aor.retain_grants(&super::grant::valid(&self.registrar.contexts.tables.view(), self.aor.name()));
-                let flow = placed::absolute(&self.registrar.cluster, *flow);
+                let flow = distributed::absolute(&self.registrar.cluster, *flow);
                 let mut services = Vec::new();
                 let outcome = reader::with_register(request, flow, (&name, grant), |register| {
                     let shorten_permille = (random::seed() % (SPREAD_PERMILLE + 1)) as u16;
@@ -108,13 +117,13 @@ impl State {
                         if services.is_empty() { Limits::default().max_expires } else { push::MAX_EXPIRES };
                     self.aor.register(now, register, &Limits { shorten_permille, max_expires, ..Limits::default() })
                 });
-                let turn = placed::turn(&self.registrar.cluster, self.aor.name());
+                let turn = distributed::turn(&self.registrar.cluster, self.aor.name());
                 let stored = self.registrar.contacts.store(&self.aor, turn, now);
                 match (outcome, stored) {
                     (Ok(accepted), Ok(())) => {
-                        placed::notify_edges(&self.registrar, &self.aor, &before);
+                        distributed::notify_edges(&self.registrar, &self.aor, &before);
                         tokio::join!(
-                            placed::protect(&self.registrar, self.aor.name()),
+                            distributed::protect(&self.registrar, self.aor.name()),
                             self.registrar.contacts.written()
                         );
                         self.accept(request, &accepted, &services)
@@ -137,41 +146,41 @@ impl State {
     fn closed(&mut self, edge: placement::NodeId, connection: u64) {
         let (registrar, now) = (&self.registrar, supervise::now());
         self.aor = registrar.contacts.wake(self.aor.name(), now);
-        let before = placed::edges(&self.aor);
+        let before = distributed::edges(&self.aor);
         if self.aor.handle_closed(edge, connection) {
             // Storing fails only for a new row.
-            let _ = registrar.contacts.store(&self.aor, placed::turn(&registrar.cluster, self.aor.name()), now);
+            let _ = registrar.contacts.store(&self.aor, distributed::turn(&registrar.cluster, self.aor.name()), now);
             registrar.contacts.lacks_copy(self.aor.name());
-            placed::notify_edges(registrar, &self.aor, &before);
+            distributed::notify_edges(registrar, &self.aor, &before);
         }
     }
 
     async fn unregister(&mut self) -> bool {
         let registrar = &self.registrar;
-        placed::gather(registrar, self.aor.name()).await;
+        distributed::gather(registrar, self.aor.name()).await;
         let now = supervise::now();
         self.aor = registrar.contacts.wake(self.aor.name(), now);
         if self.aor.contacts(now.mono).is_empty() {
             return false;
         }
-        let before = placed::edges(&self.aor);
+        let before = distributed::edges(&self.aor);
         self.aor.revoke();
         // Storing an empty AoR cannot fail.
-        let _ = registrar.contacts.store(&self.aor, placed::turn(&registrar.cluster, self.aor.name()), now);
-        placed::notify_edges(registrar, &self.aor, &before);
-        tokio::join!(placed::protect(registrar, self.aor.name()), registrar.contacts.written());
+        let _ = registrar.contacts.store(&self.aor, distributed::turn(&registrar.cluster, self.aor.name()), now);
+        distributed::notify_edges(registrar, &self.aor, &before);
+        tokio::join!(distributed::protect(registrar, self.aor.name()), registrar.contacts.written());
         true
     }
 
-    /// Restarts the [`IDLE`] timer, after which the actor stops.
-    fn rest(&mut self, myself: &ActorRef<Act>) {
+    /// Restarts the [`IDLE_TIMEOUT`] timer, after which the actor stops.
+    fn rest(&mut self, myself: &ActorRef<AorMessage>) {
         if let Some(idle) = self.idle.take() {
             idle.abort();
         }
         let myself = myself.clone();
         self.idle = Some(supervise::spawn(async move {
-            tokio::time::sleep(IDLE).await;
-            let _ = myself.cast(Act::Sleep);
+            tokio::time::sleep(IDLE_TIMEOUT).await;
+            let _ = myself.cast(AorMessage::Sleep);
         }));
     }
 
@@ -183,7 +192,7 @@ impl State {
         builder.finish()
     }
 
-    fn accept(&self, request: &Message, accepted: &Accepted, push_services: &[schema::Name]) -> Bytes {
+    fn accept(&self, request: &Message, accepted: &RegisterResponse, push_services: &[schema::Name]) -> Bytes {
         let mut builder = Builder::response(request, 200, None, &self.tag());
         builder.copy_ref(request, &[Name::Path]);
         if reader::uses_outbound(request) {

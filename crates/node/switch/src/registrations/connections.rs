@@ -7,7 +7,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// The most AoRs tracked per connection. A proxy may have more; their bindings expire as usual.
-const PER_CONNECTION: usize = 16;
+const MAX_AORS_PER_CONNECTION: usize = 16;
 
 /// The AoRs registered over each connection, with at most one entry per open connection.
 #[derive(Default)]
@@ -17,7 +17,7 @@ impl Connections {
     pub(super) fn add(&self, connection: u64, aor: &Arc<str>) {
         let mut connections = self.0.lock();
         let aors = connections.entry(connection).or_default();
-        if aors.len() < PER_CONNECTION && !aors.contains(aor) {
+        if aors.len() < MAX_AORS_PER_CONNECTION && !aors.contains(aor) {
             aors.push(Arc::clone(aor));
         }
     }

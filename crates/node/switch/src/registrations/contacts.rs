@@ -1,13 +1,13 @@
 //! This node's registration bindings: the rows of the AoRs that it owns or is standby for. Calls read them, and the AoR
 //! actors write them.
 
-use super::disk::Disk;
-use super::wire::{Copies, PAGE, PAGE_BYTES, UNSTAMPED};
+use super::disk::DiskStore;
+use super::wire::{AorReplicas, MAX_PAGE_AORS, PAGE_BYTES, UNSTAMPED};
 use crate::error::Error;
-use crate::feed::{Feed, Report};
+use crate::feed::{EventFeed, EventReport};
 use crate::hops::Hops;
 use ::call::input::Hop;
-use ::registrar::{Aor, Binding, Registrar, Row, Stamp};
+use ::registrar::{Aor, Binding, Registrar, Row, VersionStamp};
 use parking_lot::Mutex;
 use placement::{NodeId, shard_of};
 use primitives::clock::{Now, Wall};
@@ -21,10 +21,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// Maximum AoRs per cluster shard.
-const ROWS: usize = 8_000;
+const MAX_AORS_PER_SHARD: usize = 8_000;
 /// Maximum AoRs waiting to be replicated; any beyond are replicated at their next REGISTER. Half of this capacity is
 /// reserved for updates to standbys and owners.
-const LACKING: usize = 100_000;
+const MAX_PENDING_UPDATES: usize = 100_000;
 
 /// A pending replication update: the node that lacks an AoR's latest state, and the AoR. The node is one that the AoR's
 /// phones registered through, or `None` for the standby or owner of the AoR's shard.
@@ -42,15 +42,15 @@ pub struct Contacts {
     /// change.
     lacking: Arc<Mutex<BTreeMap<PendingUpdate, u64>>>,
     /// Persistent storage; `None` in simulations.
-    disk: Option<Arc<Disk>>,
+    disk: Option<Arc<DiskStore>>,
     /// Where added and lost bindings are reported.
-    pub(crate) feed: Arc<Feed>,
+    pub(crate) feed: Arc<EventFeed>,
 }
 
 /// The values that version a write to an AoR: the epoch (ownership period) of its shard and the incarnation (membership
 /// period) of the shard's owner.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Turn {
+pub(super) struct WriteEpoch {
     pub(super) epoch: u32,
     pub(super) incarnation: u64,
 }
@@ -58,8 +58,8 @@ pub(super) struct Turn {
 impl Default for Contacts {
     fn default() -> Self {
         let now = steady(supervise::now());
-        let shards = (0..placement::SHARDS).map(|_| Mutex::new(Registrar::new(now, ROWS))).collect();
-        let whole = (0..placement::SHARDS).map(|_| AtomicU32::new(0)).collect();
+        let shards = (0..placement::SHARD_COUNT).map(|_| Mutex::new(Registrar::new(now, MAX_AORS_PER_SHARD))).collect();
+        let whole = (0..placement::SHARD_COUNT).map(|_| AtomicU32::new(0)).collect();
         Self {
             shards: Arc::new(shards),
             whole: Arc::new(whole),
@@ -72,16 +72,16 @@ impl Default for Contacts {
 
 /// An address of record with its bindings, for listings.
 #[derive(Clone, Debug)]
-pub struct Address {
+pub struct ListedAor {
     /// The address of record.
     pub aor: Arc<str>,
     /// The address's bindings, preferred ones first; empty if they have just expired.
-    pub bindings: Vec<Listed>,
+    pub bindings: Vec<ListedBinding>,
 }
 
 /// One binding, for listings.
 #[derive(Clone, Debug)]
-pub struct Listed {
+pub struct ListedBinding {
     /// The SIP user or PBX.
     pub name: String,
     /// The registered Contact.
@@ -110,14 +110,14 @@ impl Contacts {
     /// # Errors
     /// [`Error::DataDir`].
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
-        let disk = Arc::new(Disk::open(folder)?);
+        let disk = Arc::new(DiskStore::open(folder)?);
         let contacts = Self { disk: Some(Arc::clone(&disk)), ..Self::default() };
         disk.load(&contacts);
         Ok(contacts)
     }
 
     /// The persistent storage, if any.
-    pub(super) const fn disk(&self) -> Option<&Arc<Disk>> {
+    pub(super) const fn disk(&self) -> Option<&Arc<DiskStore>> {
         self.disk.as_ref()
     }
 
@@ -136,7 +136,7 @@ impl Contacts {
 
     /// Restores an AoR's bindings from disk after a restart, and returns whether any remain. `passed` is the time since
     /// they were written, in milliseconds, and `edge` is the ID that this node had then.
-    pub(super) fn bring_back(&self, copies: &Copies, passed: u64, edge: NodeId, now: Now) -> bool {
+    pub(super) fn bring_back(&self, copies: &AorReplicas, passed: u64, edge: NodeId, now: Now) -> bool {
         let (here, sent) = (steady(now), Now { wall: Wall(copies.at.0.saturating_add(passed)), ..now });
         copies.iter().any(|(name, row, stamp)| {
             let name = Arc::<str>::from(name);
@@ -223,7 +223,7 @@ impl Contacts {
     /// Records that another node lacks an AoR's latest state.
     pub(super) fn lacks(&self, lack: PendingUpdate) {
         let mut lacking = self.lacking.lock();
-        let is_full = lacking.len() >= if lack.0.is_none() { LACKING } else { LACKING / 2 };
+        let is_full = lacking.len() >= if lack.0.is_none() { MAX_PENDING_UPDATES } else { MAX_PENDING_UPDATES / 2 };
         match lacking.entry(lack) {
             Entry::Occupied(mut known) => *known.get_mut() += 1,
             Entry::Vacant(new) if !is_full => {
@@ -253,7 +253,7 @@ impl Contacts {
     }
 
     /// Stores the current bindings of an AoR's state machine.
-    pub(super) fn store(&self, aor: &Aor, turn: Turn, now: Now) -> Result<(), ::registrar::Error> {
+    pub(super) fn store(&self, aor: &Aor, turn: WriteEpoch, now: Now) -> Result<(), ::registrar::Error> {
         let (at, now, mut rows) = (now.wall, steady(now), self.rows(aor.name()).lock());
         let row = aor.checkpoint(now);
         if row.is_none() && !rows.contains(aor.name()) {
@@ -263,7 +263,8 @@ impl Contacts {
         rows.write(now, aor.name(), row, stamp)?;
         drop(rows);
         self.note(aor.name());
-        let report = |change: &_| Report::Binding { aor: Arc::clone(aor.name()), change: Clone::clone(change), at };
+        let report =
+            |change: &_| EventReport::Binding { aor: Arc::clone(aor.name()), change: Clone::clone(change), at };
         self.feed.report(|| aor.effects().map(report));
         Ok(())
     }
@@ -276,15 +277,15 @@ impl Contacts {
             rows.handle_timeout(steady(now));
             while let Some((aor, change)) = rows.poll_effect() {
                 self.note(&aor);
-                self.feed.report(|| acts(shard_of(&aor)).then_some(Report::Binding { aor, change, at: now.wall }));
+                self.feed.report(|| acts(shard_of(&aor)).then_some(EventReport::Binding { aor, change, at: now.wall }));
             }
         }
     }
 
     /// The state of these AoRs, for sending to another node.
-    pub(super) fn copies<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> Copies {
+    pub(super) fn copies<'a>(&self, aors: impl IntoIterator<Item = &'a str>, now: Now) -> AorReplicas {
         let now = steady(now);
-        let mut copies = Copies { at: now.wall, ..Copies::default() };
+        let mut copies = AorReplicas { at: now.wall, ..AorReplicas::default() };
         for aor in aors {
             let rows = self.rows(aor).lock();
             copies.push(aor, rows.peek(now, aor).and_then(|aor| aor.checkpoint(now)), rows.stamp(aor));
@@ -294,7 +295,7 @@ impl Contacts {
 
     /// Merges registration rows from another node where they are newer than ours. Returns the shards that changed. A
     /// row that fails does not block the others.
-    pub(super) fn adopt(&self, copies: &Copies, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
+    pub(super) fn adopt(&self, copies: &AorReplicas, now: Now) -> Result<BTreeSet<u16>, ::registrar::Error> {
         let (mut news, mut all) = (BTreeSet::new(), Ok(()));
         for (name, row, stamp) in copies.iter() {
             match self.adopt_one(name, row, stamp, copies.at, now) {
@@ -313,7 +314,7 @@ impl Contacts {
         &self,
         name: &str,
         row: Option<&Row>,
-        stamp: Stamp,
+        stamp: VersionStamp,
         sent: Wall,
         now: Now,
     ) -> Result<bool, ::registrar::Error> {
@@ -332,10 +333,10 @@ impl Contacts {
     }
 
     /// The next page of this node's registrations in these cluster shards, ordered by shard and name.
-    pub(super) fn page(&self, shards: &[u16], after: Option<&str>, now: Now) -> Copies {
-        let mut page = Copies { at: steady(now).wall, ..Copies::default() };
+    pub(super) fn page(&self, shards: &[u16], after: Option<&str>, now: Now) -> AorReplicas {
+        let mut page = AorReplicas { at: steady(now).wall, ..AorReplicas::default() };
         let first = after.map(shard_of);
-        let asked: BTreeSet<u16> = shards.iter().map(|shard| shard % placement::SHARDS).collect();
+        let asked: BTreeSet<u16> = shards.iter().map(|shard| shard % placement::SHARD_COUNT).collect();
         let mut bytes = 0;
         for shard in asked.range(first.unwrap_or(0)..) {
             let after = after.filter(|_| first == Some(*shard));
@@ -344,7 +345,7 @@ impl Contacts {
                 rows.writings().filter(|(name, ..)| after.is_none_or(|after| &***name > after)).collect();
             found.sort_unstable_by(|a, b| a.0.cmp(b.0));
             for (name, row, stamp) in found {
-                if page.rows.len() == PAGE || bytes > PAGE_BYTES {
+                if page.rows.len() == MAX_PAGE_AORS || bytes > PAGE_BYTES {
                     page.more = true;
                     return page;
                 }
@@ -365,7 +366,7 @@ impl Contacts {
         if gone.is_empty() {
             return;
         }
-        let former = std::mem::replace(&mut *rows, Registrar::new(now, ROWS));
+        let former = std::mem::replace(&mut *rows, Registrar::new(now, MAX_AORS_PER_SHARD));
         for (name, row, stamp) in former.writings().filter(|(name, ..)| !gone.contains(*name)) {
             // Cannot be full: the row was already stored.
             let _ = rows.write(now, name, row.cloned(), stamp);
@@ -408,7 +409,7 @@ impl Contacts {
     /// The number of AoRs in the selected cluster shards.
     #[must_use]
     pub fn count(&self, shows: impl Fn(u16) -> bool) -> usize {
-        (0..placement::SHARDS)
+        (0..placement::SHARD_COUNT)
             .filter(|shard| shows(*shard))
             .map(|shard| self.shards[usize::from(shard)].lock().len())
             .sum()
@@ -416,7 +417,7 @@ impl Contacts {
 
     /// Calls `visit` with each AoR in the selected cluster shards.
     pub fn each_name(&self, shows: impl Fn(u16) -> bool, mut visit: impl FnMut(&str)) {
-        for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
+        for shard in (0..placement::SHARD_COUNT).filter(|shard| shows(*shard)) {
             self.shards[usize::from(shard)].lock().rows().for_each(|(name, _)| visit(name));
         }
     }
@@ -424,7 +425,7 @@ impl Contacts {
     /// The first `limit` AoRs after `after`, by name, in the selected cluster shards. A full page means that more may
     /// follow. Scans every row of those shards.
     #[must_use]
-    pub fn list(&self, after: Option<&str>, limit: usize, now: Now, shows: impl Fn(u16) -> bool) -> Vec<Address> {
+    pub fn list(&self, after: Option<&str>, limit: usize, now: Now, shows: impl Fn(u16) -> bool) -> Vec<ListedAor> {
         self.list_matching(after, limit, now, shows, |_| true)
     }
 
@@ -437,10 +438,10 @@ impl Contacts {
         now: Now,
         shows: impl Fn(u16) -> bool,
         matches: impl Fn(&str) -> bool,
-    ) -> Vec<Address> {
+    ) -> Vec<ListedAor> {
         // A max-heap, so the greatest name is evicted for a smaller one.
         let mut first: BinaryHeap<Arc<str>> = BinaryHeap::new();
-        for shard in (0..placement::SHARDS).filter(|shard| shows(*shard)) {
+        for shard in (0..placement::SHARD_COUNT).filter(|shard| shows(*shard)) {
             let rows = self.shards[usize::from(shard)].lock();
             for (name, _) in rows.rows() {
                 let full = first.len() >= limit;
@@ -456,16 +457,16 @@ impl Contacts {
         first.into_sorted_vec().into_iter().map(|aor| self.address(aor, now)).collect()
     }
 
-    fn address(&self, aor: Arc<str>, now: Now) -> Address {
+    fn address(&self, aor: Arc<str>, now: Now) -> ListedAor {
         let found = self.rows(&aor).lock().peek(steady(now), &aor);
         let contacts = found.as_ref().map_or_else(Vec::new, |found| found.contacts(now.mono));
         let bindings = contacts.into_iter().map(|one| listed(&aor, one, now)).collect();
-        Address { aor, bindings }
+        ListedAor { aor, bindings }
     }
 }
 
 /// Decodes the AoR in another node's response.
-pub(super) fn aor_in(copies: &Copies, now: Now) -> Option<Aor> {
+pub(super) fn aor_in(copies: &AorReplicas, now: Now) -> Option<Aor> {
     let (name, Some(row), _) = copies.iter().next()? else { return None };
     Aor::wake(Arc::from(name), row, Now { wall: copies.at, ..now }).ok()
 }
@@ -482,8 +483,8 @@ pub(super) fn hops_of(aor: &Aor, now: Now, is_usable: impl Fn(&sip::Flow) -> boo
     aor.targets(now.mono, is_usable).into_iter().filter_map(hop).collect()
 }
 
-fn listed(aor: &str, binding: &Binding, now: Now) -> Listed {
-    Listed {
+fn listed(aor: &str, binding: &Binding, now: Now) -> ListedBinding {
+    ListedBinding {
         name: ::registrar::owner_of(aor).to_owned(),
         contact: sip::push::without_token(&binding.contact).into_owned(),
         expires: binding.seconds_left(now.mono),

@@ -8,12 +8,12 @@
 //! discarded the unwritten data. The database is therefore reopened and all registrations are rewritten.
 
 use super::contacts::Contacts;
-use super::wire::Copies;
+use super::wire::AorReplicas;
 use crate::error::Error;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Wall;
-use proto::legacy::parcel;
+use proto::legacy::binary;
 use rocksdb::ErrorKind::{Aborted, Busy, IOError};
 use rocksdb::{DB, IteratorMode, LogLevel, WriteBatch};
 use rustc_hash::FxHashSet;
@@ -27,21 +27,21 @@ use std::{fs, io};
 use tokio::sync::{Notify, watch};
 
 /// The most AoRs written to disk in one batch.
-const TOGETHER: usize = 1_000;
+const MAX_BATCH_AORS: usize = 1_000;
 /// The longest that the 200 to a REGISTER waits for the binding to be written to disk. The wait for the standby's
 /// confirmation has the same limit.
-const TIMEOUT: Duration = Duration::from_millis(500);
+const WRITE_TIMEOUT: Duration = Duration::from_millis(500);
 /// The backoff after a failed disk operation.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The disk sync interval.
-const SYNC: Duration = Duration::from_secs(1);
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The on-disk store of registrations.
-pub(super) struct Disk {
+pub(super) struct DiskStore {
     folder: PathBuf,
     /// The database; `None` after a failure, until it is reopened.
     db: Mutex<Option<DB>>,
-    noted: Mutex<Noted>,
+    noted: Mutex<DirtyAors>,
     wake: Notify,
     /// The sequence number of the last registration change that has been written to disk.
     written: watch::Sender<u64>,
@@ -51,7 +51,7 @@ pub(super) struct Disk {
 }
 
 #[derive(Default)]
-struct Noted {
+struct DirtyAors {
     names: FxHashSet<Arc<str>>,
     /// The sequence number of the last registration change.
     number: u64,
@@ -59,16 +59,16 @@ struct Noted {
 
 /// The stored form of one AoR.
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct StoredAor {
     /// The wall time of the write, needed because the row's monotonic clock restarts with the machine.
     written: Wall,
     /// This node's ID when the row was written. The connections of the process that wrote it no longer exist.
     edge: NodeId,
     /// The AoR's bindings, in the inter-node format.
-    copies: Copies,
+    copies: AorReplicas,
 }
 
-impl Disk {
+impl DiskStore {
     /// Opens the store. An unreadable one is moved aside, and phones register again.
     ///
     /// # Errors
@@ -136,7 +136,7 @@ impl Disk {
                     break;
                 }
             };
-            let kept: Option<Kept> = parcel::decode(&value);
+            let kept: Option<StoredAor> = binary::decode(&value);
             let taken = kept.is_some_and(|kept| {
                 let passed = now.wall.0.saturating_sub(kept.written.0);
                 contacts.bring_back(&kept.copies.complete(), passed, kept.edge, now)
@@ -162,27 +162,27 @@ impl Disk {
     pub(super) async fn written(&self) {
         let number = self.noted.lock().number;
         let mut written = self.written.subscribe();
-        let _ = tokio::time::timeout(TIMEOUT, written.wait_for(|written| *written >= number)).await;
+        let _ = tokio::time::timeout(WRITE_TIMEOUT, written.wait_for(|written| *written >= number)).await;
     }
 
     /// Writes changed AoRs to disk for as long as this future runs.
     pub(super) async fn keep(self: Arc<Self>, contacts: Contacts, me: impl Fn() -> NodeId) -> String {
         loop {
             // Wake up even when idle, so that the last writes are synced within a second or so.
-            let _ = tokio::time::timeout(SYNC, self.wake.notified()).await;
+            let _ = tokio::time::timeout(SYNC_INTERVAL, self.wake.notified()).await;
             let (disk, contacts, edge) = (Arc::clone(&self), contacts.clone(), me());
             let is_written = tokio::task::spawn_blocking(move || disk.write(&contacts, edge) && disk.sync());
             if !is_written.await.unwrap_or(false) {
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(RETRY_DELAY).await;
                 self.wake.notify_one();
             }
         }
     }
 
-    /// Syncs written data, at most once per [`SYNC`]. Returns whether that succeeded.
+    /// Syncs written data, at most once per [`SYNC_INTERVAL`]. Returns whether that succeeded.
     fn sync(&self) -> bool {
         let mut unsynced = self.unsynced.lock();
-        if unsynced.is_none_or(|since| since.elapsed() < SYNC) {
+        if unsynced.is_none_or(|since| since.elapsed() < SYNC_INTERVAL) {
             return true;
         }
         *unsynced = None;
@@ -195,12 +195,12 @@ impl Disk {
         if self.fails.load(Ordering::Relaxed) && !self.renew(contacts) {
             return false;
         }
-        let Noted { names, number } = {
+        let DirtyAors { names, number } = {
             let mut noted = self.noted.lock();
-            Noted { names: std::mem::take(&mut noted.names), number: noted.number }
+            DirtyAors { names: std::mem::take(&mut noted.names), number: noted.number }
         };
         let names: Vec<Arc<str>> = names.into_iter().collect();
-        for (at, some) in names.chunks(TOGETHER).enumerate() {
+        for (at, some) in names.chunks(MAX_BATCH_AORS).enumerate() {
             let mut batch = WriteBatch::default();
             for name in some {
                 let now = supervise::now();
@@ -208,12 +208,12 @@ impl Disk {
                 if copies.rows.iter().all(|(_, row)| row.is_none()) {
                     batch.delete(name.as_bytes());
                 } else {
-                    batch.put(name.as_bytes(), parcel::encode(&Kept { written: now.wall, edge, copies }));
+                    batch.put(name.as_bytes(), binary::encode(&StoredAor { written: now.wall, edge, copies }));
                 }
             }
             self.unsynced.lock().get_or_insert_with(Instant::now);
             if !self.with_db(|db| db.write(batch)) {
-                self.noted.lock().names.extend(names[at * TOGETHER..].iter().cloned());
+                self.noted.lock().names.extend(names[at * MAX_BATCH_AORS..].iter().cloned());
                 return false;
             }
         }

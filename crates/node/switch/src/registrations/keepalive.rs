@@ -2,7 +2,7 @@
 //! unreachable until it registers again. The phone's response to an OPTIONS also satisfies NATs that only count
 //! outbound traffic (RFC 4787 §4.3).
 
-use super::{Registrar, SHARDS, push};
+use super::{Registrar, SUPERVISOR_COUNT, push};
 use crate::cluster::ShardOwner;
 use crate::random;
 use ::registrar::Binding;
@@ -12,13 +12,13 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The interval between NAT keepalives to one phone, in rounds of one second. NATs may drop a mapping after 30 seconds.
-const ROUNDS: usize = 27;
+const KEEPALIVE_ROUNDS: usize = 27;
 /// The branch prefix of keepalives. Their responses are ignored.
-const PREFIX: &str = "z9hG4bKk-";
+const BRANCH_PREFIX: &str = "z9hG4bKk-";
 
 /// Whether a response belongs to a keepalive.
 pub(crate) fn is_answer(branch: &[u8]) -> bool {
-    branch.starts_with(PREFIX.as_bytes())
+    branch.starts_with(BRANCH_PREFIX.as_bytes())
 }
 
 /// Whether a phone's source address differs from its Contact. A phone behind a proxy is left to that proxy.
@@ -31,14 +31,20 @@ pub(super) fn is_behind_nat(binding: &Binding) -> bool {
     binding.flow.transport == Transport::Udp && binding.path.is_none() && reported() != Some(binding.flow.remote)
 }
 
-/// Sends the NAT keepalives and pushes that are due in `round`, for the phones of supervisor `share` out of [`SHARDS`].
+/// Sends the NAT keepalives and pushes that are due in `round`, for the phones of supervisor `share` out of [`SUPERVISOR_COUNT`].
 pub(super) fn send(registrar: &Arc<Registrar>, share: usize, round: usize) {
     let now = supervise::now();
     // An isolated node serves no shard, but is the only node that its phones can reach.
     let acts = |shard| registrar.cluster.shard_owner(shard, now.mono) == ShardOwner::Ours;
-    let needs_push = |phone: &Binding| push::is_refresh_due(phone, now.mono, ROUNDS as u32);
+    let needs_push = |phone: &Binding| push::is_refresh_due(phone, now.mono, KEEPALIVE_ROUNDS as u32);
     let wanted = |phone: &Binding| is_behind_nat(phone) || needs_push(phone);
-    for (aor, phone) in registrar.contacts.in_round((share, SHARDS), (round % ROUNDS, ROUNDS), now, acts, wanted) {
+    for (aor, phone) in registrar.contacts.in_round(
+        (share, SUPERVISOR_COUNT),
+        (round % KEEPALIVE_ROUNDS, KEEPALIVE_ROUNDS),
+        now,
+        acts,
+        wanted,
+    ) {
         if needs_push(&phone) {
             supervise::spawn(push::refresh(Arc::clone(registrar), aor, phone.contact.clone()));
         }
@@ -48,7 +54,7 @@ pub(super) fn send(registrar: &Arc<Registrar>, share: usize, round: usize) {
         let Some(local) = registrar.outlet.locals.at(Transport::Udp, phone.flow.local) else { continue };
         let (us, seed) = (format!("<sip:ping@{}>", local.advertised), random::seed());
         let request = Builder::request(Method::Options, &phone.contact)
-            .header(Name::Via, format_args!("SIP/2.0/UDP {};branch={PREFIX}{seed:x};rport", local.advertised))
+            .header(Name::Via, format_args!("SIP/2.0/UDP {};branch={BRANCH_PREFIX}{seed:x};rport", local.advertised))
             .header(Name::MaxForwards, 70)
             .header(Name::From, format_args!("{us};tag={seed:x}"))
             .header(Name::To, format_args!("<{}>", phone.contact))

@@ -12,12 +12,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long a REGISTER is held while waiting for its AoR's owner. A failed owner has been replaced by then.
-const TIMEOUT: Duration = Duration::from_secs(4);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(4);
 /// Maximum held REGISTERs; further ones are asked to retry.
-const MOST: usize = 20_000;
+const MAX_HELD_REGISTERS: usize = 20_000;
 
 /// A REGISTER received over a connection, held until its AoR's owner has processed it.
-pub(super) struct Pending {
+pub(super) struct HeldRegister {
     pub(super) aor: Arc<str>,
     pub(super) request: Message,
     pub(super) flow: Flow,
@@ -29,7 +29,7 @@ pub(super) struct Pending {
     pub(super) is_carried: bool,
 }
 
-impl Pending {
+impl HeldRegister {
     /// Whether the REGISTER can be dispatched, given its AoR's current owner.
     fn is_due(&self, shard_owner: ShardOwner) -> bool {
         match shard_owner {
@@ -42,13 +42,13 @@ impl Pending {
 
 /// The held REGISTERs, oldest first.
 #[derive(Default)]
-pub(super) struct Waiting(Mutex<VecDeque<Pending>>);
+pub(super) struct HeldRegisters(Mutex<VecDeque<HeldRegister>>);
 
-impl Waiting {
+impl HeldRegisters {
     /// Holds a REGISTER, or returns it if the queue is full.
-    pub(super) fn keep(&self, pending: Pending) -> Result<(), Box<Pending>> {
+    pub(super) fn keep(&self, pending: HeldRegister) -> Result<(), Box<HeldRegister>> {
         let mut waiting = self.0.lock();
-        if waiting.len() >= MOST {
+        if waiting.len() >= MAX_HELD_REGISTERS {
             return Err(Box::new(pending));
         }
         waiting.push_back(pending);
@@ -56,11 +56,11 @@ impl Waiting {
     }
 
     /// Removes and returns the REGISTERs whose AoR has a new owner, and those that timed out without one.
-    pub(super) fn sort(&self, now: Instant, shard_owner: impl Fn(u16) -> ShardOwner) -> [Vec<Pending>; 2] {
+    pub(super) fn sort(&self, now: Instant, shard_owner: impl Fn(u16) -> ShardOwner) -> [Vec<HeldRegister>; 2] {
         let (mut due, mut late) = (Vec::new(), Vec::new());
         let mut waiting = self.0.lock();
         for pending in std::mem::take(&mut *waiting) {
-            if now.since(pending.at) >= TIMEOUT {
+            if now.since(pending.at) >= HOLD_TIMEOUT {
                 late.extend(Some(pending).filter(|pending| pending.with.is_none()));
             } else if pending.is_due(shard_owner(shard_of(&pending.aor))) {
                 due.push(pending);
@@ -78,11 +78,11 @@ mod tests {
     use bytes::Bytes;
     use sip::Transport;
 
-    fn pending(with: Option<NodeId>, is_carried: bool) -> Pending {
+    fn pending(with: Option<NodeId>, is_carried: bool) -> HeldRegister {
         let request = "REGISTER sip:example.net SIP/2.0\r\nVia: SIP/2.0/TCP 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@example.net>;tag=1\r\n\
                        To: <sip:a@example.net>\r\nCall-ID: c\r\nCSeq: 1 REGISTER\r\nMax-Forwards: 70\r\nContent-Length: 0\r\n\r\n";
         let address = "192.0.2.1:5060".parse().expect("an address");
-        Pending {
+        HeldRegister {
             aor: "sip:a@user.invalid".into(),
             request: Message::parse(Bytes::from_static(request.as_bytes())).expect("valid"),
             flow: Flow::new(Transport::Tcp, address, address),
@@ -92,15 +92,15 @@ mod tests {
         }
     }
 
-    fn sorted(pending: Pending, after: Duration, shard_owner: ShardOwner) -> [usize; 3] {
-        let waiting = Waiting::default();
+    fn sorted(pending: HeldRegister, after: Duration, shard_owner: ShardOwner) -> [usize; 3] {
+        let waiting = HeldRegisters::default();
         assert!(waiting.keep(pending).is_ok());
         let [due, late] = waiting.sort(Instant::ORIGIN + after, |_| shard_owner);
         [due.len(), late.len(), waiting.0.lock().len()]
     }
 
     #[test]
-    fn it_goes_to_the_successor_of_a_dead_node() {
+    fn held_register_goes_to_the_successor_of_a_dead_node() {
         let soon = Duration::from_secs(1);
         assert_eq!(sorted(pending(Some(2), false), soon, ShardOwner::Of(2)), [0, 0, 1], "it is there");
         assert_eq!(sorted(pending(Some(2), false), soon, ShardOwner::Of(3)), [1, 0, 0]);
@@ -110,8 +110,12 @@ mod tests {
     }
 
     #[test]
-    fn only_an_unclaimed_one_is_refused_in_the_end() {
-        assert_eq!(sorted(pending(None, false), TIMEOUT, ShardOwner::Unavailable), [0, 1, 0]);
-        assert_eq!(sorted(pending(Some(2), false), TIMEOUT, ShardOwner::Of(2)), [0, 0, 0], "it was answered long ago");
+    fn only_an_unclaimed_register_is_rejected_at_the_timeout() {
+        assert_eq!(sorted(pending(None, false), HOLD_TIMEOUT, ShardOwner::Unavailable), [0, 1, 0]);
+        assert_eq!(
+            sorted(pending(Some(2), false), HOLD_TIMEOUT, ShardOwner::Of(2)),
+            [0, 0, 0],
+            "it was answered long ago"
+        );
     }
 }

@@ -1,9 +1,9 @@
 //! Wakes sleeping apps through a webhook, for a call or before their registration expires (RFC 8599).
 
-use super::{Registrar, contacts, placed, user_aor};
+use super::{Registrar, contacts, distributed, user_aor};
 use crate::random;
 use ::call::input::Hop;
-use ::call::inquiry::Push;
+use ::call::inquiry::PushRequest;
 use ::registrar::{Binding, Reject, owner_of};
 use primitives::clock::Instant;
 use schema::User;
@@ -23,7 +23,7 @@ const REFRESH_SECONDS: u32 = 120;
 /// How long a gateway may take to accept a push.
 const GATEWAY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The interval at which a call asks the registrar for the app, which may register at any node.
-const POLL: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The push services to confirm to a REGISTER for `aor` (§5.6.1); empty if it asks for none.
 ///
@@ -47,16 +47,17 @@ pub(super) fn services(registrar: &Registrar, aor: &str, request: &Message) -> R
 
 /// Wakes an app and returns the hop at which it has registered; `None` if it has not in time. If the gateway fails,
 /// the former hop is returned, because the app may be awake.
-pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &Push) -> Option<Hop> {
+pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &PushRequest) -> Option<Hop> {
     let (address, aor) = (PushAddress::of(push.hop.uri.as_deref()?)?, user_aor(&push.user));
     let began = supervise::now().mono;
     // The app may return with another push token.
-    let known = placed::bindings(registrar, &aor).await.into_iter().find(|(it, _)| it.push_address() == Some(address));
+    let known =
+        distributed::bindings(registrar, &aor).await.into_iter().find(|(it, _)| it.push_address() == Some(address));
     let instance = known.and_then(|(binding, _)| binding.instance);
     let registered = async {
         loop {
-            sleep(POLL).await;
-            for (mut binding, flow) in placed::bindings(registrar, &aor).await {
+            sleep(POLL_INTERVAL).await;
+            for (mut binding, flow) in distributed::bindings(registrar, &aor).await {
                 if let Some(flow) = flow.filter(|_| binding.refreshed_at >= began)
                     && (binding.push_address() == Some(address) || instance.is_some() && binding.instance == instance)
                 {
@@ -67,12 +68,12 @@ pub(crate) async fn wake(registrar: &Arc<Registrar>, push: &Push) -> Option<Hop>
         }
     };
     let (call_id, caller) = (&*push.call_id, push.caller.as_deref());
-    let data = json!({ "call_id": call_id, "caller": caller, "ttl_seconds": Push::TIMEOUT.as_secs() });
+    let data = json!({ "call_id": call_id, "caller": caller, "ttl_seconds": PushRequest::WAKE_TIMEOUT.as_secs() });
     let (hop, result) = tokio::select! {
         biased;
         false = send(registrar, &push.user, address, "push.call", data) => (Some(push.hop.clone()), "gateway_failed"),
         hop = registered => (hop, "woken"),
-        () = sleep(Push::TIMEOUT) => (None, "timeout"),
+        () = sleep(PushRequest::WAKE_TIMEOUT) => (None, "timeout"),
     };
     metrics::counter!("tandem_push_calls_total", "result" => result).increment(1);
     // Without its token, the call neither wakes the app again nor writes the token into its SIP trace.

@@ -2,7 +2,7 @@
 
 use super::{Registrar, grant, trunk_aor, user_aor};
 use crate::counters;
-use ::registrar::{Accepted, Contact, Contacts, Register, Reject};
+use ::registrar::{Contact, Contacts, Register, RegisterResponse, Reject};
 use routing::View;
 use routing::view::AuthDomain;
 use sip::addr::NameAddr;
@@ -37,7 +37,7 @@ fn name_in_to(request: &Message) -> Option<String> {
 }
 
 /// The result of authenticating a REGISTER.
-pub(super) enum Asked {
+pub(super) enum RegisterAuth {
     /// Send a digest challenge, with this WWW-Authenticate value.
     Challenge(String),
     /// Reject the REGISTER with this status and reason phrase.
@@ -52,7 +52,7 @@ pub(super) enum Asked {
 }
 
 /// Verifies the digest. An unknown user is challenged like a known one, so that usernames cannot be enumerated.
-pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow) -> Asked {
+pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow) -> RegisterAuth {
     let name = name_in_to(request);
     let view = registrar.contexts.tables.view();
     let domain = domain_of(&view, request);
@@ -60,22 +60,24 @@ pub(super) fn authenticate(registrar: &Registrar, request: &Message, flow: &Flow
     let settings = registrar.contexts.settings();
     let exchange = settings.authenticate(&view, supervise::now(), request, flow.remote.ip(), domain.realm());
     let Some(credentials) = exchange.credentials() else {
-        return Asked::Challenge(exchange.challenge(algorithm, false));
+        return RegisterAuth::Challenge(exchange.challenge(algorithm, false));
     };
-    let Some(name) = name else { return Asked::Refuse(400, "To names no user") };
+    let Some(name) = name else { return RegisterAuth::Refuse(400, "To names no user") };
     let (user, is_owner) = (domain.qualify(&name), credentials.username() == name);
     let of_user =
         view.user(&user).map(|row| (row.name.to_string(), ::call::secret_of(row, &exchange, &credentials).clone()));
     let secret = of_user.or_else(|| trunk_secret(&view, &user)).filter(|_| is_owner);
     match (exchange.verify(&credentials, secret.as_ref().map(|(_, ha1)| (&*user, ha1)), algorithm), secret) {
-        (Verdict::Valid { .. }, Some((owner, ha1))) => Asked::User { name: owner, grant: grant::of_secret(&ha1) },
-        (Verdict::Stale, _) => Asked::Challenge(exchange.challenge(algorithm, true)),
+        (Verdict::Valid { .. }, Some((owner, ha1))) => {
+            RegisterAuth::User { name: owner, grant: grant::of_secret(&ha1) }
+        }
+        (Verdict::Stale, _) => RegisterAuth::Challenge(exchange.challenge(algorithm, true)),
         (Verdict::Wrong | Verdict::Valid { .. }, _) => {
             counters::reject("wrong_digest");
             ::call::record_wrong_credentials(&view, &exchange, &user);
-            Asked::Refuse(403, if is_owner { "Forbidden" } else { "Not the owner of this address of record" })
+            RegisterAuth::Refuse(403, if is_owner { "Forbidden" } else { "Not the owner of this address of record" })
         }
-        (Verdict::Malformed, _) => Asked::Refuse(400, "Malformed Authorization"),
+        (Verdict::Malformed, _) => RegisterAuth::Refuse(400, "Malformed Authorization"),
     }
 }
 
@@ -90,8 +92,8 @@ pub(super) fn with_register(
     request: &Message,
     flow: Flow,
     (user, grant): (&str, u32),
-    then: impl FnOnce(&Register<'_>) -> Result<Accepted, Reject>,
-) -> Result<Accepted, Reject> {
+    then: impl FnOnce(&Register<'_>) -> Result<RegisterResponse, Reject>,
+) -> Result<RegisterResponse, Reject> {
     let malformed = |reason| Reject { code: 400, reason, min_expires: None };
     let values: SmallVec<[&str; 2]> = request.values(Name::Contact).collect();
     let mut list: SmallVec<[Contact<'_>; 2]> = SmallVec::new();
@@ -153,8 +155,8 @@ mod tests {
 
     #[test]
     fn a_flow_is_confirmed_where_it_was_requested_and_no_intermediary_breaks_it() {
-        const FLOW: &str = "Contact: <sip:a@192.0.2.1>;+sip.instance=\"<urn:uuid:1>\";reg-id=1\r\n";
-        const PROXY: &str = "Via: SIP/2.0/UDP 192.0.2.9;branch=z9hG4bK2\r\n";
+        const FLOW_CONTACT: &str = "Contact: <sip:a@192.0.2.1>;+sip.instance=\"<urn:uuid:1>\";reg-id=1\r\n";
+        const PROXY_VIA: &str = "Via: SIP/2.0/UDP 192.0.2.9;branch=z9hG4bK2\r\n";
         let uses_over = |transport: &str, headers: &[&str]| {
             let request = format!(
                 "REGISTER sip:h SIP/2.0\r\nVia: SIP/2.0/{transport} 192.0.2.1;branch=z9hG4bK1\r\nFrom: <sip:a@h>;tag=1\r\n\
@@ -165,9 +167,12 @@ mod tests {
         };
         let uses = |headers: &[&str]| uses_over("TLS", headers);
         let asks = "Supported: path, outbound\r\n";
-        assert!(uses(&[asks, FLOW]) && !uses(&[FLOW]) && uses_over("UDP", &[asks, FLOW]));
+        assert!(uses(&[asks, FLOW_CONTACT]) && !uses(&[FLOW_CONTACT]) && uses_over("UDP", &[asks, FLOW_CONTACT]));
         assert!(!uses(&[asks, "Contact: <sip:a@192.0.2.1>;reg-id=1\r\n"]) && !uses(&[asks, "Contact: *\r\n"]));
-        assert!(!uses(&[asks, FLOW, PROXY]) && !uses(&[asks, FLOW, PROXY, "Path: <sip:192.0.2.9;lr>\r\n"]));
-        assert!(uses(&[asks, FLOW, PROXY, "Path: <sip:192.0.2.9;lr;ob>\r\n"]));
+        assert!(
+            !uses(&[asks, FLOW_CONTACT, PROXY_VIA])
+                && !uses(&[asks, FLOW_CONTACT, PROXY_VIA, "Path: <sip:192.0.2.9;lr>\r\n"])
+        );
+        assert!(uses(&[asks, FLOW_CONTACT, PROXY_VIA, "Path: <sip:192.0.2.9;lr;ob>\r\n"]));
     }
 }

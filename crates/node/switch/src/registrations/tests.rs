@@ -1,10 +1,10 @@
 //! The state that survives the failure of an AoR's actor, and the state after expiry.
 
-use super::aor_actor::Act;
-use super::contacts::Turn;
-use super::wire::Copies;
+use super::aor_actor::AorMessage;
+use super::contacts::WriteEpoch;
+use super::wire::AorReplicas;
 use super::*;
-use crate::cluster::Wire as _;
+use crate::cluster::WireFormat as _;
 use crate::node::{Node, Options};
 use crate::transport;
 use ::registrar::Aor;
@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 mod restart;
 
-const TIMEOUT: Duration = Duration::from_secs(15);
+const TEST_TIMEOUT: Duration = Duration::from_secs(15);
 const TABLES: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\n\
                       [[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"s3cret\"\n";
 
@@ -40,7 +40,7 @@ async fn node(folder: &std::path::Path) -> (Node, SocketAddr) {
         name_servers: Vec::new(),
         mesh: None,
         ladder: trace::Options::default(),
-        file_every: cdr_log::FILE_EVERY,
+        file_every: cdr_log::DEFAULT_EXPORT_INTERVAL,
         hep: None,
         otlp: None,
         stir: crate::StirOptions::default(),
@@ -69,7 +69,7 @@ async fn register(phone: &UdpSocket, to: SocketAddr, first: u32, contact: Option
         }
         phone.send_to(&request.finish(), to).await.expect("sends");
         let mut buffer = [0; 4096];
-        let length = timeout(TIMEOUT, phone.recv(&mut buffer)).await.expect("in time").expect("reads");
+        let length = timeout(TEST_TIMEOUT, phone.recv(&mut buffer)).await.expect("in time").expect("reads");
         let response = Message::parse(bytes::Bytes::copy_from_slice(&buffer[..length])).expect("SIP");
         match Challenge::choose(&response) {
             Some(asked) => challenge = Some(asked),
@@ -85,7 +85,7 @@ async fn register(phone: &UdpSocket, to: SocketAddr, first: u32, contact: Option
 /// The actors of AORs below `cell`.
 fn awake(cell: &ActorCell, out: &mut Vec<ActorCell>) {
     for child in cell.get_children() {
-        if child.is_message_type_of::<Act>() == Some(true) {
+        if child.is_message_type_of::<AorMessage>() == Some(true) {
             out.push(child);
         } else {
             awake(&child, out);
@@ -104,7 +104,7 @@ async fn a_killed_actor_loses_nothing() {
     awake(&node.root(), &mut actors);
     assert_eq!(actors.len(), 1, "one phone, one actor");
     actors[0].kill();
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     loop {
         let mut left = Vec::new();
         awake(&node.root(), &mut left);
@@ -125,12 +125,12 @@ async fn a_killed_actor_loses_nothing() {
 async fn apply(node: &Node, text: &str, prune: bool) {
     let files = [(PathBuf::from("test.toml"), text.to_owned())];
     let document = schema::Document::parse(&files).expect("valid");
-    let apply = raft_store::Apply { prune, ..raft_store::Apply::default() };
+    let apply = raft_store::ApplyOptions { prune, ..raft_store::ApplyOptions::default() };
     node.parts().tables.apply(document, apply).await.expect("applied");
 }
 
 async fn ends(node: &Node) {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + TEST_TIMEOUT;
     while !node.parts().contacts.is_empty() {
         assert!(Instant::now() < deadline, "the registration stays");
         sleep(Duration::from_millis(10)).await;
@@ -145,21 +145,25 @@ async fn a_registration_ends_with_the_password_or_the_line_that_allowed_it() {
     let (registrar, contact) = (&node.registrations().registrar, Some("<sip:alice@127.0.74.2:5070>"));
     register(&phone, address, 1, contact).await;
     apply(&node, "[[account]]\nname = \"other\"\ncurrency = \"EUR\"\n", false).await;
-    assert_eq!(placed::known(registrar, ALICE).map(|hops| hops.len()), Some(1), "another change is nothing to her");
+    assert_eq!(
+        distributed::known(registrar, ALICE).map(|hops| hops.len()),
+        Some(1),
+        "another change is nothing to her"
+    );
     apply(&node, &TABLES.replace("s3cret", "another"), false).await;
-    assert_eq!(placed::known(registrar, ALICE).map(|hops| hops.len()), Some(0), "nobody is called from now on");
+    assert_eq!(distributed::known(registrar, ALICE).map(|hops| hops.len()), Some(0), "nobody is called from now on");
     ends(&node).await;
     apply(&node, TABLES, false).await;
     register(&phone, address, 3, contact).await;
     apply(&node, &TABLES.replace("alice", "bob"), true).await;
-    assert_eq!(placed::known(registrar, ALICE).map(|hops| hops.len()), Some(0));
+    assert_eq!(distributed::known(registrar, ALICE).map(|hops| hops.len()), Some(0));
     ends(&node).await;
     node.stop(Duration::ZERO).await;
 }
 
 /// Written by the first owner of the address's shard, in the next turn, and by its second life.
-const FIRST: Turn = Turn { epoch: 1, incarnation: 1 };
-const SECOND: Turn = Turn { epoch: 2, incarnation: 1 };
+const FIRST_EPOCH: WriteEpoch = WriteEpoch { epoch: 1, incarnation: 1 };
+const SECOND_EPOCH: WriteEpoch = WriteEpoch { epoch: 2, incarnation: 1 };
 
 fn bound(name: &str, now: Now) -> Aor {
     bound_at(name, "sip:a@127.0.74.3", now)
@@ -191,15 +195,15 @@ fn bound_over(edge: NodeId, name: &str, uri: &str, now: Now) -> Aor {
 }
 
 #[test]
-fn what_has_run_out_is_neither_called_nor_counted() {
+fn expired_binding_is_neither_called_nor_counted() {
     let contacts = Contacts::default();
     let now = supervise::now();
-    contacts.store(&bound("sip:a@user.invalid", now), FIRST, now).expect("room");
+    contacts.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     assert_eq!((contacts.len(), contacts.hops("sip:a@user.invalid", now).len()), (1, 1));
     let later = Now { mono: now.mono + Duration::from_secs(61), wall: Wall(now.wall.0 + 61_000) };
     assert!(contacts.hops("sip:a@user.invalid", later).is_empty(), "even before anything was swept");
     assert!(contacts.list(None, 10, later, |_| true).iter().all(|one| one.bindings.is_empty()));
-    (0..SHARDS).for_each(|share| contacts.expire(share, SHARDS, later, |_| true));
+    (0..SUPERVISOR_COUNT).for_each(|share| contacts.expire(share, SUPERVISOR_COUNT, later, |_| true));
     assert_eq!(contacts.len(), 0);
 }
 
@@ -207,7 +211,7 @@ fn what_has_run_out_is_neither_called_nor_counted() {
 fn addresses_are_listed_by_name_and_page_by_page() {
     let (contacts, now) = (Contacts::default(), supervise::now());
     let names: Vec<String> = (0..25).map(|number| format!("sip:u{number:02}@user.invalid")).collect();
-    names.iter().rev().for_each(|name| contacts.store(&bound(name, now), FIRST, now).expect("room"));
+    names.iter().rev().for_each(|name| contacts.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
     let (mut seen, mut after) = (Vec::new(), None::<Arc<str>>);
     loop {
         let page = contacts.list(after.as_deref(), 10, now, |_| true);
@@ -228,10 +232,10 @@ fn addresses_are_listed_by_name_and_page_by_page() {
 }
 
 #[test]
-fn a_jump_of_the_calendar_neither_ends_a_registration_nor_keeps_one() {
+fn wall_clock_jump_does_not_change_registration_expiry() {
     let contacts = Contacts::default();
     let now = supervise::now();
-    contacts.store(&bound("sip:a@user.invalid", now), FIRST, now).expect("room");
+    contacts.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     for wall in [now.wall.0 + 3_600_000, now.wall.0 - 3_600_000] {
         let jumped = Now { mono: now.mono + Duration::from_secs(59), wall: Wall(wall) };
         assert_eq!(contacts.hops("sip:a@user.invalid", jumped).len(), 1);
@@ -242,10 +246,10 @@ fn a_jump_of_the_calendar_neither_ends_a_registration_nor_keeps_one() {
 
 /// Two nodes whose clocks have nothing in common.
 #[test]
-fn a_copy_keeps_what_is_left_of_a_binding_on_another_nodes_clock() {
+fn replica_keeps_the_remaining_expiry_on_another_nodes_clock() {
     let (owner, backup) = (Contacts::default(), Contacts::default());
     let now = supervise::now();
-    owner.store(&bound("sip:a@user.invalid", now), FIRST, now).expect("room");
+    owner.store(&bound("sip:a@user.invalid", now), FIRST_EPOCH, now).expect("room");
     let sent = Now { mono: now.mono + Duration::from_secs(20), wall: now.wall };
     let copies = owner.copies(["sip:a@user.invalid"], sent);
     let there = Now { mono: now.mono + Duration::from_secs(7_200), wall: Wall(1_000) };
@@ -268,9 +272,9 @@ fn contact_in(contacts: &Contacts, now: Now) -> Option<String> {
 fn the_last_write_wins_in_any_arrival_order() {
     let now = supervise::now();
     let (former, later, next) = (Contacts::default(), Contacts::default(), Contacts::default());
-    former.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST, now).expect("room");
+    former.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
     later.adopt(&former.copies([ALICE], now), now).expect("room");
-    later.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), SECOND, now).expect("room");
+    later.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), SECOND_EPOCH, now).expect("room");
     next.adopt(&former.copies([ALICE], now), now).expect("room");
     next.adopt(&later.copies([ALICE], now), now).expect("room");
     assert!(next.adopt(&former.copies([ALICE], now), now).expect("room").is_empty(), "nothing new");
@@ -280,12 +284,12 @@ fn the_last_write_wins_in_any_arrival_order() {
 }
 
 #[test]
-fn who_has_left_is_not_brought_back_by_an_older_copy() {
+fn older_replica_does_not_revive_a_removed_binding() {
     let now = supervise::now();
     let (former, owner, next) = (Contacts::default(), Contacts::default(), Contacts::default());
-    owner.store(&bound(ALICE, now), FIRST, now).expect("room");
+    owner.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
     former.adopt(&owner.copies([ALICE], now), now).expect("room");
-    owner.store(&Aor::new(ALICE), FIRST, now).expect("room");
+    owner.store(&Aor::new(ALICE), FIRST_EPOCH, now).expect("room");
     assert!(owner.is_empty());
     let page = owner.page(&[shard_of(ALICE)], None, now);
     next.adopt(&page, now).expect("room");
@@ -298,8 +302,8 @@ fn who_has_left_is_not_brought_back_by_an_older_copy() {
 fn a_second_incarnation_writes_later_than_the_first() {
     let now = supervise::now();
     let (first, second) = (Contacts::default(), Contacts::default());
-    (0..5).for_each(|_| first.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST, now).expect("room"));
-    let again = Turn { incarnation: 2, ..FIRST };
+    (0..5).for_each(|_| first.store(&bound_at(ALICE, "sip:old@127.0.74.3", now), FIRST_EPOCH, now).expect("room"));
+    let again = WriteEpoch { incarnation: 2, ..FIRST_EPOCH };
     second.store(&bound_at(ALICE, "sip:new@127.0.74.3", now), again, now).expect("room");
     second.adopt(&first.copies([ALICE], now), now).expect("room");
     assert_eq!(contact_in(&second, now).as_deref(), Some("sip:new@127.0.74.3"));
@@ -307,20 +311,20 @@ fn a_second_incarnation_writes_later_than_the_first() {
 
 /// The node may be the only one that its phones have left one day.
 #[test]
-fn with_a_shard_all_is_forgotten_but_the_phones_of_this_node() {
+fn dropping_a_shard_keeps_only_phones_registered_through_this_node() {
     let (contacts, now, shard) = (Contacts::default(), supervise::now(), shard_of(ALICE));
     let mut beside = (0..).map(|number| format!("sip:u{number}@user.invalid")).filter(|name| shard_of(name) == shard);
     let [other, former] = [(); 2].map(|()| beside.next().expect("there are more names than shards"));
     for (edge, name) in [(3, ALICE), (2, &*other), (3, &*former)] {
-        contacts.store(&bound_over(edge, name, "sip:a@127.0.74.3", now), FIRST, now).expect("room");
+        contacts.store(&bound_over(edge, name, "sip:a@127.0.74.3", now), FIRST_EPOCH, now).expect("room");
     }
     let moved = bound_over(2, &former, "sip:a@127.0.74.3", now);
-    contacts.store(&moved, FIRST, now).expect("room");
+    contacts.store(&moved, FIRST_EPOCH, now).expect("room");
     let held = || [ALICE, &other, &former].map(|name| contacts.hops(name, now).len());
     contacts.forget(shard, 3);
     assert_eq!(held(), [1, 0, 0]);
     let copies = contacts.copies([ALICE], now);
-    assert!(copies.stamps[0] > ::registrar::Stamp::default(), "which writing it is stays known");
+    assert!(copies.stamps[0] > ::registrar::VersionStamp::default(), "which writing it is stays known");
     contacts.forget(shard, 2);
     assert_eq!((held(), contacts.len()), ([0; 3], 0));
 }
@@ -329,12 +333,15 @@ fn with_a_shard_all_is_forgotten_but_the_phones_of_this_node() {
 fn pages_hold_every_row_of_the_shards_once_and_no_other() {
     let (contacts, now) = (Contacts::default(), supervise::now());
     let names: Vec<String> = (0..3000).map(|number| format!("sip:u{number}@user.invalid")).collect();
-    names.iter().for_each(|name| contacts.store(&bound(name, now), FIRST, now).expect("room"));
-    let shards: Vec<u16> = (0..placement::SHARDS).filter(|shard| shard % 3 == 0).collect();
+    names.iter().for_each(|name| contacts.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
+    let shards: Vec<u16> = (0..placement::SHARD_COUNT).filter(|shard| shard % 3 == 0).collect();
     let (mut seen, mut after, mut pages) = (Vec::new(), None::<Box<str>>, 0);
     loop {
         let page = contacts.page(&shards, after.as_deref(), now);
-        assert!(page.clone().encode(proto::Encoding::Protobuf).len() < mesh::LARGEST / 2, "a page fits into a parcel");
+        assert!(
+            page.clone().encode(proto::Encoding::Protobuf).len() < mesh::MAX_BODY_BYTES / 2,
+            "a page fits into a parcel"
+        );
         after = page.rows.last().map(|(name, _)| name.clone());
         seen.extend(page.rows.iter().map(|(name, _)| name.to_string()));
         pages += 1;
@@ -350,7 +357,7 @@ fn pages_hold_every_row_of_the_shards_once_and_no_other() {
 
 /// Copies as they were written before they had stamps, and as a node of that time reads them.
 #[test]
-fn a_node_that_knows_no_stamps_is_understood() {
+fn rows_without_versions_from_an_older_node_are_accepted() {
     #[derive(serde::Serialize, serde::Deserialize)]
     struct Before {
         at: Wall,
@@ -360,12 +367,12 @@ fn a_node_that_knows_no_stamps_is_understood() {
     let (now, here) = (supervise::now(), Contacts::default());
     for uri in ["sip:old@127.0.74.3", "sip:new@127.0.74.3"] {
         let there = Contacts::default();
-        there.store(&bound_at(ALICE, uri, now), FIRST, now).expect("room");
+        there.store(&bound_at(ALICE, uri, now), FIRST_EPOCH, now).expect("room");
         let copies = there.copies([ALICE], now);
-        let before: Before = proto::legacy::parcel::decode(&copies.clone().encode(proto::Encoding::Legacy))
+        let before: Before = proto::legacy::binary::decode(&copies.clone().encode(proto::Encoding::Legacy))
             .expect("it reads what it knows");
         assert_eq!(before.rows.len(), 1);
-        let copies = Copies::decode(&proto::legacy::parcel::encode(&before)).expect("it is read");
+        let copies = AorReplicas::decode(&proto::legacy::binary::encode(&before)).expect("it is read");
         here.adopt(&copies, now).expect("room");
         assert_eq!(contact_in(&here, now).as_deref(), Some(uri), "each is taken");
     }
@@ -375,7 +382,7 @@ fn a_node_that_knows_no_stamps_is_understood() {
 fn a_row_that_cannot_be_read_keeps_no_other_out() {
     let (now, there, here) = (supervise::now(), Contacts::default(), Contacts::default());
     let names = ["sip:a@user.invalid", "sip:b@user.invalid"];
-    names.iter().for_each(|name| there.store(&bound(name, now), FIRST, now).expect("room"));
+    names.iter().for_each(|name| there.store(&bound(name, now), FIRST_EPOCH, now).expect("room"));
     let mut copies = there.copies(names, now);
     let damaged = postcard::to_allocvec(&(Wall(u64::MAX), vec![0xff_u8; 3])).expect("written");
     copies.rows[0].1 = Some(postcard::from_bytes(&damaged).expect("a row of three bytes"));

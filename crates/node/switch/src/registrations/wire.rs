@@ -2,27 +2,27 @@
 
 mod protobuf;
 
-use crate::cluster::Carried;
-use ::registrar::{Row, Stamp};
+use crate::cluster::ForwardedMessage;
+use ::registrar::{Row, VersionStamp};
 use primitives::clock::Wall;
 use serde::{Deserialize, Deserializer, Serialize};
 
 /// The most AoRs in one response to [`Message::Fetch`]. Its size in bytes is limited too, because an inter-node message
 /// holds 1 MB.
-pub(super) const PAGE: usize = 500;
+pub(super) const MAX_PAGE_AORS: usize = 500;
 pub(super) const PAGE_BYTES: usize = 256 << 10;
 
 /// The version assumed for a registration row from an older node that sends no versions. Such a row replaces a missing
 /// row, and another row without a version.
-pub(super) const UNSTAMPED: Stamp = Stamp { epoch: 0, incarnation: 0, number: 1 };
+pub(super) const UNSTAMPED: VersionStamp = VersionStamp { epoch: 0, incarnation: 0, number: 1 };
 
 /// An inter-node message about registrations.
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) enum Message {
     /// A REGISTER for an address of record that the other node owns.
-    Register(Carried),
+    Register(ForwardedMessage),
     /// The current state of some AoRs, for their standby. The response is empty.
-    Copy(Copies),
+    Copy(AorReplicas),
     /// A request from a shard's new owner for the receiver's registrations in these shards, one page at a time.
     Fetch {
         /// The shards whose registrations are requested.
@@ -41,7 +41,7 @@ pub(super) enum Message {
 
 /// AoRs with their rows. The times in a row are on the sender's clock.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(super) struct Copies {
+pub(super) struct AorReplicas {
     /// The sender's wall clock time when it built this message.
     pub(super) at: Wall,
     /// Each AoR with its row of bindings; `None` marks a deleted AoR.
@@ -50,7 +50,7 @@ pub(super) struct Copies {
     pub(super) more: bool,
     /// Each row's version. Older nodes send none and ignore the fields from here on.
     #[serde(deserialize_with = "or_none")]
-    pub(super) stamps: Vec<Stamp>,
+    pub(super) stamps: Vec<VersionStamp>,
     /// The credential hash ([`Row::grant`]) of each row; nodes on the previous release send none.
     #[serde(deserialize_with = "or_none")]
     pub(super) grants: Vec<u32>,
@@ -60,16 +60,16 @@ fn or_none<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<Ve
     Ok(Vec::deserialize(from).unwrap_or_default())
 }
 
-impl Copies {
+impl AorReplicas {
     /// Appends a row.
-    pub(super) fn push(&mut self, name: &str, row: Option<Row>, stamp: Stamp) {
+    pub(super) fn push(&mut self, name: &str, row: Option<Row>, stamp: VersionStamp) {
         self.grants.push(row.as_ref().map_or(0, |row| row.grant));
         self.rows.push((name.into(), row));
         self.stamps.push(stamp);
     }
 
     /// Iterates over names, rows and versions.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, Stamp)> {
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&str, Option<&Row>, VersionStamp)> {
         let stamps = self.stamps.iter().copied().chain(std::iter::repeat(UNSTAMPED));
         self.rows.iter().zip(stamps).map(|((name, row), stamp)| (&**name, row.as_ref(), stamp))
     }

@@ -12,7 +12,7 @@ use super::wire::NodeIncarnation;
 use crate::calls::Calls;
 use crate::effects::check_stored;
 use ::call::CallId;
-use ::call::record::Row;
+use ::call::record::CdrRow;
 use parking_lot::{Mutex, MutexGuard};
 use placement::{Liveness, NodeId};
 use primitives::clock::Instant;
@@ -25,39 +25,42 @@ const MAX_UNCONFIRMED: usize = 200_000;
 /// Identifies one request to delete a checkpoint. A node may become a call's standby again, and the confirmation of an
 /// earlier request then says nothing about the checkpoints sent since.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) struct Ticket(u64);
+pub(super) struct ReleaseTicket(u64);
 
 /// The checkpoint deletions that this node has requested since it last joined the cluster, and that standbys have not
 /// confirmed yet.
 #[derive(Default)]
-pub(crate) struct Releases(Mutex<Table>);
+pub(crate) struct Releases(Mutex<ReleaseTable>);
 
 #[derive(Default)]
-struct Table {
+struct ReleaseTable {
     incarnation: u64,
-    last: Ticket,
-    calls: FxHashMap<CallId, Unconfirmed>,
+    last: ReleaseTicket,
+    calls: FxHashMap<CallId, UnconfirmedRelease>,
 }
 
 #[derive(Default)]
-struct Unconfirmed {
+struct UnconfirmedRelease {
     /// The nodes that may still have a checkpoint of the call. Never empty.
-    holders: SmallVec<[(NodeId, Ticket); 2]>,
+    holders: SmallVec<[(NodeId, ReleaseTicket); 2]>,
     /// Whether the call's final CDR row is waiting for the `holders` to confirm deleting its checkpoint.
     has_row: bool,
     /// When the first of these deletions was requested.
     since: Instant,
 }
 
-impl Table {
+impl ReleaseTable {
     /// Records that `node` must confirm deleting the call's checkpoint. Returns `None` if the table is full.
-    fn expect(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<Ticket> {
+    fn expect(&mut self, call: CallId, node: NodeId, now: Instant) -> Option<ReleaseTicket> {
         if self.calls.len() >= MAX_UNCONFIRMED && !self.calls.contains_key(&call) {
             return None;
         }
         self.last.0 += 1;
-        let holders =
-            &mut self.calls.entry(call).or_insert_with(|| Unconfirmed { since: now, ..Unconfirmed::default() }).holders;
+        let holders = &mut self
+            .calls
+            .entry(call)
+            .or_insert_with(|| UnconfirmedRelease { since: now, ..UnconfirmedRelease::default() })
+            .holders;
         holders.retain(|(holder, _)| *holder != node);
         holders.push((node, self.last));
         Some(self.last)
@@ -65,7 +68,7 @@ impl Table {
 
     /// Records a confirmed checkpoint deletion. Returns whether the call's final CDR row was waiting only for this
     /// confirmation.
-    fn confirm(&mut self, call: CallId, ticket: Ticket) -> bool {
+    fn confirm(&mut self, call: CallId, ticket: ReleaseTicket) -> bool {
         let Some(unconfirmed) = self.calls.get_mut(&call) else { return false };
         unconfirmed.holders.retain(|(_, expected)| *expected != ticket);
         unconfirmed.holders.is_empty() && self.calls.remove(&call).is_some_and(|it| it.has_row)
@@ -100,7 +103,7 @@ impl Releases {
     /// Locks the table of unconfirmed deletions. If this node has rejoined the cluster with a new incarnation, the
     /// waiting CDR rows are abandoned first: a deletion sent from now on would not reach the checkpoints of the earlier
     /// incarnation.
-    fn lock(&self, here: &Calls) -> MutexGuard<'_, Table> {
+    fn lock(&self, here: &Calls) -> MutexGuard<'_, ReleaseTable> {
         let mut table = self.0.lock();
         let incarnation = here.cluster.incarnation();
         if table.incarnation != incarnation {
@@ -110,10 +113,10 @@ impl Releases {
     }
 
     /// Records that `node` is about to be asked to delete the call's checkpoint.
-    pub(super) fn expect(&self, here: &Calls, call: CallId, node: NodeId, now: Instant) -> Ticket {
+    pub(super) fn expect(&self, here: &Calls, call: CallId, node: NodeId, now: Instant) -> ReleaseTicket {
         self.lock(here).expect(call, node, now).unwrap_or_else(|| {
             metrics::counter!("tandem_queue_full_total", "queue" => "releases").increment(1);
-            Ticket::default()
+            ReleaseTicket::default()
         })
     }
 
@@ -123,14 +126,14 @@ impl Releases {
     }
 
     /// The deletion that `node` has yet to confirm for this call, if any.
-    pub(super) fn expected(&self, here: &Calls, call: CallId, node: NodeId) -> Option<Ticket> {
+    pub(super) fn expected(&self, here: &Calls, call: CallId, node: NodeId) -> Option<ReleaseTicket> {
         let table = self.lock(here);
         table.calls.get(&call)?.holders.iter().find(|(holder, _)| *holder == node).map(|(_, ticket)| *ticket)
     }
 
     /// Records a confirmed checkpoint deletion, and finalises the call's CDR row if no other confirmation is
     /// outstanding.
-    pub(super) fn confirm(&self, here: &Calls, call: CallId, ticket: Ticket) {
+    pub(super) fn confirm(&self, here: &Calls, call: CallId, ticket: ReleaseTicket) {
         let is_free = self.lock(here).confirm(call, ticket);
         if is_free {
             finalise(here, call);
@@ -139,7 +142,7 @@ impl Releases {
 
     /// Stores the final CDR row of a call that was replicated in this node's `incarnation`, after its standbys were
     /// asked to delete its checkpoint. The row is finalised once they have confirmed.
-    pub(crate) fn close(&self, here: &Calls, incarnation: u64, row: Box<Row>) {
+    pub(crate) fn close(&self, here: &Calls, incarnation: u64, row: Box<CdrRow>) {
         let (call, mut table) = (row.call, self.lock(here));
         // Under the lock, so that neither a confirmation nor a new incarnation can miss the row.
         check_stored(here.effects.records.defer(row));
@@ -183,12 +186,12 @@ mod tests {
     use super::*;
 
     const CALL: CallId = CallId { shard: 1, epoch: 1, call: 1 };
-    const ENDED: Instant = Instant::from_micros(1_000);
+    const ENDED_AT: Instant = Instant::from_micros(1_000);
 
     /// A table in which the row of `CALL` waits for these nodes.
-    fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (Table, [Ticket; N]) {
-        let mut table = Table::default();
-        let tickets = nodes.map(|node| table.expect(CALL, node, ENDED).expect("there is room"));
+    fn waiting_for<const N: usize>(nodes: [NodeId; N]) -> (ReleaseTable, [ReleaseTicket; N]) {
+        let mut table = ReleaseTable::default();
+        let tickets = nodes.map(|node| table.expect(CALL, node, ENDED_AT).expect("there is room"));
         table.calls.get_mut(&CALL).expect("it is there").has_row = true;
         (table, tickets)
     }
@@ -196,7 +199,7 @@ mod tests {
     #[test]
     fn watermark_stays_at_the_end_of_a_call_until_the_standby_confirms_it() {
         let ((mut table, [ticket]), now) = (waiting_for([2]), Instant::from_micros(9_000));
-        assert_eq!([2, 3].map(|node| table.watermark(node, now)), [Some(ENDED), Some(now)]);
+        assert_eq!([2, 3].map(|node| table.watermark(node, now)), [Some(ENDED_AT), Some(now)]);
         table.confirm(CALL, ticket);
         assert_eq!(table.watermark(2, now), Some(now));
     }

@@ -5,7 +5,7 @@
 //! guards this state, so no checkpoint is sent after the call's release, and no older checkpoint after a newer one.
 
 use super::stream::Urgency;
-use ::call::effect::Point;
+use ::call::effect::CheckpointKind;
 use placement::NodeId;
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -52,7 +52,7 @@ pub(super) enum PendingSync {
 
 /// A checkpoint that was just written.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Written {
+pub(super) struct WrittenCheckpoint {
     pub(super) number: u32,
     /// A previous standby that must delete its checkpoint now.
     pub(super) former: Option<NodeId>,
@@ -62,8 +62,8 @@ pub(super) struct Written {
 
 /// Whether the effects that follow a checkpoint at this point of the call must wait until the standby has acknowledged
 /// it.
-pub(super) const fn is_awaited(point: Point) -> bool {
-    matches!(point, Point::C0 | Point::C2)
+pub(super) const fn is_awaited(point: CheckpointKind) -> bool {
+    matches!(point, CheckpointKind::Inviting | CheckpointKind::Answered)
 }
 
 impl Replica {
@@ -97,9 +97,9 @@ impl Replica {
     pub(super) fn write(
         &mut self,
         to: Option<(NodeId, u64)>,
-        point: Point,
+        point: CheckpointKind,
         until: Instant,
-        put: impl FnOnce(Written),
+        put: impl FnOnce(WrittenCheckpoint),
     ) -> u32 {
         self.number += 1;
         self.has_checkpoint = true;
@@ -112,7 +112,7 @@ impl Replica {
                 self.hold = Some((number, until));
             }
         }
-        put(Written { number, former, is_known });
+        put(WrittenCheckpoint { number, former, is_known });
         number
     }
 
@@ -277,7 +277,12 @@ mod tests {
     }
 
     /// Writes a checkpoint and returns the result.
-    fn written(replica: &mut Replica, to: Option<(NodeId, u64)>, point: Point, until: Instant) -> Written {
+    fn written(
+        replica: &mut Replica,
+        to: Option<(NodeId, u64)>,
+        point: CheckpointKind,
+        until: Instant,
+    ) -> WrittenCheckpoint {
         let mut written = None;
         let number = replica.write(to, point, until, |what| written = Some(what));
         let written = written.expect("it goes on its way");
@@ -294,33 +299,33 @@ mod tests {
     }
 
     #[test]
-    fn only_the_awaited_state_or_time_lets_effects_go() {
+    fn effects_are_released_only_by_the_awaited_ack_or_the_timeout() {
         let mut replica = Replica::default();
-        assert_eq!(written(&mut replica, Some((2, 1)), Point::C1, ms(20)).number, 1);
+        assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20)).number, 1);
         assert_eq!(replica.held_until(), None, "nobody waits for a ringing to be kept");
-        assert_eq!(written(&mut replica, Some((2, 1)), Point::C2, ms(21)).number, 2);
+        assert_eq!(written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(21)).number, 2);
         assert!(!replica.confirm(2, 1) && !replica.confirm(3, 2), "an older state, and another node");
         assert_eq!(replica.held_until(), Some(ms(21)));
         assert!(replica.confirm(2, 2) && replica.held_until().is_none() && replica.wants(2) == PendingSync::Alive);
-        written(&mut replica, Some((2, 1)), Point::C0, ms(22));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         assert!(!replica.stop_waiting(ms(21)) && replica.stop_waiting(ms(22)) && !replica.stop_waiting(ms(23)));
         assert_eq!(replica.wants(2), PendingSync::State(3));
         assert!(!replica.confirm(2, 3) && replica.wants(2) == PendingSync::Alive, "it came late");
     }
 
     #[test]
-    fn a_state_that_is_sent_to_another_backup_is_in_a_hurry_as_long_as_a_message_waits_for_it() {
+    fn checkpoint_for_a_new_standby_is_urgent_while_a_message_waits_for_it() {
         let mut replica = Replica::default();
-        written(&mut replica, Some((2, 1)), Point::C1, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20));
         send(&mut replica, 3, 1);
         assert_eq!(replica.urgency(), Urgency::Gathered, "nobody waits for a ringing to be kept");
-        written(&mut replica, Some((3, 1)), Point::C2, ms(21));
+        written(&mut replica, Some((3, 1)), CheckpointKind::Answered, ms(21));
         send(&mut replica, 2, 1);
         assert!(!replica.confirm(3, 2), "the former backup");
         assert_eq!(replica.urgency(), Urgency::Awaited);
         assert!(replica.confirm(2, 2));
         assert_eq!(replica.urgency(), Urgency::Gathered);
-        written(&mut replica, Some((2, 1)), Point::C0, ms(22));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(22));
         send(&mut replica, 3, 1);
         assert_eq!((replica.urgency(), replica.stop_waiting(ms(22))), (Urgency::Awaited, true));
         assert_eq!(replica.urgency(), Urgency::Gathered, "it has gone without");
@@ -329,7 +334,8 @@ mod tests {
     #[test]
     fn a_standby_has_the_previous_state_from_its_ack_until_it_loses_it() {
         let mut replica = Replica::default();
-        let has_before = |replica: &mut Replica, to| written(replica, Some((to, 1)), Point::C4, ms(0)).is_known;
+        let has_before =
+            |replica: &mut Replica, to| written(replica, Some((to, 1)), CheckpointKind::SessionChanged, ms(0)).is_known;
         assert!(!has_before(&mut replica, 2), "there is none before the first");
         assert!(!has_before(&mut replica, 2));
         replica.confirm(2, 2);
@@ -344,7 +350,7 @@ mod tests {
     #[test]
     fn without_a_backup_nothing_waits_and_the_next_one_gets_the_state() {
         let mut replica = Replica::default();
-        written(&mut replica, None, Point::C2, ms(20));
+        written(&mut replica, None, CheckpointKind::Answered, ms(20));
         assert!(replica.held_until().is_none() && replica.incarnation().is_none());
         assert_eq!(replica.wants(2), PendingSync::State(1));
         send(&mut replica, 2, 7);
@@ -366,8 +372,8 @@ mod tests {
     #[test]
     fn a_call_of_a_former_incarnation_belongs_to_the_new_one_only_when_it_resumes() {
         let mut replica = Replica::default();
-        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
-        written(&mut replica, Some((2, 2)), Point::C2, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
+        written(&mut replica, Some((2, 2)), CheckpointKind::Answered, ms(20));
         replica.confirm(2, 2);
         assert_eq!(replica.incarnation(), Some(1));
         replica.resume(2);
@@ -389,9 +395,9 @@ mod tests {
     #[test]
     fn previous_standby_keeps_its_checkpoint_until_the_new_one_has_acknowledged() {
         let mut replica = Replica::default();
-        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         replica.confirm(2, 1);
-        assert_eq!(written(&mut replica, Some((3, 1)), Point::C1, ms(20)).former, None);
+        assert_eq!(written(&mut replica, Some((3, 1)), CheckpointKind::Provisional, ms(20)).former, None);
         replica.confirm(2, 1);
         assert_eq!(dismissed(&mut replica), None, "node 2 has the only replica");
         replica.confirm(3, 2);
@@ -402,9 +408,9 @@ mod tests {
     #[test]
     fn standby_that_is_replaced_before_it_acknowledged_is_asked_to_delete_at_once() {
         let mut replica = Replica::default();
-        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         replica.confirm(2, 1);
-        let mut former = |to| written(&mut replica, to, Point::C1, ms(20)).former;
+        let mut former = |to| written(&mut replica, to, CheckpointKind::Provisional, ms(20)).former;
         assert_eq!([former(Some((3, 1))), former(None), former(Some((4, 1)))], [None, None, Some(3)]);
         let mut former = None;
         replica.send(2, 1, 4, |node| former = node);
@@ -414,11 +420,11 @@ mod tests {
     }
 
     #[test]
-    fn what_a_look_has_found_does_not_leave_behind_a_newer_state_or_the_end() {
+    fn scanned_checkpoint_is_not_sent_after_a_newer_one_or_the_end_of_the_call() {
         let mut replica = Replica::default();
-        written(&mut replica, Some((2, 1)), Point::C0, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Inviting, ms(20));
         let PendingSync::State(found) = replica.wants(3) else { panic!("3 lacks it") };
-        written(&mut replica, Some((2, 1)), Point::C2, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Answered, ms(20));
         replica.send(3, 1, found, |_| panic!("an older state"));
         replica.send_second(Some(3), found, |_| panic!("an older state"));
         assert_eq!(replica.backup, Some(2));
@@ -432,7 +438,7 @@ mod tests {
     #[test]
     fn a_secondary_replica_holder_is_notified_of_its_release() {
         let mut replica = Replica::default();
-        written(&mut replica, Some((2, 1)), Point::C1, ms(20));
+        written(&mut replica, Some((2, 1)), CheckpointKind::Provisional, ms(20));
         let mut second = |to| {
             let mut former = None;
             replica.send_second(to, 1, |reported| former = reported);

@@ -1,8 +1,8 @@
 //! In-memory replicas of other nodes' calls: each call's latest checkpoint, and when its node was last known to serve
 //! it.
 
-use super::KEEPALIVE;
-use super::wire::{NodeIncarnation, Piece, UpdateKind, before, millis};
+use super::MAX_KEEPALIVE_INTERVAL;
+use super::wire::{NodeIncarnation, ReplicaUpdate, UpdateKind, before, millis};
 use crate::cluster::Cluster;
 use ::call::{CallId, Checkpoint};
 use bytes::Bytes;
@@ -14,13 +14,13 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The most calls whose checkpoints this node stores for other nodes: the capacity of two nodes.
-const CALLS: usize = 400_000;
+const MAX_CALLS: usize = 400_000;
 /// Maximum total size of the checkpoints, in bytes.
-const BYTES: usize = 2 << 30;
+const MAX_TOTAL_BYTES: usize = 2 << 30;
 
 /// The replica of one call.
 #[derive(Clone, Debug)]
-pub(crate) struct Entry {
+pub(crate) struct ReplicaEntry {
     number: u32,
     /// When the checkpoint was taken.
     pub(crate) written: Instant,
@@ -35,29 +35,29 @@ pub(crate) struct Entry {
 
 /// The longest that the reallocation of a failed node's trunk channels and credit is delayed while its calls are being
 /// taken over.
-const SHARING: Duration = Duration::from_secs(3);
+const MAX_REALLOCATION_DELAY: Duration = Duration::from_secs(3);
 
 /// All checkpoints that this node holds for other nodes' calls, grouped by owning node and its incarnation (membership
 /// period).
 #[derive(Default)]
-pub(crate) struct Store {
-    inside: Mutex<Inside>,
+pub(crate) struct ReplicaStore {
+    inside: Mutex<ReplicaStoreInner>,
     /// The ended incarnations (membership periods) of other nodes that still have calls stored here, and when each was
     /// first seen to have ended.
     over: Mutex<BTreeMap<NodeIncarnation, Instant>>,
 }
 
 #[derive(Default)]
-struct Inside {
-    incarnations: BTreeMap<NodeIncarnation, FxHashMap<CallId, Entry>>,
+struct ReplicaStoreInner {
+    incarnations: BTreeMap<NodeIncarnation, FxHashMap<CallId, ReplicaEntry>>,
     /// When all stored calls of an incarnation were last known to be up.
     watermarks: BTreeMap<NodeIncarnation, Instant>,
     calls: usize,
     bytes: usize,
 }
 
-impl Inside {
-    fn remove(&mut self, incarnation: NodeIncarnation, call: CallId) -> Option<Entry> {
+impl ReplicaStoreInner {
+    fn remove(&mut self, incarnation: NodeIncarnation, call: CallId) -> Option<ReplicaEntry> {
         let calls = self.incarnations.get_mut(&incarnation)?;
         let entry = calls.remove(&call)?;
         if calls.is_empty() {
@@ -69,14 +69,14 @@ impl Inside {
         Some(entry)
     }
 
-    fn keep(&mut self, incarnation: NodeIncarnation, call: CallId, entry: Entry) -> bool {
+    fn keep(&mut self, incarnation: NodeIncarnation, call: CallId, entry: ReplicaEntry) -> bool {
         let known = self.incarnations.get(&incarnation).and_then(|calls| calls.get(&call));
         if known.is_some_and(|known| known.number > entry.number) {
             return true;
         }
         let before = known.map(|known| known.bytes.len());
         let (calls, bytes) = (self.calls + usize::from(before.is_none()), self.bytes + entry.bytes.len());
-        if calls > CALLS || bytes > BYTES {
+        if calls > MAX_CALLS || bytes > MAX_TOTAL_BYTES {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints_kept").increment(1);
             return false;
         }
@@ -86,16 +86,16 @@ impl Inside {
     }
 }
 
-impl Store {
+impl ReplicaStore {
     /// Applies a batch of checkpoint updates that a node sent at `sent`. Returns the calls for which no checkpoint is
     /// stored afterwards.
-    pub(crate) fn take(&self, sent: Instant, incarnation: NodeIncarnation, pieces: Vec<Piece>) -> Vec<CallId> {
+    pub(crate) fn take(&self, sent: Instant, incarnation: NodeIncarnation, pieces: Vec<ReplicaUpdate>) -> Vec<CallId> {
         let mut inside = self.inside.lock();
         let mut not = Vec::new();
-        for Piece { call, what } in pieces {
+        for ReplicaUpdate { call, what } in pieces {
             let kept = match what {
                 UpdateKind::State { .. } | UpdateKind::Second { .. } => {
-                    Entry::read(what, sent).is_some_and(|entry| inside.keep(incarnation, call, entry))
+                    ReplicaEntry::read(what, sent).is_some_and(|entry| inside.keep(incarnation, call, entry))
                 }
                 UpdateKind::Alive => {
                     let entry = inside.incarnations.get_mut(&incarnation).and_then(|calls| calls.get_mut(&call));
@@ -141,7 +141,7 @@ impl Store {
     /// deletion requests since then, so the checkpoints may belong to calls that ended long ago, and live calls are
     /// replicated elsewhere by now.
     pub(crate) fn clear(&self) {
-        *self.inside.lock() = Inside::default();
+        *self.inside.lock() = ReplicaStoreInner::default();
     }
 
     /// The node incarnations (membership periods) whose calls have checkpoints stored here.
@@ -168,7 +168,7 @@ impl Store {
     }
 
     /// Whether calls of failed nodes may be about to be taken over here or handed from here to their new owners.
-    /// Ignores calls that could not be handed over within [`SHARING`], and those whose primary replica is elsewhere.
+    /// Ignores calls that could not be handed over within [`MAX_REALLOCATION_DELAY`], and those whose primary replica is elsewhere.
     pub(crate) fn is_sharing_out(&self, cluster: &Cluster, now: Instant) -> bool {
         let (replicated, is_gone) = (cluster.replicated(), |node| !cluster.is_up(node));
         let incarnations = self.incarnations().into_iter().filter(|incarnation| incarnation.is_over(&replicated));
@@ -177,7 +177,7 @@ impl Store {
         self.waits_for(&incarnations, now)
     }
 
-    /// Whether any of these ended node incarnations was first seen to have ended less than `SHARING` ago, so that its
+    /// Whether any of these ended node incarnations was first seen to have ended less than `MAX_REALLOCATION_DELAY` ago, so that its
     /// calls may still be in the middle of a takeover.
     fn waits_for(&self, incarnations: &[NodeIncarnation], now: Instant) -> bool {
         let mut over = self.over.lock();
@@ -185,22 +185,23 @@ impl Store {
         for incarnation in incarnations {
             over.entry(*incarnation).or_insert(now);
         }
-        over.values().any(|since| now.since(*since) < SHARING)
+        over.values().any(|since| now.since(*since) < MAX_REALLOCATION_DELAY)
     }
 
     /// Removes and returns one replica.
-    pub(crate) fn remove(&self, incarnation: NodeIncarnation, call: CallId) -> Option<Entry> {
+    pub(crate) fn remove(&self, incarnation: NodeIncarnation, call: CallId) -> Option<ReplicaEntry> {
         self.inside.lock().remove(incarnation, call)
     }
 
-    /// Returns copies of the given calls' replicas, with [`Entry::alive`] advanced to their node's watermark.
-    pub(crate) fn some(&self, incarnation: NodeIncarnation, calls: &[CallId]) -> Vec<(CallId, Entry)> {
+    /// Returns copies of the given calls' replicas, with [`ReplicaEntry::alive`] advanced to their node's watermark.
+    pub(crate) fn some(&self, incarnation: NodeIncarnation, calls: &[CallId]) -> Vec<(CallId, ReplicaEntry)> {
         let inside = self.inside.lock();
         let Some(kept) = inside.incarnations.get(&incarnation) else { return Vec::new() };
-        let advanced = |entry: &Entry| {
+        let advanced = |entry: &ReplicaEntry| {
             // A call whose keepalives have stopped is no longer replicated to this node.
-            let watermark = inside.watermarks.get(&incarnation).filter(|at| **at <= entry.alive + KEEPALIVE);
-            Entry { alive: watermark.map_or(entry.alive, |at| entry.alive.max(*at)), ..entry.clone() }
+            let watermark =
+                inside.watermarks.get(&incarnation).filter(|at| **at <= entry.alive + MAX_KEEPALIVE_INTERVAL);
+            ReplicaEntry { alive: watermark.map_or(entry.alive, |at| entry.alive.max(*at)), ..entry.clone() }
         };
         calls.iter().filter_map(|call| Some((*call, advanced(kept.get(call)?)))).collect()
     }
@@ -226,7 +227,7 @@ impl Store {
     }
 }
 
-impl Entry {
+impl ReplicaEntry {
     /// Builds an entry from one update that a node sent at `sent`. Returns `None` if the update has no checkpoint.
     pub(crate) fn read(what: UpdateKind, sent: Instant) -> Option<Self> {
         match what {
@@ -278,14 +279,14 @@ impl Entry {
     }
 
     /// Converts the stored checkpoint to the update message that forwards it to another node.
-    pub(crate) fn piece(&self, call: CallId, now: Instant) -> Piece {
+    pub(crate) fn piece(&self, call: CallId, now: Instant) -> ReplicaUpdate {
         let what = UpdateKind::State {
             number: self.number,
             age_ms: millis(now.since(self.written)),
             silent_ms: millis(now.since(self.alive)),
             bytes: self.state(),
         };
-        Piece { call, what }
+        ReplicaUpdate { call, what }
     }
 }
 
@@ -303,14 +304,14 @@ mod tests {
         CallId { shard: 1, epoch: 1, call }
     }
 
-    fn state(call: u64, number: u32, bytes: &'static [u8]) -> Piece {
+    fn state(call: u64, number: u32, bytes: &'static [u8]) -> ReplicaUpdate {
         let what = UpdateKind::State { number, age_ms: 100, silent_ms: 50, bytes: Bytes::from_static(bytes) };
-        Piece { call: id(call), what }
+        ReplicaUpdate { call: id(call), what }
     }
 
     #[test]
     fn call_is_up_until_the_watermark_unless_its_keepalives_have_stopped() {
-        let store = Store::default();
+        let store = ReplicaStore::default();
         for (call, ms) in [(1, 50), (2, 2_050), (3, 3_550)] {
             store.take(at(ms), INCARNATION, vec![state(call, 1, b"up")]);
         }
@@ -322,8 +323,8 @@ mod tests {
     }
 
     #[test]
-    fn the_last_state_counts_however_they_arrive() {
-        let store = Store::default();
+    fn newest_checkpoint_wins_in_any_arrival_order() {
+        let store = ReplicaStore::default();
         assert!(store.take(at(0), INCARNATION, vec![state(1, 2, b"new"), state(1, 1, b"old")]).is_empty());
         let kept = store.some(INCARNATION, &[id(1), id(2)]);
         assert_eq!(kept.len(), 1);
@@ -331,14 +332,16 @@ mod tests {
             (&kept[0].1.bytes[..], kept[0].1.written, kept[0].1.alive),
             (&b"new"[..], before(at(0), 100), before(at(0), 50))
         );
-        assert!(store.take(at(9), INCARNATION, vec![Piece { call: id(1), what: UpdateKind::Alive }]).is_empty());
+        assert!(
+            store.take(at(9), INCARNATION, vec![ReplicaUpdate { call: id(1), what: UpdateKind::Alive }]).is_empty()
+        );
         assert_eq!(store.some(INCARNATION, &[id(1)])[0].1.alive, at(9));
     }
 
     #[test]
-    fn that_an_answer_was_acknowledged_is_added_to_the_state_before_and_to_no_other() {
-        let store = Store::default();
-        let acknowledged = |number| vec![Piece { call: id(1), what: UpdateKind::Acknowledged { number } }];
+    fn ack_update_applies_only_to_the_preceding_checkpoint() {
+        let store = ReplicaStore::default();
+        let acknowledged = |number| vec![ReplicaUpdate { call: id(1), what: UpdateKind::Acknowledged { number } }];
         let kept = || {
             store.some(INCARNATION, &[id(1)]).pop().map(|(_, entry)| (entry.number, entry.acknowledged, entry.alive))
         };
@@ -357,7 +360,7 @@ mod tests {
 
     #[test]
     fn incarnations_that_end_together_expire_together() {
-        let (store, other) = (Store::default(), NodeIncarnation { node: 3, ..INCARNATION });
+        let (store, other) = (ReplicaStore::default(), NodeIncarnation { node: 3, ..INCARNATION });
         let late = NodeIncarnation { node: 4, ..INCARNATION };
         assert!(store.waits_for(&[INCARNATION, other], at(0)) && store.waits_for(&[INCARNATION, other], at(2_999)));
         assert!(!store.waits_for(&[INCARNATION, other], at(3_000)), "none begins when the one before it is done");
@@ -366,19 +369,19 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_is_asked_for_and_what_is_over_is_gone() {
-        let store = Store::default();
-        let unknown = store.take(at(0), INCARNATION, vec![Piece { call: id(5), what: UpdateKind::Alive }]);
+    fn unknown_call_is_requested_and_ended_call_is_deleted() {
+        let store = ReplicaStore::default();
+        let unknown = store.take(at(0), INCARNATION, vec![ReplicaUpdate { call: id(5), what: UpdateKind::Alive }]);
         assert_eq!(unknown, [id(5)], "a state is wanted first");
         store.take(at(0), INCARNATION, vec![state(1, 1, b"a"), state(2, 1, b"bcd"), state(2, 2, b"b")]);
         assert_eq!((store.len(), store.inside.lock().bytes), (2, 2));
         let other = NodeIncarnation { incarnation: 4, ..INCARNATION };
-        store.take(at(0), other, vec![Piece { call: id(1), what: UpdateKind::Forget }]);
+        store.take(at(0), other, vec![ReplicaUpdate { call: id(1), what: UpdateKind::Forget }]);
         assert!(store.knows(id(1), other), "another life says nothing about it");
         assert!(!store.knows(id(1), INCARNATION), "nobody else can have it");
-        store.take(at(0), INCARNATION, vec![Piece { call: id(1), what: UpdateKind::Forget }]);
+        store.take(at(0), INCARNATION, vec![ReplicaUpdate { call: id(1), what: UpdateKind::Forget }]);
         assert!(!store.knows(id(1), other) && store.remove(INCARNATION, id(2)).is_some());
-        let rest = |store: &Store| {
+        let rest = |store: &ReplicaStore| {
             let bytes = store.inside.lock().bytes;
             (store.len(), bytes, store.incarnations().len())
         };

@@ -4,18 +4,18 @@
 //!
 //! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
-use super::KEEPALIVE;
-use super::releases::Ticket;
-use super::wire::{Kept, Message, NodeIncarnation, Piece, Timed, UpdateKind, millis};
+use super::MAX_KEEPALIVE_INTERVAL;
+use super::releases::ReleaseTicket;
+use super::wire::{KeepAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage, UpdateKind, millis};
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
 use crate::calls::message::CallMessage;
-use crate::cluster::Wire as _;
-use crate::transport::Handling;
+use crate::cluster::WireFormat as _;
+use crate::transport::DispatchMode;
 use ::call::CallId;
-use ::call::effect::Point;
+use ::call::effect::CheckpointKind;
 use bytes::Bytes;
-use mesh::Kind;
+use mesh::MessageKind;
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -30,37 +30,37 @@ use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
 /// The most calls that may have an update queued for one standby.
-const WAITING: usize = 200_000;
+const MAX_QUEUED_CALLS: usize = 200_000;
 /// The size limit of a batch of checkpoints, in bytes, well below the limit of an inter-node message.
-const BATCH: usize = 256 << 10;
+const MAX_BATCH_BYTES: usize = 256 << 10;
 /// Assumed size of a checkpoint that is not serialised yet.
-const TYPICAL: usize = 2_048;
+const TYPICAL_CHECKPOINT_BYTES: usize = 2_048;
 /// Maximum number of items preallocated for a batch.
-const TOGETHER: usize = 64;
+const MAX_PREALLOCATED_ITEMS: usize = 64;
 /// The most unacknowledged batches of checkpoints in flight to one standby.
-const FLIGHTS: usize = 4;
+const MAX_BATCHES_IN_FLIGHT: usize = 4;
 /// When a standby acknowledges a batch, this many of the waiting calls are resumed on the current thread instead of
 /// through their actors.
-const DRIVEN: usize = 8;
+const MAX_INLINE_RESUMES: usize = 8;
 /// Timeout after which a batch is assumed not to be stored by the standby.
-pub(super) const TIMEOUT: Duration = Duration::from_secs(1);
+pub(super) const ACK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The longest that a checkpoint update is held for batching if no SIP message waits for it. Batching pays because a
 /// batch costs each side about as much as a checkpoint. A batch sent for another reason also includes updates that have
 /// waited half this time.
-const GATHER: Duration = Duration::from_millis(50);
+const BATCH_DELAY: Duration = Duration::from_millis(50);
 /// The minimum interval after a batch of checkpoints before an urgent batch (one that a SIP message waits for) is sent.
 /// Callers do not notice this delay, and at 1,000 CPS it saves several batches.
-const BRIEF: Duration = Duration::from_micros(2_500);
+const URGENT_BATCH_INTERVAL: Duration = Duration::from_micros(2_500);
 
 /// How much longer a batch of checkpoints that timed out counts against the limit of batches in flight. This slows down
 /// retries.
-const AGAIN: Duration = Duration::from_millis(200);
+const RETRY_DELAY: Duration = Duration::from_millis(200);
 
 /// The queue of checkpoints for one standby.
-pub(super) struct Stream {
+pub(super) struct CheckpointStream {
     node: NodeId,
-    waiting: Mutex<Waiting>,
+    waiting: Mutex<UpdateQueue>,
     wake: Notify,
     /// A batch has been lost since the flag was last read.
     lost: AtomicBool,
@@ -71,8 +71,8 @@ pub(super) struct Stream {
 }
 
 #[derive(Default)]
-struct Waiting {
-    items: FxHashMap<CallId, Item>,
+struct UpdateQueue {
+    items: FxHashMap<CallId, QueuedUpdate>,
     /// The calls with a queued checkpoint that a SIP message waits for, oldest first.
     brief: VecDeque<CallId>,
     /// When the urgent checkpoints listed in `brief` must be sent.
@@ -89,11 +89,11 @@ struct Waiting {
 }
 
 /// The queued update for one call.
-pub(super) struct Item {
+pub(super) struct QueuedUpdate {
     /// The call to notify on acknowledgement, if any.
     pub(super) waiter: Option<CallRef>,
     /// The update to send to the standby.
-    pub(super) what: Sent,
+    pub(super) what: StandbyUpdate,
     /// When the update was queued.
     pub(super) since: Instant,
     /// How soon the update must be sent.
@@ -103,15 +103,15 @@ pub(super) struct Item {
 /// How soon an update must be sent.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Urgency {
-    /// The update is sent as soon as [`BRIEF`] has passed since the last batch, because a SIP message waits for the
+    /// The update is sent as soon as [`URGENT_BATCH_INTERVAL`] has passed since the last batch, because a SIP message waits for the
     /// acknowledgement.
     Awaited,
-    /// The update is batched with others and sent within [`GATHER`].
+    /// The update is batched with others and sent within [`BATCH_DELAY`].
     Gathered,
 }
 
 /// An update for a standby.
-pub(super) enum Sent {
+pub(super) enum StandbyUpdate {
     /// A checkpoint with its number and time. Without `bytes`, the call's latest state is serialised at send time.
     State { number: u32, written: Instant, bytes: Option<Bytes> },
     /// A checkpoint for the secondary replica. `first` holds the primary one.
@@ -121,14 +121,18 @@ pub(super) enum Sent {
     /// Keepalive: the call is unchanged.
     Alive,
     /// Delete the replica.
-    Forget(Ticket),
+    Forget(ReleaseTicket),
 }
 
-impl Sent {
+impl StandbyUpdate {
     /// The update for a checkpoint written at `point`. `is_known` means that the standby has the preceding checkpoint
     /// and can apply a delta.
-    pub(super) fn at(point: Point, is_known: bool, (number, written, bytes): (u32, Instant, Option<Bytes>)) -> Self {
-        if is_known && point == Point::C3 && bytes.is_none() {
+    pub(super) fn at(
+        point: CheckpointKind,
+        is_known: bool,
+        (number, written, bytes): (u32, Instant, Option<Bytes>),
+    ) -> Self {
+        if is_known && point == CheckpointKind::Acknowledged && bytes.is_none() {
             Self::Acknowledged { number, written }
         } else {
             Self::State { number, written, bytes }
@@ -137,13 +141,15 @@ impl Sent {
 
     fn bytes(&self) -> usize {
         match self {
-            Self::State { bytes, .. } | Self::Second { bytes, .. } => bytes.as_ref().map_or(TYPICAL, Bytes::len),
+            Self::State { bytes, .. } | Self::Second { bytes, .. } => {
+                bytes.as_ref().map_or(TYPICAL_CHECKPOINT_BYTES, Bytes::len)
+            }
             Self::Acknowledged { .. } | Self::Alive | Self::Forget(_) => 0,
         }
     }
 }
 
-impl Stream {
+impl CheckpointStream {
     pub(super) fn new(node: NodeId) -> Self {
         Self {
             node,
@@ -156,36 +162,36 @@ impl Stream {
     }
 
     /// Queues an update. Returns `false` if the queue is full.
-    pub(super) fn put(&self, call: CallId, mut item: Item) -> bool {
+    pub(super) fn put(&self, call: CallId, mut item: QueuedUpdate) -> bool {
         let mut waiting = self.waiting.lock();
         let before = waiting.due();
         // The runtime's timers fire up to a millisecond late, so an update that arrives after the due time wakes the
         // sender.
         let is_due = item.urgency == Urgency::Awaited && waiting.brief_due.is_some_and(|due| due <= item.since);
         let known = waiting.items.get(&call).map(|known| (known.urgency, known.since));
-        if known.is_some() && matches!(item.what, Sent::Alive) {
+        if known.is_some() && matches!(item.what, StandbyUpdate::Alive) {
             return true;
         }
         // A CDR may be waiting for a release, and releases have their own limit.
-        let is_expected = matches!(item.what, Sent::Forget(ticket) if ticket != Ticket::default());
-        if known.is_none() && waiting.items.len() >= WAITING && !is_expected {
+        let is_expected = matches!(item.what, StandbyUpdate::Forget(ticket) if ticket != ReleaseTicket::default());
+        if known.is_none() && waiting.items.len() >= MAX_QUEUED_CALLS && !is_expected {
             metrics::counter!("tandem_queue_full_total", "queue" => "checkpoints").increment(1);
             return false;
         }
-        if let (Some(_), Sent::Acknowledged { number, written }) = (known, &item.what) {
+        if let (Some(_), StandbyUpdate::Acknowledged { number, written }) = (known, &item.what) {
             // The preceding checkpoint may still be queued, so merge both into a full one.
-            item.what = Sent::State { number: *number, written: *written, bytes: None };
+            item.what = StandbyUpdate::State { number: *number, written: *written, bytes: None };
         }
         match (known, item.urgency) {
             // Effects that waited for an earlier checkpoint now wait for this one.
             (Some((Urgency::Awaited, since)), _) => (item.urgency, item.since) = (Urgency::Awaited, since),
             (_, Urgency::Awaited) => {
-                let due = waiting.left.map_or(item.since, |left| item.since.max(left + BRIEF));
+                let due = waiting.left.map_or(item.since, |left| item.since.max(left + URGENT_BATCH_INTERVAL));
                 waiting.brief_due = waiting.brief_due.or(Some(due));
                 waiting.brief.push_back(call);
             }
             (Some((Urgency::Gathered, _)), Urgency::Gathered) => {}
-            (None, Urgency::Gathered) => waiting.soon.push_back((call, item.since + GATHER)),
+            (None, Urgency::Gathered) => waiting.soon.push_back((call, item.since + BATCH_DELAY)),
         }
         waiting.updated = waiting.updated.max(item.since);
         waiting.items.insert(call, item);
@@ -201,11 +207,11 @@ impl Stream {
     /// no calls, and is sent nothing.
     pub(super) fn put_watermark(&self, watermark: Instant, now: Instant) {
         let mut waiting = self.waiting.lock();
-        if now.since(waiting.updated) <= KEEPALIVE {
+        if now.since(waiting.updated) <= MAX_KEEPALIVE_INTERVAL {
             if waiting.due().is_none() {
                 self.wake.notify_one();
             }
-            waiting.watermark = Some((watermark, waiting.watermark.map_or(now + GATHER, |(_, due)| due)));
+            waiting.watermark = Some((watermark, waiting.watermark.map_or(now + BATCH_DELAY, |(_, due)| due)));
         }
     }
 
@@ -220,13 +226,13 @@ impl Stream {
 
     /// Takes the next batch: the urgent updates, which SIP messages wait for, and other updates that have been queued
     /// long enough. If none is urgent, takes the others regardless of age.
-    fn batch(&self, now: Instant) -> Vec<(CallId, Item)> {
+    fn batch(&self, now: Instant) -> Vec<(CallId, QueuedUpdate)> {
         let mut waiting = self.waiting.lock();
-        let (mut batch, mut bytes) = (Vec::with_capacity(waiting.items.len().min(TOGETHER)), 0);
-        let mut add = |call, item: Item| {
+        let (mut batch, mut bytes) = (Vec::with_capacity(waiting.items.len().min(MAX_PREALLOCATED_ITEMS)), 0);
+        let mut add = |call, item: QueuedUpdate| {
             bytes += 24 + item.what.bytes();
             batch.push((call, item));
-            bytes < BATCH
+            bytes < MAX_BATCH_BYTES
         };
         let mut has_room = true;
         let takes_all = waiting.brief.is_empty();
@@ -237,7 +243,7 @@ impl Stream {
             waiting.brief_due = None;
         }
         while has_room
-            && let Some((call, _)) = waiting.soon.pop_front_if(|(_, due)| takes_all || *due <= now + GATHER / 2)
+            && let Some((call, _)) = waiting.soon.pop_front_if(|(_, due)| takes_all || *due <= now + BATCH_DELAY / 2)
         {
             has_room = waiting.items.remove(&call).is_none_or(|item| add(call, item));
         }
@@ -253,7 +259,7 @@ impl Stream {
     }
 }
 
-impl Waiting {
+impl UpdateQueue {
     fn due(&self) -> Option<Instant> {
         [self.brief_due, self.soon.front().map(|(_, due)| *due), self.watermark.map(|(_, due)| due)]
             .into_iter()
@@ -263,19 +269,19 @@ impl Waiting {
 }
 
 /// Sends queued updates for as long as the stream is needed.
-pub(super) async fn run(here: Arc<Calls>, stream: Arc<Stream>) {
+pub(super) async fn run(here: Arc<Calls>, stream: Arc<CheckpointStream>) {
     let mut flights = JoinSet::new();
     let timer = tokio::time::sleep(Duration::ZERO);
     tokio::pin!(timer);
     // The timer's current deadline, which most iterations leave unchanged.
     let mut rings = None;
     loop {
-        let is_free = flights.len() < FLIGHTS;
+        let is_free = flights.len() < MAX_BATCHES_IN_FLIGHT;
         let (now, due) = (supervise::now().mono, stream.due());
         if is_free && due.is_some_and(|due| due <= now) {
             let (batch, watermark) = (stream.batch(now), stream.take_watermark());
             // On a slow link, watermarks must leave room for checkpoints.
-            if !batch.is_empty() || watermark.is_some() && flights.len() < FLIGHTS / 2 {
+            if !batch.is_empty() || watermark.is_some() && flights.len() < MAX_BATCHES_IN_FLIGHT / 2 {
                 launch(&mut flights, carry(Arc::clone(&here), Arc::clone(&stream), batch, watermark)).await;
             }
             continue;
@@ -303,45 +309,53 @@ async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Se
     }
 }
 
-async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, Item)>, watermark: Option<Instant>) {
+async fn carry(
+    here: Arc<Calls>,
+    stream: Arc<CheckpointStream>,
+    mut batch: Vec<(CallId, QueuedUpdate)>,
+    watermark: Option<Instant>,
+) {
     let (now, mut pieces) = (supervise::now().mono, Vec::with_capacity(batch.len()));
     batch.retain(|(call, item)| {
         let what = to_wire(item, now);
         let is_sent = what.is_some();
-        pieces.extend(what.map(|what| Piece { call: *call, what }));
+        pieces.extend(what.map(|what| ReplicaUpdate { call: *call, what }));
         is_sent
     });
     if batch.is_empty() && watermark.is_none() {
         return;
     }
     let message = Message::Keep { incarnation: NodeIncarnation::of(&here.cluster), pieces };
-    let message = Timed::new(&here.cluster, now, message).with_watermark(watermark);
-    let answer = here.cluster.ask(stream.node, Kind::Checkpoint, message, TIMEOUT).await;
+    let message = TimedMessage::new(&here.cluster, now, message).with_watermark(watermark);
+    let answer = here.cluster.ask(stream.node, MessageKind::Checkpoint, message, ACK_TIMEOUT).await;
     if batch.is_empty() {
         return;
     }
-    let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else {
+    let Some(KeepAnswer { not }) = answer.as_deref().and_then(KeepAnswer::decode) else {
         return lose(&here, &stream, batch).await;
     };
     let kept = supervise::now().mono;
-    let waited = |item: &Item| kept.since(item.since).as_secs_f64();
+    let waited = |item: &QueuedUpdate| kept.since(item.since).as_secs_f64();
     if let Some(lag) = batch.iter().map(|(_, item)| waited(item)).reduce(f64::max) {
         stream.lag.record(lag);
     }
     // No SIP message waits for a secondary replica, whatever its urgency.
-    let awaited = |item: &Item| item.urgency == Urgency::Awaited && !matches!(item.what, Sent::Second { .. });
+    let awaited =
+        |item: &QueuedUpdate| item.urgency == Urgency::Awaited && !matches!(item.what, StandbyUpdate::Second { .. });
     let awaited = batch.iter().filter(|(_, item)| awaited(item));
     awaited.for_each(|(_, item)| stream.waits.record(waited(item)));
     let mut driven = 0;
     for (call, item) in batch {
-        if let Sent::Forget(ticket) = item.what
+        if let StandbyUpdate::Forget(ticket) = item.what
             && !not.contains(&call)
         {
             here.replication.releases.confirm(&here, call, ticket);
         }
         let Some(waiter) = item.waiter else { continue };
         match item.what {
-            Sent::State { number, .. } | Sent::Second { number, .. } | Sent::Acknowledged { number, .. }
+            StandbyUpdate::State { number, .. }
+            | StandbyUpdate::Second { number, .. }
+            | StandbyUpdate::Acknowledged { number, .. }
                 if !not.contains(&call) =>
             {
                 if here.replication.confirm(&here, call, &waiter.slot, stream.node, number) {
@@ -349,13 +363,20 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
                 }
             }
             // The standby has lost the call or is full. The next scan resends it.
-            Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive
+            StandbyUpdate::State { .. }
+            | StandbyUpdate::Second { .. }
+            | StandbyUpdate::Acknowledged { .. }
+            | StandbyUpdate::Alive
                 if not.contains(&call) =>
             {
                 waiter.slot.replica(|replica| replica.lost(stream.node));
                 stream.lost.store(true, Ordering::Relaxed);
             }
-            Sent::State { .. } | Sent::Second { .. } | Sent::Acknowledged { .. } | Sent::Alive | Sent::Forget(_) => {}
+            StandbyUpdate::State { .. }
+            | StandbyUpdate::Second { .. }
+            | StandbyUpdate::Acknowledged { .. }
+            | StandbyUpdate::Alive
+            | StandbyUpdate::Forget(_) => {}
         }
     }
 }
@@ -366,28 +387,30 @@ async fn carry(here: Arc<Calls>, stream: Arc<Stream>, mut batch: Vec<(CallId, It
 fn go_on(here: &Arc<Calls>, call: CallId, waiter: &CallRef, driven: &mut usize) {
     *driven += 1;
     match here.directory.find(call) {
-        Some(place) if *driven <= DRIVEN => drop(place.hand(here, call, CallMessage::Kept, Handling::Inline)),
+        Some(place) if *driven <= MAX_INLINE_RESUMES => {
+            place.hand(here, call, CallMessage::Kept, DispatchMode::Inline);
+        }
         Some(_) | None => drop(waiter.cast(CallMessage::Kept)),
     }
 }
 
 /// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
 /// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
-async fn lose(here: &Calls, stream: &Stream, batch: Vec<(CallId, Item)>) {
+async fn lose(here: &Calls, stream: &CheckpointStream, batch: Vec<(CallId, QueuedUpdate)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.lost.store(true, Ordering::Relaxed);
-    for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, Sent::Forget(_))) {
+    for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, StandbyUpdate::Forget(_))) {
         // This replaces any later release in the queue, so it must carry the latest ticket.
         if let Some(ticket) = here.replication.releases.expected(here, call, stream.node) {
-            stream.put(call, Item { what: Sent::Forget(ticket), ..item });
+            stream.put(call, QueuedUpdate { what: StandbyUpdate::Forget(ticket), ..item });
         }
     }
-    tokio::time::sleep(AGAIN).await;
+    tokio::time::sleep(RETRY_DELAY).await;
 }
 
 /// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
 /// update follows.
-fn to_wire(item: &Item, now: Instant) -> Option<UpdateKind> {
+fn to_wire(item: &QueuedUpdate, now: Instant) -> Option<UpdateKind> {
     let newest = || item.waiter.as_ref()?.slot.checkpoint(supervise::now());
     // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
     let state = |bytes: &Option<Bytes>, written: Instant| {
@@ -395,17 +418,17 @@ fn to_wire(item: &Item, now: Instant) -> Option<UpdateKind> {
         (!bytes.is_empty()).then(|| (bytes, millis(now.since(written))))
     };
     Some(match &item.what {
-        Sent::State { number, written, bytes } => {
+        StandbyUpdate::State { number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
             UpdateKind::State { number: *number, age_ms, silent_ms: 0, bytes }
         }
-        Sent::Second { first, number, written, bytes } => {
+        StandbyUpdate::Second { first, number, written, bytes } => {
             let (bytes, age_ms) = state(bytes, *written)?;
             UpdateKind::Second { first: *first, number: *number, age_ms, bytes }
         }
-        Sent::Acknowledged { number, .. } => UpdateKind::Acknowledged { number: *number },
-        Sent::Alive => UpdateKind::Alive,
-        Sent::Forget(_) => UpdateKind::Forget,
+        StandbyUpdate::Acknowledged { number, .. } => UpdateKind::Acknowledged { number: *number },
+        StandbyUpdate::Alive => UpdateKind::Alive,
+        StandbyUpdate::Forget(_) => UpdateKind::Forget,
     })
 }
 
@@ -417,38 +440,40 @@ mod tests {
         CallId { shard: 0, epoch: 0, call }
     }
 
-    fn item(what: Sent) -> Item {
-        Item { waiter: None, what, since: Instant::ORIGIN, urgency: Urgency::Gathered }
+    fn item(what: StandbyUpdate) -> QueuedUpdate {
+        QueuedUpdate { waiter: None, what, since: Instant::ORIGIN, urgency: Urgency::Gathered }
     }
 
-    fn state(number: u32, bytes: usize) -> Item {
-        item(Sent::State { number, written: Instant::ORIGIN, bytes: Some(vec![0; bytes].into()) })
+    fn state(number: u32, bytes: usize) -> QueuedUpdate {
+        item(StandbyUpdate::State { number, written: Instant::ORIGIN, bytes: Some(vec![0; bytes].into()) })
     }
 
     #[test]
     fn watermark_is_sent_between_keepalives_but_not_to_a_standby_without_calls() {
-        let (stream, now) = (Stream::new(2), Instant::ORIGIN + KEEPALIVE);
-        assert!(stream.put(id(1), item(Sent::Alive)) && stream.batch(Instant::ORIGIN).len() == 1);
+        let (stream, now) = (CheckpointStream::new(2), Instant::ORIGIN + MAX_KEEPALIVE_INTERVAL);
+        assert!(stream.put(id(1), item(StandbyUpdate::Alive)) && stream.batch(Instant::ORIGIN).len() == 1);
         stream.put_watermark(now, now);
-        assert_eq!((stream.due(), stream.take_watermark()), (Some(now + GATHER), Some(now)));
-        stream.put_watermark(now + GATHER, now + GATHER);
+        assert_eq!((stream.due(), stream.take_watermark()), (Some(now + BATCH_DELAY), Some(now)));
+        stream.put_watermark(now + BATCH_DELAY, now + BATCH_DELAY);
         assert_eq!((stream.due(), stream.take_watermark()), (None, None));
     }
 
     #[test]
-    fn a_newer_state_takes_the_place_of_one_that_waits() {
-        let stream = Stream::new(2);
+    fn newer_checkpoint_replaces_a_queued_one() {
+        let stream = CheckpointStream::new(2);
         assert!(stream.put(id(1), state(1, 10)) && stream.put(id(2), state(1, 10)));
-        assert!(stream.put(id(1), state(2, 10)) && stream.put(id(1), item(Sent::Alive)));
+        assert!(stream.put(id(1), state(2, 10)) && stream.put(id(1), item(StandbyUpdate::Alive)));
         let batch = stream.batch(Instant::ORIGIN);
-        let numbers: Vec<_> =
-            batch.iter().map(|(call, item)| (call.call, matches!(item.what, Sent::State { number: 2, .. }))).collect();
+        let numbers: Vec<_> = batch
+            .iter()
+            .map(|(call, item)| (call.call, matches!(item.what, StandbyUpdate::State { number: 2, .. })))
+            .collect();
         assert_eq!(numbers, [(1, true), (2, false)], "in the order in which they came, each once");
         assert!(stream.batch(Instant::ORIGIN).is_empty());
         stream.put(id(1), state(3, 10));
-        stream.put(id(1), item(Sent::Forget(Ticket::default())));
+        stream.put(id(1), item(StandbyUpdate::Forget(ReleaseTicket::default())));
         assert!(
-            matches!(stream.batch(Instant::ORIGIN)[..], [(_, Item { what: Sent::Forget(_), .. })]),
+            matches!(stream.batch(Instant::ORIGIN)[..], [(_, QueuedUpdate { what: StandbyUpdate::Forget(_), .. })]),
             "an end is never taken back"
         );
     }
@@ -456,49 +481,66 @@ mod tests {
     #[test]
     fn only_an_ack_is_sent_without_state_and_only_to_a_holder_of_the_previous_one() {
         let whole = |point, is_known, bytes| {
-            let sent = Sent::at(point, is_known, (3, Instant::ORIGIN, bytes));
-            assert!(matches!(sent, Sent::State { number: 3, .. } | Sent::Acknowledged { number: 3, .. }));
-            matches!(sent, Sent::State { .. })
+            let sent = StandbyUpdate::at(point, is_known, (3, Instant::ORIGIN, bytes));
+            assert!(matches!(
+                sent,
+                StandbyUpdate::State { number: 3, .. } | StandbyUpdate::Acknowledged { number: 3, .. }
+            ));
+            matches!(sent, StandbyUpdate::State { .. })
         };
-        assert!(!whole(Point::C3, true, None));
-        assert!(whole(Point::C3, false, None), "it speaks an older protocol, or lacks the state before");
-        assert!(whole(Point::C3, true, Some(Bytes::from_static(b"state"))), "it is written down already");
-        let others = [Point::C0, Point::C1, Point::C2, Point::C4];
+        assert!(!whole(CheckpointKind::Acknowledged, true, None));
+        assert!(
+            whole(CheckpointKind::Acknowledged, false, None),
+            "it speaks an older protocol, or lacks the state before"
+        );
+        assert!(
+            whole(CheckpointKind::Acknowledged, true, Some(Bytes::from_static(b"state"))),
+            "it is written down already"
+        );
+        let others = [
+            CheckpointKind::Inviting,
+            CheckpointKind::Provisional,
+            CheckpointKind::Answered,
+            CheckpointKind::SessionChanged,
+        ];
         assert!(others.into_iter().all(|point| whole(point, true, None)));
     }
 
     #[test]
-    fn an_acknowledgement_behind_a_state_that_waits_goes_as_one_with_it() {
-        let stream = Stream::new(2);
-        let acknowledged = || item(Sent::Acknowledged { number: 2, written: Instant::ORIGIN });
+    fn ack_update_is_merged_into_a_queued_checkpoint() {
+        let stream = CheckpointStream::new(2);
+        let acknowledged = || item(StandbyUpdate::Acknowledged { number: 2, written: Instant::ORIGIN });
         assert!(
             stream.put(id(1), acknowledged()) && stream.put(id(2), state(1, 10)) && stream.put(id(2), acknowledged())
         );
         let batch = stream.batch(Instant::ORIGIN);
-        assert!(matches!(batch[0].1.what, Sent::Acknowledged { number: 2, .. }));
-        assert!(matches!(batch[1].1.what, Sent::State { number: 2, bytes: None, .. }), "the newest, as it leaves");
+        assert!(matches!(batch[0].1.what, StandbyUpdate::Acknowledged { number: 2, .. }));
+        assert!(
+            matches!(batch[1].1.what, StandbyUpdate::State { number: 2, bytes: None, .. }),
+            "the newest, as it leaves"
+        );
         assert_eq!(batch.len(), 2);
     }
 
     #[test]
     fn an_awaited_update_is_sent_promptly_with_the_queued_ones() {
-        let stream = Stream::new(2);
+        let stream = CheckpointStream::new(2);
         let at = |ms: u64| Instant::from_micros(ms * 1_000);
         let put = |call, ms, urgency| {
-            let what = Sent::State { number: 1, written: at(ms), bytes: None };
-            stream.put(id(call), Item { waiter: None, what, since: at(ms), urgency })
+            let what = StandbyUpdate::State { number: 1, written: at(ms), bytes: None };
+            stream.put(id(call), QueuedUpdate { waiter: None, what, since: at(ms), urgency })
         };
         let calls = |ms| stream.batch(at(ms)).iter().map(|(id, item)| (id.call, item.since)).collect::<Vec<_>>();
         assert_eq!(stream.due(), None);
         assert!(put(1, 0, Urgency::Gathered) && put(2, 35, Urgency::Gathered) && put(1, 36, Urgency::Gathered));
-        assert_eq!(stream.due(), Some(at(0) + GATHER), "the oldest decides");
+        assert_eq!(stream.due(), Some(at(0) + BATCH_DELAY), "the oldest decides");
         assert!(put(3, 37, Urgency::Awaited) && put(3, 38, Urgency::Gathered));
         assert_eq!(stream.due(), Some(at(37)), "a newer state of that call is waited for as much");
         assert_eq!(calls(38), [(3, at(37)), (1, at(36))], "what came a moment ago stays");
-        assert_eq!(stream.due(), Some(at(35) + GATHER));
+        assert_eq!(stream.due(), Some(at(35) + BATCH_DELAY));
         assert!(put(1, 39, Urgency::Awaited) && put(2, 39, Urgency::Awaited));
-        assert_eq!(stream.due(), Some(at(38) + BRIEF), "behind the last batch it gathers others");
-        assert_eq!((calls(40), stream.due()), (vec![(1, at(39)), (2, at(39))], Some(at(35) + GATHER)));
+        assert_eq!(stream.due(), Some(at(38) + URGENT_BATCH_INTERVAL), "behind the last batch it gathers others");
+        assert_eq!((calls(40), stream.due()), (vec![(1, at(39)), (2, at(39))], Some(at(35) + BATCH_DELAY)));
         assert!(put(2, 42, Urgency::Gathered) && put(4, 60, Urgency::Gathered));
         assert_eq!(calls(85), [(2, at(42)), (4, at(60))], "where nobody waits all go together");
         assert_eq!((calls(86), stream.due()), (vec![], None));
@@ -508,11 +550,13 @@ mod tests {
 
     #[tokio::test]
     async fn a_due_batch_is_flushed_by_the_next_sender() {
-        let stream = Stream::new(2);
+        let stream = CheckpointStream::new(2);
         let put = |call, us| {
-            let what = Sent::State { number: 1, written: Instant::from_micros(us), bytes: None };
-            stream
-                .put(id(call), Item { waiter: None, what, since: Instant::from_micros(us), urgency: Urgency::Awaited })
+            let what = StandbyUpdate::State { number: 1, written: Instant::from_micros(us), bytes: None };
+            stream.put(
+                id(call),
+                QueuedUpdate { waiter: None, what, since: Instant::from_micros(us), urgency: Urgency::Awaited },
+            )
         };
         let is_woken = async || tokio::time::timeout(Duration::ZERO, stream.wake.notified()).await.is_ok();
         assert!(put(1, 0) && is_woken().await && stream.batch(Instant::ORIGIN).len() == 1);
@@ -524,12 +568,12 @@ mod tests {
     #[test]
     fn a_batch_is_bounded_and_nothing_is_left_behind() {
         for urgency in [Urgency::Gathered, Urgency::Awaited] {
-            let stream = Stream::new(2);
-            (0..100).for_each(|call| assert!(stream.put(id(call), Item { urgency, ..state(1, 10_000) })));
+            let stream = CheckpointStream::new(2);
+            (0..100).for_each(|call| assert!(stream.put(id(call), QueuedUpdate { urgency, ..state(1, 10_000) })));
             let (mut batches, mut calls) = (0, 0);
             while let Some(due) = stream.due() {
                 let batch = stream.batch(due);
-                assert!(batch.len() <= BATCH / 10_000 + 1);
+                assert!(batch.len() <= MAX_BATCH_BYTES / 10_000 + 1);
                 (batches, calls) = (batches + 1, calls + batch.len());
             }
             assert_eq!((batches, calls), (4, 100), "{urgency:?}");
@@ -538,7 +582,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_leaves_first_is_on_its_way_first_whenever_its_task_runs() {
+    async fn batches_are_sent_in_order_regardless_of_task_scheduling() {
         let (message, mut heard) = tokio::sync::mpsc::unbounded_channel();
         let mut flights = JoinSet::new();
         for number in 0..3 {

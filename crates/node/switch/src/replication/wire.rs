@@ -38,35 +38,35 @@ impl NodeIncarnation {
 /// A replication or takeover request. Each expects a reply.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// From the node that serves the calls to their standby. The reply is [`Kept`].
+    /// From the node that serves the calls to their standby. The reply is [`KeepAnswer`].
     Keep {
         /// The node that owns the calls, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The updates to store.
-        pieces: Vec<Piece>,
+        pieces: Vec<ReplicaUpdate>,
     },
-    /// Asks a shard's owner to take over the calls of a failed node. The reply is [`Kept`].
+    /// Asks a shard's owner to take over the calls of a failed node. The reply is [`KeepAnswer`].
     Inherit {
         /// The node that owned the calls, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The last checkpoints of the calls to take over.
-        pieces: Vec<Piece>,
+        pieces: Vec<ReplicaUpdate>,
     },
-    /// From a draining node: asks the shard owner to take over these calls. The reply is [`Kept`].
+    /// From a draining node: asks the shard owner to take over these calls. The reply is [`KeepAnswer`].
     Hand {
         /// The draining node, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The checkpoints of the calls to take over.
-        pieces: Vec<Piece>,
+        pieces: Vec<ReplicaUpdate>,
     },
-    /// From the calls' former node to all others: the parties have ended the calls there. The reply is [`Kept`],
+    /// From the calls' former node to all others: the parties have ended the calls there. The reply is [`KeepAnswer`],
     /// listing the calls that cannot be ended yet.
     Over {
         /// The calls that the parties have ended.
         calls: Vec<CallId>,
     },
-    /// Asks which of these calls the receiving node has taken over or may still take over. The reply is [`Known`]. With
-    /// an empty list, it asks for [`Known::owes`] and [`Known::censuses`].
+    /// Asks which of these calls the receiving node has taken over or may still take over. The reply is [`ClaimsAnswer`]. With
+    /// an empty list, it asks for [`ClaimsAnswer::owes`] and [`ClaimsAnswer::censuses`].
     Ask {
         /// The sender, with its current incarnation (membership period). Checkpoints that it has sent in this
         /// incarnation are ignored in the reply.
@@ -80,10 +80,10 @@ pub(crate) enum Message {
         /// The node that owns or owned the calls, with its incarnation (membership period).
         incarnation: NodeIncarnation,
         /// The checkpoints of the calls to take over.
-        pieces: Vec<Piece>,
+        pieces: Vec<ReplicaUpdate>,
     },
     /// Asks what the receiving node knows about calls that the sender still has after being fenced (excluded from the
-    /// cluster). The reply is [`Located`]. Sent only to nodes that support protocol [`LOCATES`].
+    /// cluster). The reply is [`LocateAnswer`]. Sent only to nodes that support protocol [`LOCATE_PROTOCOL`].
     Locate {
         /// The sender, with its current incarnation (membership period), as in [`Message::Ask`].
         incarnation: NodeIncarnation,
@@ -91,7 +91,7 @@ pub(crate) enum Message {
         /// had it.
         calls: Vec<(CallId, u32)>,
     },
-    /// From a node that has just started. The reply is [`TakenInvites`]. Since protocol [`POSTPONES`].
+    /// From a node that has just started. The reply is [`TakenInvites`]. Since protocol [`POSTPONE_PROTOCOL`].
     FindInvites {
         /// The sender, with its new incarnation.
         incarnation: NodeIncarnation,
@@ -108,14 +108,14 @@ pub(crate) struct TakenInvites {
 
 /// A message with the times that let its recipient date the updates in it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Timed {
+pub(crate) struct TimedMessage {
     pub(crate) message: Message,
     /// `None` from a node before protocol 16.
     #[serde(skip)]
     times: Option<UpdateTimes>,
 }
 
-impl Timed {
+impl TimedMessage {
     /// A message whose ages count from `now`.
     pub(crate) fn new(cluster: &Cluster, now: Instant, message: Message) -> Self {
         let times = UpdateTimes { incarnation: cluster.incarnation(), sent_us: now.as_micros(), watermark_us: 0 };
@@ -144,15 +144,15 @@ impl Timed {
 }
 
 /// The first inter-node protocol version with [`Message::Locate`].
-pub(crate) const LOCATES: u32 = 8;
+pub(crate) const LOCATE_PROTOCOL: u32 = 8;
 
 /// The reply to [`Message::Locate`]: the receiving node's state of each call, in the order asked.
 #[derive(Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Located(pub(crate) Vec<Holding>);
+pub(crate) struct LocateAnswer(pub(crate) Vec<LocalCallStatus>);
 
 /// A node's state of a call that another node is asking about.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub(crate) enum Holding {
+pub(crate) enum LocalCallStatus {
     /// The node has nothing, or only state from before the asking node took the call over.
     Nothing,
     /// The node holds a checkpoint, from which the call may yet be taken over.
@@ -163,20 +163,20 @@ pub(crate) enum Holding {
     Connected([u64; 2]),
     /// The node took the call over and no longer has it.
     Ended,
-    /// The node has taken the call over but runs an older release, which reports only [`Known::taken`] and no details.
+    /// The node has taken the call over but runs an older release, which reports only [`ClaimsAnswer::taken`] and no details.
     Taken,
 }
 
 /// An update for one call.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Piece {
+pub(crate) struct ReplicaUpdate {
     /// The call.
     pub(crate) call: CallId,
     /// The update.
     pub(crate) what: UpdateKind,
 }
 
-/// The kinds of update that a [`Piece`] carries for a call's replica.
+/// The kinds of update that a [`ReplicaUpdate`] carries for a call's replica.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) enum UpdateKind {
     /// A checkpoint.
@@ -206,7 +206,7 @@ pub(crate) enum UpdateKind {
         bytes: Bytes,
     },
     /// The caller's ACK has arrived. The only change from checkpoint `number - 1` is that the 2xx is no longer pending.
-    /// Sent only to nodes that support protocol [`ACKNOWLEDGED`].
+    /// Sent only to nodes that support protocol [`ACK_UPDATE_PROTOCOL`].
     Acknowledged {
         /// The sequence number of the checkpoint that results from applying the ACK, as in [`UpdateKind::State`].
         number: u32,
@@ -214,19 +214,19 @@ pub(crate) enum UpdateKind {
 }
 
 /// The first inter-node protocol version with [`UpdateKind::Acknowledged`].
-pub(crate) const ACKNOWLEDGED: u32 = 2;
+pub(crate) const ACK_UPDATE_PROTOCOL: u32 = 2;
 
 /// The reply to [`Message::Keep`], [`Message::Inherit`] or [`Message::Hand`]. Lists calls that were not stored or taken
 /// over because they are unknown, exceed a limit or do not belong to this node.
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Kept {
+pub(crate) struct KeepAnswer {
     /// The rejected calls.
     pub(crate) not: Vec<CallId>,
 }
 
 /// The reply to [`Message::Ask`].
 #[derive(Debug, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Known {
+pub(crate) struct ClaimsAnswer {
     /// Calls that the node has taken over. It writes their final CDRs.
     pub(crate) taken: Vec<CallId>,
     /// Calls that the node stores and may still take over.
@@ -235,7 +235,7 @@ pub(crate) struct Known {
     /// read this field. If the query lists calls, from protocol 14: the node may have a pending CDR row of one of them.
     #[serde(deserialize_with = "or_no")]
     pub(crate) owes: bool,
-    /// The undecided calls that the node will take over once it reaches their parties. Since [`POSTPONES`], like the
+    /// The undecided calls that the node will take over once it reaches their parties. Since [`POSTPONE_PROTOCOL`], like the
     /// rest.
     #[serde(skip)]
     pub(crate) postponed: Vec<CallId>,
@@ -272,8 +272,8 @@ pub(crate) struct Census {
     pub(crate) failed_over: Vec<u64>,
 }
 
-/// The first inter-node protocol version with [`Known::postponed`].
-pub(crate) const POSTPONES: u32 = 20;
+/// The first inter-node protocol version with [`ClaimsAnswer::postponed`].
+pub(crate) const POSTPONE_PROTOCOL: u32 = 20;
 
 fn or_no<'de, D: Deserializer<'de>>(from: D) -> Result<bool, D::Error> {
     Ok(bool::deserialize(from).unwrap_or(false))
@@ -292,8 +292,8 @@ pub(crate) fn before(now: Instant, ms: u32) -> Instant {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::Wire as _;
-    use proto::legacy::parcel;
+    use crate::cluster::WireFormat as _;
+    use proto::legacy::binary;
 
     #[test]
     fn messages_round_trip_and_garbage_is_rejected() {
@@ -302,7 +302,7 @@ mod tests {
         let second = UpdateKind::Second { first: 6, number: 7, age_ms: 8, bytes: Bytes::from_static(b"state") };
         let acknowledged = UpdateKind::Acknowledged { number: 10 };
         let pieces = [state, UpdateKind::Alive, UpdateKind::Forget, second, acknowledged]
-            .map(|what| Piece { call, what })
+            .map(|what| ReplicaUpdate { call, what })
             .to_vec();
         let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces };
         let encoded = message.clone().encode(proto::Encoding::Protobuf);
@@ -315,11 +315,11 @@ mod tests {
     fn watermark_is_converted_to_the_recipients_clock_and_hidden_from_older_nodes() {
         let message = Message::Keep { incarnation: NodeIncarnation { node: 4, incarnation: 5 }, pieces: Vec::new() };
         let times = Some(UpdateTimes { incarnation: 5, sent_us: 900, watermark_us: 0 });
-        let (timed, at) = (Timed { message: message.clone(), times }, Instant::from_micros);
+        let (timed, at) = (TimedMessage { message: message.clone(), times }, Instant::from_micros);
         assert_eq!(timed.watermark(at(5_000)), None);
         for (encoding, watermark) in [(proto::Encoding::Protobuf, Some(at(4_800))), (proto::Encoding::Legacy, None)] {
             let encoded = timed.clone().with_watermark(Some(at(700))).encode(encoding);
-            assert_eq!(Timed::decode(&encoded).expect("readable").watermark(at(5_000)), watermark);
+            assert_eq!(TimedMessage::decode(&encoded).expect("readable").watermark(at(5_000)), watermark);
             assert_eq!(Message::decode(&encoded).as_ref(), Some(&message));
         }
     }
@@ -327,9 +327,9 @@ mod tests {
     #[test]
     fn older_nodes_report_calls_but_no_credit() {
         let calls = |call| vec![CallId { shard: 1, epoch: 2, call }];
-        let known = Known { taken: calls(3), undecided: calls(4), owes: true, ..Known::default() };
-        assert_eq!(parcel::decode(&parcel::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
-        let message = parcel::encode(&(calls(3), calls(4)));
-        assert_eq!(Known::decode(&message), Some(Known { owes: false, ..known }));
+        let known = ClaimsAnswer { taken: calls(3), undecided: calls(4), owes: true, ..ClaimsAnswer::default() };
+        assert_eq!(binary::decode(&binary::encode(&known)), Some((calls(3), calls(4))), "they read what they know");
+        let message = binary::encode(&(calls(3), calls(4)));
+        assert_eq!(ClaimsAnswer::decode(&message), Some(ClaimsAnswer { owes: false, ..known }));
     }
 }

@@ -2,10 +2,10 @@
 //! its call.
 
 use crate::calls::Calls;
-use crate::cluster::Wire;
+use crate::cluster::WireFormat;
 use crate::registrations::user_aor;
-use ::call::Engaged;
-use mesh::{Kind, Reply};
+use ::call::EngagementState;
+use mesh::{MessageKind, Reply};
 use messaging::Presence;
 use placement::{NodeId, shard_of};
 use primitives::clock::Instant;
@@ -16,18 +16,18 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The first inter-node protocol version that supports the query for SIP users' call state.
-const PROTOCOL: u32 = 7;
+const ACTIVITY_PROTOCOL: u32 = 7;
 /// How long each node may take to report. This includes the local node, where a call may be blocked on the disk.
-const TIMEOUT: Duration = Duration::from_secs(1);
+const REPORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a node's report stays valid. If the node has died, its calls have been taken over by then.
-const KEPT: Duration = Duration::from_secs(3);
+const REPORT_TTL: Duration = Duration::from_secs(3);
 
 type Users = FxHashSet<Box<str>>;
 
 /// What subscribers learn of a SIP user that is in a call. With several calls, the greatest value takes precedence.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 pub(super) struct BlfState {
-    pub(super) engaged: Engaged,
+    pub(super) engaged: EngagementState,
     /// The Call-ID and our tag of the ringing INVITE, separated by a space. The postcard encoding has no room for them.
     #[serde(skip)]
     pub(super) pickup: Option<String>,
@@ -35,14 +35,14 @@ pub(super) struct BlfState {
 
 /// The users to report on.
 #[derive(Clone, Default, Serialize, Deserialize)]
-pub(super) struct Watched {
+pub(super) struct WatchList {
     pub(super) users: Users,
     /// Those whose registration matters too.
     #[serde(skip)]
     pub(super) presence: Users,
 }
 
-impl Watched {
+impl WatchList {
     pub(super) fn add(&mut self, user: &str, with_presence: bool) {
         self.users.insert(user.into());
         self.presence.extend(with_presence.then(|| Box::<str>::from(user)));
@@ -60,7 +60,7 @@ pub(super) struct Activity {
 impl Activity {
     /// A user's presence, given its latest publication.
     pub(super) fn presence(&self, user: &str, published: Option<(u64, &Presence)>) -> Presence {
-        let is_in_call = self.calls.get(user).is_some_and(|state| state.engaged != Engaged::Rings);
+        let is_in_call = self.calls.get(user).is_some_and(|state| state.engaged != EngagementState::Rings);
         Presence::compose(published.map(|(_, presence)| presence), self.registered.contains(user), is_in_call)
     }
 
@@ -73,26 +73,26 @@ impl Activity {
 
 /// Each node's last report, with its time.
 #[derive(Default)]
-pub(super) struct Heard(FxHashMap<NodeId, (Instant, Activity)>);
+pub(super) struct ActivityReports(FxHashMap<NodeId, (Instant, Activity)>);
 
-impl Heard {
+impl ActivityReports {
     /// Asks all nodes, and merges their reports.
-    pub(super) async fn poll(&mut self, calls: &Arc<Calls>, watched: &Watched) -> Activity {
+    pub(super) async fn poll(&mut self, calls: &Arc<Calls>, watched: &WatchList) -> Activity {
         let (cluster, mut merged, mut asked) = (&calls.cluster, Activity::default(), JoinSet::new());
         if watched.users.is_empty() {
             return merged;
         }
         let peers = cluster.mesh().map(mesh::Handle::peers).unwrap_or_default();
-        for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= PROTOCOL) {
+        for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= ACTIVITY_PROTOCOL) {
             let (cluster, question, node) = (Arc::clone(cluster), watched.clone(), peer.id);
             asked.spawn(async move {
-                Some((node, Activity::decode(&cluster.ask(node, Kind::Lines, question, TIMEOUT).await?)?))
+                Some((node, Activity::decode(&cluster.ask(node, MessageKind::Lines, question, REPORT_TIMEOUT).await?)?))
             });
         }
         let here = local(calls, watched.clone()).await.map(|report| (cluster.me(), report));
         let (reports, now) = (asked.join_all().await, supervise::now().mono);
         self.0.extend(reports.into_iter().flatten().chain(here).map(|(node, report)| (node, (now, report))));
-        self.0.retain(|_, (at, _)| now.since(*at) < KEPT);
+        self.0.retain(|_, (at, _)| now.since(*at) < REPORT_TTL);
         for (_, report) in self.0.values() {
             report.calls.iter().for_each(|(user, state)| merged.note(user, state.clone()));
             merged.registered.extend(report.registered.iter().cloned());
@@ -102,14 +102,14 @@ impl Heard {
 }
 
 /// Those of `users` that are in a call on any node that responds in time.
-pub(crate) async fn busy_users(calls: &Arc<Calls>, users: Users) -> FxHashMap<Box<str>, Engaged> {
-    let activity = Heard::default().poll(calls, &Watched { users, presence: Users::default() }).await;
+pub(crate) async fn busy_users(calls: &Arc<Calls>, users: Users) -> FxHashMap<Box<str>, EngagementState> {
+    let activity = ActivityReports::default().poll(calls, &WatchList { users, presence: Users::default() }).await;
     activity.calls.into_iter().map(|(user, state)| (user, state.engaged)).collect()
 }
 
 /// Answers another node's poll; `None` if it cannot be decoded.
 pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<Reply>) -> Option<()> {
-    let (watched, reply) = Watched::decode(question).zip(reply)?;
+    let (watched, reply) = WatchList::decode(question).zip(reply)?;
     let (calls, encoding) = (Arc::clone(calls), proto::Encoding::of(question));
     supervise::spawn(async move {
         // Without a response, the other node keeps using the last one for a while.
@@ -121,7 +121,7 @@ pub(super) fn answer(calls: &Arc<Calls>, question: &[u8], reply: Option<Reply>) 
 }
 
 /// This node's report; `None` on timeout.
-async fn local(calls: &Arc<Calls>, Watched { users, mut presence }: Watched) -> Option<Activity> {
+async fn local(calls: &Arc<Calls>, WatchList { users, mut presence }: WatchList) -> Option<Activity> {
     let here = Arc::clone(calls);
     let look = move || {
         let (view, replicated, now) = (here.contexts.tables.view(), here.cluster.replicated(), supervise::now());
@@ -141,7 +141,7 @@ async fn local(calls: &Arc<Calls>, Watched { users, mut presence }: Watched) -> 
         });
         activity
     };
-    calls.scanning.run(TIMEOUT, look).await
+    calls.scanning.run(REPORT_TIMEOUT, look).await
 }
 
 fn listed(users: Users) -> Vec<String> {
@@ -152,7 +152,7 @@ fn set_of(users: Vec<String>) -> Users {
     users.into_iter().map(String::into_boxed_str).collect()
 }
 
-impl Wire for Watched {
+impl WireFormat for WatchList {
     type Protobuf = proto::WatchedUsers;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -164,7 +164,7 @@ impl Wire for Watched {
     }
 }
 
-impl Wire for Activity {
+impl WireFormat for Activity {
     type Protobuf = proto::BusyUsers;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -172,16 +172,20 @@ impl Wire for Activity {
         for (user, state) in self.calls {
             busy.pickups.extend(state.pickup.map(|pickup| (user.to_string(), pickup)));
             match state.engaged {
-                Engaged::Calls => busy.calling.push(user.into()),
-                Engaged::Rings => busy.ringing.push(user.into()),
-                Engaged::Talks => busy.talking.push(user.into()),
+                EngagementState::Calls => busy.calling.push(user.into()),
+                EngagementState::Rings => busy.ringing.push(user.into()),
+                EngagementState::Talks => busy.talking.push(user.into()),
             }
         }
         busy
     }
 
     fn from_protobuf(busy: Self::Protobuf) -> Option<Self> {
-        let lists = [(busy.calling, Engaged::Calls), (busy.ringing, Engaged::Rings), (busy.talking, Engaged::Talks)];
+        let lists = [
+            (busy.calling, EngagementState::Calls),
+            (busy.ringing, EngagementState::Rings),
+            (busy.talking, EngagementState::Talks),
+        ];
         let users = lists.into_iter().flat_map(|(users, engaged)| users.into_iter().map(move |user| (user, engaged)));
         let state = |user: &str, engaged| BlfState { engaged, pickup: busy.pickups.get(user).cloned() };
         let calls = users.map(|(user, engaged)| (user.as_str().into(), state(&user, engaged))).collect();
@@ -196,7 +200,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Watched>(&[&[1, 1, 1, b'a']]);
+        assert_compatible::<WatchList>(&[&[1, 1, 1, b'a']]);
         assert_compatible::<Activity>(&[&[1, 1, 1, b'a', 0], &[1, 1, 1, b'a', 1], &[1, 1, 1, b'a', 2]]);
     }
 }

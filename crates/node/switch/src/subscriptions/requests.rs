@@ -1,11 +1,11 @@
 //! Authenticates and answers SUBSCRIBE, PUBLISH, and the NOTIFY of an external voicemail server.
 
-use super::subscription::{Package, Subscription, contact};
-use super::table::{Content, Record, Table};
-use super::{Subscriptions, TAG, may_watch};
+use super::subscription::{EventPackage, Subscription, contact};
+use super::table::{Record, RecordContent, SubscriptionTable};
+use super::{Subscriptions, TAG_PREFIX, may_watch};
 use crate::{counters, random};
 use bytes::Bytes;
-use messaging::{Change, Outcome, Presence, Summary};
+use messaging::{Change, MwiSummary, Outcome, Presence};
 use primitives::clock::Instant;
 use routing::view::ExtensionOwner;
 use routing::{Origin, View};
@@ -20,14 +20,14 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 /// The maximum expiry of a subscription or publication, in seconds.
-const LONGEST: u32 = 300;
+const MAX_EXPIRES_SECONDS: u32 = 300;
 /// The largest request, in bytes, because parts of it are copied to every node.
 const MAX_REQUEST_BYTES: usize = 4_096;
 
 /// The response to a request that is not accepted at once, if any.
 type Refusal = Option<Bytes>;
 /// A voicemail server's report, with the request to answer once it is committed.
-pub(super) type Relayed = (Change, Message, Flow);
+pub(super) type RelayedMwi = (Change, Message, Flow);
 
 fn response(request: &Message, code: u16, reason: Option<&str>) -> Builder {
     Builder::response(request, code, reason, &format!("s{:x}", random::seed()))
@@ -43,7 +43,9 @@ fn overloaded(request: &Message) -> Refusal {
 }
 
 fn until(request: &Message, now: Instant) -> Instant {
-    now + Duration::from_secs(request.get(Name::Expires).map_or(LONGEST, expires_seconds).min(LONGEST).into())
+    now + Duration::from_secs(
+        request.get(Name::Expires).map_or(MAX_EXPIRES_SECONDS, expires_seconds).min(MAX_EXPIRES_SECONDS).into(),
+    )
 }
 
 /// Reads a body that must have this content type.
@@ -58,12 +60,12 @@ fn body<T>(request: &Message, content_type: &str, parse: fn(&str) -> Option<T>) 
 impl Subscriptions {
     /// Whether a NOTIFY outside a dialog reports on a mailbox.
     pub(crate) fn is_mwi(request: &Message) -> bool {
-        request.get(Name::Event).and_then(Package::of) == Some(Package::MessageSummary)
+        request.get(Name::Event).and_then(EventPackage::of) == Some(EventPackage::MessageSummary)
     }
 
     /// Answers a SUBSCRIBE, a PUBLISH, or a NOTIFY that [`Self::is_mwi`].
     pub(crate) fn serve(&self, request: &Message, flow: Flow) {
-        let (tables, package) = (&self.calls.contexts.tables, request.get(Name::Event).and_then(Package::of));
+        let (tables, package) = (&self.calls.contexts.tables, request.get(Name::Event).and_then(EventPackage::of));
         // A stopping node would not replicate the record, and one without its tables knows no users.
         let is_ready = !self.calls.stopping.load(Ordering::Relaxed) && tables.is_whole();
         let (view, absolute) = (tables.view(), Flow { edge: self.calls.cluster.me(), ..flow });
@@ -72,9 +74,9 @@ impl Subscriptions {
             (Method::Subscribe, _) if request.to_tag().is_some() => self.refresh(request, absolute),
             _ if !is_ready => Err(refuse(request, 503, "Service Unavailable")),
             (Method::Subscribe, Some(package)) => self.subscribe(&view, request, absolute, package),
-            (Method::Publish, Some(Package::Presence)) => self.publish(&view, request, absolute),
-            (Method::Notify, Some(Package::MessageSummary)) => self.relay_mwi(&view, request, flow),
-            _ => Err(Some(response(request, 489, None).header(Name::AllowEvents, Package::ALL).finish())),
+            (Method::Publish, Some(EventPackage::Presence)) => self.publish(&view, request, absolute),
+            (Method::Notify, Some(EventPackage::MessageSummary)) => self.relay_mwi(&view, request, flow),
+            _ => Err(Some(response(request, 489, None).header(Name::AllowEvents, EventPackage::ALLOW_EVENTS).finish())),
         };
         if let Err(Some(refusal)) = outcome {
             self.clients.outlet.send_back(refusal, request, &flow);
@@ -82,10 +84,10 @@ impl Subscriptions {
     }
 
     /// RFC 6665 §4.2.1.1.
-    fn subscribe(&self, view: &View, request: &Message, flow: Flow, package: Package) -> Result<(), Refusal> {
+    fn subscribe(&self, view: &View, request: &Message, flow: Flow, package: EventPackage) -> Result<(), Refusal> {
         let (subscriber, called) = (self.identify(view, request, &flow)?, called(request));
         // Some phones subscribe to the number of their voicemail key.
-        let is_own = package == Package::MessageSummary && ["", Trunk::VOICEMAIL_NUMBER].contains(&&*called);
+        let is_own = package == EventPackage::MessageSummary && ["", Trunk::VOICEMAIL_NUMBER].contains(&&*called);
         let watched = users_named(view, Origin::User(&subscriber), &called)
             .find(|user| may_watch(view, &subscriber.name, &user.name))
             .or(is_own.then_some(&subscriber))
@@ -98,16 +100,16 @@ impl Subscriptions {
             return Ok(());
         }
         let id = random::seed();
-        let subscription = Subscription::new(request, flow, &format!("{TAG}{id:016x}"), watched.name.clone());
+        let subscription = Subscription::new(request, flow, &format!("{TAG_PREFIX}{id:016x}"), watched.name.clone());
         let subscription = subscription.ok_or_else(|| refuse(request, 400, "No Contact"))?;
-        self.create(&mut table, id, &subscriber, request, Content::Subscription(Box::new(subscription)))?;
+        self.create(&mut table, id, &subscriber, request, RecordContent::Subscription(Box::new(subscription)))?;
         table.get(id).into_iter().for_each(|record| self.accept(record, request, &flow));
         Ok(())
     }
 
     /// RFC 6665 §4.2.1.2. Our random tag authenticates the request.
     fn refresh(&self, request: &Message, flow: Flow) -> Result<(), Refusal> {
-        let id = request.to_tag().and_then(|tag| u64::from_str_radix(tag.strip_prefix(TAG)?, 16).ok());
+        let id = request.to_tag().and_then(|tag| u64::from_str_radix(tag.strip_prefix(TAG_PREFIX)?, 16).ok());
         let (tables, now) = (&self.calls.contexts.tables, supervise::now().mono);
         let refresh = |record: &mut Record| {
             let known = record.subscription().filter(|it| now < record.until && it.dialog.matches(request))?;
@@ -137,11 +139,11 @@ impl Subscriptions {
 
     fn create(
         &self,
-        table: &mut Table,
+        table: &mut SubscriptionTable,
         id: u64,
         owner: &User,
         request: &Message,
-        content: Content,
+        content: RecordContent,
     ) -> Result<(), Refusal> {
         let (holder, until) = (self.calls.cluster.me(), until(request, supervise::now().mono));
         if !table.create(id, Record { owner: owner.name.clone(), generation: 0, holder, until, content }) {
@@ -163,7 +165,7 @@ impl Subscriptions {
             request.has_body().then(|| body(request, Presence::CONTENT_TYPE, Presence::parse)).transpose()?;
         let mut table = self.table.lock();
         let rank = table.published(&user.name, now).map_or(0, |(rank, _)| rank + 1);
-        let content = presence.map(|presence| Content::Publication { rank, presence });
+        let content = presence.map(|presence| RecordContent::Publication { rank, presence });
         let id = if let Some(tag) = request.get_other("SIP-If-Match") {
             let is_own = |it: &Record| it.owner == user.name && it.subscription().is_none() && now < it.until;
             let id = tag.split('.').next().and_then(|id| u64::from_str_radix(id, 16).ok());
@@ -206,7 +208,7 @@ impl Subscriptions {
             .chain(users_named(view, Origin::Trunk(&trunk), &called))
             .find(|user| trunk.account.is_none() || trunk.account == user.account)
             .ok_or_else(|| refuse(request, 404, "Not Found"))?;
-        let summary = body(request, Summary::CONTENT_TYPE, Summary::parse)?;
+        let summary = body(request, MwiSummary::CONTENT_TYPE, MwiSummary::parse)?;
         let change = Change::Relay { user: user.name.clone(), summary };
         self.relay.try_send((change, proven, flow)).map_err(|_| overloaded(request))
     }

@@ -1,18 +1,18 @@
 //! One phone's subscription to one user: its dialog, and which NOTIFY is due.
 
 use super::activity::BlfState;
-use ::call::Engaged;
+use ::call::EngagementState;
 use bytes::Bytes;
-use messaging::{Presence, Summary};
+use messaging::{MwiSummary, Presence};
 use schema::Name as UserName;
 use sip::dialog::Dialog;
-use sip::dialog_info::{DIALOG_INFO, Progress, dialog_info};
+use sip::dialog_info::{DIALOG_INFO, DialogState, dialog_info};
 use sip::message::Reject;
 use sip::{Flow, Message, Method, Name};
 
 /// An event package.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Package {
+pub(super) enum EventPackage {
     /// RFC 4235.
     Dialog,
     /// RFC 3842.
@@ -21,9 +21,9 @@ pub(super) enum Package {
     Presence,
 }
 
-impl Package {
+impl EventPackage {
     /// The value of Allow-Events.
-    pub(super) const ALL: &str = "dialog, message-summary, presence";
+    pub(super) const ALLOW_EVENTS: &str = "dialog, message-summary, presence";
 
     /// Reads the value of an Event header.
     pub(super) fn of(event: &str) -> Option<Self> {
@@ -38,9 +38,9 @@ impl Package {
 
 /// What a NOTIFY reports.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum State {
+pub(super) enum NotifyState {
     Dialog(Option<BlfState>),
-    Mailbox(Summary),
+    Mailbox(MwiSummary),
     Presence(Presence),
     /// One of the two users was deleted, or has left the account.
     Forbidden,
@@ -56,7 +56,7 @@ pub(super) struct Subscription {
     pub(super) entity: Box<str>,
     /// The value of the Event header, including the phone's own parameters.
     pub(super) event: Box<str>,
-    pub(super) package: Package,
+    pub(super) package: EventPackage,
     pub(super) dialog: Dialog,
     /// The flow of the phone's last request, the only way to reach it behind a NAT. It names its node.
     pub(super) flow: Flow,
@@ -68,7 +68,7 @@ pub(super) struct Subscription {
 #[derive(Default)]
 pub(super) struct Notifier {
     /// `None` if a NOTIFY is due even though nothing has changed.
-    reported: Option<State>,
+    reported: Option<NotifyState>,
     is_sending: bool,
     /// The phone has sent no SUBSCRIBE since this node took over.
     is_adopted: bool,
@@ -85,7 +85,7 @@ pub(super) struct Notification {
     dialog: Dialog,
     entity: Box<str>,
     event: Box<str>,
-    state: State,
+    state: NotifyState,
     seconds: u64,
 }
 
@@ -94,7 +94,7 @@ impl Subscription {
     pub(super) fn new(request: &Message, flow: Flow, tag: &str, user: UserName) -> Option<Self> {
         let (mut dialog, event) = (Dialog::uas(request, tag)?, request.get(Name::Event)?);
         dialog.confirm_as_uas();
-        let (entity, package) = (request.uri().split([';', '?']).next()?.into(), Package::of(event)?);
+        let (entity, package) = (request.uri().split([';', '?']).next()?.into(), EventPackage::of(event)?);
         Some(Self { user, entity, event: event.into(), package, dialog, flow, notifier: Some(Notifier::default()) })
     }
 
@@ -124,12 +124,17 @@ impl Subscription {
     }
 
     /// Whether to send a NOTIFY now. Only one is sent at a time, so that they arrive in order.
-    pub(super) fn is_due(&self, state: &State, has_expired: bool) -> bool {
+    pub(super) fn is_due(&self, state: &NotifyState, has_expired: bool) -> bool {
         self.notifier.as_ref().is_some_and(|it| !it.is_sending && (has_expired || it.reported.as_ref() != Some(state)))
     }
 
     /// Begins a NOTIFY. With 0 `seconds` left, it is the last.
-    pub(super) fn begin_notify(&mut self, subscriber: UserName, state: State, seconds: u64) -> Option<Notification> {
+    pub(super) fn begin_notify(
+        &mut self,
+        subscriber: UserName,
+        state: NotifyState,
+        seconds: u64,
+    ) -> Option<Notification> {
         let Notifier { is_adopted, failures, .. } = self.notifier.take()?;
         let notifier = Notifier { reported: Some(state.clone()), is_sending: true, is_adopted, failures };
         self.notifier = (seconds > 0).then_some(notifier);
@@ -169,17 +174,17 @@ impl Notification {
         let via = format!("SIP/2.0/{} {host};branch={branch};rport", flow.transport.via_token());
         let request = self.dialog.request(Method::Notify, via, Some(&contact(flow, host)), 70);
         let standing = match (&self.state, self.seconds) {
-            (State::Forbidden, _) => "terminated;reason=noresource".to_owned(),
-            (State::Deactivated, _) => "terminated;reason=deactivated".to_owned(),
+            (NotifyState::Forbidden, _) => "terminated;reason=noresource".to_owned(),
+            (NotifyState::Deactivated, _) => "terminated;reason=deactivated".to_owned(),
             (_, 0) => "terminated;reason=timeout".to_owned(),
             (_, seconds) => format!("active;expires={seconds}"),
         };
         let request = request.header(Name::Event, &self.event).header(Name::SubscriptionState, standing);
         let (content_type, body) = match &self.state {
-            State::Dialog(state) => (DIALOG_INFO, lamp(&self.entity, version, state.as_ref(), host)),
-            State::Mailbox(summary) => (Summary::CONTENT_TYPE, summary.to_string()),
-            State::Presence(presence) => (Presence::CONTENT_TYPE, presence.document(&self.entity)),
-            State::Forbidden | State::Deactivated => return request.finish(),
+            NotifyState::Dialog(state) => (DIALOG_INFO, lamp(&self.entity, version, state.as_ref(), host)),
+            NotifyState::Mailbox(summary) => (MwiSummary::CONTENT_TYPE, summary.to_string()),
+            NotifyState::Presence(presence) => (Presence::CONTENT_TYPE, presence.document(&self.entity)),
+            NotifyState::Forbidden | NotifyState::Deactivated => return request.finish(),
         };
         request.finish_with(content_type, body.as_bytes())
     }
@@ -187,10 +192,10 @@ impl Notification {
 
 fn lamp(entity: &str, version: u32, state: Option<&BlfState>, host: &str) -> String {
     let progress = match state.map(|state| state.engaged) {
-        None => Progress::Terminated,
-        Some(Engaged::Calls) => Progress::Proceeding,
-        Some(Engaged::Rings) => Progress::Early,
-        Some(Engaged::Talks) => Progress::Confirmed,
+        None => DialogState::Terminated,
+        Some(EngagementState::Calls) => DialogState::Proceeding,
+        Some(EngagementState::Rings) => DialogState::Early,
+        Some(EngagementState::Talks) => DialogState::Confirmed,
     };
     let body = dialog_info(entity, version, progress);
     let Some((call_id, tag)) = state.and_then(|state| state.pickup.as_ref()?.split_once(' ')) else { return body };

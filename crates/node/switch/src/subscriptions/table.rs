@@ -1,6 +1,6 @@
 //! The records of all subscriptions and publications. Any node may write one, and the highest version wins.
 
-use super::subscription::{Notification, State, Subscription};
+use super::subscription::{Notification, NotifyState, Subscription};
 use messaging::Presence;
 use placement::NodeId;
 use primitives::clock::Instant;
@@ -16,7 +16,7 @@ const MAX_PER_USER: usize = 1_000;
 /// The most records, including the copies.
 const MAX_RECORDS: usize = 200_000;
 /// How long an ended record is kept, so that other nodes learn of its end and no retransmission revives it.
-const KEPT: Duration = Duration::from_secs(32);
+const TOMBSTONE_TTL: Duration = Duration::from_secs(32);
 /// A takeover outranks what the former node writes while it is cut off, such as the end after a failed NOTIFY.
 const TAKEOVER_GENERATIONS: u64 = 1_000;
 
@@ -28,10 +28,10 @@ pub(super) struct Record {
     /// The node that wrote this generation.
     pub(super) holder: NodeId,
     pub(super) until: Instant,
-    pub(super) content: Content,
+    pub(super) content: RecordContent,
 }
 
-pub(super) enum Content {
+pub(super) enum RecordContent {
     Subscription(Box<Subscription>),
     /// Of a user's publications, the one that was modified last has the highest rank.
     Publication {
@@ -42,11 +42,11 @@ pub(super) enum Content {
 
 impl Record {
     pub(super) fn subscription(&self) -> Option<&Subscription> {
-        if let Content::Subscription(subscription) = &self.content { Some(subscription) } else { None }
+        if let RecordContent::Subscription(subscription) = &self.content { Some(subscription) } else { None }
     }
 
     pub(super) fn subscription_mut(&mut self) -> Option<&mut Subscription> {
-        if let Content::Subscription(subscription) = &mut self.content { Some(subscription) } else { None }
+        if let RecordContent::Subscription(subscription) = &mut self.content { Some(subscription) } else { None }
     }
 
     /// The time until it expires, rounded up.
@@ -57,7 +57,7 @@ impl Record {
 }
 
 #[derive(Default)]
-pub(super) struct Table {
+pub(super) struct SubscriptionTable {
     /// By ID, each with the number of its last change.
     records: FxHashMap<u64, (u64, Record)>,
     by_owner: FxHashMap<Name, Vec<u64>>,
@@ -67,7 +67,7 @@ pub(super) struct Table {
     held: usize,
 }
 
-impl Table {
+impl SubscriptionTable {
     pub(super) fn is_empty(&self) -> bool {
         self.records.is_empty()
     }
@@ -91,8 +91,10 @@ impl Table {
     pub(super) fn published(&self, user: &str, now: Instant) -> Option<(u64, &Presence)> {
         // Publications come first, so the user's subscriptions are not visited.
         let all = self.owned_by(user).map_while(|(id, record)| match &record.content {
-            Content::Publication { rank, presence } => Some((now < record.until).then_some((*rank, id, presence))),
-            Content::Subscription(_) => None,
+            RecordContent::Publication { rank, presence } => {
+                Some((now < record.until).then_some((*rank, id, presence)))
+            }
+            RecordContent::Subscription(_) => None,
         });
         all.flatten().max_by_key(|(rank, id, _)| (*rank, *id)).map(|(rank, _, presence)| (rank, presence))
     }
@@ -146,9 +148,9 @@ impl Table {
         self.by_change.insert(self.changes, id);
     }
 
-    pub(super) fn begin_notify(&mut self, id: u64, state: State, now: Instant) -> Option<Notification> {
+    pub(super) fn begin_notify(&mut self, id: u64, state: NotifyState, now: Instant) -> Option<Notification> {
         self.update(id, |record| {
-            if matches!(state, State::Forbidden | State::Deactivated) {
+            if matches!(state, NotifyState::Forbidden | NotifyState::Deactivated) {
                 record.until = now;
             }
             let (subscriber, seconds) = (record.owner.clone(), record.seconds_left(now));
@@ -170,7 +172,7 @@ impl Table {
         let mut orphans = Vec::new();
         self.held = 0;
         self.records.retain(|id, (change, record)| {
-            if now.since(record.until) < KEPT {
+            if now.since(record.until) < TOMBSTONE_TTL {
                 let is_copy = now < record.until && record.subscription().is_some_and(|it| it.notifier.is_none());
                 orphans.extend((is_copy && is_orphan(record)).then_some(*id));
                 self.held += usize::from(record.holder == me);

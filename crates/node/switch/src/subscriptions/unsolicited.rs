@@ -3,13 +3,13 @@
 //! The node that serves a user's registration sends both: when they change, when a phone registers, and when it has
 //! acquired the shard, because the former node may have failed before sending them.
 
-use super::subscription::{Package, contact};
+use super::subscription::{EventPackage, contact};
 use super::{Subscriptions, mailbox};
 use crate::cluster::ShardOwner;
 use crate::registrations::{self, Mwi, user_aor};
 use crate::{random, texts};
 use ::call::input::Hop;
-use messaging::{Notice, Summary};
+use messaging::{MwiSummary, Notice};
 use placement::shard_of;
 use rustc_hash::{FxHashMap, FxHashSet};
 use schema::{Name as UserName, User};
@@ -22,7 +22,7 @@ use tokio::time::Instant;
 /// The most users whose phones are updated at a time.
 const MAX_PARALLEL: usize = 1_000;
 /// The delay before a failed update is repeated, and before a new shard is checked, so that its calls go first.
-const RETRY: Duration = Duration::from_secs(5);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 
 impl Subscriptions {
     pub(super) async fn update_phones(self: &Arc<Self>) -> String {
@@ -30,7 +30,7 @@ impl Subscriptions {
         let (mut notices, mut shards) = (tables.notices(), tables.cluster_watch());
         let (mut running, mut busy) = (JoinSet::new(), FxHashSet::<UserName>::default());
         let (mut checked, mut failed) = (FxHashMap::default(), FxHashMap::<UserName, Mwi>::default());
-        let mut retry_at = Some(Instant::now() + RETRY);
+        let mut retry_at = Some(Instant::now() + RETRY_DELAY);
         loop {
             while busy.len() < MAX_PARALLEL
                 && let Some((user, mwi)) = updates.take(|user| !busy.contains(user))
@@ -63,7 +63,7 @@ impl Subscriptions {
                 }
                 () = updates.added.notified() => {}
             }
-            retry_at = retry_at.or_else(|| needs_retry.then(|| Instant::now() + RETRY));
+            retry_at = retry_at.or_else(|| needs_retry.then(|| Instant::now() + RETRY_DELAY));
         }
     }
 
@@ -105,7 +105,7 @@ impl Subscriptions {
             let phones: Vec<Hop> = hops.iter().filter(|hop| hop.flow.is_some_and(is_due)).cloned().collect();
             let body = mailbox(tables, name).unwrap_or_default().to_string();
             let mut sent =
-                self.notify_each(&user, &phones, "message-summary", Some((Summary::CONTENT_TYPE, body.as_bytes())));
+                self.notify_each(&user, &phones, "message-summary", Some((MwiSummary::CONTENT_TYPE, body.as_bytes())));
             // A binding that is dead must not delay the other phones' next update.
             sent.join_next().await;
             sent.detach_all();
@@ -117,7 +117,8 @@ impl Subscriptions {
     fn has_mwi(&self, user: &str, flow: &Flow) -> bool {
         let (table, now) = (self.table.lock(), supervise::now().mono);
         let mut active = table.owned_by(user).filter_map(|(_, it)| it.subscription().filter(|_| now < it.until));
-        active.any(|it| it.package == Package::MessageSummary && *it.user == *user && it.flow.remote == flow.remote)
+        active
+            .any(|it| it.package == EventPackage::MessageSummary && *it.user == *user && it.flow.remote == flow.remote)
     }
 
     /// Sends a NOTIFY outside any dialog to all of a user's phones, and returns how many have accepted it.

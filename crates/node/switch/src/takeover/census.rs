@@ -4,13 +4,13 @@
 //! pool what they know. They list parties rather than count them, because a PBX has calls on several nodes. Each list has
 //! only the lowest hashes, which select the same uniform sample on every node.
 
-use super::TIMEOUT;
+use super::REQUEST_TIMEOUT;
 use super::records::others;
 use crate::calls::Calls;
-use crate::cluster::Wire as _;
-use crate::replication::wire::{Census, Known, Message, NodeIncarnation};
+use crate::cluster::WireFormat as _;
+use crate::replication::wire::{Census, ClaimsAnswer, Message, NodeIncarnation};
 use ::call::CallId;
-use mesh::Kind;
+use mesh::MessageKind;
 use placement::Liveness;
 use sip::Flow;
 use siphasher::sip::SipHasher13;
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 /// The most parties in a list, and in the sample that decides.
-pub(super) const SAMPLE: usize = 1_024;
+pub(super) const MAX_SAMPLE_PARTIES: usize = 1_024;
 
 /// Identifies a party by its flow on the fenced node. `takeover.proto` fixes the form.
 pub(super) fn hash(Flow { transport, local, remote, connection, edge }: Flow) -> u64 {
@@ -27,12 +27,14 @@ pub(super) fn hash(Flow { transport, local, remote, connection, edge }: Flow) ->
 }
 
 /// Asks all other nodes that are in service about `calls` at once. Those that do not reply are left out.
-pub(super) async fn ask_all(here: &Arc<Calls>, calls: &[CallId]) -> Vec<Known> {
+pub(super) async fn ask_all(here: &Arc<Calls>, calls: &[CallId]) -> Vec<ClaimsAnswer> {
     let (replicated, mut queries) = (here.cluster.replicated(), JoinSet::new());
     for member in others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && here.cluster.is_up(it.id)) {
         let query = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
         let (here, node) = (Arc::clone(here), member.id);
-        queries.spawn(async move { Known::decode(&here.cluster.ask(node, Kind::Checkpoint, query, TIMEOUT).await?) });
+        queries.spawn(async move {
+            ClaimsAnswer::decode(&here.cluster.ask(node, MessageKind::Checkpoint, query, REQUEST_TIMEOUT).await?)
+        });
     }
     queries.join_all().await.into_iter().flatten().collect()
 }
@@ -53,8 +55,8 @@ fn shows_failure(censuses: impl Iterator<Item = Census>) -> bool {
         }
         has_failed_over.extend(failed_over.into_iter().map(|party| (party, true)));
     }
-    let failed_over = has_failed_over.values().take(SAMPLE).filter(|has| **has).count();
-    failed_over > 1 && 4 * failed_over >= has_failed_over.len().min(SAMPLE)
+    let failed_over = has_failed_over.values().take(MAX_SAMPLE_PARTIES).filter(|has| **has).count();
+    failed_over > 1 && 4 * failed_over >= has_failed_over.len().min(MAX_SAMPLE_PARTIES)
 }
 
 #[cfg(test)]
@@ -64,7 +66,7 @@ mod tests {
     /// Takes the missing and the failed-over parties of each node.
     fn is_down(nodes: &[[&[u64]; 2]]) -> bool {
         let former = NodeIncarnation { node: 1, incarnation: 1 };
-        let listed = |parties: &[u64]| parties.iter().copied().take(SAMPLE).collect();
+        let listed = |parties: &[u64]| parties.iter().copied().take(MAX_SAMPLE_PARTIES).collect();
         let census =
             |[missing, left]: &[&[u64]; 2]| Census { former, missing: listed(missing), failed_over: listed(left) };
         shows_failure(nodes.iter().map(census))

@@ -5,20 +5,20 @@
 //! call has two owners ([`super::successors`] has the one exception). Channels are counted at once, before the trunk's
 //! leader releases the failed node's quota; the re-INVITEs are paced.
 
-use super::secondary_replicas::{SecondCopies, Verdict, verdict_on_primary};
-use super::successors::{Choices, Chooser, Successor};
-use super::{TIMEOUT, ports};
+use super::secondary_replicas::{ReplicaVerdict, SecondaryReplicas, verdict_on_primary};
+use super::successors::{Successor, SuccessorChoices, SuccessorChooser};
+use super::{REQUEST_TIMEOUT, ports};
 use crate::calls::Calls;
-use crate::calls::message::{CallMessage, Move};
+use crate::calls::message::{CallMessage, MoveStep};
 use crate::calls::slot::CallSlot;
-use crate::cluster::Wire as _;
-use crate::replication::store::Entry;
-use crate::replication::wire::{Kept, Known, Message, NodeIncarnation, Piece, Timed};
-use crate::transport::Handling;
-use ::call::effect::Moved;
+use crate::cluster::WireFormat as _;
+use crate::replication::store::ReplicaEntry;
+use crate::replication::wire::{ClaimsAnswer, KeepAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage};
+use crate::transport::DispatchMode;
+use ::call::effect::TakeoverResponse;
 use ::call::{Call, CallId};
-use ::trunk::pacing::{self, Pacer, Priority, Requests};
-use mesh::Kind;
+use ::trunk::pacing::{self, Pacer, Priority, TakeoverRequests};
+use mesh::MessageKind;
 use parking_lot::Mutex;
 use placement::{Cluster as Replicated, NodeId};
 use primitives::clock::Instant;
@@ -34,19 +34,19 @@ use trace::MoveReason;
 /// The target size of one inter-node message that hands over checkpoints, in bytes.
 const MESSAGE_BYTES: usize = 256 << 10;
 /// The most calls listed in one query to another node.
-const ASKED: usize = 1_024;
+const CALLS_PER_QUERY: usize = 1_024;
 /// The jitter, in milliseconds, that spreads out the first re-INVITEs when several nodes take over one node's calls.
 const JITTER_MS: u64 = 40;
 /// The polling interval of the pacer, which limits the rate of takeover re-INVITEs.
-const PACE: Duration = Duration::from_millis(10);
+const PACER_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A failed node's call is not taken over if its last checkpoint or keepalive is this much older than that node's last
 /// message. The call has then presumably ended, and the request to delete its checkpoint was lost. In doubtful cases
 /// the parties' responses decide.
-const STALE: Duration = Duration::from_secs(15);
+const MAX_CHECKPOINT_AGE: Duration = Duration::from_secs(15);
 /// A failed node's unanswered call is not routed again if it has had no update for this long, because it may have been
 /// answered or cancelled meanwhile.
-pub(super) const STALE_SETUP: Duration = Duration::from_secs(6);
+pub(super) const MAX_SETUP_AGE: Duration = Duration::from_secs(6);
 
 /// The result of trying to take over a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -63,7 +63,7 @@ enum ClaimOutcome {
 }
 
 /// A call that is about to be taken over.
-pub(super) struct Restored {
+pub(super) struct RestoredCall {
     pub(super) call: Box<Call>,
     pub(super) slot: Arc<CallSlot>,
     /// A message that the call gets right after its takeover.
@@ -72,7 +72,7 @@ pub(super) struct Restored {
     pub(super) since: Instant,
 }
 
-impl Restored {
+impl RestoredCall {
     pub(super) fn new(here: &Calls, call: Box<Call>) -> Self {
         Self { slot: Arc::new(slot_for(here, &call)), call, first: None, since: supervise::now().mono }
     }
@@ -95,7 +95,7 @@ pub(super) fn count_channels(here: &Calls, slot: &CallSlot, call: &Call) {
 }
 
 /// A taken-over call that is queued until the pacer lets it send its re-INVITEs.
-struct Orphan {
+struct PacedCall {
     id: CallId,
     call: Box<Call>,
     slot: Arc<CallSlot>,
@@ -107,7 +107,7 @@ struct Orphan {
 
 /// A failed node's call whose replica on this node may be redundant, and the nodes to ask whether they have
 /// already taken it over.
-struct Doubtful {
+struct UncertainCall {
     call: CallId,
     /// The epoch of the call's shard.
     epoch: u32,
@@ -116,7 +116,7 @@ struct Doubtful {
 
 /// Takeovers in progress on this node.
 pub(super) struct Claims {
-    waiting: Mutex<Pacer<Orphan>>,
+    waiting: Mutex<Pacer<PacedCall>>,
     /// The IDs of the taken-over calls that are queued to send their re-INVITEs.
     names: Mutex<FxHashSet<CallId>>,
     is_pacing: AtomicBool,
@@ -124,8 +124,8 @@ pub(super) struct Claims {
     handing: Mutex<FxHashSet<NodeIncarnation>>,
     /// The failed nodes, by incarnation, about whose calls this node is currently querying other nodes.
     asking: Mutex<FxHashSet<NodeIncarnation>>,
-    second_copies: Mutex<SecondCopies>,
-    choices: Choices,
+    second_copies: Mutex<SecondaryReplicas>,
+    choices: SuccessorChoices,
 }
 
 impl Default for Claims {
@@ -137,7 +137,7 @@ impl Default for Claims {
             handing: Mutex::default(),
             asking: Mutex::default(),
             second_copies: Mutex::default(),
-            choices: Choices::default(),
+            choices: SuccessorChoices::default(),
         }
     }
 }
@@ -177,11 +177,11 @@ impl Claims {
                     }),
                 };
                 match verdict {
-                    Verdict::Wait => {}
-                    Verdict::Give => due.push(call),
-                    Verdict::Ask(mut nodes) => {
+                    ReplicaVerdict::Wait => {}
+                    ReplicaVerdict::Give => due.push(call),
+                    ReplicaVerdict::Ask(mut nodes) => {
                         nodes.extend(here.cluster.reach.hosts().into_iter().filter(|host| here.cluster.is_up(*host)));
-                        doubtful.push(Doubtful { call, epoch: shard.epoch, nodes });
+                        doubtful.push(UncertainCall { call, epoch: shard.epoch, nodes });
                     }
                 }
             }
@@ -205,7 +205,7 @@ impl Claims {
     fn give(&self, here: &Arc<Calls>, replicated: &Replicated, incarnation: NodeIncarnation, calls: Vec<CallId>) {
         let me = here.cluster.me();
         let mut others: BTreeMap<Successor, Vec<CallId>> = BTreeMap::new();
-        let (chooser, mut taken) = (Chooser::new(here), 0_u64);
+        let (chooser, mut taken) = (SuccessorChooser::new(here), 0_u64);
         for call in calls {
             match self.choices.successor(&chooser, incarnation, call) {
                 Some(Successor { node, is_substitute }) if node == me => {
@@ -246,7 +246,7 @@ impl Claims {
         &self,
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
-        entries: Vec<(CallId, Entry)>,
+        entries: Vec<(CallId, ReplicaEntry)>,
         is_substitute: bool,
     ) -> Vec<CallId> {
         let mut not = Vec::new();
@@ -265,7 +265,7 @@ impl Claims {
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
         id: CallId,
-        entry: &Entry,
+        entry: &ReplicaEntry,
         is_substitute: bool,
     ) -> ClaimOutcome {
         let now = supervise::now().mono;
@@ -281,7 +281,7 @@ impl Claims {
     }
 
     /// Takes over a call, unless this node already has it.
-    fn take(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, id: CallId, entry: &Entry) -> ClaimOutcome {
+    fn take(&self, here: &Arc<Calls>, incarnation: NodeIncarnation, id: CallId, entry: &ReplicaEntry) -> ClaimOutcome {
         let now = supervise::now();
         let silent = here.takeover.last_heard(incarnation.node).since(entry.alive);
         // The failed node may itself only have waited for another.
@@ -294,7 +294,7 @@ impl Claims {
             }
             // An instance from this node's previous incarnation must be dropped first.
             if place.slot().is_of_former_incarnation(here.cluster.incarnation()) {
-                place.hand(here, id, CallMessage::Move(Move::GiveUp), Handling::Queued);
+                place.hand(here, id, CallMessage::Move(MoveStep::GiveUp), DispatchMode::Queued);
                 return ClaimOutcome::NotYet;
             }
             // A drained call is returning while this node still relays its media, which will end shortly.
@@ -318,7 +318,7 @@ impl Claims {
         if is_ringing && !call.caller_has_dialog() && records.waiting_duration_ms(id) > Some(0) {
             return ClaimOutcome::Never;
         }
-        let is_stale = silent > STALE || is_ringing && age > STALE_SETUP;
+        let is_stale = silent > MAX_CHECKPOINT_AGE || is_ringing && age > MAX_SETUP_AGE;
         if !is_stale && !ports::admit(here, incarnation, &call, age) {
             return ClaimOutcome::NotYet;
         }
@@ -326,13 +326,16 @@ impl Claims {
         if is_stale {
             tracing::debug!(call = %id, ?silent, "takeover: skipping a call of a failed node; its checkpoint is so old that the call has probably ended");
             metrics::counter!("tandem_takeover_calls_total", "result" => "stale").increment(1);
-            if is_ringing && silent <= STALE && !here.takeover.postponed.insert(here, incarnation, &call, entry) {
+            if is_ringing
+                && silent <= MAX_CHECKPOINT_AGE
+                && !here.takeover.postponed.insert(here, incarnation, &call, entry)
+            {
                 super::reclaim::end_unseen(here, *call, entry.alive);
             }
             return ClaimOutcome::Never;
         }
         if !here.takeover.postponed.insert(here, incarnation, &call, entry) {
-            self.enqueue(here, incarnation, Restored::new(here, call), entry, is_ringing);
+            self.enqueue(here, incarnation, RestoredCall::new(here, call), entry, is_ringing);
         }
         ClaimOutcome::Now
     }
@@ -342,8 +345,8 @@ impl Claims {
         &self,
         here: &Arc<Calls>,
         incarnation: NodeIncarnation,
-        Restored { mut call, slot, first, since }: Restored,
-        entry: &Entry,
+        RestoredCall { mut call, slot, first, since }: RestoredCall,
+        entry: &ReplicaEntry,
         is_ringing: bool,
     ) {
         let (id, now) = (call.id(), supervise::now());
@@ -360,7 +363,7 @@ impl Claims {
         let alive = reach.lost_since(incarnation.node).map_or(entry.alive, |since| since.min(entry.alive));
         // A closed SIP port shows that the machine has outlived the process.
         if has_failed && here.takeover.health.is_running(incarnation.node) == Some(false) {
-            call.adopt_audio_after_crash(now, alive, relay::AFTER_CRASH);
+            call.adopt_audio_after_crash(now, alive, relay::CRASH_FORWARDING_PERIOD);
         } else {
             call.adopt_audio(now, (has_failed || reach.is_unreachable(incarnation.node)).then_some(alive));
         }
@@ -368,7 +371,8 @@ impl Claims {
         here.replication.renew(here, id, &slot, &entry.waiting_for(None), alive);
         slot.replica(|replica| replica.came(alive));
         let not_before = since + Duration::from_millis(id.call % JITTER_MS);
-        let requests = Requests { call: id.call, peers: call.peers(), is_ringing: !call.is_answered(), not_before };
+        let requests =
+            TakeoverRequests { call: id.call, peers: call.peers(), is_ringing: !call.is_answered(), not_before };
         let is_silent = is_ringing || call.is_relayed() && (has_failed || reach.is_unreachable(incarnation.node));
         let priority = match (call.is_emergency(), is_silent) {
             (true, _) => Priority::Emergency,
@@ -376,7 +380,7 @@ impl Claims {
             (false, false) => Priority::Audible,
         };
         self.names.lock().insert(id);
-        self.waiting.lock().push(Orphan { id, call, slot, first, alive, is_ringing }, priority, requests);
+        self.waiting.lock().push(PacedCall { id, call, slot, first, alive, is_ringing }, priority, requests);
         self.pace(here);
     }
 
@@ -408,7 +412,7 @@ impl Claims {
                 let now = supervise::now().mono;
                 let due = claims.waiting.lock().due(now);
                 for orphan in due {
-                    let Orphan { id, call, slot, first, alive, is_ringing } = orphan;
+                    let PacedCall { id, call, slot, first, alive, is_ringing } = orphan;
                     let adopt = async { here.adopt(id, Arc::clone(&slot), call, alive).is_ok() };
                     if supervise::catch_panic("takeover", adopt).await != Some(true) {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "refused").increment(1);
@@ -423,7 +427,7 @@ impl Claims {
                         metrics::counter!("tandem_takeover_calls_total", "result" => "ringing").increment(1);
                     }
                     if let Some((message, place)) = first.zip(here.directory.find(id)) {
-                        place.hand(&here, id, message, Handling::Queued);
+                        place.hand(&here, id, message, DispatchMode::Queued);
                     }
                     claims.names.lock().remove(&id);
                 }
@@ -434,7 +438,7 @@ impl Claims {
                         return;
                     }
                 }
-                tokio::time::sleep(PACE).await;
+                tokio::time::sleep(PACER_INTERVAL).await;
             }
         });
     }
@@ -445,10 +449,10 @@ impl Claims {
     }
 
     /// Reports a peer's response to a takeover re-INVITE to the pacer, which adapts the rate of further takeovers.
-    pub(super) fn on_response(&self, now: Instant, id: CallId, peer: SocketAddr, outcome: Moved) {
+    pub(super) fn on_response(&self, now: Instant, id: CallId, peer: SocketAddr, outcome: TakeoverResponse) {
         let response = match outcome {
-            Moved::Answered | Moved::Gone => pacing::PeerResponse::Well,
-            Moved::Busy | Moved::Silent => pacing::PeerResponse::Badly,
+            TakeoverResponse::Answered | TakeoverResponse::Gone => pacing::PeerResponse::Success,
+            TakeoverResponse::Busy | TakeoverResponse::Silent => pacing::PeerResponse::Failure,
         };
         self.waiting.lock().on_response(now, id.call, peer, response);
     }
@@ -461,17 +465,17 @@ impl Claims {
 
 /// Queries other nodes about calls whose replicas here may be redundant. Drops the calls that a node has taken
 /// over, and returns those that none has. A node that does not reply is queried again on the next scan.
-async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: Vec<Doubtful>) -> Vec<CallId> {
+async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: Vec<UncertainCall>) -> Vec<CallId> {
     let mut questions: BTreeMap<NodeId, Vec<CallId>> = BTreeMap::new();
-    for Doubtful { call, nodes, .. } in &doubtful {
+    for UncertainCall { call, nodes, .. } in &doubtful {
         nodes.iter().for_each(|node| questions.entry(*node).or_default().push(*call));
     }
     let mut stay = FxHashSet::default();
     for (node, calls) in questions {
-        for calls in calls.chunks(ASKED) {
+        for calls in calls.chunks(CALLS_PER_QUERY) {
             let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-            let answer = here.cluster.ask(node, Kind::Checkpoint, message, TIMEOUT).await;
-            let Some(Known { taken, postponed, .. }) = answer.as_deref().and_then(Known::decode) else {
+            let answer = here.cluster.ask(node, MessageKind::Checkpoint, message, REQUEST_TIMEOUT).await;
+            let Some(ClaimsAnswer { taken, postponed, .. }) = answer.as_deref().and_then(ClaimsAnswer::decode) else {
                 stay.extend(calls.iter().copied());
                 continue;
             };
@@ -483,7 +487,7 @@ async fn last_copies(here: &Arc<Calls>, incarnation: NodeIncarnation, doubtful: 
     }
     // If the shard has moved meanwhile, yet another node may have taken the call over.
     let replicated = here.cluster.replicated();
-    let is_last = |doubtful: &Doubtful| {
+    let is_last = |doubtful: &UncertainCall| {
         !stay.contains(&doubtful.call) && replicated.shard(doubtful.call.shard).epoch == doubtful.epoch
     };
     doubtful.into_iter().filter(is_last).map(|doubtful| doubtful.call).collect()
@@ -504,15 +508,15 @@ async fn hand_on(here: &Arc<Calls>, incarnation: NodeIncarnation, successor: Suc
             }
             count += 1;
         }
-        let sent: Vec<CallId> = pieces.iter().map(|piece: &Piece| piece.call).collect();
+        let sent: Vec<CallId> = pieces.iter().map(|piece: &ReplicaUpdate| piece.call).collect();
         let message = if successor.is_substitute {
             Message::Substitute { incarnation, pieces }
         } else {
             Message::Inherit { incarnation, pieces }
         };
-        let message = Timed::new(&here.cluster, now, message);
-        let answer = here.cluster.ask(successor.node, Kind::Checkpoint, message, TIMEOUT).await;
-        let Some(Kept { not }) = answer.as_deref().and_then(Kept::decode) else { return };
+        let message = TimedMessage::new(&here.cluster, now, message);
+        let answer = here.cluster.ask(successor.node, MessageKind::Checkpoint, message, REQUEST_TIMEOUT).await;
+        let Some(KeepAnswer { not }) = answer.as_deref().and_then(KeepAnswer::decode) else { return };
         for call in sent {
             if not.contains(&call) {
                 choices.refused(incarnation, call);

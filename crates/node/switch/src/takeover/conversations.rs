@@ -6,19 +6,19 @@
 
 use super::census::ask_all;
 use crate::calls::Calls;
-use crate::replication::wire::{Known, LinkedCall, NodeIncarnation};
+use crate::replication::wire::{ClaimsAnswer, LinkedCall, NodeIncarnation};
 use ::call::CallId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 /// The fewest reachable parties for which a takeover is worth losing the others.
-pub(super) const ENOUGH: u32 = 2;
+pub(super) const MIN_REACHABLE_PARTIES: u32 = 2;
 /// The most calls listed in one query. Each may have 64 links.
-const PAGE: usize = 256;
+const CALLS_PER_QUERY: usize = 256;
 
 /// What a postponed call should do about its conversation.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum ConversationVerdict {
     Wait,
     /// Enough parties are reachable, including all of its own, which can tell whether the conversation has ended.
     Lead,
@@ -42,17 +42,17 @@ impl Conversations {
         let wanted =
             Vec::from_iter(BTreeSet::from_iter(known.flat_map(|it| it.links.iter().copied().chain([it.call]))));
         *self = Self::default();
-        for calls in wanted.chunks(PAGE) {
+        for calls in wanted.chunks(CALLS_PER_QUERY) {
             let mut replies = ask_all(here, calls).await;
             replies.push(here.takeover.known(here, NodeIncarnation::of(&here.cluster), calls));
-            for Known { taken, linked, .. } in replies {
+            for ClaimsAnswer { taken, linked, .. } in replies {
                 self.running.extend(taken);
                 self.postponed.extend(linked.into_iter().map(|it| (it.call, it)));
             }
         }
     }
 
-    pub(super) fn verdict(&self, own: &LinkedCall) -> Verdict {
+    pub(super) fn verdict(&self, own: &LinkedCall) -> ConversationVerdict {
         let (mut seen, mut unvisited) = (BTreeSet::from([own.call]), vec![own]);
         let (mut reachable, mut has_missing, mut is_complete) = (0_u32, false, true);
         while let Some(call) = unvisited.pop() {
@@ -61,36 +61,36 @@ impl Conversations {
             for link in call.links.iter().filter(|link| seen.insert(**link)) {
                 match self.postponed.get(link) {
                     Some(other) => unvisited.push(other),
-                    None if self.running.contains(link) => return Verdict::Follow,
+                    None if self.running.contains(link) => return ConversationVerdict::Follow,
                     None => is_complete = false,
                 }
             }
         }
         let may_lead = own.missing == 0 && own.reachable > 0;
         match is_complete {
-            _ if may_lead && reachable >= ENOUGH => Verdict::Lead,
-            true if may_lead && !has_missing => Verdict::Lead,
-            true => Verdict::Wait,
-            false => Verdict::Unknown,
+            _ if may_lead && reachable >= MIN_REACHABLE_PARTIES => ConversationVerdict::Lead,
+            true if may_lead && !has_missing => ConversationVerdict::Lead,
+            true => ConversationVerdict::Wait,
+            false => ConversationVerdict::Unknown,
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::Verdict::{Follow, Lead, Unknown, Wait};
+    use super::ConversationVerdict::{Follow, Lead, Unknown, Wait};
     use super::*;
 
-    const RUNNING: u64 = 8;
-    const LOST: u64 = 9;
+    const RUNNING_CALL: u64 = 8;
+    const LOST_CALL: u64 = 9;
 
     /// Takes the reachable and the missing parties of each call, and its links by index.
-    fn verdicts(calls: &[(u32, u32, &[u64])]) -> Vec<Verdict> {
+    fn verdicts(calls: &[(u32, u32, &[u64])]) -> Vec<ConversationVerdict> {
         let id = |call| CallId { call, ..CallId::default() };
         let postponed = (0..).map(id).zip(calls).map(|(call, &(reachable, missing, links))| {
             (call, LinkedCall { call, links: links.iter().copied().map(id).collect(), reachable, missing })
         });
-        let all = Conversations { postponed: postponed.collect(), running: [id(RUNNING)].into() };
+        let all = Conversations { postponed: postponed.collect(), running: [id(RUNNING_CALL)].into() };
         all.postponed.values().map(|call| all.verdict(call)).collect()
     }
 
@@ -98,7 +98,7 @@ mod tests {
     fn chain_of_transfers_waits_for_both_ends() {
         assert_eq!(verdicts(&[(1, 0, &[1]), (0, 0, &[0, 2]), (0, 1, &[1])]), [Wait; 3]);
         assert_eq!(verdicts(&[(1, 0, &[1]), (0, 0, &[0, 2]), (1, 0, &[1])]), [Lead, Wait, Lead]);
-        assert_eq!(verdicts(&[(0, 0, &[RUNNING, 1]), (0, 1, &[0])]), [Follow; 2]);
+        assert_eq!(verdicts(&[(0, 0, &[RUNNING_CALL, 1]), (0, 1, &[0])]), [Follow; 2]);
     }
 
     #[test]
@@ -114,6 +114,6 @@ mod tests {
 
     #[test]
     fn unreported_call_may_have_a_missing_party() {
-        assert_eq!(verdicts(&[(1, 0, &[LOST])]), [Unknown]);
+        assert_eq!(verdicts(&[(1, 0, &[LOST_CALL])]), [Unknown]);
     }
 }

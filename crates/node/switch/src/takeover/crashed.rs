@@ -65,7 +65,7 @@ async fn end_decided(here: &Arc<Calls>, calls: Vec<CrashedCall>) -> Vec<CrashedC
     if here.cluster.parts() == 1 {
         statuses.resize(calls.len(), TakeoverStatus::Unclaimed);
     } else if here.cluster.holds_lease(supervise::now().mono) {
-        for page in calls.chunks(reclaim::PAGE) {
+        for page in calls.chunks(reclaim::CALLS_PER_QUERY) {
             statuses.extend(reclaim::locate(here, &Vec::from_iter(page.iter().map(|it| (it.id, it.takeovers)))).await);
         }
     } else {

@@ -4,16 +4,16 @@
 //! A call moves only while it is idle. Once its state is serialised it sends nothing more from here, and it resumes
 //! only when it is certain that no other node has it.
 
-use super::successors::{Chooser, Successor};
-use super::{TIMEOUT, records};
+use super::successors::{Successor, SuccessorChooser};
+use super::{REQUEST_TIMEOUT, records};
 use crate::calls::Calls;
 use crate::calls::call_ref::CallRef;
-use crate::calls::message::{CallMessage, Move};
-use crate::cluster::Wire as _;
-use crate::replication::wire::{Kept, Message, NodeIncarnation, Piece, Timed, UpdateKind};
+use crate::calls::message::{CallMessage, MoveStep};
+use crate::cluster::WireFormat as _;
+use crate::replication::wire::{KeepAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage, UpdateKind};
 use ::call::CallId;
 use bytes::Bytes;
-use mesh::Kind;
+use mesh::MessageKind;
 use placement::{Liveness, NodeId};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -21,11 +21,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 /// The number of calls that a draining node moves per batch.
-const AT_ONCE: usize = 20;
+const CALLS_PER_BATCH: usize = 20;
 /// The same for a node that has lost its uplink. The checkpoints must fit into one message.
-const URGENT_BATCH: usize = 50;
+const CALLS_PER_URGENT_BATCH: usize = 50;
 /// Pause between batches, which limits the rate to 200 calls per second.
-const PAUSE: Duration = Duration::from_millis(100);
+const BATCH_PAUSE: Duration = Duration::from_millis(100);
 
 /// Ensures that only one drain pass runs at a time.
 #[derive(Default)]
@@ -56,7 +56,11 @@ fn is_draining(here: &Calls) -> bool {
 async fn move_all(here: &Arc<Calls>) {
     let calls: Vec<_> = (0..here.directory.parts()).flat_map(|part| here.directory.part(part)).collect();
     // Calls without an uplink are silent, so only the nodes that take them over set the pace.
-    let (batch, pause) = if here.cluster.has_lost_uplink() { (URGENT_BATCH, Duration::ZERO) } else { (AT_ONCE, PAUSE) };
+    let (batch, pause) = if here.cluster.has_lost_uplink() {
+        (CALLS_PER_URGENT_BATCH, Duration::ZERO)
+    } else {
+        (CALLS_PER_BATCH, BATCH_PAUSE)
+    };
     for calls in calls.chunks(batch) {
         if !is_draining(here) {
             return;
@@ -70,7 +74,7 @@ async fn move_all(here: &Arc<Calls>) {
 /// Moves those of the given calls that can move now. Returns whether there were any.
 async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
     let (me, replicated) = (here.cluster.me(), here.cluster.replicated());
-    let chooser = Chooser::new(here);
+    let chooser = SuccessorChooser::new(here);
     let mut by_owner: BTreeMap<Successor, Vec<(CallId, CallRef, Bytes)>> = BTreeMap::new();
     let is_full = |node| here.cluster.reach.report_matches(node, |report| report.is_full);
     let (are_all_full, is_lost) = (here.cluster.in_service().into_iter().all(is_full), here.cluster.has_lost_uplink());
@@ -81,7 +85,7 @@ async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
         let Some(state) = pack(call).await else { continue };
         let successor = chooser.successor(owner, *id, &state);
         if successor.node == me {
-            call.cast(CallMessage::Move(Move::Stay));
+            call.cast(CallMessage::Move(MoveStep::Stay));
         } else {
             by_owner.entry(successor).or_default().push((*id, call.clone(), state));
         }
@@ -96,7 +100,7 @@ async fn move_some(here: &Arc<Calls>, calls: &[(CallId, CallRef)]) -> bool {
 /// Serialises a call if it is idle. The call then stops sending.
 async fn pack(call: &CallRef) -> Option<Bytes> {
     let (reply, packed) = tokio::sync::oneshot::channel();
-    if !call.cast(CallMessage::Move(Move::Pack(reply.into()))) {
+    if !call.cast(CallMessage::Move(MoveStep::Pack(reply.into()))) {
         return None;
     }
     packed.await.ok().flatten()
@@ -106,7 +110,7 @@ async fn hand(here: &Arc<Calls>, successor: Successor, calls: Vec<(CallId, CallR
     let piece = |(call, _, bytes): &(CallId, CallRef, Bytes)| {
         // Each checkpoint was just taken and is the last that this node writes.
         let what = UpdateKind::State { number: u32::MAX, age_ms: 0, silent_ms: 0, bytes: bytes.clone() };
-        Piece { call: *call, what }
+        ReplicaUpdate { call: *call, what }
     };
     let (incarnation, pieces) = (NodeIncarnation::of(&here.cluster), calls.iter().map(piece).collect());
     let message = if successor.is_substitute {
@@ -114,15 +118,15 @@ async fn hand(here: &Arc<Calls>, successor: Successor, calls: Vec<(CallId, CallR
     } else {
         Message::Hand { incarnation, pieces }
     };
-    let message = Timed::new(&here.cluster, supervise::now().mono, message);
-    let answer = here.cluster.ask(successor.node, Kind::Checkpoint, message, TIMEOUT).await;
-    let known = answer.as_deref().and_then(Kept::decode).map(|kept| kept.not);
+    let message = TimedMessage::new(&here.cluster, supervise::now().mono, message);
+    let answer = here.cluster.ask(successor.node, MessageKind::Checkpoint, message, REQUEST_TIMEOUT).await;
+    let known = answer.as_deref().and_then(KeepAnswer::decode).map(|kept| kept.not);
     for (id, call, _) in calls {
         let has_left = match &known {
             Some(not) => !not.contains(&id),
             None => has_left(here, id).await,
         };
-        call.cast(CallMessage::Move(if has_left { Move::Left } else { Move::Stay }));
+        call.cast(CallMessage::Move(if has_left { MoveStep::Left } else { MoveStep::Stay }));
     }
 }
 
@@ -135,6 +139,6 @@ async fn has_left(here: &Arc<Calls>, id: CallId) -> bool {
         {
             return taken.contains(&id);
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(BATCH_PAUSE).await;
     }
 }

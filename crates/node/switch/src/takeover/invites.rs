@@ -8,11 +8,11 @@
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::directory::InviteKey;
-use crate::cluster::{Carried, Wire as _};
+use crate::cluster::{ForwardedMessage, WireFormat as _};
 use crate::dispatch::Dispatcher;
-use crate::replication::wire::{Message, NodeIncarnation, POSTPONES, TakenInvites};
+use crate::replication::wire::{Message, NodeIncarnation, POSTPONE_PROTOCOL, TakenInvites};
 use bytes::Bytes;
-use mesh::Kind;
+use mesh::MessageKind;
 use parking_lot::Mutex;
 use placement::Liveness;
 use primitives::clock::Instant;
@@ -27,33 +27,33 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// How long a caller retransmits: timer B (RFC 3261 §17.1.1.2).
-const REMEMBERED: Duration = Duration::from_secs(32);
+const RETRANSMISSION_WINDOW: Duration = Duration::from_secs(32);
 /// The longest that a starting node holds INVITEs back.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// The pause before the other nodes are asked again.
-const PAUSE: Duration = Duration::from_millis(20);
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 /// The most INVITEs that are held back. Further ones are dropped, and retransmitted.
 const MAX_HELD: usize = 4_096;
 
 #[derive(Default)]
-struct State {
+struct InviteFilterState {
     /// When each INVITE was taken over, by hash. The limit on stored checkpoints bounds it.
     taken: FxHashMap<u64, Instant>,
     /// Set while the other nodes are being asked.
-    held: Option<Vec<Carried>>,
+    held: Option<Vec<ForwardedMessage>>,
 }
 
 /// The INVITEs that must not start a call on this node.
 #[derive(Default)]
-pub(crate) struct Invites {
-    state: Mutex<State>,
+pub(crate) struct InviteFilter {
+    state: Mutex<InviteFilterState>,
     /// The arrival, key and hash of recent INVITEs from other nodes' sockets, oldest first. Overload control bounds it.
     forwarded: Mutex<VecDeque<(Instant, InviteKey, u64)>>,
     /// Spares new calls the lock while the state is empty.
     is_active: AtomicBool,
 }
 
-impl Invites {
+impl InviteFilter {
     /// Records the INVITE of a call that this node takes over.
     pub(super) fn insert(&self, invite: &[u8]) {
         self.extend(Peek::of(invite).map(|peek| hash(&peek.whole())));
@@ -74,10 +74,10 @@ impl Invites {
 
     pub(super) fn expire(&self, now: Instant) {
         let mut state = self.state.lock();
-        state.taken.retain(|_, since| now.since(*since) < REMEMBERED);
+        state.taken.retain(|_, since| now.since(*since) < RETRANSMISSION_WINDOW);
         self.is_active.store(state.held.is_some() || !state.taken.is_empty(), Ordering::Release);
         let mut forwarded = self.forwarded.lock();
-        let expired = forwarded.partition_point(|(since, ..)| now.since(*since) >= REMEMBERED);
+        let expired = forwarded.partition_point(|(since, ..)| now.since(*since) >= RETRANSMISSION_WINDOW);
         forwarded.drain(..expired);
     }
 
@@ -94,7 +94,7 @@ impl Invites {
         let mut state = self.state.lock();
         match state.held.as_mut().filter(|_| flow.edge == 0) {
             Some(held) if held.len() >= MAX_HELD => crate::counters::reject("not_back_yet"),
-            Some(held) => held.push(Carried { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() }),
+            Some(held) => held.push(ForwardedMessage { bytes: Bytes::copy_from_slice(bytes), flow, tried: Vec::new() }),
             None => return state.taken.contains_key(&hash(peek)),
         }
         true
@@ -130,7 +130,7 @@ impl Invites {
         let (here, dispatcher) = (Arc::clone(here), Arc::clone(dispatcher));
         supervise::spawn(async move {
             let ask = collect(&here, || Some(NodeIncarnation::of(&here.cluster)));
-            supervise::catch_panic("takeover", tokio::time::timeout(TIMEOUT, ask)).await;
+            supervise::catch_panic("takeover", tokio::time::timeout(HOLD_TIMEOUT, ask)).await;
             let held = here.takeover.invites.state.lock().held.take();
             held.into_iter().flatten().for_each(|invite| dispatcher.carried(invite));
         });
@@ -154,18 +154,20 @@ async fn collect(here: &Calls, next: impl Fn() -> Option<NodeIncarnation>) {
             ask_all(here, next).await;
             return;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_INTERVAL).await;
     }
 }
 
 /// Adds the INVITEs that the other nodes have taken over, and returns whether those are all.
 async fn ask_all(here: &Calls, incarnation: NodeIncarnation) -> bool {
     let (replicated, mut asked, mut is_complete) = (here.cluster.replicated(), JoinSet::new(), true);
-    for member in others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONES) {
+    for member in
+        others(here, &replicated).filter(|it| it.liveness != Liveness::Fenced && it.protocol >= POSTPONE_PROTOCOL)
+    {
         let (cluster, node) = (Arc::clone(&here.cluster), member.id);
         let question = Message::FindInvites { incarnation };
         asked.spawn(async move {
-            TakenInvites::decode(&cluster.ask(node, Kind::Checkpoint, question, super::TIMEOUT).await?)
+            TakenInvites::decode(&cluster.ask(node, MessageKind::Checkpoint, question, super::REQUEST_TIMEOUT).await?)
         });
     }
     while let Some(reply) = asked.join_next().await {

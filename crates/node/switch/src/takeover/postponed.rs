@@ -12,18 +12,18 @@
 
 mod former_node;
 
-use super::census::{self, SAMPLE};
-use super::claim::STALE_SETUP;
-use super::claim::{Restored, count_channels};
-use super::conversations::ENOUGH;
-use super::probes::{self, Found};
+use super::census::{self, MAX_SAMPLE_PARTIES};
+use super::claim::MAX_SETUP_AGE;
+use super::claim::{RestoredCall, count_channels};
+use super::conversations::MIN_REACHABLE_PARTIES;
+use super::probes::{self, PartyStatus};
 use super::reclaim::{self};
 use super::records::others;
 use crate::calls::Calls;
 use crate::calls::message::CallMessage;
 use crate::calls::slot::CallSlot;
-use crate::replication::store::Entry;
-use crate::replication::wire::{Census, LinkedCall, NodeIncarnation, POSTPONES};
+use crate::replication::store::ReplicaEntry;
+use crate::replication::wire::{Census, LinkedCall, NodeIncarnation, POSTPONE_PROTOCOL};
 use ::call::Summary;
 use ::call::record::ENDED_ELSEWHERE;
 use ::call::{Call, CallId, Input, RemoteParty};
@@ -40,22 +40,22 @@ use std::time::Duration;
 /// The most postponed calls: as many as a node carries.
 const MAX_CALLS: usize = 200_000;
 /// How long parties are searched for, and channels and ports are held. After that, a call only waits for its node.
-const ABSENCE: Duration = Duration::from_secs(90);
+const PARTY_SEARCH_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long calls still wait once their node is known to be down. Its kernel may forward their audio meanwhile.
-const GRACE: Duration = Duration::from_secs(5);
+const NODE_DOWN_GRACE: Duration = Duration::from_secs(5);
 /// How often a call is replicated again, so that its standby does not take it for ended.
-const RENEWAL: Duration = Duration::from_secs(10);
+const REPLICA_REFRESH_INTERVAL: Duration = Duration::from_secs(10);
 /// How often the fenced node's membership is checked.
-const LOOK: Duration = Duration::from_millis(100);
+const MEMBERSHIP_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between the first probes for two parties or calls.
-const STAGGER: Duration = Duration::from_micros(250);
+const PROBE_STAGGER: Duration = Duration::from_micros(250);
 /// Up to this time after a failure, the parties are not asked first. A dead site's calls are taken over sooner.
-const PROMPT_TAKEOVER: Duration = Duration::from_secs(3);
+const PROMPT_TAKEOVER_WINDOW: Duration = Duration::from_secs(3);
 /// How long an unanswered call waits for a party behind NAT.
-const TIED_SETUP_TIMEOUT: Duration = Duration::from_secs(32);
+const NAT_SETUP_TIMEOUT: Duration = Duration::from_secs(32);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum PostponedStage {
     /// A party is missing, possibly that of a linked call.
     Searching,
     /// The parties are being asked whether they still have the call.
@@ -68,11 +68,11 @@ enum Stage {
     Outdated,
 }
 
-struct Waiting {
-    stage: Stage,
+struct PostponedCall {
+    stage: PostponedStage,
     /// The node that may still have the call.
     former: NodeIncarnation,
-    entry: Entry,
+    entry: ReplicaEntry,
     slot: Arc<CallSlot>,
     since: Instant,
     renewed: Instant,
@@ -96,17 +96,17 @@ struct Waiting {
     limit: Option<Instant>,
 }
 
-impl Waiting {
+impl PostponedCall {
     /// Goes on with a call whose parties have all been found.
     fn ask_if_complete(&mut self, here: &Arc<Calls>, id: CallId, delay: Duration) {
-        if self.missing == 0 && self.links.is_empty() && self.stage == Stage::Searching {
-            self.stage = Stage::Asking;
+        if self.missing == 0 && self.links.is_empty() && self.stage == PostponedStage::Searching {
+            self.stage = PostponedStage::Asking;
             supervise::spawn(take_over_unless_ended(Arc::clone(here), id, delay));
         }
     }
 
     /// Leaves the call to its former node, and frees what a takeover would have needed.
-    fn stand_down(&mut self, here: &Calls, id: CallId, stage: Stage) {
+    fn stand_down(&mut self, here: &Calls, id: CallId, stage: PostponedStage) {
         (self.stage, self.limit) = (stage, None);
         here.effects.media.end_reservation(id);
         self.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
@@ -114,11 +114,11 @@ impl Waiting {
 
     /// The age up to which an unanswered call is routed again. A phone needs longer to fail over to another site.
     const fn setup_timeout(&self) -> Duration {
-        if self.has_tied_party { TIED_SETUP_TIMEOUT } else { STALE_SETUP }
+        if self.has_tied_party { NAT_SETUP_TIMEOUT } else { MAX_SETUP_AGE }
     }
 
     fn linked(&self, call: CallId) -> Option<LinkedCall> {
-        let reachable = if self.stage == Stage::Ended { 0 } else { self.parties.saturating_sub(self.missing) };
+        let reachable = if self.stage == PostponedStage::Ended { 0 } else { self.parties.saturating_sub(self.missing) };
         (!self.links.is_empty()).then(|| LinkedCall {
             call,
             links: self.links.clone(),
@@ -129,8 +129,8 @@ impl Waiting {
 }
 
 #[derive(Default)]
-struct State {
-    calls: BTreeMap<CallId, Waiting>,
+struct PostponedState {
+    calls: BTreeMap<CallId, PostponedCall>,
     /// For each fenced node, the calls of each missing party by [`census::hash`]. A PBX has many on one flow.
     searches: BTreeMap<NodeIncarnation, BTreeMap<u64, Vec<CallId>>>,
     /// The parties that have failed over. This outlasts a search, because other nodes may still be judging.
@@ -139,9 +139,9 @@ struct State {
 
 /// The postponed takeovers. A call is queued for takeover under this lock, so look for it here first.
 #[derive(Default)]
-pub(crate) struct Postponed(Mutex<State>);
+pub(crate) struct PostponedTakeovers(Mutex<PostponedState>);
 
-impl Postponed {
+impl PostponedTakeovers {
     pub(super) fn has(&self, id: CallId) -> bool {
         self.0.lock().calls.contains_key(&id)
     }
@@ -156,7 +156,7 @@ impl Postponed {
 
     /// The calls that may still be up.
     pub(crate) fn undecided(&self) -> Vec<CallId> {
-        self.0.lock().calls.iter().filter(|(_, call)| call.stage != Stage::Ended).map(|(id, _)| *id).collect()
+        self.0.lock().calls.iter().filter(|(_, call)| call.stage != PostponedStage::Ended).map(|(id, _)| *id).collect()
     }
 
     /// The last known state of a call.
@@ -182,23 +182,33 @@ impl Postponed {
 
     /// What this node knows about the parties of each fenced node.
     pub(super) fn censuses(&self) -> Vec<Census> {
-        let State { searches, failed_over, .. } = &*self.0.lock();
+        let PostponedState { searches, failed_over, .. } = &*self.0.lock();
         let census = |former: &NodeIncarnation| Census {
             former: *former,
-            missing: searches.get(former).into_iter().flat_map(BTreeMap::keys).take(SAMPLE).copied().collect(),
-            failed_over: failed_over.get(former).into_iter().flatten().take(SAMPLE).copied().collect(),
+            missing: searches
+                .get(former)
+                .into_iter()
+                .flat_map(BTreeMap::keys)
+                .take(MAX_SAMPLE_PARTIES)
+                .copied()
+                .collect(),
+            failed_over: failed_over.get(former).into_iter().flatten().take(MAX_SAMPLE_PARTIES).copied().collect(),
         };
         searches.keys().chain(failed_over.keys().filter(|former| !searches.contains_key(former))).map(census).collect()
     }
 
     /// Postpones a call of the node `former` if this node may be unable to reach a party. Returns whether it did.
-    pub(super) fn insert(&self, here: &Arc<Calls>, former: NodeIncarnation, call: &Call, entry: &Entry) -> bool {
+    pub(super) fn insert(&self, here: &Arc<Calls>, former: NodeIncarnation, call: &Call, entry: &ReplicaEntry) -> bool {
         let (id, now, is_ringing) = (call.id(), supervise::now().mono, !call.is_answered());
-        let (is_down, is_stale) = (is_down(here, former), is_ringing && now.since(entry.alive) > STALE_SETUP);
+        let (is_down, is_stale) = (is_down(here, former), is_ringing && now.since(entry.alive) > MAX_SETUP_AGE);
         let (mut awaited, links, parties) = (missing_parties(here, former, call), call.links(), call.party_count());
         // Those behind NAT are awaited even then, because the node's kernel may still forward their audio.
         awaited.retain(|party| !is_down || party.is_tied && !is_ringing);
-        let is_due = if is_ringing { is_down } else { awaited.is_empty() && (links.is_empty() || parties >= ENOUGH) };
+        let is_due = if is_ringing {
+            is_down
+        } else {
+            awaited.is_empty() && (links.is_empty() || parties >= MIN_REACHABLE_PARTIES)
+        };
         let may_wait = may_postpone(here, former);
         let mut state = self.0.lock();
         if state.calls.contains_key(&id) {
@@ -216,15 +226,16 @@ impl Postponed {
             awaited.clear();
         } else {
             count_channels(here, &slot, call);
-            here.effects.media.extend_reservation(id, ABSENCE);
+            here.effects.media.extend_reservation(id, PARTY_SEARCH_TIMEOUT);
         }
-        let (entry, limit) = (entry.waiting_for(Some(former)), call.duration_limit().map(|limit| limit + GRACE));
+        let (entry, limit) =
+            (entry.waiting_for(Some(former)), call.duration_limit().map(|limit| limit + NODE_DOWN_GRACE));
         here.replication.renew(here, id, &slot, &entry, entry.alive);
-        let (stage, found) = (if is_stale { Stage::Outdated } else { Stage::Searching }, Vec::new());
+        let (stage, found) = (if is_stale { PostponedStage::Outdated } else { PostponedStage::Searching }, Vec::new());
         let has_tied_party = awaited.iter().any(|party| party.is_tied);
         let has_peer = !call.party_flows(&here.contexts.locals).is_empty();
         let [since, renewed, links_seen] = [now; 3];
-        let waiting = Waiting {
+        let waiting = PostponedCall {
             stage,
             former,
             entry,
@@ -248,7 +259,7 @@ impl Postponed {
             BTreeMap::new()
         });
         for party in awaited {
-            let delay = STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
+            let delay = PROBE_STAGGER * u32::try_from(search.len()).unwrap_or(u32::MAX);
             let calls = search.entry(census::hash(party.flow)).or_default();
             if calls.is_empty() {
                 supervise::spawn(find(Arc::clone(here), former, party, delay));
@@ -263,8 +274,10 @@ impl Postponed {
         let mut state = self.0.lock();
         let request = || CallMessage::Sip { bytes: Bytes::copy_from_slice(bytes), flow };
         // Later, only the fenced node knows whether the time since was silent or must be billed.
-        let may_move = |call: &Waiting| {
-            !call.is_ringing && call.stage != Stage::Ended && supervise::now().mono.since(call.since) < ABSENCE
+        let may_move = |call: &PostponedCall| {
+            !call.is_ringing
+                && call.stage != PostponedStage::Ended
+                && supervise::now().mono.since(call.since) < PARTY_SEARCH_TIMEOUT
         };
         state.calls.get(&id).is_some_and(may_move) && state.take_over(here, id, Some(request()), 0)
     }
@@ -283,12 +296,12 @@ impl Postponed {
         }
     }
 
-    fn select(&self, former: NodeIncarnation, is_wanted: impl Fn(&Waiting) -> bool) -> Vec<CallId> {
+    fn select(&self, former: NodeIncarnation, is_wanted: impl Fn(&PostponedCall) -> bool) -> Vec<CallId> {
         let state = self.0.lock();
         state.calls.iter().filter(|(_, call)| call.former == former && is_wanted(call)).map(|(id, _)| *id).collect()
     }
 
-    fn take_over_all(&self, here: &Arc<Calls>, former: NodeIncarnation, is_due: impl Fn(&Waiting) -> bool) {
+    fn take_over_all(&self, here: &Arc<Calls>, former: NodeIncarnation, is_due: impl Fn(&PostponedCall) -> bool) {
         for id in self.select(former, is_due) {
             self.0.lock().take_over(here, id, None, 0);
         }
@@ -308,14 +321,14 @@ impl Postponed {
         for (id, call) in state.calls.iter_mut().filter(|(_, call)| call.former == former) {
             has_calls = true;
             if call.is_ringing
-                && matches!(call.stage, Stage::Searching | Stage::Due)
+                && matches!(call.stage, PostponedStage::Searching | PostponedStage::Due)
                 && now.since(call.entry.alive) > call.setup_timeout()
             {
-                call.stand_down(here, *id, Stage::Outdated);
+                call.stand_down(here, *id, PostponedStage::Outdated);
             }
-            if now.since(call.since) >= ABSENCE {
+            if now.since(call.since) >= PARTY_SEARCH_TIMEOUT {
                 call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
-            } else if now.since(call.renewed) >= RENEWAL && here.cluster.holds_lease(now) {
+            } else if now.since(call.renewed) >= REPLICA_REFRESH_INTERVAL && here.cluster.holds_lease(now) {
                 call.renewed = now;
                 here.replication.renew(here, *id, &call.slot, &call.entry, call.entry.alive);
             }
@@ -327,7 +340,7 @@ impl Postponed {
     }
 }
 
-impl State {
+impl PostponedState {
     fn remove(&mut self, here: &Arc<Calls>, id: CallId) {
         let Some(call) = self.calls.remove(&id) else { return };
         here.replication.release(here, id, &call.slot);
@@ -346,23 +359,24 @@ impl State {
     /// is known to have carried it for `duration_ms`.
     fn take_over(&mut self, here: &Arc<Calls>, id: CallId, request: Option<CallMessage>, duration_ms: u64) -> bool {
         let now = supervise::now();
-        let is_stale = |call: &Waiting| call.slot.is_of_former_incarnation(here.cluster.incarnation());
+        let is_stale = |call: &PostponedCall| call.slot.is_of_former_incarnation(here.cluster.incarnation());
         if !here.cluster.holds_lease(now.mono) || self.calls.get(&id).is_some_and(is_stale) {
             return false;
         }
         if self.calls.get(&id).is_some_and(|call| {
             call.is_ringing
-                && (call.stage == Stage::Outdated || now.mono.since(call.entry.alive) > call.setup_timeout())
+                && (call.stage == PostponedStage::Outdated || now.mono.since(call.entry.alive) > call.setup_timeout())
         }) {
             // Only the former node can tell whether it has connected the call.
-            return self.calls[&id].stage != Stage::Due && self.end(here, id);
+            return self.calls[&id].stage != PostponedStage::Due && self.end(here, id);
         }
-        let Some(Waiting { stage, former, mut entry, slot, since, is_ringing, has_tied_party, links, .. }) =
+        let Some(PostponedCall { stage, former, mut entry, slot, since, is_ringing, has_tied_party, links, .. }) =
             self.calls.remove(&id)
         else {
             return false;
         };
-        let (mut call, may_be_served) = (restore(here, &entry, now), stage == Stage::Due && !is_down(here, former));
+        let (mut call, may_be_served) =
+            (restore(here, &entry, now), stage == PostponedStage::Due && !is_down(here, former));
         if has_tied_party || !links.is_empty() || is_ringing && may_be_served {
             call.mark_postponed(since);
         }
@@ -374,14 +388,16 @@ impl State {
         }
         // A call that continued after so long a silence would be billed for it.
         let hang_up = || CallMessage::Input(Box::new(Input::Hangup { reason: ENDED_ELSEWHERE }));
-        let first =
-            request.or_else(|| (stage != Stage::Due && now.mono.since(entry.alive.max(since)) > ABSENCE).then(hang_up));
-        here.takeover.claims.enqueue(here, former, Restored { call, slot, first, since }, &entry, is_ringing);
+        let first = request.or_else(|| {
+            (stage != PostponedStage::Due && now.mono.since(entry.alive.max(since)) > PARTY_SEARCH_TIMEOUT)
+                .then(hang_up)
+        });
+        here.takeover.claims.enqueue(here, former, RestoredCall { call, slot, first, since }, &entry, is_ringing);
         true
     }
 }
 
-fn restore(here: &Calls, entry: &Entry, now: Now) -> Box<Call> {
+fn restore(here: &Calls, entry: &ReplicaEntry, now: Now) -> Box<Call> {
     let restored = here.contexts.restore(&entry.state(), now.mono.since(entry.written), now);
     Box::new(restored.expect("the checkpoint was readable when the call was postponed"))
 }
@@ -400,7 +416,7 @@ fn may_postpone(here: &Calls, former: NodeIncarnation) -> bool {
     let (cluster, replicated) = (&here.cluster, here.cluster.replicated());
     let may_relay = former.node != cluster.me() && !cluster.reach.is_unreachable(former.node);
     // An older node would not see that the call is postponed here, and pass on another replica of it.
-    may_relay && former.is_over(&replicated) && others(here, &replicated).all(|it| it.protocol >= POSTPONES)
+    may_relay && former.is_over(&replicated) && others(here, &replicated).all(|it| it.protocol >= POSTPONE_PROTOCOL)
 }
 
 /// The parties of a call that this node cannot reach yet.
@@ -414,11 +430,11 @@ fn missing_parties(here: &Calls, former: NodeIncarnation, call: &Call) -> Vec<Re
 async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, delay: Duration) {
     let (postponed, began) = (&here.takeover.postponed, supervise::now().mono);
     let waited = || supervise::now().mono.since(began);
-    let is_wanted = || waited() < ABSENCE && postponed.0.lock().searches.contains_key(&former);
+    let is_wanted = || waited() < PARTY_SEARCH_TIMEOUT && postponed.0.lock().searches.contains_key(&former);
     tokio::time::sleep(delay).await;
     // A node that has returned is asked instead.
     while is_wanted() && !is_fenced(&here, former) {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(MEMBERSHIP_POLL_INTERVAL).await;
     }
     let hash = census::hash(party.flow);
     let is_waiting = || {
@@ -431,14 +447,14 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, del
     let mut state = postponed.0.lock();
     let (Some((found, flow)), Some(search)) = (found, state.searches.get_mut(&former)) else { return };
     let calls = search.remove(&hash).unwrap_or_default();
-    if found == Found::FailedOver {
+    if found == PartyStatus::FailedOver {
         state.failed_over.entry(former).or_default().insert(hash);
     }
     for (index, id) in (0_u32..).zip(calls) {
         let Some(call) = state.calls.get_mut(&id) else { continue };
         call.missing = call.missing.saturating_sub(1);
         call.found.push((party.flow, flow));
-        call.ask_if_complete(&here, id, STAGGER * index);
+        call.ask_if_complete(&here, id, PROBE_STAGGER * index);
     }
 }
 
@@ -446,8 +462,9 @@ async fn find(here: Arc<Calls>, former: NodeIncarnation, party: RemoteParty, del
 /// only until its node was last heard.
 async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
     let (postponed, now) = (&here.takeover.postponed, supervise::now());
-    let needs_asking =
-        |call: &&Waiting| call.is_ringing || call.has_tied_party || now.mono.since(call.entry.alive) >= PROMPT_TAKEOVER;
+    let needs_asking = |call: &&PostponedCall| {
+        call.is_ringing || call.has_tied_party || now.mono.since(call.entry.alive) >= PROMPT_TAKEOVER_WINDOW
+    };
     let waiting = postponed
         .0
         .lock()
@@ -463,22 +480,22 @@ async fn take_over_unless_ended(here: Arc<Calls>, id: CallId, delay: Duration) {
             // Its node may still dial or refuse it, and a caller without a dialog cannot be asked about that.
             let is_undialled = call.was_waiting_to_dial() && !call.caller_has_dialog();
             return (is_running || is_undialled || probes::has_progressed(&here, &call, &found).await)
-                .then_some(Stage::Outdated);
+                .then_some(PostponedStage::Outdated);
         }
         tokio::time::sleep(delay).await;
         (here.cluster.holds_lease(supervise::now().mono) && probes::has_ended(&here, &mut call, &found).await)
-            .then_some(Stage::Ended)
+            .then_some(PostponedStage::Ended)
     };
     let outcome = supervise::catch_panic("takeover", ask).await.flatten();
     let mut state = postponed.0.lock();
     let Some(call) = state.calls.get_mut(&id) else { return };
     if let Some(stage) = outcome {
         call.stand_down(&here, id, stage);
-        if stage == Stage::Ended {
+        if stage == PostponedStage::Ended {
             tracing::info!(call = %id, "takeover: a call has ended on a fenced node; its CDR waits for that node");
         }
     } else {
-        call.stage = Stage::Due;
+        call.stage = PostponedStage::Due;
         state.take_over(&here, id, None, 0);
     }
 }

@@ -2,11 +2,11 @@
 //! still runs.
 
 use crate::calls::Calls;
-use crate::clients::Clients;
+use crate::clients::ClientTransactions;
 use crate::cluster::SipProbe;
 use crate::transport::net::Net;
 use crate::{random, registrations};
-use ::call::effect::{Absent, MediaSide};
+use ::call::effect::{AbsentParty, MediaSide};
 use ::call::{Call, RemoteParty};
 use parking_lot::Mutex;
 use placement::Liveness;
@@ -21,9 +21,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How often a search checks that its party is still wanted.
-const SEARCH: Duration = Duration::from_secs(8);
+const SEARCH_CHECK_INTERVAL: Duration = Duration::from_secs(8);
 /// How often a new OPTIONS is sent. Its retransmissions would soon be too rare to notice a reopened NAT.
-const AGAIN: Duration = Duration::from_secs(2);
+const OPTIONS_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a takeover waits for a party to say whether it still has the call: three transmissions over UDP.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -34,7 +34,7 @@ const DIALOG_PROBE_DELAY: Duration = Duration::from_millis(250);
 
 /// How a party was found.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Found {
+pub(super) enum PartyStatus {
     /// It responds to this node, or was already registered at another one.
     Reachable,
     /// It has registered at another node during the search.
@@ -88,12 +88,12 @@ impl NodeHealth {
 
 /// Sends probes to parties and to other nodes.
 pub(crate) struct Probes {
-    clients: Arc<Clients>,
+    clients: Arc<ClientTransactions>,
     nodes: SipProbe,
 }
 
 impl Probes {
-    pub(crate) fn new(clients: &Arc<Clients>, net: &Arc<dyn Net>) -> Self {
+    pub(crate) fn new(clients: &Arc<ClientTransactions>, net: &Arc<dyn Net>) -> Self {
         Self { clients: Arc::clone(clients), nodes: SipProbe(Arc::clone(net)) }
     }
 
@@ -144,7 +144,7 @@ impl Probes {
         let Some(flow) = party.direct else { return pending().await };
         let (us, transport) = (self.clients.outlet.locals.advertised(&flow), flow.transport.via_token());
         loop {
-            let (branch, next) = (self.clients.branch(random::seed()), tokio::time::Instant::now() + AGAIN);
+            let (branch, next) = (self.clients.branch(random::seed()), tokio::time::Instant::now() + OPTIONS_INTERVAL);
             let request = Builder::request(Method::Options, &party.contact)
                 .header(Name::Via, format!("SIP/2.0/{transport} {us};branch={branch};rport"))
                 .header(Name::MaxForwards, 70)
@@ -195,26 +195,26 @@ pub(super) async fn search(
     party: &RemoteParty,
     is_wanted: impl Fn() -> bool,
     is_waiting: impl Fn() -> bool,
-) -> Option<(Found, Flow)> {
+) -> Option<(PartyStatus, Flow)> {
     let (began, mut response) = (supervise::now().mono, pin!(here.effects.probes.await_response(party, is_waiting)));
     let registered = |timeout| registration(here, fenced, party, supervise::now().mono.since(began), timeout);
     tokio::select! {
         biased;
         known = registered(Duration::ZERO) => if let Some(flow) = known {
-            return Some((Found::Reachable, flow));
+            return Some((PartyStatus::Reachable, flow));
         },
-        flow = &mut response => return Some((Found::Reachable, flow)),
+        flow = &mut response => return Some((PartyStatus::Reachable, flow)),
     }
     while is_wanted() {
         tokio::select! {
             biased;
-            Some(flow) = registered(SEARCH) => return Some((Found::FailedOver, flow)),
+            Some(flow) = registered(SEARCH_CHECK_INTERVAL) => return Some((PartyStatus::FailedOver, flow)),
             flow = &mut response => {
                 // A REGISTER to this node may be what has opened the party's NAT.
                 let has_registered = registered(Duration::ZERO).await.is_some();
-                return Some((if has_registered { Found::FailedOver } else { Found::Reachable }, flow));
+                return Some((if has_registered { PartyStatus::FailedOver } else { PartyStatus::Reachable }, flow));
             }
-            () = tokio::time::sleep(SEARCH) => {}
+            () = tokio::time::sleep(SEARCH_CHECK_INTERVAL) => {}
         }
     }
     None
@@ -231,6 +231,6 @@ async fn registration(
 ) -> Option<Flow> {
     let edge = if party.flow.edge == 0 { fenced } else { party.flow.edge };
     let (contact, tried) = (party.contact.clone(), vec![Flow { edge, ..party.flow }]);
-    let absent = Absent { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout };
+    let absent = AbsentParty { mark: 0, party: party.registrant.clone()?, contact, tried, waited, timeout };
     registrations::returned(&here.effects.registrar, &absent).await.filter(|flow| flow.edge != fenced)
 }

@@ -5,17 +5,19 @@
 //! only the BYEs that would end it are kept, to be sent to each party that the new owner does not connect. Until then,
 //! a call is restricted as it is without a lease.
 
-use super::TIMEOUT;
+use super::REQUEST_TIMEOUT;
 use crate::calls::Calls;
-use crate::calls::message::{CallMessage, Move};
+use crate::calls::message::{CallMessage, MoveStep};
 use crate::calls::slot::CallSlot;
-use crate::cluster::Wire as _;
+use crate::cluster::WireFormat as _;
 use crate::effects::check_stored;
-use crate::replication::wire::{Holding, Known, LOCATES, Located, Message, NodeIncarnation};
-use ::call::record::Record;
+use crate::replication::wire::{
+    ClaimsAnswer, LOCATE_PROTOCOL, LocalCallStatus, LocateAnswer, Message, NodeIncarnation,
+};
+use ::call::record::CdrOperation;
 use ::call::{Call, CallId, Effect};
 use bytes::Bytes;
-use mesh::Kind;
+use mesh::MessageKind;
 use parking_lot::Mutex;
 use placement::{Liveness, Member, NodeId};
 use primitives::backoff::Backoff;
@@ -28,18 +30,19 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 /// The most calls listed in one query to another node.
-pub(super) const PAGE: usize = 1_024;
+pub(super) const CALLS_PER_QUERY: usize = 1_024;
 /// The initial pause between query rounds. It doubles up to a maximum.
-const FIRST_PAUSE: Duration = Duration::from_millis(100);
-const LAST_PAUSE: Duration = Duration::from_secs(1);
+const MIN_QUERY_PAUSE: Duration = Duration::from_millis(100);
+const MAX_QUERY_PAUSE: Duration = Duration::from_secs(1);
 /// The most calls for which this node stores BYEs after finding that other nodes took them over. It equals the most
 /// calls that a node carries.
-const MAX_FAREWELLS: usize = 200_000;
+const MAX_CEDED_CALLS: usize = 200_000;
 /// How long this node stores the BYEs of a call that another node took over, in case that node does not reach both
 /// parties. No call rings for longer.
-const KEPT: Duration = Duration::from_secs(300);
+const TEARDOWN_RETENTION: Duration = Duration::from_secs(300);
 /// The intervals for retransmitting a BYE over UDP. Its response goes to the call's new owner, so none is awaited.
-const REPEATS: [Duration; 3] = [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
+const BYE_RETRANSMIT_INTERVALS: [Duration; 3] =
+    [Duration::from_millis(500), Duration::from_secs(1), Duration::from_secs(2)];
 
 /// How long a takeover may try to reach a party once the former node is back: three transmissions over UDP.
 const YIELD_TIMEOUT: Duration = Duration::from_secs(2);
@@ -65,7 +68,7 @@ impl StoredTeardown {
 /// A predicate that selects the cluster members whose response to a query about calls is not required.
 type ExemptMembers<'a> = &'a (dyn Fn(&Member) -> bool + Sync);
 
-struct GivenUp {
+struct CededCall {
     takeovers: u32,
     teardowns: Vec<StoredTeardown>,
     since: Instant,
@@ -90,16 +93,17 @@ pub(super) enum TakeoverStatus {
 
 impl TakeoverStatus {
     /// Combines the members' responses. `answers` has `None` for a member that may have the call and has not responded.
-    fn of(answers: &[Option<Holding>]) -> Self {
+    fn of(answers: &[Option<LocalCallStatus>]) -> Self {
         let any = |holding| answers.contains(&Some(holding));
-        let connected =
-            answers.iter().find_map(|it| if let Some(Holding::Connected(legs)) = it { Some(*legs) } else { None });
+        let connected = answers
+            .iter()
+            .find_map(|it| if let Some(LocalCallStatus::Connected(legs)) = it { Some(*legs) } else { None });
         match connected {
             Some(legs) => Self::Connected(legs),
-            None if any(Holding::Unsettled) => Self::Unsettled,
-            None if any(Holding::Taken) => Self::Taken,
-            None if any(Holding::Checkpoint) || answers.contains(&None) => Self::Undecided,
-            None if any(Holding::Ended) => Self::Over,
+            None if any(LocalCallStatus::Unsettled) => Self::Unsettled,
+            None if any(LocalCallStatus::Taken) => Self::Taken,
+            None if any(LocalCallStatus::Checkpoint) || answers.contains(&None) => Self::Undecided,
+            None if any(LocalCallStatus::Ended) => Self::Over,
             None => Self::Unclaimed,
         }
     }
@@ -111,7 +115,7 @@ impl TakeoverStatus {
     }
 }
 
-/// The Call-ID hashes of the legs of the calls that this node took over and connected. An entry lasts between [`KEPT`]
+/// The Call-ID hashes of the legs of the calls that this node took over and connected. An entry lasts between [`TEARDOWN_RETENTION`]
 /// and twice that after the call's last input.
 #[derive(Default)]
 struct ConnectedLegs {
@@ -126,7 +130,7 @@ impl ConnectedLegs {
     }
 
     fn expire(&mut self, now: Instant) {
-        if self.rotated.is_none_or(|rotated| now.since(rotated) >= KEPT) {
+        if self.rotated.is_none_or(|rotated| now.since(rotated) >= TEARDOWN_RETENTION) {
             self.older = std::mem::take(&mut self.recent);
             self.rotated = Some(now);
         }
@@ -136,7 +140,7 @@ impl ConnectedLegs {
 /// Determines what became of the calls that this node still has after it was fenced (excluded from the cluster), and
 /// resumes or drops them.
 #[derive(Default)]
-pub(crate) struct Reclaim {
+pub(crate) struct Reclaimer {
     /// This node's incarnation (membership period) at the last check.
     incarnation: AtomicU64,
     is_due: AtomicBool,
@@ -144,11 +148,11 @@ pub(crate) struct Reclaim {
     /// The members that were already fenced (excluded from the cluster) when this node last held its lease and had no
     /// undecided calls. They cannot have taken its calls over.
     down: Mutex<Vec<NodeIncarnation>>,
-    given_up: Mutex<BTreeMap<CallId, GivenUp>>,
+    given_up: Mutex<BTreeMap<CallId, CededCall>>,
     connected: Mutex<ConnectedLegs>,
 }
 
-impl Reclaim {
+impl Reclaimer {
     /// Signals that a call from before this node was fenced has been found, so its owner must be determined.
     pub(crate) fn wake(&self) {
         self.is_due.store(true, Ordering::Release);
@@ -157,10 +161,10 @@ impl Reclaim {
     /// Stores the messages that would end a call that this node drops.
     pub(crate) fn keep(&self, call: CallId, takeovers: u32, teardowns: Vec<StoredTeardown>) {
         let mut given_up = self.given_up.lock();
-        if given_up.len() >= MAX_FAREWELLS {
+        if given_up.len() >= MAX_CEDED_CALLS {
             metrics::counter!("tandem_queue_full_total", "queue" => "farewells").increment(1);
         } else if !teardowns.is_empty() {
-            given_up.insert(call, GivenUp { takeovers, teardowns, since: supervise::now().mono });
+            given_up.insert(call, CededCall { takeovers, teardowns, since: supervise::now().mono });
             self.wake();
         }
     }
@@ -205,7 +209,7 @@ impl Reclaim {
         self.is_due.store(false, Ordering::Release);
         let here = Arc::clone(here);
         supervise::spawn(async move {
-            let (reclaim, mut backoff) = (&here.takeover.reclaim, Backoff::new(FIRST_PAUSE, LAST_PAUSE));
+            let (reclaim, mut backoff) = (&here.takeover.reclaim, Backoff::new(MIN_QUERY_PAUSE, MAX_QUERY_PAUSE));
             while supervise::catch_panic("takeover", reclaim.round(&here)).await.unwrap_or(true) {
                 tokio::time::sleep(backoff.next_delay()).await;
             }
@@ -232,7 +236,7 @@ impl Reclaim {
         let replicated = here.cluster.replicated();
         let waits_for_failed_node =
             replicated.members().values().any(|it| fenced_incarnation(it).is_some() && !self.was_down_throughout(it));
-        for page in in_doubt.chunks(PAGE) {
+        for page in in_doubt.chunks(CALLS_PER_QUERY) {
             let calls: Vec<_> = page.iter().map(|(id, call)| (*id, version(&call.slot).0)).collect();
             for ((_, call), status) in
                 page.iter().zip(statuses(here, instance, &calls, &|member| self.was_down_throughout(member)).await)
@@ -240,23 +244,23 @@ impl Reclaim {
                 let step = match status {
                     // That node may never answer. An ended call must not hold its channels and ports until then, and
                     // its CDR can wait without it.
-                    TakeoverStatus::Undecided if waits_for_failed_node && call.slot.has_ended() => Move::GiveUp,
+                    TakeoverStatus::Undecided if waits_for_failed_node && call.slot.has_ended() => MoveStep::GiveUp,
                     TakeoverStatus::Undecided => continue,
-                    TakeoverStatus::Unclaimed => Move::Resume { incarnation: instance.incarnation },
+                    TakeoverStatus::Unclaimed => MoveStep::Resume { incarnation: instance.incarnation },
                     TakeoverStatus::Connected(_)
                     | TakeoverStatus::Unsettled
                     | TakeoverStatus::Taken
-                    | TakeoverStatus::Over => Move::GiveUp,
+                    | TakeoverStatus::Over => MoveStep::GiveUp,
                 };
                 call.cast(CallMessage::Move(step));
             }
         }
         let given_up: Vec<_> = {
             let mut given_up = self.given_up.lock();
-            given_up.retain(|_, call| now.since(call.since) < KEPT);
+            given_up.retain(|_, call| now.since(call.since) < TEARDOWN_RETENTION);
             given_up.iter().map(|(id, call)| (*id, call.takeovers)).collect()
         };
-        for page in given_up.chunks(PAGE) {
+        for page in given_up.chunks(CALLS_PER_QUERY) {
             let due =
                 page.iter().zip(locate(here, page).await).flat_map(|((id, _), status)| self.take_due(*id, status));
             send(here, due.collect());
@@ -304,7 +308,7 @@ pub(super) fn send(here: &Arc<Calls>, mut teardowns: Vec<StoredTeardown>) {
     }
     let outlet = Arc::clone(&here.effects.outlet);
     supervise::spawn(async move {
-        for pause in std::iter::once(Duration::ZERO).chain(REPEATS) {
+        for pause in std::iter::once(Duration::ZERO).chain(BYE_RETRANSMIT_INTERVALS) {
             tokio::time::sleep(pause).await;
             for StoredTeardown { bytes, to } in &teardowns {
                 outlet.send(bytes.clone(), to);
@@ -323,9 +327,9 @@ fn version(slot: &CallSlot) -> (u32, Option<[u64; 2]>) {
 
 /// Builds this node's response to the query of node `asker` about one call. `takeovers` is how many times the call had
 /// been taken over when the asker had it.
-pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> Holding {
+pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (CallId, u32)) -> LocalCallStatus {
     if here.takeover.postponed.has(call) {
-        return Holding::Checkpoint;
+        return LocalCallStatus::Checkpoint;
     }
     // If two nodes were both fenced or restarted and each had the call, the one with the later takeover owns it.
     let is_later = |own: u32| (own, here.cluster.me()) > (takeovers, asker.node);
@@ -338,26 +342,26 @@ pub(super) fn holding(here: &Calls, asker: NodeIncarnation, (call, takeovers): (
                 && asker.node != here.cluster.me()
             {
                 if let Some(actor) = place.actor().filter(|_| supervise::now().mono.since(since) >= YIELD_TIMEOUT) {
-                    actor.cast(CallMessage::Move(Move::Yield));
+                    actor.cast(CallMessage::Move(MoveStep::Yield));
                 }
-                return Holding::Checkpoint;
+                return LocalCallStatus::Checkpoint;
             }
             let (slot, (own, legs)) = (place.slot(), version(place.slot()));
             let is_owner = here.cluster.holds_lease(supervise::now().mono)
                 && !slot.is_of_former_incarnation(here.cluster.incarnation());
             if (is_owner || is_later(own)) && !slot.has_ended() {
-                return legs.filter(|_| is_owner).map_or(Holding::Unsettled, Holding::Connected);
+                return legs.filter(|_| is_owner).map_or(LocalCallStatus::Unsettled, LocalCallStatus::Connected);
             }
             is_later(own) || slot.has_ended() && has_cdr()
         }
         None => has_cdr(),
     };
     if here.takeover.claims.has(call) || here.replication.kept.knows(call, asker) {
-        Holding::Checkpoint
+        LocalCallStatus::Checkpoint
     } else if has_had {
-        here.takeover.reclaim.connected.lock().get(call).map_or(Holding::Ended, Holding::Connected)
+        here.takeover.reclaim.connected.lock().get(call).map_or(LocalCallStatus::Ended, LocalCallStatus::Connected)
     } else {
-        Holding::Nothing
+        LocalCallStatus::Nothing
     }
 }
 
@@ -412,19 +416,20 @@ async fn ask(
     node: NodeId,
     incarnation: NodeIncarnation,
     calls: &[(CallId, u32)],
-) -> Option<Vec<Holding>> {
+) -> Option<Vec<LocalCallStatus>> {
     let peer = here.cluster.mesh()?.peers().into_iter().find(|peer| peer.id == node && peer.linked)?;
-    if peer.protocol >= LOCATES {
+    if peer.protocol >= LOCATE_PROTOCOL {
         let question = Message::Locate { incarnation, calls: calls.to_vec() };
-        let answer = here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?;
-        return Located::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
+        let answer = here.cluster.ask(node, MessageKind::Checkpoint, question, REQUEST_TIMEOUT).await?;
+        return LocateAnswer::decode(&answer).map(|it| it.0).filter(|holdings| holdings.len() == calls.len());
     }
     let question = Message::Ask { incarnation, calls: calls.iter().map(|(call, _)| *call).collect() };
-    let known = Known::decode(&here.cluster.ask(node, Kind::Checkpoint, question, TIMEOUT).await?)?;
+    let known =
+        ClaimsAnswer::decode(&here.cluster.ask(node, MessageKind::Checkpoint, question, REQUEST_TIMEOUT).await?)?;
     let holding = |(call, _): &(CallId, u32)| match call {
-        _ if known.taken.contains(call) => Holding::Taken,
-        _ if known.undecided.contains(call) => Holding::Checkpoint,
-        _ => Holding::Nothing,
+        _ if known.taken.contains(call) => LocalCallStatus::Taken,
+        _ if known.undecided.contains(call) => LocalCallStatus::Checkpoint,
+        _ => LocalCallStatus::Nothing,
     };
     Some(calls.iter().map(holding).collect())
 }
@@ -439,7 +444,7 @@ pub(super) fn end_unseen(here: &Arc<Calls>, mut call: Call, alive: Instant) {
         call.give_up(cx, now);
     });
     while let Some(effect) = call.poll_effect() {
-        if let Effect::Record(Record::End(row) | Record::Close(row)) = &effect {
+        if let Effect::Record(CdrOperation::End(row) | CdrOperation::Close(row)) = &effect {
             check_stored(here.effects.records.hold(row));
         }
         teardowns.extend(StoredTeardown::of(effect));
@@ -451,7 +456,7 @@ pub(super) fn end_unseen(here: &Arc<Calls>, mut call: Call, alive: Instant) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use Holding::{Checkpoint, Connected, Ended, Nothing, Taken, Unsettled};
+    use LocalCallStatus::{Checkpoint, Connected, Ended, Nothing, Taken, Unsettled};
 
     #[test]
     fn a_call_resumes_only_if_every_member_has_nothing_of_it() {
@@ -482,7 +487,7 @@ mod tests {
 
     #[test]
     fn no_second_bye_goes_to_a_party_that_hung_up_during_the_takeover() {
-        let (reclaim, call) = (Reclaim::default(), CallId::of_bits(1));
+        let (reclaim, call) = (Reclaimer::default(), CallId::of_bits(1));
         let due = || {
             let status = reclaim.connected.lock().get(call).map_or(TakeoverStatus::Over, TakeoverStatus::Connected);
             ["caller", "callee"].map(|party| is_due(&bye(party), status))

@@ -1,12 +1,12 @@
 //! Tells the CDR log which calls this node has, and asks the other nodes the same.
 
 use crate::calls::Calls;
-use crate::cluster::Wire as _;
-use crate::replication::wire::{Known, Message, NodeIncarnation};
+use crate::cluster::WireFormat as _;
+use crate::replication::wire::{ClaimsAnswer, Message, NodeIncarnation};
 use ::call::CallId;
 use bytes::Bytes;
-use cdr_log::{Answer, Cluster, Peer, TakeoverClaims};
-use mesh::Kind;
+use cdr_log::{Cluster, Peer, ResponseFuture, TakeoverClaims};
+use mesh::MessageKind;
 use placement::{Member, NodeId};
 use primitives::clock::Instant;
 use rustc_hash::FxHashSet;
@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// The timeout for asking another node whether it has taken over calls with pending CDRs.
-const TIMEOUT: Duration = Duration::from_secs(2);
+const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Starts merging the rows of the calls that this node has lost.
 pub(super) fn follow(here: &Arc<Calls>, now: Instant) {
@@ -63,12 +63,13 @@ impl Cluster for Calls {
         self.cluster.encoding(node)
     }
 
-    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> Answer<'_> {
-        Box::pin(self.cluster.ask_encoded(node, Kind::Records, question, timeout))
+    fn ask(&self, node: NodeId, question: Bytes, timeout: Duration) -> ResponseFuture<'_> {
+        Box::pin(self.cluster.ask_encoded(node, MessageKind::Records, question, timeout))
     }
 
     fn takeover_claims(&self, calls: &[CallId]) -> TakeoverClaims {
-        let Known { taken, mut undecided, .. } = self.takeover.known(self, NodeIncarnation::of(&self.cluster), calls);
+        let ClaimsAnswer { taken, mut undecided, .. } =
+            self.takeover.known(self, NodeIncarnation::of(&self.cluster), calls);
         undecided.extend(calls.iter().copied().filter(|call| self.effects.records.has_just_passed_on(*call)));
         TakeoverClaims { taken, undecided, merge: None }
     }
@@ -110,8 +111,8 @@ async fn ask_each(here: &Arc<Calls>, calls: &[CallId]) -> Option<(FxHashSet<Call
     let replicated = here.cluster.replicated();
     for member in others(here, &replicated) {
         let message = Message::Ask { incarnation: NodeIncarnation::of(&here.cluster), calls: calls.to_vec() };
-        let known = here.cluster.ask(member.id, Kind::Checkpoint, message, TIMEOUT).await?;
-        let known = Known::decode(&known)?;
+        let known = here.cluster.ask(member.id, MessageKind::Checkpoint, message, QUERY_TIMEOUT).await?;
+        let known = ClaimsAnswer::decode(&known)?;
         answers.0.extend(known.taken);
         answers.1.extend(known.undecided);
     }

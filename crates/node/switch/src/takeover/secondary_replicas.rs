@@ -13,11 +13,11 @@ use std::time::Duration;
 
 /// How long a call's secondary replica waits for the primary one to reach the shard's new owner. That normally takes
 /// milliseconds.
-const FIRST: Duration = Duration::from_secs(2);
+const PRIMARY_REPLICA_WAIT: Duration = Duration::from_secs(2);
 
 /// What to do now with the secondary replica of a failed node's call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Verdict {
+pub(super) enum ReplicaVerdict {
     /// Keep the secondary replica for now, because the primary one may still reach the shard's owner.
     Wait,
     /// Hand the secondary replica to the shard's owner.
@@ -29,7 +29,7 @@ pub(super) enum Verdict {
 
 /// The owners of one shard that this node has observed since another node failed.
 #[derive(Clone, Copy, Debug)]
-struct Seen {
+struct ObservedOwners {
     owner: Option<NodeId>,
     epoch: u32,
     /// When the current owner was first seen.
@@ -40,7 +40,7 @@ struct Seen {
     after: u32,
 }
 
-impl Seen {
+impl ObservedOwners {
     fn new(now: Instant, incarnation: NodeIncarnation, shard: &Shard) -> Self {
         let all = shard.past.iter().copied().chain(shard.owner.map(|owner| (shard.epoch, owner)));
         let lost = all.filter(|(_, owner)| *owner == incarnation.node).map(|(epoch, _)| epoch).max();
@@ -50,9 +50,9 @@ impl Seen {
 
 /// The shard owners observed since each node failure, by failed incarnation and shard.
 #[derive(Default)]
-pub(super) struct SecondCopies(BTreeMap<(NodeIncarnation, u16), Seen>);
+pub(super) struct SecondaryReplicas(BTreeMap<(NodeIncarnation, u16), ObservedOwners>);
 
-impl SecondCopies {
+impl SecondaryReplicas {
     /// Decides what to do with the secondary replica of a call of the failed node `incarnation`, whose primary replica is on
     /// node `first`.
     pub(super) fn verdict(
@@ -62,24 +62,24 @@ impl SecondCopies {
         (number, shard): (u16, &Shard),
         first: NodeId,
         is_up: impl Fn(NodeId) -> bool,
-    ) -> Verdict {
-        let seen = self.0.entry((incarnation, number)).or_insert_with(|| Seen::new(now, incarnation, shard));
+    ) -> ReplicaVerdict {
+        let seen = self.0.entry((incarnation, number)).or_insert_with(|| ObservedOwners::new(now, incarnation, shard));
         if (seen.owner, seen.epoch) != (shard.owner, shard.epoch) {
             (seen.owner, seen.epoch, seen.since) = (shard.owner, shard.epoch, now);
         }
         let between = || shard.past.iter().filter(|(epoch, _)| *epoch > seen.after).map(|(_, owner)| *owner);
         let is_direct = seen.lost.is_some() && shard.owner != Some(incarnation.node) && between().next().is_none();
         if is_direct && !is_up(first) {
-            return Verdict::Give;
+            return ReplicaVerdict::Give;
         }
-        if now.since(seen.since) < FIRST {
-            return Verdict::Wait;
+        if now.since(seen.since) < PRIMARY_REPLICA_WAIT {
+            return ReplicaVerdict::Wait;
         }
         // Calls taken over by owners that have since failed are stored under those owners' incarnations.
         let mut asked: Vec<NodeId> = between().filter(|node| is_up(*node)).collect();
         asked.sort_unstable();
         asked.dedup();
-        if asked.is_empty() { Verdict::Give } else { Verdict::Ask(asked) }
+        if asked.is_empty() { ReplicaVerdict::Give } else { ReplicaVerdict::Ask(asked) }
     }
 
     /// Keeps the observations only for the failed nodes for which `keep` is true.
@@ -97,10 +97,10 @@ pub(super) fn verdict_on_primary(
     epoch: u32,
     shard: &Shard,
     can_be_asked: impl Fn(NodeId) -> bool,
-) -> Verdict {
+) -> ReplicaVerdict {
     let between = shard.past.iter().rev().take_while(|(since, owner)| *since > epoch && *owner != incarnation.node);
     let asked: BTreeSet<NodeId> = between.map(|(_, owner)| *owner).filter(|node| can_be_asked(*node)).collect();
-    if asked.is_empty() { Verdict::Give } else { Verdict::Ask(asked.into_iter().collect()) }
+    if asked.is_empty() { ReplicaVerdict::Give } else { ReplicaVerdict::Ask(asked.into_iter().collect()) }
 }
 
 #[cfg(test)]
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     const INCARNATION: NodeIncarnation = NodeIncarnation { node: 1, incarnation: 1 };
     /// The node with the primary replica.
-    const FIRST_AT: NodeId = 9;
+    const PRIMARY_NODE: NodeId = 9;
 
     fn at(ms: u64) -> Instant {
         Instant::from_micros(10_000_000 + ms * 1_000)
@@ -120,75 +120,79 @@ mod tests {
     }
 
     /// The verdict on a call of shard 7 while these nodes are up.
-    fn verdict(copies: &mut SecondCopies, ms: u64, shard: &Shard, up: &[NodeId]) -> Verdict {
-        copies.verdict(at(ms), INCARNATION, (7, shard), FIRST_AT, |node| up.contains(&node))
+    fn verdict(copies: &mut SecondaryReplicas, ms: u64, shard: &Shard, up: &[NodeId]) -> ReplicaVerdict {
+        copies.verdict(at(ms), INCARNATION, (7, shard), PRIMARY_NODE, |node| up.contains(&node))
     }
 
     #[test]
     fn a_primary_replica_waits_only_if_another_node_has_owned_the_shard_since() {
         let verdict = |epoch, shard: Shard| verdict_on_primary(INCARNATION, epoch, &shard, |node| node != 4);
-        assert_eq!(verdict(1, shard(2, &[(1, 1)])), Verdict::Give, "an ordinary takeover");
-        assert_eq!(verdict(2, shard(1, &[(1, 2)])), Verdict::Give, "a fast restart");
-        assert_eq!(verdict(1, shard(1, &[(1, 1), (2, 3)])), Verdict::Ask(vec![3]), "the shard has returned");
-        assert_eq!(verdict(1, shard(2, &[(1, 1), (2, 4)])), Verdict::Give, "that owner has failed too");
+        assert_eq!(verdict(1, shard(2, &[(1, 1)])), ReplicaVerdict::Give, "an ordinary takeover");
+        assert_eq!(verdict(2, shard(1, &[(1, 2)])), ReplicaVerdict::Give, "a fast restart");
+        assert_eq!(verdict(1, shard(1, &[(1, 1), (2, 3)])), ReplicaVerdict::Ask(vec![3]), "the shard has returned");
+        assert_eq!(verdict(1, shard(2, &[(1, 1), (2, 4)])), ReplicaVerdict::Give, "that owner has failed too");
     }
 
     #[test]
-    fn a_second_copy_gives_the_first_one_its_time() {
-        let (mut copies, moved) = (SecondCopies::default(), shard(2, &[(1, 1)]));
-        let up = [2, FIRST_AT];
-        assert_eq!(verdict(&mut copies, 0, &shard(1, &[]), &up), Verdict::Wait, "nobody else owns it yet");
-        assert_eq!(verdict(&mut copies, 1_900, &moved, &up), Verdict::Wait, "the first copy is on its way");
-        assert_eq!(verdict(&mut copies, 3_800, &moved, &up), Verdict::Wait, "counted from the change of the owner");
-        assert_eq!(verdict(&mut copies, 3_900, &moved, &up), Verdict::Give, "it never came");
+    fn secondary_replica_waits_for_the_primary() {
+        let (mut copies, moved) = (SecondaryReplicas::default(), shard(2, &[(1, 1)]));
+        let up = [2, PRIMARY_NODE];
+        assert_eq!(verdict(&mut copies, 0, &shard(1, &[]), &up), ReplicaVerdict::Wait, "nobody else owns it yet");
+        assert_eq!(verdict(&mut copies, 1_900, &moved, &up), ReplicaVerdict::Wait, "the first copy is on its way");
+        assert_eq!(
+            verdict(&mut copies, 3_800, &moved, &up),
+            ReplicaVerdict::Wait,
+            "counted from the change of the owner"
+        );
+        assert_eq!(verdict(&mut copies, 3_900, &moved, &up), ReplicaVerdict::Give, "it never came");
         copies.retain(|_| false);
-        assert_eq!(verdict(&mut copies, 9_000, &moved, &up), Verdict::Wait, "forgotten, so counted anew");
+        assert_eq!(verdict(&mut copies, 9_000, &moved, &up), ReplicaVerdict::Wait, "forgotten, so counted anew");
     }
 
     #[test]
     fn without_the_first_replica_the_second_goes_at_once_unless_the_shard_had_an_interim_owner() {
-        let (mut copies, moved) = (SecondCopies::default(), shard(2, &[(1, 1)]));
-        assert_eq!(verdict(&mut copies, 0, &shard(1, &[]), &[2, 3]), Verdict::Wait, "it is its own still");
-        assert_eq!(verdict(&mut copies, 0, &moved, &[2, 3]), Verdict::Give);
+        let (mut copies, moved) = (SecondaryReplicas::default(), shard(2, &[(1, 1)]));
+        assert_eq!(verdict(&mut copies, 0, &shard(1, &[]), &[2, 3]), ReplicaVerdict::Wait, "it is its own still");
+        assert_eq!(verdict(&mut copies, 0, &moved, &[2, 3]), ReplicaVerdict::Give);
         let later = shard(3, &[(1, 1), (2, 2)]);
         assert_eq!(
             verdict(&mut copies, 1, &later, &[3]),
-            Verdict::Wait,
+            ReplicaVerdict::Wait,
             "node 2 may have taken the call, and ended it"
         );
-        assert_eq!(verdict(&mut copies, 2_001, &later, &[3]), Verdict::Give, "whatever it had has died with it");
+        assert_eq!(verdict(&mut copies, 2_001, &later, &[3]), ReplicaVerdict::Give, "whatever it had has died with it");
     }
 
     #[test]
     fn a_live_interim_shard_owner_is_asked_for_the_call() {
-        let mut copies = SecondCopies::default();
+        let mut copies = SecondaryReplicas::default();
         let later = shard(3, &[(1, 1), (2, 2)]);
-        assert_eq!(verdict(&mut copies, 0, &shard(2, &[(1, 1)]), &[2, 3, FIRST_AT]), Verdict::Wait);
-        assert_eq!(verdict(&mut copies, 100, &later, &[2, 3]), Verdict::Wait);
+        assert_eq!(verdict(&mut copies, 0, &shard(2, &[(1, 1)]), &[2, 3, PRIMARY_NODE]), ReplicaVerdict::Wait);
+        assert_eq!(verdict(&mut copies, 100, &later, &[2, 3]), ReplicaVerdict::Wait);
         assert_eq!(
             verdict(&mut copies, 2_100, &later, &[2, 3]),
-            Verdict::Ask(vec![2]),
+            ReplicaVerdict::Ask(vec![2]),
             "it took the first copy, or did not"
         );
         let back_and_forth = shard(3, &[(1, 1), (2, 2), (3, 4), (4, 2), (5, 5)]);
-        assert_eq!(verdict(&mut copies, 2_200, &back_and_forth, &[2, 3, 4]), Verdict::Wait);
-        assert_eq!(verdict(&mut copies, 4_200, &back_and_forth, &[2, 3, 4]), Verdict::Ask(vec![2, 4]));
+        assert_eq!(verdict(&mut copies, 2_200, &back_and_forth, &[2, 3, 4]), ReplicaVerdict::Wait);
+        assert_eq!(verdict(&mut copies, 4_200, &back_and_forth, &[2, 3, 4]), ReplicaVerdict::Ask(vec![2, 4]));
     }
 
     #[test]
-    fn who_owned_the_shard_before_the_dead_node_is_not_asked() {
-        let mut copies = SecondCopies::default();
+    fn shard_owner_before_the_dead_node_is_not_queried() {
+        let mut copies = SecondaryReplicas::default();
         let moved = shard(3, &[(1, 2), (2, 1)]);
         assert_eq!(
             verdict(&mut copies, 0, &moved, &[2, 3]),
-            Verdict::Give,
+            ReplicaVerdict::Give,
             "node 2 may have had the call, and given it away"
         );
         let returned = shard(1, &[(1, 2), (2, 1), (3, 3)]);
-        assert_eq!(verdict(&mut copies, 1, &returned, &[1, 2, 3]), Verdict::Wait);
+        assert_eq!(verdict(&mut copies, 1, &returned, &[1, 2, 3]), ReplicaVerdict::Wait);
         assert_eq!(
             verdict(&mut copies, 2_001, &returned, &[1, 2, 3]),
-            Verdict::Ask(vec![3]),
+            ReplicaVerdict::Ask(vec![3]),
             "to a new life of the dead node"
         );
     }

@@ -21,14 +21,14 @@ pub(super) struct Successor {
 }
 
 /// Chooses takeover nodes from a snapshot of the reachability reports.
-pub(super) struct Chooser<'a> {
+pub(super) struct SuccessorChooser<'a> {
     here: &'a Calls,
     /// The nodes that could take a call over. Left empty if they all reach the same trunks, so that checkpoints need
     /// not be decoded to choose among them.
     candidates: Vec<NodeId>,
 }
 
-impl<'a> Chooser<'a> {
+impl<'a> SuccessorChooser<'a> {
     pub(super) fn new(here: &'a Calls) -> Self {
         let nodes = here.cluster.in_service();
         let matters = here.cluster.has_lost_uplink() || here.cluster.reach.reports().differ(&nodes);
@@ -51,7 +51,7 @@ impl<'a> Chooser<'a> {
 
 /// The takeover node chosen for a call.
 #[derive(Clone, Copy)]
-struct Choice {
+struct SuccessorChoice {
     /// `None` for the shard's owner.
     substitute: Option<NodeIncarnation>,
     /// The offers that were not refused. The chosen node may have accepted one whose reply is missing.
@@ -60,9 +60,9 @@ struct Choice {
 
 /// The choice for each stored call of a failed node.
 #[derive(Default)]
-pub(super) struct Choices(Mutex<BTreeMap<NodeIncarnation, FxHashMap<CallId, Choice>>>);
+pub(super) struct SuccessorChoices(Mutex<BTreeMap<NodeIncarnation, FxHashMap<CallId, SuccessorChoice>>>);
 
-impl Choices {
+impl SuccessorChoices {
     /// Drops the failed nodes that no longer have calls stored here.
     pub(super) fn retain(&self, incarnations: &[NodeIncarnation]) {
         self.0.lock().retain(|incarnation, _| incarnations.contains(incarnation));
@@ -72,7 +72,7 @@ impl Choices {
     /// up.
     pub(super) fn successor(
         &self,
-        chooser: &Chooser<'_>,
+        chooser: &SuccessorChooser<'_>,
         incarnation: NodeIncarnation,
         id: CallId,
     ) -> Option<Successor> {
@@ -89,7 +89,7 @@ impl Choices {
                 let (_, entry) = chooser.here.replication.kept.some(incarnation, &[id]).pop()?;
                 let member = chooser.substitute(owner, id, &entry.state()).and_then(|node| replicated.member(node));
                 let substitute = member.map(|it| NodeIncarnation { node: it.id, incarnation: it.incarnation });
-                choices.insert(id, Choice { substitute, offers: 0 });
+                choices.insert(id, SuccessorChoice { substitute, offers: 0 });
                 substitute
             }
         };
@@ -132,8 +132,8 @@ mod tests {
         let (failed, id) = (NodeIncarnation { node: 1, incarnation: 1 }, CallId::default());
         let [owner, other] = [(2, false), (3, true)].map(|(node, is_substitute)| Successor { node, is_substitute });
         for unanswered in [0, 1] {
-            let choices = Choices::default();
-            choices.0.lock().entry(failed).or_default().insert(id, Choice { substitute: None, offers: 0 });
+            let choices = SuccessorChoices::default();
+            choices.0.lock().entry(failed).or_default().insert(id, SuccessorChoice { substitute: None, offers: 0 });
             assert!(!choices.offer(failed, id, other));
             (0..=unanswered).for_each(|_| assert!(choices.offer(failed, id, owner)));
             choices.refused(failed, id);

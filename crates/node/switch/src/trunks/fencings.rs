@@ -10,14 +10,14 @@ use std::time::Duration;
 
 /// How long a node's failure or restart is remembered, so that a trunk's new quota coordinator can be notified of it.
 /// The quota of nodes that failed earlier has already been reclaimed.
-const RECENT: Duration = ::trunk::quota::SETTLE;
+const FENCING_RETENTION: Duration = ::trunk::quota::SETTLE_TIME;
 
 /// The cluster membership as last observed, for detecting nodes that have failed or restarted.
 #[derive(Default)]
-pub(super) struct Fencings(Mutex<Seen>);
+pub(super) struct FencingTracker(Mutex<ObservedMembers>);
 
 #[derive(Default)]
-struct Seen {
+struct ObservedMembers {
     /// A summary of the cluster state at the last check, to detect changes.
     stamp: (u64, u64, u64, Vec<NodeId>, usize, bool),
     /// Each member's current incarnation (membership period). A member whose incarnation has ended is omitted.
@@ -25,7 +25,7 @@ struct Seen {
     ended: Vec<(NodeId, u64, Instant)>,
 }
 
-impl Fencings {
+impl FencingTracker {
     /// Checks the membership. Returns `false` if nothing relevant to trunks has changed since the last check.
     pub(super) fn follow(&self, cluster: &Cluster) -> bool {
         let (replicated, now) = (cluster.replicated(), supervise::now().mono);
@@ -54,7 +54,7 @@ impl Fencings {
         let gone: Vec<_> = seen.incarnations.iter().filter(|(id, _)| replicated.member(**id).is_none()).collect();
         let gone: Vec<_> = gone.into_iter().map(|(id, incarnation)| (*id, *incarnation, now)).collect();
         seen.ended.extend(gone);
-        seen.ended.retain(|(_, _, at)| now.since(*at) < RECENT);
+        seen.ended.retain(|(_, _, at)| now.since(*at) < FENCING_RETENTION);
         seen.incarnations = incarnations;
         changed
     }
@@ -63,6 +63,6 @@ impl Fencings {
     /// observed.
     pub(super) fn recent(&self, now: Instant) -> Vec<(NodeId, u64, Instant)> {
         let seen = self.0.lock();
-        seen.ended.iter().copied().filter(|(_, _, at)| now.since(*at) < RECENT).collect()
+        seen.ended.iter().copied().filter(|(_, _, at)| now.since(*at) < FENCING_RETENTION).collect()
     }
 }

@@ -2,8 +2,8 @@
 
 use super::Trunks;
 use super::service_route::Binding;
-use super::trunk_actor::Ask;
-use ::trunk::reach::Report;
+use super::trunk_actor::TrunkActorMessage;
+use ::trunk::reachability::Report;
 use placement::NodeId;
 use std::sync::Arc;
 
@@ -16,7 +16,7 @@ impl Trunks {
         let (old, new) = (&last.registrar_penalties, &report.registrar_penalties);
         let changed = old.keys().chain(new.keys()).filter(|trunk| old.get(*trunk) != new.get(*trunk));
         for gate in changed.filter_map(|trunk| self.known(trunk)) {
-            gate.mailbox.cast(Ask::Follow);
+            gate.mailbox.cast(TrunkActorMessage::Follow);
         }
     }
 
@@ -26,7 +26,7 @@ impl Trunks {
             let is_bound = binding.source.is_some();
             *gate.binding.lock() = binding;
             if is_bound {
-                gate.mailbox.cast(Ask::RegisteredElsewhere);
+                gate.mailbox.cast(TrunkActorMessage::RegisteredElsewhere);
             }
         }
     }

@@ -1,21 +1,21 @@
 //! Finds the outages of trunks and customers in the results of this node's calls.
 
-use super::measuring::is_of_callee;
-use ::call::record::{CallDirection, EndedBy, Record, Row};
-use availability::{Condition, Failures, Log, Subject};
+use super::quality_reports::is_of_callee;
+use ::call::record::{CallDirection, CdrOperation, CdrRow, EndedBy};
+use availability::{Condition, FailureTracker, Log, Subject};
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use schema::Trunk;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The CDR reasons of calls that get 503 because of the customer's own limits or conduct.
-const INTENDED: [&str; 5] =
+const CUSTOMER_FAULT_REASONS: [&str; 5] =
     ["no channel free", "over the rate", "account limit reached", "operator", "ended by fraud control"];
 
 /// What this node has observed of availability.
 #[derive(Default)]
 pub struct Outages {
-    failures: Mutex<Failures>,
+    failures: Mutex<FailureTracker>,
     /// Whether there may be a run of failures. Otherwise a successful call takes no lock.
     has_failures: AtomicBool,
     /// The spans that are not yet replicated.
@@ -24,16 +24,16 @@ pub struct Outages {
 
 impl Outages {
     /// Counts an attempt when it is answered or fails.
-    pub(crate) fn observe(&self, now: Wall, record: &Record) {
+    pub(crate) fn observe(&self, now: Wall, record: &CdrOperation) {
         let row = match record {
-            Record::Open(row) => row,
-            Record::Close(row) if row.answered.is_none() => row,
-            Record::Close(_) | Record::End(_) | Record::Revise(_) => return,
+            CdrOperation::Open(row) => row,
+            CdrOperation::Close(row) if row.answered.is_none() => row,
+            CdrOperation::Close(_) | CdrOperation::End(_) | CdrOperation::Revise(_) => return,
         };
         let is_fault = matches!(row.sip_code, 408 | 500..=599) && !is_of_callee(row.q850);
         let is_ours = row.ended_by == EndedBy::Switch;
         if is_fault || is_ours && row.q850 == 20 {
-            if INTENDED.contains(&&*row.reason) {
+            if CUSTOMER_FAULT_REASONS.contains(&&*row.reason) {
                 return;
             }
             // Q.850 41 and 47 are the switch's own faults. With 34, nothing was sent to the trunk either.
@@ -64,7 +64,7 @@ impl Outages {
 }
 
 /// The selected ones of a row's egress trunk, the account that calls an outside number, and the owner of the DID.
-fn subjects(row: &Row, [trunk, caller, called]: [bool; 3]) -> impl Iterator<Item = (Subject, Condition)> {
+fn subjects(row: &CdrRow, [trunk, caller, called]: [bool; 3]) -> impl Iterator<Item = (Subject, Condition)> {
     let is_outbound = row.extension.destination.is_some_and(|to| to.direction() == CallDirection::Outbound);
     let trunk = trunk && !row.egress_trunk.is_empty() && !Trunk::names_local_party(&row.egress_trunk);
     let caller = caller && is_outbound && !row.ingress_account.is_empty();
@@ -75,6 +75,6 @@ fn subjects(row: &Row, [trunk, caller, called]: [bool; 3]) -> impl Iterator<Item
         called.then(|| (Subject::Account(row.extension.did_account.as_str().into()), Condition::IncomingFailed)),
     ];
     // A test call is aimed at one gateway, and says nothing about the trunk as a whole.
-    let is_test = row.ingress_trunk.starts_with(Trunk::TEST);
+    let is_test = row.ingress_trunk.starts_with(Trunk::TEST_PREFIX);
     all.into_iter().flatten().filter(move |_| !is_test)
 }

@@ -1,15 +1,15 @@
 //! The two requests that a trunk's actor sends: OPTIONS to a gateway and REGISTER to a carrier.
 
+use super::faults::TrunkFault;
 use super::service_route::{self, Binding};
-use super::standby::Listing;
-use super::trouble::Trouble;
-use crate::clients::Clients;
+use super::standby::RegistrarBindings;
+use crate::clients::ClientTransactions;
 use crate::transport::resolver::Resolver;
 use crate::{hops, random};
 use ::call::input::Hop;
 use ::call::rewrite_probe;
-use ::trunk::gateway::Outcome;
-use ::trunk::registration::{Answer, MAX_CHALLENGES};
+use ::trunk::gateway::RequestOutcome;
+use ::trunk::registration::{MAX_CHALLENGES, RegisterOutcome};
 use bytes::Bytes;
 use schema::{Gateway, Registration, Trunk};
 use sip::addr::NameAddr;
@@ -22,11 +22,11 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 
 /// The timeout for our REGISTER to one of a carrier's servers, after which the next server is tried.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const REGISTER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Registration state kept between REGISTER requests.
 #[derive(Clone, Debug)]
-pub(crate) struct Credentials {
+pub(crate) struct RegisterSession {
     call_id: String,
     cseq: u32,
     /// The latest challenges of a proxy and of the registrar.
@@ -41,10 +41,10 @@ pub(crate) struct Credentials {
     /// Another node's Contact URI, to remove before the next REGISTER.
     pub(super) replaces: Option<Arc<str>>,
     /// The bindings in the last 2xx response.
-    pub(super) listing: Listing,
+    pub(super) listing: RegistrarBindings,
 }
 
-impl Credentials {
+impl RegisterSession {
     pub(super) fn new(seed: u64) -> Self {
         Self {
             call_id: format!("r{seed:016x}"),
@@ -55,7 +55,7 @@ impl Credentials {
             flow: None,
             contact: None,
             replaces: None,
-            listing: Listing::default(),
+            listing: RegistrarBindings::default(),
         }
     }
 
@@ -92,12 +92,12 @@ impl RequestPath {
 }
 
 /// The outcome of a ping, and the cause of a failure.
-pub(super) type Shown = (Outcome, Option<Trouble>);
+pub(super) type PingResult = (RequestOutcome, Option<TrunkFault>);
 
 /// Resolves targets and sends OPTIONS and REGISTER requests.
 #[derive(Clone)]
 pub(super) struct Prober {
-    pub(super) clients: Arc<Clients>,
+    pub(super) clients: Arc<ClientTransactions>,
     pub(super) resolver: Resolver,
 }
 
@@ -117,7 +117,7 @@ impl Prober {
 
     /// Pings a gateway with OPTIONS (RFC 3261 §11). All targets are pinged at once, since a call can use any that
     /// answers.
-    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> Shown {
+    pub(super) async fn ping(&self, trunk: Option<&Trunk>, gateway: &Gateway) -> PingResult {
         let hops = match hops::find(
             &self.resolver,
             std::slice::from_ref(gateway),
@@ -127,7 +127,7 @@ impl Prober {
         .await
         {
             Ok(hops) => hops,
-            Err(why) => return (Outcome::Silence, Some(Trouble::Unresolved(why))),
+            Err(why) => return (RequestOutcome::Silence, Some(TrunkFault::Unresolved(why))),
         };
         let mut asked = JoinSet::new();
         for way in hops.iter().filter_map(|hop| self.way(trunk, hop.transport, hop.remote)) {
@@ -135,40 +135,40 @@ impl Prober {
             let request = rewrite_probe(trunk, options(gateway, &way, &branch));
             asked.spawn(async move {
                 let shown = prober.unless_tls_fails(way.flow, prober.ping_target(&branch, request, way.flow)).await;
-                shown.unwrap_or_else(|trouble| (Outcome::Silence, Some(trouble)))
+                shown.unwrap_or_else(|trouble| (RequestOutcome::Silence, Some(trouble)))
             });
         }
-        let silent = (Outcome::Silence, Some(Trouble::Silent));
+        let silent = (RequestOutcome::Silence, Some(TrunkFault::Silent));
         let mut shown = silent;
         while let Some(answered) = asked.join_next().await {
             match answered.unwrap_or(silent) {
-                well @ (Outcome::Response, _) => return well,
-                unavailable @ (Outcome::Unavailable { .. }, _) => shown = unavailable,
-                failed @ (Outcome::Silence, Some(Trouble::Tls(_))) if shown == silent => shown = failed,
-                (Outcome::Silence, _) => {}
+                well @ (RequestOutcome::Response, _) => return well,
+                unavailable @ (RequestOutcome::Unavailable { .. }, _) => shown = unavailable,
+                failed @ (RequestOutcome::Silence, Some(TrunkFault::Tls(_))) if shown == silent => shown = failed,
+                (RequestOutcome::Silence, _) => {}
             }
         }
         shown
     }
 
     /// Runs a request, or returns as soon as TLS to its target fails.
-    async fn unless_tls_fails<T>(&self, to: Flow, request: impl Future<Output = T>) -> Result<T, Trouble> {
+    async fn unless_tls_fails<T>(&self, to: Flow, request: impl Future<Output = T>) -> Result<T, TrunkFault> {
         let fault = self.clients.outlet.transports.tls_fault(to.remote);
         tokio::select! {
             biased;
             result = request => Ok(result),
-            fault = fault, if to.transport == Transport::Tls => Err(Trouble::Tls(fault)),
+            fault = fault, if to.transport == Transport::Tls => Err(TrunkFault::Tls(fault)),
         }
     }
 
-    async fn ping_target(&self, branch: &str, request: Bytes, flow: Flow) -> Shown {
+    async fn ping_target(&self, branch: &str, request: Bytes, flow: Flow) -> PingResult {
         match self.clients.request(branch, request, flow).await {
             Ok(response) => {
                 let code = response.code().unwrap_or(0);
-                let outcome = Outcome::of(code, pause(&response));
-                (outcome, (outcome != Outcome::Response).then_some(Trouble::Answers(code)))
+                let outcome = RequestOutcome::of(code, pause(&response));
+                (outcome, (outcome != RequestOutcome::Response).then_some(TrunkFault::Answers(code)))
             }
-            Err(_) => (Outcome::Silence, Some(Trouble::Silent)),
+            Err(_) => (RequestOutcome::Silence, Some(TrunkFault::Silent)),
         }
     }
 
@@ -178,18 +178,18 @@ impl Prober {
     pub(super) async fn register(
         &self,
         trunk: &Trunk,
-        credentials: &mut Credentials,
+        credentials: &mut RegisterSession,
         expires: u32,
-    ) -> (Answer, Trouble) {
+    ) -> (RegisterOutcome, TrunkFault) {
         self.ask_registrar(trunk, credentials, Some(expires)).await
     }
 
-    /// Fetches the bindings into [`Credentials::listing`] (RFC 3261 §10.2.3), and returns whether that succeeded.
-    pub(super) async fn fetch(&self, trunk: &Trunk, credentials: &mut Credentials) -> bool {
+    /// Fetches the bindings into [`RegisterSession::listing`] (RFC 3261 §10.2.3), and returns whether that succeeded.
+    pub(super) async fn fetch(&self, trunk: &Trunk, credentials: &mut RegisterSession) -> bool {
         for _ in 0..=MAX_CHALLENGES {
             let (answer, _) = self.ask_registrar(trunk, credentials, None).await;
-            if answer != Answer::Challenged {
-                return matches!(answer, Answer::Accepted { .. });
+            if answer != RegisterOutcome::Challenged {
+                return matches!(answer, RegisterOutcome::Accepted { .. });
             }
         }
         false
@@ -198,10 +198,10 @@ impl Prober {
     async fn ask_registrar(
         &self,
         trunk: &Trunk,
-        credentials: &mut Credentials,
+        credentials: &mut RegisterSession,
         expires: Option<u32>,
-    ) -> (Answer, Trouble) {
-        let mut last = (Answer::Silence, Trouble::Silent);
+    ) -> (RegisterOutcome, TrunkFault) {
+        let mut last = (RegisterOutcome::Silence, TrunkFault::Silent);
         let Some(row) = trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()) else { return last };
         let Some(registrar) = hops::registrar(trunk) else { return last };
         let transport = hops::registration_transport(trunk);
@@ -209,20 +209,21 @@ impl Prober {
         let (host, port) = registrar.host_port();
         let targets = match self.resolver.targets(host, port, transport, credentials.seed).await {
             Ok(targets) => targets,
-            Err(why) => return (Answer::Silence, Trouble::Unresolved(why)),
+            Err(why) => return (RegisterOutcome::Silence, TrunkFault::Unresolved(why)),
         };
         for way in targets.iter().filter_map(|target| self.way(Some(trunk), target.transport, target.address)) {
-            let asked = tokio::time::timeout(TIMEOUT, self.register_at(trunk, row, credentials, expires, &way));
+            let asked =
+                tokio::time::timeout(REGISTER_TIMEOUT, self.register_at(trunk, row, credentials, expires, &way));
             let asked = match self.unless_tls_fails(way.flow, asked).await {
                 Ok(asked) => asked,
                 Err(trouble) => {
-                    last = (Answer::Silence, trouble);
+                    last = (RegisterOutcome::Silence, trouble);
                     continue;
                 }
             };
-            let (answer, code) = asked.unwrap_or((Answer::Silence, 0));
-            last = (answer, if code == 0 { Trouble::Silent } else { Trouble::Answers(code) });
-            if answer != Answer::Silence && code != 503 {
+            let (answer, code) = asked.unwrap_or((RegisterOutcome::Silence, 0));
+            last = (answer, if code == 0 { TrunkFault::Silent } else { TrunkFault::Answers(code) });
+            if answer != RegisterOutcome::Silence && code != 503 {
                 break;
             }
         }
@@ -235,13 +236,13 @@ impl Prober {
         &self,
         trunk: &Trunk,
         row: &Registration,
-        credentials: &mut Credentials,
+        credentials: &mut RegisterSession,
         expires: Option<u32>,
         way: &RequestPath,
-    ) -> (Answer, u16) {
+    ) -> (RegisterOutcome, u16) {
         if let Some(contact) = credentials.replaces.clone().filter(|_| expires.is_some_and(|seconds| seconds > 0)) {
             for _ in 0..=MAX_CHALLENGES {
-                if self.bind(trunk, row, credentials, (&contact, Some(0)), way).await.0 != Answer::Challenged {
+                if self.bind(trunk, row, credentials, (&contact, Some(0)), way).await.0 != RegisterOutcome::Challenged {
                     break;
                 }
             }
@@ -257,10 +258,10 @@ impl Prober {
         &self,
         trunk: &Trunk,
         row: &Registration,
-        credentials: &mut Credentials,
+        credentials: &mut RegisterSession,
         (contact, expires): (&str, Option<u32>),
         way: &RequestPath,
-    ) -> (Answer, u16) {
+    ) -> (RegisterOutcome, u16) {
         let branch = self.clients.branch(random::seed());
         let uri = format!("sip:{}", row.registrar);
         let us = format!("<sip:{}@{}>", row.user().replace('@', "%40"), row.domain());
@@ -275,7 +276,7 @@ impl Prober {
             .header(Name::Supported, "path")
             .header(Name::Expires, expires.unwrap_or(0));
         let Ok(request) = Message::parse(rewrite_probe(Some(trunk), builder.finish())) else {
-            return (Answer::Silence, 0);
+            return (RegisterOutcome::Silence, 0);
         };
         let contact = request.contact().map_or(contact, |contact| contact.uri);
         // A fetch drops its Contact only now, because the registrar lists ours as the trunk's rules wrote it.
@@ -289,7 +290,7 @@ impl Prober {
         }
         match self.clients.request(&branch, builder.finish(), way.flow).await {
             Ok(response) => (answer(&response, credentials, contact, way.flow), response.code().unwrap_or(0)),
-            Err(_) => (Answer::Silence, 0),
+            Err(_) => (RegisterOutcome::Silence, 0),
         }
     }
 }
@@ -298,23 +299,23 @@ fn pause(response: &Message) -> Option<Duration> {
     response.retry_after().map(|seconds| Duration::from_secs(seconds.into()))
 }
 
-fn answer(response: &Message, credentials: &mut Credentials, contact: &str, flow: Flow) -> Answer {
-    let refused = || Answer::Refused { retry_after: pause(response) };
+fn answer(response: &Message, credentials: &mut RegisterSession, contact: &str, flow: Flow) -> RegisterOutcome {
+    let refused = || RegisterOutcome::Refused { retry_after: pause(response) };
     match response.code().unwrap_or(0) {
         200..300 => {
             (credentials.way, credentials.flow) = (service_route::in_answer(response), Some(flow));
             credentials.listing = listing(response, contact);
-            Answer::Accepted { expires: granted(response, contact) }
+            RegisterOutcome::Accepted { expires: granted(response, contact) }
         }
         401 | 407 => Challenge::choose(response).map_or_else(refused, |challenge| {
             credentials.challenges.retain(|former| former.header() != challenge.header());
             credentials.challenges.push(challenge);
-            Answer::Challenged
+            RegisterOutcome::Challenged
         }),
         423 => response
             .get(Name::MinExpires)
             .and_then(|seconds| seconds.trim().parse().ok())
-            .map_or_else(refused, |min_expires| Answer::TooBrief { min_expires }),
+            .map_or_else(refused, |min_expires| RegisterOutcome::TooBrief { min_expires }),
         _ => {
             // Some registrars answer a nonce that they have forgotten with 403 instead of a new challenge.
             credentials.challenges.clear();
@@ -324,11 +325,11 @@ fn answer(response: &Message, credentials: &mut Credentials, contact: &str, flow
 }
 
 /// The cluster's bindings in a response. All nodes use the same user part, unlike other devices on the account.
-fn listing(response: &Message, contact: &str) -> Listing {
+fn listing(response: &Message, contact: &str) -> RegistrarBindings {
     let listed = || response.values(Name::Contact).filter_map(NameAddr::parse);
     let others = listed().filter(|addr| addr.uri != contact && addr.uri.split('@').next() == contact.split('@').next());
     let longest = others.filter_map(|addr| addr.params.get("expires").map(expires_seconds)).max();
-    Listing {
+    RegistrarBindings {
         has_ours: listed().any(|addr| addr.uri == contact),
         others_end: longest.map(|seconds| supervise::now().mono + Duration::from_secs(seconds.into())),
     }

@@ -3,17 +3,17 @@
 //! Nodes report a penalty for each registrar that they have trouble reaching, and all derive the same choice from those
 //! reports. Each unanswered attempt raises the penalty, so the nodes take turns until one gets through.
 
-use super::reach::{HEALTH_PROTOCOL, MAX_UNREACHABLE};
-use super::{Gate, Trunks};
-use crate::cluster::{Cluster, Lease};
-use ::trunk::gateway::State;
+use super::reachability::{HEALTH_PROTOCOL, MAX_UNREACHABLE};
+use super::{TrunkRuntime, Trunks};
+use crate::cluster::{Cluster, LeaseState};
+use ::trunk::gateway::GatewayState;
 use placement::{NodeId, shard_of};
 use schema::{Name, Trunk};
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering::Relaxed;
 
 /// The penalty while all gateways are down. It outweighs the one that other nodes keep from earlier failures.
-const GATEWAYS_DOWN: u32 = 2;
+const GATEWAYS_DOWN_PENALTY: u32 = 2;
 
 pub(super) fn registers(trunk: &Trunk) -> bool {
     trunk.egress.as_ref().is_some_and(|egress| egress.register.is_some())
@@ -29,11 +29,11 @@ impl Trunks {
     }
 }
 
-impl Gate {
+impl TrunkRuntime {
     fn penalty(&self) -> u32 {
         let set = self.gateways.lock();
-        let is_down = !set.gateways().is_empty() && set.gateways().iter().all(|it| it.state() == State::Down);
-        self.unanswered.load(Relaxed) + if is_down { GATEWAYS_DOWN } else { 0 }
+        let is_down = !set.gateways().is_empty() && set.gateways().iter().all(|it| it.state() == GatewayState::Down);
+        self.unanswered.load(Relaxed) + if is_down { GATEWAYS_DOWN_PENALTY } else { 0 }
     }
 
     /// Whether this node should register with the carrier. `does_now` is whether it has so far.
@@ -42,7 +42,7 @@ impl Gate {
         let (shard, mut nodes) = (shard_of(&self.name), cluster.in_service());
         let owner = replicated.shard(shard).owner.unwrap_or(me);
         match cluster.lease(now) {
-            Lease::Held => {
+            LeaseState::Held => {
                 // An older owner registers whatever the reports say, and other older nodes never do.
                 let is_upgraded =
                     |node: NodeId| replicated.member(node).is_some_and(|it| it.protocol >= HEALTH_PROTOCOL);
@@ -50,8 +50,8 @@ impl Gate {
                 let is_chosen = cluster.reach.reports().registrant(&self.name, owner, &nodes) == me;
                 is_chosen && (does_now || owner != me || cluster.acts_for(shard, now))
             }
-            Lease::Lost => does_now,
-            Lease::Alone => {
+            LeaseState::Lost => does_now,
+            LeaseState::Alone => {
                 let holder = self.binding.lock().source.map_or(owner, |(node, _)| node);
                 does_now || holder == me || cluster.is_dead(holder) && nodes.iter().min() == Some(&me)
             }

@@ -2,10 +2,10 @@
 
 use super::Trunks;
 use super::wire::Message;
-use ::call::record::{NOT_USED, Record, Row};
+use ::call::record::{ANSWER_NOT_USED, CdrOperation, CdrRow};
 use primitives::clock::Wall;
 use proto::{RouteObservation, RouteReport};
-use routing::health::{CallTimes, CustomerId, Observation, Outcome};
+use routing::health::{AttemptOutcome, CallTimes, CustomerId, Observation};
 use routing::quality::destination;
 use schema::Prefix;
 
@@ -15,10 +15,10 @@ const ROUTE_REPORT_PROTOCOL: u32 = 21;
 const MAX_UNSENT: usize = 10_000;
 
 /// The result that a CDR operation reports for an attempt that was sent.
-fn outcome(record: &Record) -> Option<(&Row, Outcome)> {
-    let (row, is_closed) = if let Record::Open(row) = record {
+fn outcome(record: &CdrOperation) -> Option<(&CdrRow, AttemptOutcome)> {
+    let (row, is_closed) = if let CdrOperation::Open(row) = record {
         (row, false)
-    } else if let Record::Close(row) = record {
+    } else if let CdrOperation::Close(row) = record {
         (row, true)
     } else {
         return None;
@@ -26,17 +26,19 @@ fn outcome(record: &Record) -> Option<(&Row, Outcome)> {
     let progress = row.ringing.or(row.answered).or((row.q850 == 102).then_some(row.ended));
     let pdd_ms = progress.and_then(|at| at.0.saturating_sub(row.started.0).try_into().ok());
     let outcome = match (row.answered, is_closed) {
-        _ if row.egress_call_id.is_empty() || *row.reason == *NOT_USED => return None,
-        (Some(answered), true) => Outcome::Ended(CallTimes::of(row.started, row.ringing, answered, row.duration_ms)),
+        _ if row.egress_call_id.is_empty() || *row.reason == *ANSWER_NOT_USED => return None,
+        (Some(answered), true) => {
+            AttemptOutcome::Ended(CallTimes::of(row.started, row.ringing, answered, row.duration_ms))
+        }
         // A takeover or transfer opens the row again.
-        (Some(_), false) if row.duration_ms == 0 => Outcome::Completed { is_answered: true, pdd_ms },
-        (None, true) => Outcome::Completed { is_answered: false, pdd_ms },
+        (Some(_), false) if row.duration_ms == 0 => AttemptOutcome::Completed { is_answered: true, pdd_ms },
+        (None, true) => AttemptOutcome::Completed { is_answered: false, pdd_ms },
         (_, false) => return None,
     };
     Some((row, outcome))
 }
 
-fn observation(record: &Record) -> Option<Observation> {
+fn observation(record: &CdrOperation) -> Option<Observation> {
     let (row, outcome) = outcome(record)?;
     let is_routed = |it: &::call::record::Destination| {
         matches!(it.direction(), ::call::record::CallDirection::Outbound | ::call::record::CallDirection::Forwarded)
@@ -55,8 +57,8 @@ fn to_wire(Observation { trunk, destination, number, customer, outcome }: Observ
     let (trunk, destination, number) = (trunk.to_string(), destination.word(), number.word());
     let route = RouteObservation { trunk, destination, number, customer: customer.0, ..RouteObservation::default() };
     match outcome {
-        Outcome::Completed { is_answered, pdd_ms } => RouteObservation { is_answered, pdd_ms, ..route },
-        Outcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }) => {
+        AttemptOutcome::Completed { is_answered, pdd_ms } => RouteObservation { is_answered, pdd_ms, ..route },
+        AttemptOutcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }) => {
             RouteObservation { talk_ms: Some(talk_ms), answer_ms, ringing_ms, ..route }
         }
     }
@@ -64,19 +66,19 @@ fn to_wire(Observation { trunk, destination, number, customer, outcome }: Observ
 
 fn from_wire(wire: RouteObservation) -> Option<Observation> {
     let RouteObservation { is_answered, pdd_ms, answer_ms, ringing_ms, .. } = wire;
-    let ended = wire.talk_ms.map(|talk_ms| Outcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }));
+    let ended = wire.talk_ms.map(|talk_ms| AttemptOutcome::Ended(CallTimes { answer_ms, ringing_ms, talk_ms }));
     Some(Observation {
         trunk: wire.trunk.into(),
         destination: Prefix::of_word(wire.destination)?,
         number: Prefix::of_word(wire.number)?,
         customer: CustomerId(wire.customer),
-        outcome: ended.unwrap_or(Outcome::Completed { is_answered, pdd_ms }),
+        outcome: ended.unwrap_or(AttemptOutcome::Completed { is_answered, pdd_ms }),
     })
 }
 
 impl Trunks {
     /// Counts an attempt for route health, if any plan uses that.
-    pub(crate) fn observe_route(&self, now: Wall, record: &Record) {
+    pub(crate) fn observe_route(&self, now: Wall, record: &CdrOperation) {
         if let Some(observation) = self.tables.load().goes_by_health().then(|| observation(record)).flatten() {
             self.apply_observation(now, &observation);
             let mut unsent = self.unsent_observations.lock();

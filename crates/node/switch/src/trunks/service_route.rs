@@ -3,7 +3,7 @@
 //! registration.
 
 use super::wire;
-use super::{Gate, Trunks};
+use super::{TrunkRuntime, Trunks};
 use crate::cluster::Cluster;
 use crate::hops::Hops;
 use placement::NodeId;
@@ -14,9 +14,9 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The first inter-node protocol version with [`wire::Message::ServiceRoute`].
-const SPOKEN: u32 = 4;
+const SERVICE_ROUTE_PROTOCOL: u32 = 4;
 /// Maximum number of Service-Route entries.
-const MOST: usize = 8;
+const MAX_ROUTE_ENTRIES: usize = 8;
 
 /// What a registration determines for the calls to its carrier.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -37,11 +37,12 @@ pub(super) fn in_answer(response: &Message) -> Option<Arc<str>> {
     let lines = response.fields().iter().filter(|field| is_one(response.field_name(field)));
     let lines = lines.filter_map(|field| std::str::from_utf8(response.field_value(field)).ok());
     let routers = lines.flat_map(|line| sip::param::split_outside_quotes(line, b',')).map(str::trim);
-    let routers: Vec<&str> = routers.filter(|router| NameAddr::parse(router).is_some()).take(MOST).collect();
+    let routers: Vec<&str> =
+        routers.filter(|router| NameAddr::parse(router).is_some()).take(MAX_ROUTE_ENTRIES).collect();
     (!routers.is_empty()).then(|| routers.join(", ").into())
 }
 
-impl Gate {
+impl TrunkRuntime {
     /// Stores the result of a registration, and sends it to the other nodes.
     pub(super) fn guided(&self, cluster: &Cluster, binding: Binding) {
         *self.binding.lock() = binding;
@@ -60,7 +61,7 @@ impl Gate {
         };
         let replicated = cluster.replicated();
         let others = replicated.members().values().filter(|member| member.id != cluster.me() && !member.witness);
-        for member in others.filter(|member| member.protocol >= SPOKEN) {
+        for member in others.filter(|member| member.protocol >= SERVICE_ROUTE_PROTOCOL) {
             message.clone().send(cluster, member.id);
         }
     }

@@ -1,12 +1,12 @@
 //! This node's share of a trunk's limits: the quota that calls use, and requests for more to the trunk's quota
 //! coordinator (`Leader` in the code).
 
-use super::trunk_actor::Ask;
+use super::trunk_actor::TrunkActorMessage;
 use super::wire::Message;
-use super::{Gate, Trunks};
-use crate::cluster::{Cluster, Lease, Wire as _};
-use ::call::input::Refused;
-use ::trunk::quota::{self, Acquire, Limits, MAX_WAIT, MAX_WAITING, Member, Refusal, Reply, Term, Ticket};
+use super::{TrunkRuntime, Trunks};
+use crate::cluster::{Cluster, LeaseState, WireFormat as _};
+use ::call::input::ChannelRefusal;
+use ::trunk::quota::{self, AcquireOutcome, Limits, MAX_WAIT, MAX_WAITING, Member, Refusal, Reply, Term, Ticket};
 use placement::shard_of;
 use primitives::clock::Instant;
 use routing::view::pool_of;
@@ -17,58 +17,58 @@ use std::time::Duration;
 
 /// How often calls that wait for a channel are retried while this node has briefly lost its lease (its permission to
 /// use its quota).
-const LEASE_LOOK: Duration = Duration::from_millis(20);
+const LEASE_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A call waiting for a channel of a trunk.
-pub(crate) trait Waiter: Send {
+pub(crate) trait ChannelWaiter: Send {
     /// Delivers the channel. Returns `false` if the waiter is gone and so cannot release it.
     fn granted(self: Box<Self>, trunk: &Arc<str>) -> bool;
     /// Reports that no channel is available.
-    fn refused(self: Box<Self>, trunk: &Arc<str>, why: Refused);
+    fn refused(self: Box<Self>, trunk: &Arc<str>, why: ChannelRefusal);
 }
 
-type Waiting = Box<dyn Waiter>;
+type BoxedWaiter = Box<dyn ChannelWaiter>;
 
 /// The result of a channel request.
-pub(crate) enum Acquired {
+pub(crate) enum ChannelAcquisition {
     /// The channel was granted immediately.
     Now,
     /// The channel was refused.
-    Refused(Refused),
+    Refused(ChannelRefusal),
     /// More quota was requested from the node that coordinates the trunk's channel limit, and the waiter will be
     /// notified of the result.
     Later,
 }
 
 /// This node's quota of one trunk, and the calls waiting for it.
-pub(super) struct Share {
+pub(super) struct QuotaShare {
     member: Member,
     incarnation: u64,
     policy: WithoutLeader,
-    waiting: FxHashMap<Ticket, Waiting>,
+    waiting: FxHashMap<Ticket, BoxedWaiter>,
     /// Waiting calls to reject because this node has rejoined the cluster and lost its quota.
-    refused: Vec<Waiting>,
+    refused: Vec<BoxedWaiter>,
     /// This node's lease state at the last check.
-    lease: Lease,
+    lease: LeaseState,
     /// The number of nodes that share the trunk's limits.
     parts: u32,
     /// The calls waiting for this node to regain its lease or to be declared isolated. If the CPS limit then refuses a
     /// call, it keeps waiting until the deadline stored with it.
-    parked: Vec<(Instant, Waiting)>,
+    parked: Vec<(Instant, BoxedWaiter)>,
     /// The next wake-up of the trunk's actor.
     armed: Option<Instant>,
 }
 
 /// Work to do after the lock on this node's trunk quota is released.
 #[derive(Default)]
-pub(super) struct Todo {
+pub(super) struct QuotaActions {
     send: Vec<(u64, quota::Request)>,
-    granted: Vec<Waiting>,
-    denied: Vec<(Waiting, Refusal)>,
+    granted: Vec<BoxedWaiter>,
+    denied: Vec<(BoxedWaiter, Refusal)>,
     look: bool,
 }
 
-impl Share {
+impl QuotaShare {
     pub(super) fn new(trunk: &Trunk, cluster: &Cluster) -> Self {
         let incarnation = cluster.incarnation();
         let member = Member::new(cluster.me(), incarnation, Limits::of(trunk), trunk.without_leader);
@@ -78,7 +78,7 @@ impl Share {
             policy: trunk.without_leader,
             waiting: FxHashMap::default(),
             refused: Vec::new(),
-            lease: Lease::Held,
+            lease: LeaseState::Held,
             parts: 1,
             parked: Vec::new(),
             armed: None,
@@ -143,51 +143,51 @@ impl Share {
         self.refused.extend(self.waiting.drain().map(|(_, waited)| waited));
     }
 
-    fn go_by(&mut self, lease: Lease, cluster: &Cluster) {
+    fn go_by(&mut self, lease: LeaseState, cluster: &Cluster) {
         if self.lease != lease {
             (self.lease, self.parts) = (lease, cluster.parts());
         }
     }
 
-    fn acquire(&mut self, now: Instant, wait: impl FnOnce() -> Waiting) -> Acquired {
+    fn acquire(&mut self, now: Instant, wait: impl FnOnce() -> BoxedWaiter) -> ChannelAcquisition {
         match self.try_acquire(now) {
-            Some(Acquire::Taken) => Acquired::Now,
-            Some(Acquire::Refused(refusal)) => Acquired::Refused(refused(refusal)),
-            Some(Acquire::Ask(ticket)) => {
+            Some(AcquireOutcome::Taken) => ChannelAcquisition::Now,
+            Some(AcquireOutcome::Refused(refusal)) => ChannelAcquisition::Refused(refused(refusal)),
+            Some(AcquireOutcome::Ask(ticket)) => {
                 self.waiting.insert(ticket, wait());
-                Acquired::Later
+                ChannelAcquisition::Later
             }
-            None if self.parked.len() >= MAX_WAITING => Acquired::Refused(Refused::NoLeader),
+            None if self.parked.len() >= MAX_WAITING => ChannelAcquisition::Refused(ChannelRefusal::NoLeader),
             None => {
                 self.parked.push((now + MAX_WAIT, wait()));
-                Acquired::Later
+                ChannelAcquisition::Later
             }
         }
     }
 
     /// Tries to acquire a channel from this node's quota. Returns `None` while the node's lease is briefly lost,
     /// because the quota may have been reallocated, or may soon be confirmed again, as after a Raft leader change.
-    fn try_acquire(&mut self, now: Instant) -> Option<Acquire> {
+    fn try_acquire(&mut self, now: Instant) -> Option<AcquireOutcome> {
         match self.lease {
-            Lease::Held => Some(self.member.try_acquire(now)),
-            Lease::Lost => None,
-            Lease::Alone => Some(self.member.try_alone(now, self.parts)),
+            LeaseState::Held => Some(self.member.try_acquire(now)),
+            LeaseState::Lost => None,
+            LeaseState::Alone => Some(self.member.try_alone(now, self.parts)),
         }
     }
 
     /// Retries the channel requests that were waiting because this node had briefly lost its lease.
-    fn unpark(&mut self, now: Instant) -> Todo {
-        let mut todo = Todo::default();
-        if self.lease == Lease::Lost {
+    fn unpark(&mut self, now: Instant) -> QuotaActions {
+        let mut todo = QuotaActions::default();
+        if self.lease == LeaseState::Lost {
             return todo;
         }
         for (until, waiter) in std::mem::take(&mut self.parked) {
             match self.try_acquire(now) {
-                Some(Acquire::Taken) => todo.granted.push(waiter),
+                Some(AcquireOutcome::Taken) => todo.granted.push(waiter),
                 // These calls queued up together, so the CPS limit admits them one by one.
-                Some(Acquire::Refused(Refusal::Rate)) if now < until => self.parked.push((until, waiter)),
-                Some(Acquire::Refused(refusal)) => todo.denied.push((waiter, refusal)),
-                Some(Acquire::Ask(ticket)) => drop(self.waiting.insert(ticket, waiter)),
+                Some(AcquireOutcome::Refused(Refusal::Rate)) if now < until => self.parked.push((until, waiter)),
+                Some(AcquireOutcome::Refused(refusal)) => todo.denied.push((waiter, refusal)),
+                Some(AcquireOutcome::Ask(ticket)) => drop(self.waiting.insert(ticket, waiter)),
                 None => self.parked.push((until, waiter)),
             }
         }
@@ -195,7 +195,7 @@ impl Share {
     }
 
     fn next_look(&self, now: Instant) -> Option<Instant> {
-        let parked = (!self.parked.is_empty()).then(|| now + LEASE_LOOK);
+        let parked = (!self.parked.is_empty()).then(|| now + LEASE_POLL_INTERVAL);
         self.member.poll_timeout().into_iter().chain(parked).min()
     }
 
@@ -206,8 +206,8 @@ impl Share {
     }
 
     /// Collects the pending effects of the state machine that manages this node's quota of the trunk.
-    fn todo(&mut self, now: Instant) -> Todo {
-        let mut todo = Todo::default();
+    fn todo(&mut self, now: Instant) -> QuotaActions {
+        let mut todo = QuotaActions::default();
         todo.denied.extend(self.refused.drain(..).map(|waiter| (waiter, Refusal::Leader)));
         while let Some(effect) = self.member.poll_effect() {
             match effect {
@@ -216,7 +216,7 @@ impl Share {
                 quota::member::Effect::Denied(ticket, refusal) => {
                     let waited = self.waiting.remove(&ticket);
                     // The leader does not reply and this node has no lease, so wait until the lease is settled.
-                    if refusal == Refusal::Leader && self.lease != Lease::Held {
+                    if refusal == Refusal::Leader && self.lease != LeaseState::Held {
                         self.parked.extend(waited.map(|waiter| (now + MAX_WAIT, waiter)));
                         continue;
                     }
@@ -244,29 +244,34 @@ impl Share {
     }
 }
 
-const fn refused(refusal: Refusal) -> Refused {
+const fn refused(refusal: Refusal) -> ChannelRefusal {
     match refusal {
-        Refusal::Channels => Refused::Channels,
-        Refusal::Rate => Refused::Rate,
-        Refusal::Leader | Refusal::Crowded => Refused::NoLeader,
+        Refusal::Channels => ChannelRefusal::Channels,
+        Refusal::Rate => ChannelRefusal::Rate,
+        Refusal::Leader | Refusal::Crowded => ChannelRefusal::NoLeader,
     }
 }
 
 impl Trunks {
     /// Acquires a channel of `trunk` within its CPS limit, from this node's quota if possible. Otherwise it asks the
     /// trunk's quota coordinator for more, and `wait` creates the waiter to notify.
-    pub(crate) fn acquire(&self, trunk: &Trunk, now: Instant, wait: impl FnOnce() -> Box<dyn Waiter>) -> Acquired {
+    pub(crate) fn acquire(
+        &self,
+        trunk: &Trunk,
+        now: Instant,
+        wait: impl FnOnce() -> Box<dyn ChannelWaiter>,
+    ) -> ChannelAcquisition {
         let gate = match self.current(trunk) {
             Some(gate) => gate,
             // An account whose limits were removed blocks no calls.
             None if pool_of(&trunk.name).is_some() => self.gate(trunk),
-            None => return Acquired::Refused(Refused::Gone),
+            None => return ChannelAcquisition::Refused(ChannelRefusal::Gone),
         };
-        let lease = if Limits::of(trunk).is_none() { Lease::Held } else { self.cluster.lease(now) };
+        let lease = if Limits::of(trunk).is_none() { LeaseState::Held } else { self.cluster.lease(now) };
         let (acquired, todo) = gate.share(now, |share| {
             share.go_by(lease, &self.cluster);
             // The lease belongs to this incarnation and does not cover a previous one's quota.
-            if lease == Lease::Held && share.incarnation != self.cluster.incarnation() {
+            if lease == LeaseState::Held && share.incarnation != self.cluster.incarnation() {
                 share.follow(&trunk.name, &self.cluster, now);
             }
             share.acquire(now, wait)
@@ -292,11 +297,11 @@ impl Trunks {
 
     /// Applies the limits of a changed trunk, both to this node's quota and, if this node is the trunk's quota
     /// coordinator, to its allocations to the other nodes.
-    pub(super) fn resize(&self, gate: &Gate, trunk: &Trunk) -> Todo {
+    pub(super) fn resize(&self, gate: &TrunkRuntime, trunk: &Trunk) -> QuotaActions {
         let now = supervise::now().mono;
         let ((), todo) = gate.share(now, |share| share.resize(trunk, now));
         gate.lead(trunk, self);
-        gate.mailbox.cast(Ask::Look);
+        gate.mailbox.cast(TrunkActorMessage::Look);
         todo
     }
 
@@ -306,7 +311,7 @@ impl Trunks {
             Some(Message::Request { trunk, request }) => {
                 // If the leader does not have the trunk yet, the member retries.
                 if let Some(gate) = self.known(&trunk) {
-                    gate.mailbox.cast(Ask::Quota(request));
+                    gate.mailbox.cast(TrunkActorMessage::Quota(request));
                 }
                 true
             }
@@ -344,14 +349,14 @@ impl Trunks {
             let now = supervise::now().mono;
             let ((), todo) = gate.share(now, |share| share.follow(&gate.name, &self.cluster, now));
             gate.perform(self, todo);
-            gate.mailbox.cast(Ask::Follow);
+            gate.mailbox.cast(TrunkActorMessage::Follow);
         }
     }
 }
 
-impl Gate {
+impl TrunkRuntime {
     /// Runs `work` on this node's quota of the trunk, and returns what to do after the lock is released.
-    fn share<R>(&self, now: Instant, work: impl FnOnce(&mut Share) -> R) -> (R, Todo) {
+    fn share<R>(&self, now: Instant, work: impl FnOnce(&mut QuotaShare) -> R) -> (R, QuotaActions) {
         let mut share = self.share.lock();
         let result = work(&mut share);
         (result, share.todo(now))
@@ -415,7 +420,7 @@ impl Gate {
     }
 
     /// Executes the effects of this node's quota state machine, without holding its lock.
-    pub(super) fn perform(&self, trunks: &Trunks, todo: Todo) {
+    pub(super) fn perform(&self, trunks: &Trunks, todo: QuotaActions) {
         for waiter in todo.granted {
             self.grant(trunks, waiter);
         }
@@ -424,23 +429,23 @@ impl Gate {
         }
         for (to, request) in todo.send {
             if to == trunks.cluster.me() {
-                self.mailbox.cast(Ask::Quota(request));
+                self.mailbox.cast(TrunkActorMessage::Quota(request));
             } else {
                 let message = Message::Request { trunk: Arc::clone(&self.name), request };
                 message.send(&trunks.cluster, to);
             }
         }
         if todo.look {
-            self.mailbox.cast(Ask::Look);
+            self.mailbox.cast(TrunkActorMessage::Look);
         }
     }
 
     /// Gives a waiter its channel, unless the trunk was removed meanwhile. An account whose limit was removed blocks no
     /// calls.
-    fn grant(&self, trunks: &Trunks, waiter: Waiting) {
+    fn grant(&self, trunks: &Trunks, waiter: BoxedWaiter) {
         let is_there = pool_of(&self.name).is_some() || trunks.tables.load().limited(&self.name).is_some();
         if !is_there {
-            waiter.refused(&self.name, Refused::Gone);
+            waiter.refused(&self.name, ChannelRefusal::Gone);
             trunks.release(&self.name);
         } else if !waiter.granted(&self.name) {
             trunks.release(&self.name);

@@ -1,7 +1,7 @@
 //! Runs one actor per trunk: starts and stops them as the tables change, and restarts failed ones.
 
 use super::Trunks;
-use super::trunk_actor::{Ask, TrunkActor};
+use super::trunk_actor::{TrunkActor, TrunkActorMessage};
 use crate::error::Error;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
 use rustc_hash::FxHashMap;
@@ -12,23 +12,23 @@ use std::time::Duration;
 /// The shortest interval between two checks for changed trunks. This bounds the delay until a change reaches the
 /// trunks' actors and the quota that they allocate to other nodes. Local calls see a change immediately
 /// ([`super::Trunks::current`]).
-const FOLLOW: Duration = Duration::from_millis(50);
+const MIN_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The interval without calls or changes.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-struct Supervisor;
+struct TrunkSupervisor;
 
-enum Follow {
+enum TrunkSupervisorMessage {
     /// Check whether the configuration tables have a new revision.
     Look,
 }
 
-struct State {
+struct TrunkSupervisorState {
     trunks: Arc<Trunks>,
     revision: Option<u64>,
     _ticks: supervise::Task,
-    running: FxHashMap<Arc<str>, (Arc<Trunk>, ActorRef<Ask>)>,
+    running: FxHashMap<Arc<str>, (Arc<Trunk>, ActorRef<TrunkActorMessage>)>,
 }
 
 /// Starts the supervisor of all trunks.
@@ -36,24 +36,33 @@ struct State {
 /// # Errors
 /// Returns [`Error::Spawn`] if the actor does not start.
 pub(crate) async fn spawn(trunks: Arc<Trunks>, supervisor: ActorCell) -> Result<ActorCell, Error> {
-    let (actor, _) = Actor::spawn_linked(None, Supervisor, trunks, supervisor).await?;
+    let (actor, _) = Actor::spawn_linked(None, TrunkSupervisor, trunks, supervisor).await?;
     Ok(actor.get_cell())
 }
 
-impl Actor for Supervisor {
-    type Msg = Follow;
-    type State = State;
+impl Actor for TrunkSupervisor {
+    type Msg = TrunkSupervisorMessage;
+    type State = TrunkSupervisorState;
     type Arguments = Arc<Trunks>;
 
-    async fn pre_start(&self, myself: ActorRef<Follow>, trunks: Arc<Trunks>) -> Result<State, ActorProcessingErr> {
+    async fn pre_start(
+        &self,
+        myself: ActorRef<TrunkSupervisorMessage>,
+        trunks: Arc<Trunks>,
+    ) -> Result<TrunkSupervisorState, ActorProcessingErr> {
         let ticks = supervise::Task::spawn(tick(Arc::clone(&trunks), trunks.tables.view_watch(), myself.clone()), drop);
-        let mut state = State { trunks, _ticks: ticks, revision: None, running: FxHashMap::default() };
+        let mut state = TrunkSupervisorState { trunks, _ticks: ticks, revision: None, running: FxHashMap::default() };
         state.follow(&myself)?;
 
         Ok(state)
     }
 
-    async fn handle(&self, myself: ActorRef<Follow>, _: Follow, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        myself: ActorRef<TrunkSupervisorMessage>,
+        _: TrunkSupervisorMessage,
+        state: &mut TrunkSupervisorState,
+    ) -> Result<(), ActorProcessingErr> {
         state.trunks.share_quality();
         state.trunks.share_routes();
         state.follow(&myself)
@@ -61,9 +70,9 @@ impl Actor for Supervisor {
 
     async fn handle_supervisor_evt(
         &self,
-        _: ActorRef<Follow>,
+        _: ActorRef<TrunkSupervisorMessage>,
         event: SupervisionEvent,
-        state: &mut State,
+        state: &mut TrunkSupervisorState,
     ) -> Result<(), ActorProcessingErr> {
         let SupervisionEvent::ActorFailed(who, why) = event else { return Ok(()) };
         let failed = state.running.iter().find(|(_, (_, actor))| actor.get_id() == who.get_id());
@@ -78,9 +87,13 @@ impl Actor for Supervisor {
 }
 
 /// Wakes the supervisor when the tables change, and regularly while there are calls.
-async fn tick(trunks: Arc<Trunks>, mut view: tokio::sync::watch::Receiver<()>, supervisor: ActorRef<Follow>) -> String {
-    while supervisor.cast(Follow::Look).is_ok() {
-        tokio::time::sleep(supervise::until_tick(FOLLOW)).await;
+async fn tick(
+    trunks: Arc<Trunks>,
+    mut view: tokio::sync::watch::Receiver<()>,
+    supervisor: ActorRef<TrunkSupervisorMessage>,
+) -> String {
+    while supervisor.cast(TrunkSupervisorMessage::Look).is_ok() {
+        tokio::time::sleep(supervise::until_tick(MIN_CHECK_INTERVAL)).await;
         tokio::select! {
             biased;
             _ = view.changed() => {}
@@ -91,9 +104,9 @@ async fn tick(trunks: Arc<Trunks>, mut view: tokio::sync::watch::Receiver<()>, s
     "the trunk supervisor has stopped".to_owned()
 }
 
-impl State {
+impl TrunkSupervisorState {
     /// Starts, updates and stops actors to match the tables.
-    fn follow(&mut self, myself: &ActorRef<Follow>) -> Result<(), ActorProcessingErr> {
+    fn follow(&mut self, myself: &ActorRef<TrunkSupervisorMessage>) -> Result<(), ActorProcessingErr> {
         let view = self.trunks.view();
         if self.revision == Some(view.revision) {
             return Ok(());
@@ -113,7 +126,7 @@ impl State {
                     *known = Arc::clone(trunk);
                     self.trunks.current(trunk);
                     // An actor that has just failed is restarted with the new row.
-                    let _ = actor.cast(Ask::Changed(Arc::clone(trunk)));
+                    let _ = actor.cast(TrunkActorMessage::Changed(Arc::clone(trunk)));
                 }
                 None => self.start(Arc::clone(trunk), myself)?,
             }
@@ -121,7 +134,11 @@ impl State {
         Ok(())
     }
 
-    fn start(&mut self, trunk: Arc<Trunk>, myself: &ActorRef<Follow>) -> Result<(), ActorProcessingErr> {
+    fn start(
+        &mut self,
+        trunk: Arc<Trunk>,
+        myself: &ActorRef<TrunkSupervisorMessage>,
+    ) -> Result<(), ActorProcessingErr> {
         self.trunks.current(&trunk);
         let arguments = (Arc::clone(&self.trunks), Arc::clone(&trunk));
         let (actor, _) = ActorRuntime::spawn_linked_instant(None, TrunkActor, arguments, myself.get_cell())?;

@@ -1,14 +1,14 @@
 //! The actor of one trunk: pings its gateways and keeps our registration with the carrier.
 
-use super::probe::{self, Credentials};
+use super::faults::TrunkFault;
+use super::probe::{self, RegisterSession};
 use super::registrant::registers;
 use super::service_route::Binding;
-use super::standby::{self, Standby};
-use super::trouble::Trouble;
-use super::{Gate, Trunks};
-use crate::cluster::Lease;
+use super::standby::{self, RegistrantStandby};
+use super::{TrunkRuntime, Trunks};
+use crate::cluster::LeaseState;
 use crate::{hops, random};
-use ::trunk::gateway::{self, State as Health};
+use ::trunk::gateway::{self, GatewayState as Health};
 use ::trunk::quota;
 use ::trunk::registration::{self, Registration};
 use primitives::clock::Instant;
@@ -20,17 +20,17 @@ use std::time::Duration;
 use tokio::task::JoinHandle;
 
 /// A message to a trunk's actor.
-pub(crate) enum Ask {
+pub(crate) enum TrunkActorMessage {
     /// A timer of the trunk may have expired.
     Look,
     /// The trunk's configuration has changed.
     Changed(Arc<Trunk>),
     /// An OPTIONS ping of this gateway has finished.
-    Pinged(Arc<str>, probe::Shown),
-    /// A REGISTER has completed. The [`Trouble`] applies only if it failed.
-    Registered(registration::Answer, Trouble, Box<Credentials>),
+    Pinged(Arc<str>, probe::PingResult),
+    /// A REGISTER has completed. The [`TrunkFault`] applies only if it failed.
+    Registered(registration::RegisterOutcome, TrunkFault, Box<RegisterSession>),
     /// A fetch of the registrar's bindings has completed. A REGISTER for `expires` seconds waits for it.
-    Fetched { expires: u32, is_listed: bool, credentials: Box<Credentials> },
+    Fetched { expires: u32, is_listed: bool, credentials: Box<RegisterSession> },
     /// Another node holds a registration with the carrier.
     RegisteredElsewhere,
     /// The connection over which we registered has closed.
@@ -49,14 +49,14 @@ const RECONNECT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The time for another node to withdraw its registration before this one renews its own. A carrier that keeps only
 /// the latest binding would otherwise be left with none.
-const WITHDRAWAL: Duration = Duration::from_secs(3);
+const WITHDRAWAL_GRACE: Duration = Duration::from_secs(3);
 
 pub(super) struct TrunkActor;
 
-pub(super) struct State {
+pub(super) struct TrunkActorState {
     trunks: Arc<Trunks>,
     trunk: Arc<Trunk>,
-    gate: Arc<Gate>,
+    gate: Arc<TrunkRuntime>,
     /// Whether this node is the one that registers with the carrier.
     leads: bool,
     /// The sum of the members' incarnations, which changes when one returns from a partition.
@@ -66,30 +66,30 @@ pub(super) struct State {
     /// When `absent` last changed.
     absent_changed: Option<Instant>,
     /// Set while this node is isolated.
-    standby: Option<Standby>,
+    standby: Option<RegistrantStandby>,
     registration: Option<Registration>,
-    credentials: Box<Credentials>,
+    credentials: Box<RegisterSession>,
     timer: Option<(Instant, JoinHandle<()>)>,
     /// Waits for the connection to the registrar to close.
     connection: Option<supervise::Task>,
-    /// The earliest time for the next [`Ask::Disconnected`].
+    /// The earliest time for the next [`TrunkActorMessage::Disconnected`].
     reconnects_at: Instant,
 }
 
 impl Actor for TrunkActor {
-    type Msg = Ask;
-    type State = State;
+    type Msg = TrunkActorMessage;
+    type State = TrunkActorState;
     type Arguments = (Arc<Trunks>, Arc<Trunk>);
 
     async fn pre_start(
         &self,
-        myself: ActorRef<Ask>,
+        myself: ActorRef<TrunkActorMessage>,
         (trunks, trunk): Self::Arguments,
-    ) -> Result<State, ActorProcessingErr> {
+    ) -> Result<TrunkActorState, ActorProcessingErr> {
         let gate = trunks.gate(&trunk);
         gate.mailbox.open(myself.clone());
-        let credentials = Box::new(Credentials::new(random::seed()));
-        let mut state = State {
+        let credentials = Box::new(RegisterSession::new(random::seed()));
+        let mut state = TrunkActorState {
             trunks,
             trunk,
             gate,
@@ -109,11 +109,16 @@ impl Actor for TrunkActor {
         Ok(state)
     }
 
-    async fn handle(&self, myself: ActorRef<Ask>, ask: Ask, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn handle(
+        &self,
+        myself: ActorRef<TrunkActorMessage>,
+        ask: TrunkActorMessage,
+        state: &mut TrunkActorState,
+    ) -> Result<(), ActorProcessingErr> {
         let now = supervise::now().mono;
         match ask {
-            Ask::Look => {}
-            Ask::Changed(trunk) => {
+            TrunkActorMessage::Look => {}
+            TrunkActorMessage::Changed(trunk) => {
                 let path = |trunk: &Trunk| {
                     let row = trunk.egress.as_ref()?.register.clone()?;
                     Some((
@@ -138,28 +143,28 @@ impl Actor for TrunkActor {
                 }
                 state.follow().await;
             }
-            Ask::Follow => {
+            TrunkActorMessage::Follow => {
                 state.follow().await;
                 if state.is_registered(now) {
                     state.gate.send_service_route(&state.trunks.cluster);
                 }
             }
-            Ask::Quota(request) => state.gate.asked(request),
-            Ask::Pinged(address, shown) => state.pinged(now, &address, shown),
-            Ask::Registered(answer, trouble, credentials) => {
+            TrunkActorMessage::Quota(request) => state.gate.asked(request),
+            TrunkActorMessage::Pinged(address, shown) => state.pinged(now, &address, shown),
+            TrunkActorMessage::Registered(answer, trouble, credentials) => {
                 state.credentials = credentials;
                 state.answered(now, answer, trouble);
-                if let registration::Answer::Accepted { .. } = answer {
+                if let registration::RegisterOutcome::Accepted { .. } = answer {
                     state.watch_connection(myself.clone());
                     state.accepted(now);
                 }
             }
-            Ask::Fetched { expires, is_listed, credentials } => {
+            TrunkActorMessage::Fetched { expires, is_listed, credentials } => {
                 state.credentials = credentials;
                 state.fetched(now, expires, is_listed, &myself);
             }
-            Ask::RegisteredElsewhere => state.registered_elsewhere(now).await,
-            Ask::Disconnected => {
+            TrunkActorMessage::RegisteredElsewhere => state.registered_elsewhere(now).await,
+            TrunkActorMessage::Disconnected => {
                 state.reconnects_at = now + RECONNECT_INTERVAL;
                 // After a failure, the backoff decides.
                 if let Some(registration) = state.registration.as_mut().filter(|it| it.failures() == 0) {
@@ -171,7 +176,11 @@ impl Actor for TrunkActor {
         Ok(())
     }
 
-    async fn post_stop(&self, _: ActorRef<Ask>, state: &mut State) -> Result<(), ActorProcessingErr> {
+    async fn post_stop(
+        &self,
+        _: ActorRef<TrunkActorMessage>,
+        state: &mut TrunkActorState,
+    ) -> Result<(), ActorProcessingErr> {
         if let Some((_, timer)) = state.timer.take() {
             timer.abort();
         }
@@ -180,7 +189,7 @@ impl Actor for TrunkActor {
     }
 }
 
-impl State {
+impl TrunkActorState {
     /// Starts, changes or ends our registration with the carrier according to the trunk's configuration.
     fn configure(&mut self) {
         let row = self.trunk.egress.as_ref().and_then(|egress| egress.register.as_ref()).filter(|_| self.leads);
@@ -192,20 +201,20 @@ impl State {
 
     /// Registers again when the connection closes, because the carrier may send its calls only over that connection
     /// (RFC 5626 §4.5).
-    fn watch_connection(&mut self, myself: ActorRef<Ask>) {
+    fn watch_connection(&mut self, myself: ActorRef<TrunkActorMessage>) {
         let Some(flow) = self.credentials.flow.filter(|flow| flow.transport.is_reliable()) else { return };
         let (closed, earliest) = (self.trunks.prober.clients.outlet.transports.closed(&flow), self.reconnects_at);
         let waiting = async move {
             closed.await;
             tokio::time::sleep(earliest.since(supervise::now().mono)).await;
-            let _ = myself.cast(Ask::Disconnected);
+            let _ = myself.cast(TrunkActorMessage::Disconnected);
             String::new()
         };
         self.connection = Some(supervise::Task::spawn(waiting, drop));
     }
 
     /// Handles a registrar's response or timeout. Each failure reason is logged once.
-    fn answered(&mut self, now: Instant, answer: registration::Answer, trouble: Trouble) {
+    fn answered(&mut self, now: Instant, answer: registration::RegisterOutcome, trouble: TrunkFault) {
         let Some(registration) = &mut self.registration else { return };
         let failures = registration.failures();
         registration.handle_answer(now, answer);
@@ -216,7 +225,7 @@ impl State {
             _ => return,
         };
         // A rejection would be the same on every node, and repeating it there could get the account locked.
-        if answer == registration::Answer::Silence {
+        if answer == registration::RegisterOutcome::Silence {
             self.gate.unanswered.fetch_add(1, Relaxed);
         } else {
             self.gate.unanswered.store(0, Relaxed);
@@ -241,7 +250,7 @@ impl State {
     }
 
     /// Sends the REGISTER that waited for a fetch, or postpones it in favour of another node's binding.
-    fn fetched(&mut self, now: Instant, expires: u32, is_listed: bool, myself: &ActorRef<Ask>) {
+    fn fetched(&mut self, now: Instant, expires: u32, is_listed: bool, myself: &ActorRef<TrunkActorMessage>) {
         if !self.leads {
             return self.configure();
         }
@@ -260,7 +269,7 @@ impl State {
     fn follow_partition(&mut self, now: Instant) {
         let cluster = &self.trunks.cluster;
         let absent = cluster.replicated().members().values().filter(|it| !it.witness && cluster.is_dead(it.id)).count();
-        let is_alone = cluster.lease(now) == Lease::Alone;
+        let is_alone = cluster.lease(now) == LeaseState::Alone;
         if (absent, is_alone) == (self.absent, self.standby.is_some()) {
             return;
         }
@@ -310,7 +319,7 @@ impl State {
     /// Registers again soon, because another node may have displaced our binding.
     fn reassert(&mut self, now: Instant) {
         if let Some(registration) = &mut self.registration {
-            registration.refresh(now + WITHDRAWAL);
+            registration.refresh(now + WITHDRAWAL_GRACE);
         }
     }
 
@@ -321,7 +330,7 @@ impl State {
         if self.leads { self.reassert(now) } else { self.configure() }
     }
 
-    fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::Shown) {
+    fn pinged(&mut self, now: Instant, address: &Arc<str>, (outcome, trouble): probe::PingResult) {
         self.gate.troubles.lock().note(address, trouble);
         let mut gateways = self.gate.gateways.lock();
         let index = gateways.gateways().iter().position(|gateway| gateway.row().address == *address);
@@ -331,7 +340,7 @@ impl State {
     }
 
     /// Performs due work and sets the timer for the next deadline.
-    fn settle(&mut self, myself: &ActorRef<Ask>) {
+    fn settle(&mut self, myself: &ActorRef<TrunkActorMessage>) {
         let now = supervise::now().mono;
         let next = [
             self.settle_gateways(now, myself),
@@ -349,12 +358,12 @@ impl State {
         let (pause, myself) = (deadline.since(now) + Duration::from_millis(1), myself.clone());
         let timer = supervise::spawn(async move {
             tokio::time::sleep(pause).await;
-            let _ = myself.cast(Ask::Look);
+            let _ = myself.cast(TrunkActorMessage::Look);
         });
         self.timer = Some((deadline, timer));
     }
 
-    fn settle_gateways(&self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
+    fn settle_gateways(&self, now: Instant, myself: &ActorRef<TrunkActorMessage>) -> Option<Instant> {
         let mut gateways = self.gate.gateways.lock();
         gateways.handle_timeout(now);
         while let Some((index, effect)) = gateways.poll_effect() {
@@ -365,7 +374,7 @@ impl State {
                     let trunk = Arc::clone(&self.trunk);
                     supervise::spawn(async move {
                         let shown = prober.ping(Some(&trunk), &row).await;
-                        let _ = myself.cast(Ask::Pinged(row.address, shown));
+                        let _ = myself.cast(TrunkActorMessage::Pinged(row.address, shown));
                     });
                 }
                 gateway::Effect::Changed(health) => self.log_health(&gateway.row().address, health),
@@ -377,14 +386,14 @@ impl State {
     fn log_health(&self, gateway: &Arc<str>, health: Health) {
         match health {
             Health::Down => {
-                let why = self.gate.troubles.lock().of(gateway).unwrap_or(Trouble::Silent);
+                let why = self.gate.troubles.lock().of(gateway).unwrap_or(TrunkFault::Silent);
                 tracing::warn!(trunk = %self.trunk.name, %gateway, "gateway is down: {why}");
             }
             Health::Up | Health::Unknown => tracing::info!(trunk = %self.trunk.name, %gateway, "gateway is up"),
         }
     }
 
-    fn settle_registration(&mut self, now: Instant, myself: &ActorRef<Ask>) -> Option<Instant> {
+    fn settle_registration(&mut self, now: Instant, myself: &ActorRef<TrunkActorMessage>) -> Option<Instant> {
         self.registration.as_mut().filter(|_| self.leads)?.handle_timeout(now);
         while let Some(effect) = self.registration.as_mut()?.poll_effect() {
             match effect {
@@ -401,26 +410,26 @@ impl State {
         self.registration.as_ref()?.poll_timeout()
     }
 
-    fn fetch(&self, expires: u32, myself: &ActorRef<Ask>) {
+    fn fetch(&self, expires: u32, myself: &ActorRef<TrunkActorMessage>) {
         let (prober, trunk, myself) = (self.trunks.prober.clone(), Arc::clone(&self.trunk), myself.clone());
         let mut credentials = self.credentials.clone();
         supervise::spawn(async move {
             let is_listed = prober.fetch(&trunk, &mut credentials).await;
-            let _ = myself.cast(Ask::Fetched { expires, is_listed, credentials });
+            let _ = myself.cast(TrunkActorMessage::Fetched { expires, is_listed, credentials });
         });
     }
 
-    fn register(&self, expires: u32, challenged: bool, myself: &ActorRef<Ask>) {
+    fn register(&self, expires: u32, challenged: bool, myself: &ActorRef<TrunkActorMessage>) {
         let (trunks, trunk, myself) = (Arc::clone(&self.trunks), Arc::clone(&self.trunk), myself.clone());
         let (gate, mut credentials) = (Arc::clone(&self.gate), self.credentials.clone());
         credentials.replaces = gate.replaced_contact(&trunks.cluster).filter(|_| !challenged);
         supervise::spawn(async move {
             let (answer, trouble) = trunks.prober.register(&trunk, &mut credentials, expires).await;
-            if let registration::Answer::Accepted { .. } = answer {
+            if let registration::RegisterOutcome::Accepted { .. } = answer {
                 // Do this before notifying the actor, since the next call may already be arriving.
                 gate.guided(&trunks.cluster, credentials.binding(trunks.cluster.me()));
             }
-            let _ = myself.cast(Ask::Registered(answer, trouble, credentials));
+            let _ = myself.cast(TrunkActorMessage::Registered(answer, trouble, credentials));
         });
     }
 
@@ -431,7 +440,7 @@ impl State {
         }
         let (prober, trunk, credentials) = (&self.trunks.prober, &self.trunk, &mut self.credentials);
         let teardown = async {
-            if prober.register(trunk, credentials, 0).await.0 == registration::Answer::Challenged {
+            if prober.register(trunk, credentials, 0).await.0 == registration::RegisterOutcome::Challenged {
                 prober.register(trunk, credentials, 0).await;
             }
         };

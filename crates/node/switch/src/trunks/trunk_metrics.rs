@@ -1,23 +1,23 @@
 //! The traffic counters of one trunk. They are read at scrape time and not kept in the metrics recorder, which would
 //! report a deleted trunk until the process ends.
 
-use ::call::effect::{Direction, Event};
+use ::call::effect::{Direction, MetricEvent};
 use parking_lot::Mutex;
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 /// The upper bounds of a histogram's buckets.
-type Bounds = [f64; 14];
+type BucketBounds = [f64; 14];
 
-const DURATION_SECONDS: Bounds =
+const DURATION_SECONDS: BucketBounds =
     [1.0, 5.0, 10.0, 30.0, 60.0, 120.0, 180.0, 300.0, 600.0, 1200.0, 1800.0, 3600.0, 7200.0, 14400.0];
-const PDD_SECONDS: Bounds = [0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0];
-const MOS: Bounds = [1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4];
+const PDD_SECONDS: BucketBounds = [0.05, 0.1, 0.25, 0.5, 1.0, 1.5, 2.0, 3.0, 4.0, 5.0, 7.5, 10.0, 15.0, 30.0];
+const MOS_BUCKETS: BucketBounds = [1.5, 2.0, 2.5, 2.8, 3.0, 3.2, 3.4, 3.6, 3.8, 4.0, 4.1, 4.2, 4.3, 4.4];
 
 /// A Prometheus histogram.
 #[derive(Clone, Debug)]
 pub struct Histogram {
-    bounds: &'static Bounds,
+    bounds: &'static BucketBounds,
     /// The number of values in each bucket alone.
     counts: [u64; 14],
     /// The number of values.
@@ -27,7 +27,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    const fn new(bounds: &'static Bounds) -> Self {
+    const fn new(bounds: &'static BucketBounds) -> Self {
         Self { bounds, counts: [0; 14], count: 0, sum: 0.0 }
     }
 
@@ -85,20 +85,20 @@ impl Default for Traffic {
             not_moved: BTreeMap::new(),
             pdd: Histogram::new(&PDD_SECONDS),
             duration: Histogram::new(&DURATION_SECONDS),
-            mos: Histogram::new(&MOS),
+            mos: Histogram::new(&MOS_BUCKETS),
         }
     }
 }
 
 /// The ingress and egress traffic of one trunk.
 #[derive(Default)]
-pub(crate) struct Figures([Mutex<Traffic>; 2]);
+pub(crate) struct TrunkMetrics([Mutex<Traffic>; 2]);
 
-impl Figures {
+impl TrunkMetrics {
     /// The traffic from and to phones, which have no trunk of their own.
     pub(crate) fn of_phones() -> &'static Self {
-        static PHONES: LazyLock<Figures> = LazyLock::new(Figures::default);
-        &PHONES
+        static PHONE_METRICS: LazyLock<TrunkMetrics> = LazyLock::new(TrunkMetrics::default);
+        &PHONE_METRICS
     }
 
     /// Ingress and egress traffic.
@@ -106,29 +106,37 @@ impl Figures {
         self.0.each_ref().map(|traffic| traffic.lock().clone())
     }
 
-    pub(crate) fn count(&self, event: &Event) {
+    pub(crate) fn count(&self, event: &MetricEvent) {
         let of = |direction: &Direction| self.0[usize::from(*direction == Direction::Egress)].lock();
         match event {
-            Event::Attempt { direction, .. } => of(direction).attempts += 1,
-            Event::Answered { direction, .. } => {
+            MetricEvent::Attempt { direction, .. } => of(direction).attempts += 1,
+            MetricEvent::Answered { direction, .. } => {
                 let mut traffic = of(direction);
                 traffic.answered += 1;
                 traffic.active += 1;
             }
-            Event::Carried { direction, here, .. } => of(direction).active += if *here { 1 } else { -1 },
-            Event::Rang { delay, .. } => of(&Direction::Egress).pdd.record(delay.as_secs_f64()),
-            Event::Failed { direction, code, .. } => *of(direction).failures.entry(*code).or_default() += 1,
-            Event::Heard { direction, mos, .. } => of(direction).mos.record(f64::from(*mos)),
-            Event::Unheard { direction, both: true, .. } => of(direction).silent += 1,
-            Event::Unheard { direction, both: false, .. } => of(direction).one_way += 1,
-            Event::NotMoved { direction, outcome, .. } => *of(direction).not_moved.entry(outcome).or_default() += 1,
-            Event::Ended { direction, duration, .. } => {
+            MetricEvent::Carried { direction, here, .. } => of(direction).active += if *here { 1 } else { -1 },
+            MetricEvent::Rang { delay, .. } => of(&Direction::Egress).pdd.record(delay.as_secs_f64()),
+            MetricEvent::Failed { direction, code, .. } => *of(direction).failures.entry(*code).or_default() += 1,
+            MetricEvent::Heard { direction, mos, .. } => of(direction).mos.record(f64::from(*mos)),
+            MetricEvent::Unheard { direction, both: true, .. } => of(direction).silent += 1,
+            MetricEvent::Unheard { direction, both: false, .. } => of(direction).one_way += 1,
+            MetricEvent::NotMoved { direction, outcome, .. } => {
+                *of(direction).not_moved.entry(outcome).or_default() += 1
+            }
+            MetricEvent::Ended { direction, duration, .. } => {
                 let mut traffic = of(direction);
                 traffic.active -= 1;
                 traffic.duration.record(duration.as_secs_f64());
             }
-            Event::AudioFault { .. } | Event::MediaRestarted | Event::Transferring | Event::Transferred { .. } => {}
-            Event::Moved { .. } | Event::TooManyTransactions | Event::SetupEnded { .. } | Event::Stir { .. } => {}
+            MetricEvent::AudioFault { .. }
+            | MetricEvent::MediaRestarted
+            | MetricEvent::Transferring
+            | MetricEvent::Transferred { .. } => {}
+            MetricEvent::Moved { .. }
+            | MetricEvent::TooManyTransactions
+            | MetricEvent::SetupEnded { .. }
+            | MetricEvent::Stir { .. } => {}
         }
     }
 }

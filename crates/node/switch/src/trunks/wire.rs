@@ -1,12 +1,12 @@
 //! Inter-node messages about a trunk's limits.
 
-use crate::cluster::{Cluster, Wire};
+use crate::cluster::{Cluster, WireFormat};
 use ::trunk::quota::{Reply, Request};
-use mesh::Kind;
+use mesh::MessageKind;
 use placement::NodeId;
 use proto::trunk_message::Content;
 use proto::{Convert, QualityReport, ServiceRoute, TrunkMessage};
-use routing::quality::Count;
+use routing::quality::BucketStats;
 use schema::Name;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -51,7 +51,7 @@ pub(super) enum Message {
         /// The node that measured the statistics.
         node: u64,
         /// The node's trunk quality counts for the last few minutes.
-        counts: Vec<Count>,
+        counts: Vec<BucketStats>,
     },
     #[serde(skip)]
     Routes(proto::RouteReport),
@@ -60,11 +60,11 @@ pub(super) enum Message {
 impl Message {
     /// Sends the message at most once.
     pub(super) fn send(self, cluster: &Cluster, to: NodeId) {
-        cluster.cast(to, Kind::Trunk, self);
+        cluster.cast(to, MessageKind::Trunk, self);
     }
 }
 
-impl Wire for Message {
+impl WireFormat for Message {
     type Protobuf = TrunkMessage;
 
     fn has_legacy_form(&self) -> bool {

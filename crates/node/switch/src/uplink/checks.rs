@@ -1,21 +1,21 @@
 //! Runs the checks that [`::trunk::uplink`] asks for, of the SIP ports and of the media ports.
 
-use super::{Monitor, RECENT, TICK};
-use crate::trunks::reach::{MAX_TARGETS, Plane, Target};
-use ::trunk::uplink::{CHECK_TIMEOUT, CHECK_WAIT, Check, Finding, LossImpact, QUIET};
+use super::{MAX_RECENT_SOURCES, TICK_INTERVAL, UplinkMonitor};
+use crate::trunks::reachability::{MAX_TARGETS, Plane, ProbeTarget};
+use ::trunk::uplink::{CHECK_TIMEOUT, CHECK_WAIT, CheckResult, LossImpact, QUIET_PERIOD, UplinkCheck};
 use placement::NodeId;
 use schema::Transport;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 
 /// How many other nodes are asked to probe the same SIP peers, to find out whether only this node cannot reach them.
-const COMPARED: usize = 3;
+const COMPARISON_NODES: usize = 3;
 /// The pause after a gateway has ignored a probe from a media port, before the next gateway is tried.
 const SEARCH_PAUSE: Duration = Duration::from_secs(60);
 /// The port pairs that a node must have left to probe from one, so that a probe never takes a call's last ports.
 const SPARE_PAIRS: usize = 8;
 
-impl Monitor {
+impl UplinkMonitor {
     /// Checks the SIP ports whenever they are quiet.
     pub(super) async fn watch_sip(&self) {
         for round in 0_usize.. {
@@ -24,15 +24,19 @@ impl Monitor {
                 if let Some(check) = self.observed.lock().sip.poll_check(supervise::now().mono, impact) {
                     break check;
                 }
-                sleep(supervise::until_tick(TICK)).await;
+                sleep(supervise::until_tick(TICK_INTERVAL)).await;
             };
             let (pinged, is_up, is_silent) =
-                self.update(|it, now| (it.pinged.clone(), it.sip.is_up(), now.since(it.traffic_at) >= QUIET));
+                self.update(|it, now| (it.pinged.clone(), it.sip.is_up(), now.since(it.traffic_at) >= QUIET_PERIOD));
             let is_routine = is_up && !pinged.is_empty();
             let own = if is_routine { rotated(pinged.clone(), round, 1) } else { self.targets(&pinged, round) };
             // While something still arrives, a peer that may never have admitted this site proves nothing.
             let theirs = if is_silent { own.clone() } else { pinged };
-            let others = if check == Check::Compared { rotated(self.others(), round, COMPARED) } else { Vec::new() };
+            let others = if check == UplinkCheck::Compared {
+                rotated(self.others(), round, COMPARISON_NODES)
+            } else {
+                Vec::new()
+            };
             let control = self.here.effects.trunks.probe_from(&others, Plane::Sip, theirs);
             self.check(Plane::Sip, own, control).await;
         }
@@ -48,14 +52,18 @@ impl Monitor {
                 proven.retain(|target| !it.media.is_up() || it.pinged.is_empty() || it.pinged.contains(target));
                 let impact =
                     if it.has_sessions && !proven.is_empty() { LossImpact::Calls } else { LossImpact::Nothing };
-                (it.media.poll_check(now, impact), it.packets > 0 && it.media.quiet(now) < QUIET, it.media.is_lost())
+                (
+                    it.media.poll_check(now, impact),
+                    it.packets > 0 && it.media.quiet(now) < QUIET_PERIOD,
+                    it.media.is_lost(),
+                )
             });
             let over_udp = || trunks.pinged().into_iter().filter(|it| it.transport == Transport::Udp);
             let has_ports = || relay.spare_pairs() >= SPARE_PAIRS;
             if let Some(check) = check.filter(|_| has_ports()) {
-                let others = rotated(self.upgraded_others(), 0, COMPARED);
+                let others = rotated(self.upgraded_others(), 0, COMPARISON_NODES);
                 let control = async {
-                    check == Check::Compared
+                    check == UplinkCheck::Compared
                         && trunks.probe(relay, Plane::Sip, proven.clone()).await
                         && trunks.probe_from(&others, Plane::Media, proven.clone()).await
                 };
@@ -66,46 +74,46 @@ impl Monitor {
             }
             if proven.is_empty() && has_audio && Instant::now() >= search_at && has_ports() {
                 let candidate = rotated(over_udp().collect(), searches, 1);
-                search_at = Instant::now() + if candidate.is_empty() { QUIET } else { SEARCH_PAUSE };
+                search_at = Instant::now() + if candidate.is_empty() { QUIET_PERIOD } else { SEARCH_PAUSE };
                 searches += 1;
                 if trunks.probe(relay, Plane::Media, candidate.clone()).await {
                     proven = candidate;
                 }
             }
-            sleep(supervise::until_tick(TICK)).await;
+            sleep(supervise::until_tick(TICK_INTERVAL)).await;
         }
     }
 
     /// Probes `targets` and records the finding. `control` resolves to whether they answer on other paths.
-    async fn check(&self, plane: Plane, targets: Vec<Target>, control: impl Future<Output = bool>) {
+    async fn check(&self, plane: Plane, targets: Vec<ProbeTarget>, control: impl Future<Output = bool>) {
         let (began, is_lost) = self.update(|it, now| (now, it.uplink(plane).is_lost()));
         let silence = async {
             let (start, least) = (Instant::now(), if is_lost { CHECK_TIMEOUT } else { CHECK_WAIT });
             let is_answered = control.await;
             // A slow peer gets twice as long to answer here as it took elsewhere.
             sleep_until(start + (start.elapsed() * 2).clamp(least, CHECK_TIMEOUT)).await;
-            if is_answered { Finding::SilentOnlyHere } else { Finding::Silent }
+            if is_answered { CheckResult::SilentOnlyHere } else { CheckResult::Silent }
         };
         let finding = tokio::select! {
             biased;
-            true = self.here.effects.trunks.probe(&self.here.effects.media.relay, plane, targets) => Finding::Heard,
+            true = self.here.effects.trunks.probe(&self.here.effects.media.relay, plane, targets) => CheckResult::Heard,
             finding = silence => finding,
         };
         self.sample();
         let finding = self.update(|it, now| {
             let is_watched = plane == Plane::Sip && !it.pinged.is_empty();
             let uplink = it.uplink(plane);
-            let finding = if uplink.quiet(now) < now.since(began) { Finding::Heard } else { finding };
+            let finding = if uplink.quiet(now) < now.since(began) { CheckResult::Heard } else { finding };
             uplink.handle_finding(now, finding);
-            if is_watched && finding == Finding::Heard {
+            if is_watched && finding == CheckResult::Heard {
                 uplink.handle_steady(now);
             }
             finding
         });
         let result = match finding {
-            Finding::Heard => "heard",
-            Finding::Silent => "silent",
-            Finding::SilentOnlyHere => "silent_only_here",
+            CheckResult::Heard => "heard",
+            CheckResult::Silent => "silent",
+            CheckResult::SilentOnlyHere => "silent_only_here",
         };
         metrics::counter!("tandem_uplink_checks_total", "result" => result).increment(1);
     }
@@ -125,21 +133,23 @@ impl Monitor {
     }
 
     /// The probe targets: `pinged`, recent peers of any node, then gateways that another node can reach.
-    fn targets(&self, pinged: &[Target], round: usize) -> Vec<Target> {
+    fn targets(&self, pinged: &[ProbeTarget], round: usize) -> Vec<ProbeTarget> {
         let (reports, others) = (self.here.cluster.reach.reports(), self.others());
         let theirs = others.iter().filter_map(|node| reports.0.get(node)).flat_map(|report| &report.partners);
         let own = self.observed.lock().recent.clone();
-        let heard = own.iter().chain(theirs.take(RECENT / 2));
-        let heard = heard.map(|address| Target { address: address.to_string().into(), transport: Transport::Udp });
+        let heard = own.iter().chain(theirs.take(MAX_RECENT_SOURCES / 2));
+        let heard = heard.map(|address| ProbeTarget { address: address.to_string().into(), transport: Transport::Udp });
         let view = self.here.effects.trunks.view();
         let is_alive = |name: &str| others.is_empty() || others.iter().any(|node| !reports.misses(*node, name));
         let gateways =
             view.trunks().filter(|trunk| is_alive(&trunk.name)).flat_map(|trunk| crate::hops::first_hops(trunk));
-        let gateways = gateways.map(|row| Target { address: row.address, transport: row.transport });
+        let gateways = gateways.map(|row| ProbeTarget { address: row.address, transport: row.transport });
         let mut targets = Vec::new();
-        for target in
-            pinged.iter().cloned().chain(heard).chain(rotated(gateways.collect(), round * RECENT, MAX_TARGETS))
-        {
+        for target in pinged.iter().cloned().chain(heard).chain(rotated(
+            gateways.collect(),
+            round * MAX_RECENT_SOURCES,
+            MAX_TARGETS,
+        )) {
             if targets.len() < MAX_TARGETS && !targets.contains(&target) {
                 targets.push(target);
             }

@@ -1,6 +1,6 @@
 //! Joins two calls of a running node (RFC 5589 §7). Their messages to each other use no socket.
 
-use crate::bench::{Bench, TIMEOUT};
+use crate::fixture::{EVENT_TIMEOUT, TestNode};
 use bytes::Bytes;
 use std::fmt::Write;
 use std::net::Ipv4Addr;
@@ -24,7 +24,7 @@ struct Phones {
 impl Phones {
     /// Lets them work until something holds.
     async fn until(&mut self, what: &str, holds: impl Fn(&[Agent]) -> bool) {
-        let deadline = Instant::now() + TIMEOUT;
+        let deadline = Instant::now() + EVENT_TIMEOUT;
         while !holds(&self.agents) {
             assert!(Instant::now() < deadline, "never happened: {what}");
             let mut buffer = vec![0; 65_536];
@@ -47,7 +47,7 @@ impl Phones {
 
 #[tokio::test]
 async fn a_party_of_two_calls_joins_them() {
-    let bench = Bench::start(67, 41_700, Vec::new(), "").await;
+    let bench = TestNode::start(67, 41_700, Vec::new(), "").await;
     let (mut sockets, mut tables) = (Vec::new(), String::from("[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\n"));
     for (last, name) in (201..).zip(["one", "two", "three", "four"]) {
         let socket = UdpSocket::bind((Ipv4Addr::new(127, 0, 71, last), 0)).await.expect("a port");

@@ -1,16 +1,16 @@
 //! Throttling of password guessing.
 
-use crate::bench::{Bench, Peer};
+use crate::fixture::{Peer, TestNode};
 use crate::phones::{TABLES, contact, register};
 use sip::digest::Challenge;
 use sip::{Method, Name};
 use std::time::Duration;
 
-const MOMENT: Duration = Duration::from_millis(300);
+const SHORT_WAIT: Duration = Duration::from_millis(300);
 
 #[tokio::test]
-async fn a_guesser_is_slowed_and_then_not_heard_and_others_are() {
-    let bench = Bench::start(71, 41_720, Vec::new(), TABLES).await;
+async fn password_guesser_is_throttled_then_ignored_without_affecting_others() {
+    let bench = TestNode::start(71, 41_720, Vec::new(), TABLES).await;
     let (guesser, phone) = (Peer::bind(71).await, Peer::bind(72).await);
     let uri = format!("sip:{}", bench.address);
     guesser.send(&guesser.request_to(Method::Register, &uri, "alice").finish(), bench.address).await;
@@ -21,7 +21,7 @@ async fn a_guesser_is_slowed_and_then_not_heard_and_others_are() {
         guesser.send(&request.finish(), bench.address).await;
     }
     let mut refused = 0;
-    while let Some((response, _)) = guesser.next(MOMENT).await {
+    while let Some((response, _)) = guesser.next(SHORT_WAIT).await {
         assert_eq!(response.code(), Some(403));
         refused += 1;
     }
@@ -30,7 +30,7 @@ async fn a_guesser_is_slowed_and_then_not_heard_and_others_are() {
     let right = challenge.authorize("alice", "s3cret", "REGISTER", &uri, 99);
     let request = guesser.request_to(Method::Register, &uri, "alice").header(challenge.header(), right);
     guesser.send(&request.finish(), bench.address).await;
-    assert!(guesser.next(MOMENT).await.is_none());
+    assert!(guesser.next(SHORT_WAIT).await.is_none());
     let expires = (Name::Expires, "300".to_owned());
     let response = register(&phone, &bench, "alice", "s3cret", &[contact(&phone, ""), expires]).await;
     assert_eq!(response.code(), Some(200), "another address is another matter");

@@ -1,6 +1,6 @@
 //! A phone that shows what a colleague's line does (RFC 4235).
 
-use crate::bench::{Bench, Peer};
+use crate::fixture::{Peer, TestNode};
 use crate::phones::{contact, register};
 use bytes::Bytes;
 use sip::digest::Challenge;
@@ -47,12 +47,18 @@ const SDP: &str =
     "v=0\r\no=- 1 1 IN IP4 127.0.71.103\r\ns=-\r\nc=IN IP4 127.0.71.103\r\nt=0 0\r\nm=audio 40000 RTP/AVP 8\r\n";
 
 /// The response to a SUBSCRIBE for a SIP user, after answering its challenge.
-pub(crate) async fn subscribe(peer: &Peer, bench: &Bench, who: (&str, &str), line: &str, event: &str) -> Message {
+pub(crate) async fn subscribe(peer: &Peer, bench: &TestNode, who: (&str, &str), line: &str, event: &str) -> Message {
     ask(peer, bench, who, line, event).await.0
 }
 
 /// The same, and the request that was answered so.
-async fn ask(peer: &Peer, bench: &Bench, (user, password): (&str, &str), line: &str, event: &str) -> (Message, Bytes) {
+async fn ask(
+    peer: &Peer,
+    bench: &TestNode,
+    (user, password): (&str, &str),
+    line: &str,
+    event: &str,
+) -> (Message, Bytes) {
     let uri = format!("sip:{line}@{}", bench.address);
     let mut challenge: Option<Challenge> = None;
     loop {
@@ -86,7 +92,13 @@ pub(crate) async fn lamp(phone: &Peer, expected: &str) -> (Message, SocketAddr) 
 }
 
 /// The final status of an INVITE with Replaces, after answering its challenge.
-async fn pick_up(peer: &Peer, bench: &Bench, (user, password): (&str, &str), uri: &str, replaces: &str) -> Option<u16> {
+async fn pick_up(
+    peer: &Peer,
+    bench: &TestNode,
+    (user, password): (&str, &str),
+    uri: &str,
+    replaces: &str,
+) -> Option<u16> {
     let invite = || {
         peer.request_to(Method::Invite, uri, user)
             .header(Name::Contact, format!("<sip:{user}@{}>", peer.address))
@@ -106,8 +118,8 @@ async fn pick_up(peer: &Peer, bench: &Bench, (user, password): (&str, &str), uri
 }
 
 #[tokio::test]
-async fn the_lamp_of_a_colleague_follows_his_line_until_the_call_is_picked_up() {
-    let bench = Bench::start(101, 41_800, Vec::new(), TABLES).await;
+async fn blf_follows_the_watched_user_until_the_call_is_picked_up() {
+    let bench = TestNode::start(101, 41_800, Vec::new(), TABLES).await;
     let (alice, bob, caller) = (Peer::bind(101).await, Peer::bind(102).await, Peer::bind(103).await);
     let expires = (Name::Expires, "300".to_owned());
     assert_eq!(register(&alice, &bench, "alice", "s3cret", &[contact(&alice, ""), expires]).await.code(), Some(200));
@@ -161,8 +173,8 @@ async fn the_lamp_of_a_colleague_follows_his_line_until_the_call_is_picked_up() 
 
 /// As over UDP, when the answer was lost.
 #[tokio::test]
-async fn a_phone_that_asks_once_more_has_one_subscription() {
-    let bench = Bench::start(106, 41_880, Vec::new(), TABLES).await;
+async fn repeated_subscribe_creates_one_subscription() {
+    let bench = TestNode::start(106, 41_880, Vec::new(), TABLES).await;
     let phone = Peer::bind(106).await;
     let (begun, request) = ask(&phone, &bench, ("bob", "hunter2"), "alice", "dialog").await;
     phone.send(&request, bench.address).await;
@@ -180,7 +192,7 @@ async fn a_phone_that_asks_once_more_has_one_subscription() {
 
 #[tokio::test]
 async fn watching_another_company_or_an_unknown_user_is_refused() {
-    let bench = Bench::start(104, 41_820, Vec::new(), TABLES).await;
+    let bench = TestNode::start(104, 41_820, Vec::new(), TABLES).await;
     let phone = Peer::bind(104).await;
     for (who, line, event, code) in [
         (("eve", "eve"), "alice", "dialog", 404),
@@ -198,8 +210,8 @@ async fn watching_another_company_or_an_unknown_user_is_refused() {
 }
 
 #[tokio::test]
-async fn a_node_that_ends_sends_phones_elsewhere() {
-    let bench = Bench::start(105, 41_840, Vec::new(), TABLES).await;
+async fn stopping_node_deactivates_its_subscriptions() {
+    let bench = TestNode::start(105, 41_840, Vec::new(), TABLES).await;
     let phone = Peer::bind(105).await;
     let begun = subscribe(&phone, &bench, ("bob", "hunter2"), "+442071230000", "dialog").await;
     assert_eq!(begun.code(), Some(200));

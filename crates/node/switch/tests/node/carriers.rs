@@ -1,7 +1,7 @@
 //! Gateway pings, and registration with carriers.
 
-use crate::bench::{Bench, Peer, until};
-use ::trunk::gateway::State;
+use crate::fixture::{Peer, TestNode, until};
+use ::trunk::gateway::GatewayState;
 use sip::digest::{Algorithm, Challenger, Credentials, Ha1, Verdict};
 use sip::{Message, Method, Name};
 use std::net::SocketAddr;
@@ -27,14 +27,14 @@ fn registering(registrar: &str, password: &str) -> String {
 #[tokio::test]
 async fn the_state_of_a_gateway_follows_its_answers() {
     let gateway = Peer::bind(20).await;
-    let bench = Bench::start(20, 41_100, Vec::new(), &pinged(&gateway.address)).await;
+    let bench = TestNode::start(20, 41_100, Vec::new(), &pinged(&gateway.address)).await;
     let address = gateway.address.to_string();
     let state = || {
         let parts = bench.node.parts();
         let standings = parts.trunks.standings(&parts.tables.view());
         standings.first().and_then(|trunk| trunk.gateways.first()).map(|(_, state)| *state)
     };
-    until("there before anything is known", || state() == Some(State::Unknown)).await;
+    until("there before anything is known", || state() == Some(GatewayState::Unknown)).await;
     // Any response shows that it is alive.
     for code in [200, 404] {
         let (ping, from) = gateway.request(Method::Options).await;
@@ -42,13 +42,13 @@ async fn the_state_of_a_gateway_follows_its_answers() {
         gateway.answer(&ping, from, code, &[]).await;
     }
     // It goes silent, and comes back. Its pings are taken and thrown away, so that none of them is answered late.
-    until("it answers", || state() == Some(State::Up)).await;
-    while state() == Some(State::Up) {
+    until("it answers", || state() == Some(GatewayState::Up)).await;
+    while state() == Some(GatewayState::Up) {
         let _ = gateway.next(Duration::from_millis(100)).await;
     }
-    assert_eq!(state(), Some(State::Down));
+    assert_eq!(state(), Some(GatewayState::Down));
     assert_eq!(trouble(&bench).as_deref(), Some("does not answer"));
-    while state() == Some(State::Down) {
+    while state() == Some(GatewayState::Down) {
         let (ping, from) = gateway.request(Method::Options).await;
         gateway.answer(&ping, from, 200, &[]).await;
     }
@@ -56,16 +56,17 @@ async fn the_state_of_a_gateway_follows_its_answers() {
 }
 
 /// The gateway's last failure.
-fn trouble(bench: &Bench) -> Option<String> {
+fn trouble(bench: &TestNode) -> Option<String> {
     let parts = bench.node.parts();
     let standings = parts.trunks.standings(&parts.tables.view());
     standings.first().and_then(|trunk| trunk.troubles.first()).map(|(_, trouble)| trouble.to_string())
 }
 
 #[tokio::test]
-async fn it_is_known_whether_a_gateway_refuses_or_its_name_does_not_resolve() {
+async fn gateway_rejection_and_dns_failure_are_distinguished() {
     let gateway = Peer::bind(24).await;
-    let bench = Bench::start(24, 41_180, vec![crate::names::serve(&[]).await], &pinged(&gateway.address)).await;
+    let bench =
+        TestNode::start(24, 41_180, vec![crate::name_server::serve(&[]).await], &pinged(&gateway.address)).await;
     let (ping, from) = gateway.request(Method::Options).await;
     gateway.answer(&ping, from, 503, &[]).await;
     until("it refuses", || trouble(&bench).as_deref() == Some("answers 503")).await;
@@ -122,7 +123,7 @@ impl Registrar {
     }
 }
 
-fn is_registered(bench: &Bench) -> Option<bool> {
+fn is_registered(bench: &TestNode) -> Option<bool> {
     let view = bench.node.parts().tables.view();
     bench.node.parts().trunks.standings(&view).first().and_then(|standing| standing.registered)
 }
@@ -131,7 +132,7 @@ fn is_registered(bench: &Bench) -> Option<bool> {
 async fn we_register_refresh_in_time_and_leave_when_the_node_stops() {
     let registrar = Registrar::bind(21).await;
     let tables = registering(&registrar.peer.address.to_string(), "p");
-    let bench = Bench::start(21, 41_120, Vec::new(), &tables).await;
+    let bench = TestNode::start(21, 41_120, Vec::new(), &tables).await;
     assert_eq!(is_registered(&bench), Some(false));
     let (first, from) = registrar.passed().await;
     assert_eq!((first.get(Name::Expires), from), (Some("60"), bench.address));
@@ -151,10 +152,10 @@ async fn we_register_refresh_in_time_and_leave_when_the_node_stops() {
 }
 
 #[tokio::test]
-async fn a_trunk_that_goes_from_the_tables_takes_its_binding_back() {
+async fn deleted_trunk_unregisters() {
     let registrar = Registrar::bind(22).await;
     let tables = registering(&registrar.peer.address.to_string(), "p");
-    let bench = Bench::start(22, 41_140, Vec::new(), &tables).await;
+    let bench = TestNode::start(22, 41_140, Vec::new(), &tables).await;
     let (request, from) = registrar.passed().await;
     registrar.accept(&request, from, 60).await;
     until("registered", || is_registered(&bench) == Some(true)).await;
@@ -169,22 +170,22 @@ async fn a_trunk_that_goes_from_the_tables_takes_its_binding_back() {
 }
 
 #[tokio::test]
-async fn a_refusal_is_no_registration_and_no_flood() {
+async fn rejected_register_leaves_the_trunk_unregistered_and_backs_off() {
     let registrar = Registrar::bind(23).await;
-    let bench = Bench::start(23, 41_160, Vec::new(), &registering(&registrar.peer.address.to_string(), "p")).await;
+    let bench = TestNode::start(23, 41_160, Vec::new(), &registering(&registrar.peer.address.to_string(), "p")).await;
     let (request, from) = registrar.passed().await;
     registrar.peer.answer(&request, from, 403, &[]).await;
     assert!(registrar.peer.next(Duration::from_secs(2)).await.is_none(), "it waits before it tries again");
     assert_eq!(is_registered(&bench), Some(false));
     let parts = bench.node.parts();
     let why =
-        parts.trunks.standings(&parts.tables.view())[0].unregistered.map(switch::trunks::Trouble::of_registration);
+        parts.trunks.standings(&parts.tables.view())[0].unregistered.map(switch::trunks::TrunkFault::of_registration);
     assert_eq!(why.as_deref(), Some("registration refused: 403"));
     bench.stop().await;
 }
 
 #[tokio::test]
-async fn calls_take_the_way_that_the_registrar_names() {
+async fn calls_follow_the_service_route() {
     let (registrar, caller) = (Registrar::bind(73).await, Peer::bind(74).await);
     let address = registrar.peer.address;
     let tables = format!(
@@ -193,7 +194,7 @@ async fn calls_take_the_way_that_the_registrar_names() {
         registering(&address.to_string(), "p").replace("127.0.71.200:5060", &address.to_string()),
         caller.address.ip()
     );
-    let bench = Bench::start(73, 41_740, Vec::new(), &tables).await;
+    let bench = TestNode::start(73, 41_740, Vec::new(), &tables).await;
     let (request, from) = registrar.passed().await;
     let mut response = sip::Builder::response(&request, 200, None, "registrar");
     response.add_as("Service-Route", format_args!("<sip:{address};lr;s=1>, <sip:core.test;lr>"));

@@ -1,14 +1,14 @@
 //! A call whose actor panics: both legs are cleared, everything is given back, and its record is closed.
 
-use crate::bench::{Bench, Peer, until};
+use crate::fixture::{Peer, TestNode, until};
 use bytes::Bytes;
 use cdr_log::read::{Columns, Filter, rows};
 use ractor::ActorStatus;
 use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
-use switch::calls::message::{CallMessage, Move};
-use switch::transport::Handling;
+use switch::calls::message::{CallMessage, MoveStep};
+use switch::transport::DispatchMode;
 
 /// The caller at 127.0.71.`caller`, the gateway at `gateway`.
 pub(crate) fn tables(caller: &Peer, gateway: SocketAddr) -> String {
@@ -63,27 +63,27 @@ pub(crate) async fn response(peer: &Peer, code: u16) -> Message {
     }
 }
 
-async fn fail_the_call(bench: &Bench) {
+async fn fail_the_call(bench: &TestNode) {
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
     assert!(call.cast(CallMessage::Fail));
     until("the actor has failed", || matches!(call.actor.get_status(), ActorStatus::Stopped)).await;
 }
 
 /// The same when the call panics on the receiving thread instead of in its actor.
-async fn fail_where_it_is_read(bench: &Bench) {
+async fn fail_where_it_is_read(bench: &TestNode) {
     let parts = bench.node.parts();
     let (id, call) = parts.calls.directory.some(1).pop().expect("a call");
-    parts.calls.directory.find(id).expect("a place").hand(&parts.calls, id, CallMessage::Fail, Handling::Inline);
+    parts.calls.directory.find(id).expect("a place").hand(&parts.calls, id, CallMessage::Fail, DispatchMode::Inline);
     until("its actor has failed with it", || matches!(call.actor.get_status(), ActorStatus::Stopped)).await;
 }
 
-fn everything_is_given_back(bench: &Bench) -> bool {
+fn everything_is_given_back(bench: &TestNode) -> bool {
     let parts = bench.node.parts();
     let standings = parts.trunks.standings(&parts.tables.view());
     standings.iter().all(|standing| standing.used == 0) && parts.relay.gauges().sessions == 0
 }
 
-fn finals(bench: &Bench) -> Vec<Columns> {
+fn finals(bench: &TestNode) -> Vec<Columns> {
     let all = rows(&bench.node.parts().cdr.folder(), &Filter { limit: 100, ..Filter::default() }).expect("records");
     all.into_iter().filter(|row| row.get("final").is_some_and(|value| value == "true")).collect()
 }
@@ -91,7 +91,7 @@ fn finals(bench: &Bench) -> Vec<Columns> {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_answered_call_that_panics_is_cleared_and_recorded() {
     let (caller, callee) = (Peer::bind(41).await, Peer::bind(42).await);
-    let bench = Bench::start(41, 41_000, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(41, 41_000, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     // It is not kept twice: what is needed is written down when its next turn begins.
     let (id, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
@@ -117,7 +117,7 @@ async fn an_answered_call_that_panics_is_cleared_and_recorded() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_ringing_call_that_panics_is_refused_and_gives_everything_back() {
     let (caller, callee) = (Peer::bind(43).await, Peer::bind(44).await);
-    let bench = Bench::start(43, 41_100, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(43, 41_100, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     fail_the_call(&bench).await;
     is_refused(&bench, &caller).await;
@@ -125,9 +125,9 @@ async fn a_ringing_call_that_panics_is_refused_and_gives_everything_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_panics_where_its_message_was_read_ends_as_with_its_actor() {
+async fn panic_on_the_receiving_thread_ends_a_call_like_one_in_its_actor() {
     let (caller, callee) = (Peer::bind(47).await, Peer::bind(48).await);
-    let bench = Bench::start(47, 41_300, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(47, 41_300, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     fail_where_it_is_read(&bench).await;
     is_refused(&bench, &caller).await;
@@ -135,12 +135,12 @@ async fn a_call_that_panics_where_its_message_was_read_ends_as_with_its_actor() 
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_call_that_panics_where_another_node_has_it_is_forgotten_without_a_word() {
+async fn panicked_call_that_another_node_has_is_dropped_silently() {
     let (caller, callee) = (Peer::bind(51).await, Peer::bind(52).await);
-    let bench = Bench::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(51, 41_420, Vec::new(), &tables(&caller, callee.address)).await;
     ring(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.cast(CallMessage::Move(Move::Left)));
+    assert!(call.cast(CallMessage::Move(MoveStep::Left)));
     fail_the_call(&bench).await;
     until("was discarded", || bench.node.parts().calls.directory.is_empty()).await;
     until("channels and ports are free", || everything_is_given_back(&bench)).await;
@@ -159,10 +159,10 @@ async fn a_call_that_panics_where_another_node_has_it_is_forgotten_without_a_wor
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() {
     let (caller, callee) = (Peer::bind(53).await, Peer::bind(54).await);
-    let bench = Bench::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(53, 41_440, Vec::new(), &tables(&caller, callee.address)).await;
     talk(&bench, &caller, &callee).await;
     let (_, call) = bench.node.parts().calls.directory.some(1).pop().expect("a call");
-    assert!(call.cast(CallMessage::Move(Move::Left)));
+    assert!(call.cast(CallMessage::Move(MoveStep::Left)));
     fail_the_call(&bench).await;
     until("it is discarded", || bench.node.parts().calls.directory.is_empty()).await;
     assert_eq!((finals(&bench).len(), bench.node.parts().cdr.observations_len()), (0, 0));
@@ -170,7 +170,7 @@ async fn a_call_that_panics_after_its_handover_leaves_the_cdr_to_its_new_node() 
 }
 
 /// A call that is answered and acknowledged.
-async fn talk(bench: &Bench, caller: &Peer, callee: &Peer) {
+async fn talk(bench: &TestNode, caller: &Peer, callee: &Peer) {
     caller.send(&invite(caller, bench.address), bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;
     callee.send(&ok(&offered, callee.address), from).await;
@@ -185,14 +185,14 @@ async fn talk(bench: &Bench, caller: &Peer, callee: &Peer) {
     callee.request(Method::Ack).await;
 }
 
-async fn ring(bench: &Bench, caller: &Peer, callee: &Peer) {
+async fn ring(bench: &TestNode, caller: &Peer, callee: &Peer) {
     caller.send(&invite(caller, bench.address), bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;
     callee.answer(&offered, from, 180, &[]).await;
     response(caller, 180).await;
 }
 
-async fn is_refused(bench: &Bench, caller: &Peer) {
+async fn is_refused(bench: &TestNode, caller: &Peer) {
     let (refused, _) = {
         loop {
             let (message, from) = caller.expect().await;

@@ -1,7 +1,7 @@
 //! Carriers behind a domain (RFC 3263): which of their servers gets what.
 
-use crate::bench::{Bench, Peer, until};
-use crate::names;
+use crate::fixture::{Peer, TestNode, until};
+use crate::name_server;
 use sip::{Method, Name};
 
 fn tables(caller: &Peer, register: &str) -> String {
@@ -34,7 +34,7 @@ prefix = ""
 trunks = ["alpha"]
 "#,
         caller.address.ip(),
-        names::DOMAIN
+        name_server::DOMAIN
     )
 }
 
@@ -44,15 +44,15 @@ const SDP: &str =
 #[tokio::test]
 async fn a_call_goes_to_the_next_server_when_the_first_refuses() {
     let (caller, first, second) = (Peer::bind(30).await, Peer::bind(31).await, Peer::bind(32).await);
-    let names = names::serve(&[first.address, second.address]).await;
-    let bench = Bench::start(30, 41_200, vec![names], &tables(&caller, "")).await;
+    let names = name_server::serve(&[first.address, second.address]).await;
+    let bench = TestNode::start(30, 41_200, vec![names], &tables(&caller, "")).await;
     let invite = caller
         .request_to(Method::Invite, &format!("sip:447700900000@{}", bench.address), "442071230000")
         .header(Name::Contact, format_args!("<sip:442071230000@{}>", caller.address))
         .finish_with("application/sdp", SDP.as_bytes());
     caller.send(&invite, bench.address).await;
     let (refused, from) = first.request(Method::Invite).await;
-    assert!(refused.uri().contains(names::DOMAIN), "{}", refused.uri());
+    assert!(refused.uri().contains(name_server::DOMAIN), "{}", refused.uri());
     first.answer(&refused, from, 503, &[]).await;
     let (taken, from) = second.request(Method::Invite).await;
     assert_eq!(taken.uri(), refused.uri());
@@ -73,8 +73,8 @@ async fn a_call_goes_to_the_next_server_when_the_first_refuses() {
 #[tokio::test]
 async fn a_name_that_does_not_exist_is_no_route_and_holds_no_channel() {
     let caller = Peer::bind(33).await;
-    let names = names::serve(&[]).await;
-    let bench = Bench::start(31, 41_220, vec![names], &tables(&caller, "")).await;
+    let names = name_server::serve(&[]).await;
+    let bench = TestNode::start(31, 41_220, vec![names], &tables(&caller, "")).await;
     let invite = caller
         .request_to(Method::Invite, &format!("sip:447700900000@{}", bench.address), "442071230000")
         .header(Name::Contact, format_args!("<sip:442071230000@{}>", caller.address))
@@ -99,11 +99,11 @@ async fn a_name_that_does_not_exist_is_no_route_and_holds_no_channel() {
 #[tokio::test]
 async fn registration_fails_over_to_the_next_server_and_calls_follow_it() {
     let (caller, first, second) = (Peer::bind(34).await, Peer::bind(35).await, Peer::bind(36).await);
-    let names = names::serve(&[first.address, second.address]).await;
-    let row = format!("register = {{ registrar = \"{}\", username = \"u\", password = \"p\" }}", names::DOMAIN);
-    let bench = Bench::start(32, 41_240, vec![names], &tables(&caller, &row)).await;
+    let names = name_server::serve(&[first.address, second.address]).await;
+    let row = format!("register = {{ registrar = \"{}\", username = \"u\", password = \"p\" }}", name_server::DOMAIN);
+    let bench = TestNode::start(32, 41_240, vec![names], &tables(&caller, &row)).await;
     let (request, from) = first.request(Method::Register).await;
-    assert_eq!(request.uri(), format!("sip:{}", names::DOMAIN));
+    assert_eq!(request.uri(), format!("sip:{}", name_server::DOMAIN));
     first.answer(&request, from, 503, &[]).await;
     let (request, from) = second.request(Method::Register).await;
     second.answer(&request, from, 200, &[]).await;

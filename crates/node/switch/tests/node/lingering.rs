@@ -1,10 +1,10 @@
 //! A call that is over: its actor goes at once, and what comes again is answered as before.
 
-use crate::bench::{Bench, Peer, until, until_after};
 use crate::failing_call::{invite, ok, response, tables};
+use crate::fixture::{Peer, TestNode, until, until_after};
 use sip::{Builder, Message, Method, Name};
 use switch::calls::message::CallMessage;
-use switch::transport::Handling;
+use switch::transport::DispatchMode;
 
 /// The caller's requests after the answer.
 fn within(caller: &Peer, answered: &Message, method: Method, number: u32) -> Builder {
@@ -17,9 +17,9 @@ fn within(caller: &Peer, answered: &Message, method: Method, number: u32) -> Bui
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_comes_again_after_the_end_is_answered_without_an_actor() {
+async fn retransmission_after_the_end_is_answered_without_an_actor() {
     let (caller, callee) = (Peer::bind(45).await, Peer::bind(46).await);
-    let bench = Bench::start(45, 41_200, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(45, 41_200, Vec::new(), &tables(&caller, callee.address)).await;
     let directory = &bench.node.parts().calls.directory;
     let initial = invite(&caller, bench.address);
     caller.send(&initial, bench.address).await;
@@ -57,7 +57,7 @@ async fn what_comes_again_after_the_end_is_answered_without_an_actor() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_call_that_panics_after_its_end_is_forgotten() {
     let (caller, callee) = (Peer::bind(49).await, Peer::bind(50).await);
-    let bench = Bench::start(49, 41_400, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(49, 41_400, Vec::new(), &tables(&caller, callee.address)).await;
     let parts = bench.node.parts();
     let directory = &parts.calls.directory;
     caller.send(&invite(&caller, bench.address), bench.address).await;
@@ -69,7 +69,7 @@ async fn a_call_that_panics_after_its_end_is_forgotten() {
         Builder::request(Method::Ack, "sip:x@test").copy(&refused, &[Name::Via, Name::From, Name::To, Name::CallId]);
     caller.send(&ack.header(Name::CSeq, "1 ACK").header(Name::MaxForwards, 70).finish(), bench.address).await;
     until("the actor has gone", || directory.some(9).is_empty()).await;
-    directory.find(id).expect("it lingers").hand(&parts.calls, id, CallMessage::Fail, Handling::Inline);
+    directory.find(id).expect("it lingers").hand(&parts.calls, id, CallMessage::Fail, DispatchMode::Inline);
     assert!(directory.find(id).is_none() && directory.is_empty());
     bench.stop().await;
 }

@@ -2,18 +2,18 @@
 
 mod attended;
 mod auth_throttle;
-mod bench;
 mod blf;
+mod call_spans;
 mod carriers;
 mod failing_call;
 mod failover;
+mod fixture;
 mod gauges;
 mod lingering;
-mod logged;
 mod merged_requests;
-mod names;
+mod name_server;
 mod phones;
 mod pools;
 mod presence;
 mod revisions;
-mod secure;
+mod tls;

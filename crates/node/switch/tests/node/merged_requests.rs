@@ -1,7 +1,7 @@
 //! One INVITE that a proxy sends by two ways (RFC 3261 §8.2.2.2).
 
-use crate::bench::{Bench, Peer, until};
 use crate::failing_call::{invite, response, tables};
+use crate::fixture::{Peer, TestNode, until};
 use bytes::Bytes;
 use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
@@ -21,9 +21,9 @@ async fn acknowledge(caller: &Peer, refused: &Message, to: SocketAddr) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_invite_that_comes_by_two_ways_is_one_call() {
+async fn invite_that_arrives_by_two_paths_is_one_call() {
     let (caller, callee) = (Peer::bind(65).await, Peer::bind(66).await);
-    let bench = Bench::start(65, 41_600, Vec::new(), &tables(&caller, callee.address)).await;
+    let bench = TestNode::start(65, 41_600, Vec::new(), &tables(&caller, callee.address)).await;
     let directory = &bench.node.parts().calls.directory;
     let first = invite(&caller, bench.address);
     caller.send(&first, bench.address).await;

@@ -1,6 +1,6 @@
 //! Phones that register (RFC 3261 §10.3).
 
-use crate::bench::{Bench, Peer, until};
+use crate::fixture::{Peer, TestNode, until};
 use crate::gauges::Gauges;
 use sip::digest::Challenge;
 use sip::{Message, Method, Name};
@@ -25,7 +25,7 @@ password = "hunter2"
 /// One REGISTER with its challenge answered.
 pub(crate) async fn register(
     peer: &Peer,
-    bench: &Bench,
+    bench: &TestNode,
     user: &str,
     password: &str,
     headers: &[(Name, String)],
@@ -62,7 +62,7 @@ fn contacts(response: &Message) -> Vec<String> {
     response.values(Name::Contact).map(str::to_owned).collect()
 }
 
-fn listed(bench: &Bench) -> Vec<(String, u32)> {
+fn listed(bench: &TestNode) -> Vec<(String, u32)> {
     let rows = bench.node.parts().contacts.list(None, 100, supervise::now(), |_| true);
     rows.into_iter().flat_map(|one| one.bindings).map(|row| (row.name, row.expires)).collect()
 }
@@ -71,7 +71,7 @@ fn listed(bench: &Bench) -> Vec<(String, u32)> {
 async fn a_phone_registers_refreshes_and_leaves() {
     let gauges = Gauges::default();
     let _recording = metrics::set_default_local_recorder(&gauges);
-    let bench = Bench::start(1, 41_000, Vec::new(), TABLES).await;
+    let bench = TestNode::start(1, 41_000, Vec::new(), TABLES).await;
     let phone = Peer::bind(1).await;
     let uri = format!("sip:{}", bench.address);
     let first = phone.request_to(Method::Register, &uri, "alice").finish();
@@ -104,8 +104,8 @@ async fn a_phone_registers_refreshes_and_leaves() {
 }
 
 #[tokio::test]
-async fn what_is_refused_changes_nothing() {
-    let bench = Bench::start(2, 41_020, Vec::new(), TABLES).await;
+async fn rejected_register_changes_no_binding() {
+    let bench = TestNode::start(2, 41_020, Vec::new(), TABLES).await;
     let phone = Peer::bind(2).await;
     let cases = [
         ("alice", "wrong", expires("300"), 403),
@@ -126,8 +126,8 @@ async fn what_is_refused_changes_nothing() {
 }
 
 #[tokio::test]
-async fn an_expiry_that_makes_no_sense_is_an_hour_and_a_huge_one_the_longest() {
-    let bench = Bench::start(3, 41_040, Vec::new(), TABLES).await;
+async fn invalid_expiry_defaults_to_an_hour_and_a_huge_one_is_capped() {
+    let bench = TestNode::start(3, 41_040, Vec::new(), TABLES).await;
     let phone = Peer::bind(3).await;
     for (value, granted) in [("soon", 3_600), ("99999999999999", 7_200)] {
         let response = register(&phone, &bench, "alice", "s3cret", &[contact(&phone, ""), expires(value)]).await;
@@ -145,7 +145,7 @@ async fn an_expiry_that_makes_no_sense_is_an_hour_and_a_huge_one_the_longest() {
 
 #[tokio::test]
 async fn third_party_registration_is_refused() {
-    let bench = Bench::start(4, 41_060, Vec::new(), TABLES).await;
+    let bench = TestNode::start(4, 41_060, Vec::new(), TABLES).await;
     let phone = Peer::bind(4).await;
     let uri = format!("sip:{}", bench.address);
     let first = phone.request_to(Method::Register, &uri, "alice").finish();
@@ -165,7 +165,7 @@ async fn third_party_registration_is_refused() {
 async fn many_phones_are_listed_up_to_the_limit() {
     let users: String =
         (0..40).map(|n| format!("[[user]]\nname = \"u{n}\"\naccount = \"acme\"\npassword = \"p{n}\"\n")).collect();
-    let bench = Bench::start(5, 41_080, Vec::new(), &format!("{TABLES}{users}")).await;
+    let bench = TestNode::start(5, 41_080, Vec::new(), &format!("{TABLES}{users}")).await;
     let phone = Peer::bind(5).await;
     for n in 0..40 {
         let headers = [contact(&phone, ""), expires("300")];

@@ -1,11 +1,11 @@
 //! The channels of an account, which its trunks share.
 
-use crate::bench::{Bench, Peer, until};
 use crate::failing_call::{invite, response, tables};
+use crate::fixture::{Peer, TestNode, until};
 use sip::Method;
 
 /// The usage of each limit, by name.
-fn used(bench: &Bench) -> Vec<(String, u32)> {
+fn used(bench: &TestNode) -> Vec<(String, u32)> {
     let parts = bench.node.parts();
     let standings = parts.trunks.standings(&parts.tables.view());
     standings.iter().map(|one| (one.name.to_string(), one.used)).collect()
@@ -16,7 +16,7 @@ async fn a_call_takes_one_channel_of_its_account_and_the_next_is_refused() {
     let (caller, other, callee) = (Peer::bind(81).await, Peer::bind(81).await, Peer::bind(82).await);
     let account = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"postpaid\"\nchannels = 1\n";
     let trunks = tables(&caller, callee.address).replace("channels = 5", "channels = 5\naccount = \"acme\"");
-    let bench = Bench::start(81, 41_760, Vec::new(), &format!("{account}{trunks}")).await;
+    let bench = TestNode::start(81, 41_760, Vec::new(), &format!("{account}{trunks}")).await;
     let each = |calls: u32| ["account:acme", "in", "out"].map(|name| (name.to_owned(), calls));
     caller.send(&invite(&caller, bench.address), bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;
@@ -38,7 +38,8 @@ async fn forwarded_call_takes_a_channel_of_the_account_that_forwards_it() {
     let (caller, other, callee) = (Peer::bind(83).await, Peer::bind(83).await, Peer::bind(84).await);
     let forwarder = "account = [{ name = 'acme', currency = 'EUR', channels = 1 }]\n\
                      number = [{ number = '+447700900001', account = 'acme', to = 'number:+447700900002' }]\n";
-    let bench = Bench::start(83, 41_780, Vec::new(), &format!("{forwarder}{}", tables(&caller, callee.address))).await;
+    let bench =
+        TestNode::start(83, 41_780, Vec::new(), &format!("{forwarder}{}", tables(&caller, callee.address))).await;
     let each = |calls: u32| ["account:acme", "in", "out"].map(|name| (name.to_owned(), calls));
     caller.send(&invite(&caller, bench.address), bench.address).await;
     let (offered, from) = callee.request(Method::Invite).await;

@@ -1,10 +1,10 @@
 //! Published presence, relayed MWI, and texts that are stored or charged.
 
-use crate::bench::{Bench, Peer, until};
 use crate::blf::{TABLES, lamp, subscribe};
+use crate::fixture::{Peer, TestNode, until};
 use crate::phones::{contact, register};
 use ledger::credit::{Day, Money};
-use messaging::{Presence, Status, Summary};
+use messaging::{MwiSummary, Presence, Status};
 use sip::digest::Challenge;
 use sip::{Message, Method, Name};
 
@@ -14,7 +14,7 @@ const PIDF: &str = Presence::CONTENT_TYPE;
 
 /// Sends a request from 127.0.71.`host`, answers its challenge, and returns the final response.
 async fn ask(
-    (bench, host): (&Bench, u8),
+    (bench, host): (&TestNode, u8),
     (user, password): (&str, &str),
     (method, to): (Method, &str),
     headers: &[(&str, &str)],
@@ -34,7 +34,7 @@ async fn ask(
     if first.code() == Some(401) { send(Challenge::choose(&first)).await } else { first }
 }
 
-async fn register_alice(bench: &Bench, host: u8) -> Peer {
+async fn register_alice(bench: &TestNode, host: u8) -> Peer {
     let phone = Peer::bind(host).await;
     assert_eq!(register(&phone, bench, ALICE.0, ALICE.1, &[contact(&phone, "")]).await.code(), Some(200));
     phone
@@ -42,7 +42,7 @@ async fn register_alice(bench: &Bench, host: u8) -> Peer {
 
 #[tokio::test]
 async fn publication_overrides_the_registration_until_its_owner_removes_it() {
-    let (bench, watcher) = (Bench::start(171, 43_700, Vec::new(), TABLES).await, Peer::bind(171).await);
+    let (bench, watcher) = (TestNode::start(171, 43_700, Vec::new(), TABLES).await, Peer::bind(171).await);
     assert_eq!(subscribe(&watcher, &bench, BOB, "101", "presence").await.code(), Some(200));
     lamp(&watcher, "<basic>closed</basic>").await;
     let _phone = register_alice(&bench, 171).await;
@@ -71,14 +71,14 @@ async fn publication_overrides_the_registration_until_its_owner_removes_it() {
 }
 
 #[tokio::test]
-async fn voicemail_server_sets_the_lamps_of_its_own_account_only() {
+async fn voicemail_server_sets_mwi_only_for_its_own_account() {
     let server = "[[trunk]]\nname = 'mail'\naccount = 'acme'\nmwi = true\ningress = { from = ['127.0.71.173'] }";
-    let bench = Bench::start(172, 43_720, Vec::new(), &[TABLES, server].concat()).await;
-    let two = Summary { new: 2, old: 1 }.to_string();
+    let bench = TestNode::start(172, 43_720, Vec::new(), &[TABLES, server].concat()).await;
+    let two = MwiSummary { new: 2, old: 1 }.to_string();
     for (host, to, body, code) in
         [(103, "alice", &*two, 403), (173, "eve", &*two, 404), (173, "101", "?", 400), (173, "101", &*two, 200)]
     {
-        let (event, body) = ([("Event", "message-summary")], (Summary::CONTENT_TYPE, body));
+        let (event, body) = ([("Event", "message-summary")], (MwiSummary::CONTENT_TYPE, body));
         assert_eq!(ask((&bench, host), ("mail", ""), (Method::Notify, to), &event, body).await.code(), Some(code));
     }
     let subscriber = Peer::bind(172).await;
@@ -90,7 +90,7 @@ async fn voicemail_server_sets_the_lamps_of_its_own_account_only() {
 
 #[tokio::test]
 async fn stored_texts_arrive_in_order_and_stay_until_a_phone_accepts_them() {
-    let bench = Bench::start(174, 43_740, Vec::new(), TABLES).await;
+    let bench = TestNode::start(174, 43_740, Vec::new(), TABLES).await;
     let typing = ("application/im-iscomposing+xml", "<isComposing/>");
     for (body, code) in [(("x/unknown", "one"), 202), (typing, 480), (("text/plain", "two"), 202)] {
         let response =
@@ -121,7 +121,7 @@ async fn ledger_has_the_texts_that_the_carrier_has_accepted() {
          [[plan]]\nname = 'out'\nroute = [{{ prefix = '44', trunks = ['sms'] }}]",
         carrier.address
     );
-    let bench = Bench::start(175, 43_760, Vec::new(), &(priced + &route)).await;
+    let bench = TestNode::start(175, 43_760, Vec::new(), &(priced + &route)).await;
     let send = async {
         for (text, code) in [("good", 202), ("bad", 404), ("good", 403)] {
             let response =

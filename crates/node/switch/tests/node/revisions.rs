@@ -1,7 +1,7 @@
 //! Calls and changes of the tables: once a change is acknowledged, it decides the next call, and that one in every respect.
 
-use crate::bench::{Bench, Peer};
 use crate::failing_call::{invite, response};
+use crate::fixture::{Peer, TestNode};
 use sip::{Builder, Message, Method, Name};
 use std::net::SocketAddr;
 use std::time::Duration;
@@ -39,7 +39,7 @@ async fn acknowledge(caller: &Peer, refused: &Message, node: SocketAddr) {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_next_call_after_a_change_goes_to_the_new_gateway() {
     let (caller, one, other) = (Peer::bind(90).await, Peer::bind(91).await, Peer::bind(92).await);
-    let bench = Bench::start(90, 41_700, Vec::new(), &tables(&caller, &[("out", one.address, 5)], "\"out\"")).await;
+    let bench = TestNode::start(90, 41_700, Vec::new(), &tables(&caller, &[("out", one.address, 5)], "\"out\"")).await;
     for round in 0..12 {
         let callee = if round % 2 == 0 { &other } else { &one };
         bench.apply(&tables(&caller, &[("out", callee.address, 5)], "\"out\"")).await;
@@ -54,7 +54,7 @@ async fn the_next_call_after_a_change_goes_to_the_new_gateway() {
 async fn the_next_call_after_a_change_counts_by_the_new_limit() {
     let (caller, callee) = (Peer::bind(93).await, Peer::bind(94).await);
     let with = |channels| tables(&caller, &[("out", callee.address, channels)], "\"out\"");
-    let bench = Bench::start(93, 41_720, Vec::new(), &with(1)).await;
+    let bench = TestNode::start(93, 41_720, Vec::new(), &with(1)).await;
     caller.send(&invite(&caller, bench.address), bench.address).await;
     let first = callee.request(Method::Invite).await;
     for _ in 0..4 {
@@ -76,7 +76,7 @@ async fn a_call_that_is_being_set_up_keeps_its_tables_but_tries_no_trunk_that_is
     let (caller, near, far) = (Peer::bind(95).await, Peer::bind(96).await, Peer::bind(97).await);
     let both = [("near", near.address, 5), ("far", far.address, 5)];
     let all = tables(&caller, &both, "\"near\", \"far\"");
-    let bench = Bench::start(95, 41_740, Vec::new(), &all).await;
+    let bench = TestNode::start(95, 41_740, Vec::new(), &all).await;
     let offer = async || {
         caller.send(&invite(&caller, bench.address), bench.address).await;
         near.request(Method::Invite).await

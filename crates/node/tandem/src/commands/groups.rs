@@ -3,9 +3,9 @@
 use clap::Command;
 
 /// Where to find the console, which is not a command.
-pub(super) const CONSOLE: &str = "every node serves the web console, by default at http://127.0.0.1:8060/";
+pub(super) const CONSOLE_HINT: &str = "every node serves the web console, by default at http://127.0.0.1:8060/";
 
-const GROUPS: [(&str, &str); 8] = [
+const COMMAND_GROUPS: [(&str, &str); 8] = [
     ("Get started", "demo init join node doctor prometheus"),
     ("Configuration", "apply export import history rollback schedule profiles"),
     ("Calls and trunks", "top calls route trunks registrations cdr report"),
@@ -21,9 +21,9 @@ pub(super) fn add(command: Command) -> Command {
     let (header, literal) = (*command.get_styles().get_header(), *command.get_styles().get_literal());
     let width = command.get_subcommands().map(|inner| inner.get_name().len()).max().unwrap_or(0);
     let mut text = format!(
-        "{{about}}\n\nTo set up carriers and customers, use a browser:\n{CONSOLE}\n\n{{usage-heading}} {{usage}}\n"
+        "{{about}}\n\nTo set up carriers and customers, use a browser:\n{CONSOLE_HINT}\n\n{{usage-heading}} {{usage}}\n"
     );
-    for (heading, names) in GROUPS {
+    for (heading, names) in COMMAND_GROUPS {
         text += &format!("\n{header}{heading}:{header:#}\n");
         for inner in names.split(' ').filter_map(|name| command.find_subcommand(name)) {
             let about = inner.get_about().map(ToString::to_string).unwrap_or_default();
@@ -42,6 +42,6 @@ mod tests {
         for name in command.get_subcommands().map(clap::Command::get_name) {
             assert_eq!(help.matches(&format!("\n  {name} ")).count(), 1, "put `{name}` into one of the GROUPS");
         }
-        assert!(help.contains("\nBilling:\n  decks ") && help.contains(super::CONSOLE), "{help}");
+        assert!(help.contains("\nBilling:\n  decks ") && help.contains(super::CONSOLE_HINT), "{help}");
     }
 }

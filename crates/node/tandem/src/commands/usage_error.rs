@@ -9,7 +9,7 @@ use std::net::AddrParseError;
 use std::num::{ParseFloatError, ParseIntError};
 
 /// The exit code for invalid input.
-const WRONG: u8 = 2;
+const USAGE_EXIT_CODE: u8 = 2;
 
 /// Prints the requested help or the error. Returns the exit code.
 pub(crate) fn report(error: &clap::Error) -> u8 {
@@ -20,10 +20,10 @@ pub(crate) fn report(error: &clap::Error) -> u8 {
     {
         // The output may be closed.
         let _ = error.print();
-        return u8::try_from(error.exit_code()).unwrap_or(WRONG);
+        return u8::try_from(error.exit_code()).unwrap_or(USAGE_EXIT_CODE);
     }
     remark(&line(error, &std::env::args().collect::<Vec<_>>()));
-    WRONG
+    USAGE_EXIT_CODE
 }
 
 /// The error message for these arguments.
@@ -55,7 +55,7 @@ fn line(error: &clap::Error, words: &[String]) -> String {
     };
     let hint = match meant {
         _ if ["console", "portal", "web", "ui"].contains(&&*text(error, ContextKind::InvalidSubcommand)) => {
-            super::groups::CONSOLE.to_owned()
+            super::groups::CONSOLE_HINT.to_owned()
         }
         _ if words.get(1).is_some_and(|word| word == "status") => {
             "did you mean `cluster status`, `doctor` or `top`?".to_owned()
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_mistyped_is_reported_on_one_line() {
+    fn usage_error_is_reported_on_one_line() {
         let expected = [
             ("tandem aply -f x", "there is no command `aply`; did you mean `apply`?"),
             ("tandem apply -f x --dry-rum", "there is no option `--dry-rum` here; did you mean `--dry-run`?"),

@@ -6,9 +6,9 @@ use std::sync::LazyLock;
 const DATA_FORMAT: u32 = 16;
 
 /// One line that begins with the version, where scripts expect it.
-pub(super) static LONG: LazyLock<String> = LazyLock::new(|| {
+pub(super) static LONG_VERSION: LazyLock<String> = LazyLock::new(|| {
     let (version, commit) = (env!("CARGO_PKG_VERSION"), env!("TANDEM_BUILT_FROM"));
-    format!("{version} (commit {commit}, protocol {}, data format {DATA_FORMAT})", placement::PROTOCOL)
+    format!("{version} (commit {commit}, protocol {}, data format {DATA_FORMAT})", placement::PROTOCOL_VERSION)
 });
 
 #[cfg(test)]
@@ -25,6 +25,9 @@ mod tests {
         let (short, long) = (command.render_version(), command.render_long_version());
         assert_eq!(short, concat!("tandem ", env!("CARGO_PKG_VERSION"), "\n"));
         assert!(long.starts_with(&format!("{} (commit ", short.trim_end())), "{long}");
-        assert!(long.ends_with(&format!(", protocol {}, data format {newest})\n", placement::PROTOCOL)), "{long}");
+        assert!(
+            long.ends_with(&format!(", protocol {}, data format {newest})\n", placement::PROTOCOL_VERSION)),
+            "{long}"
+        );
     }
 }

@@ -17,7 +17,7 @@ impl Config {
         // Other nodes expect exactly one name in that domain.
         hosts.extend(self.cluster.advertise.iter().map(|it| it.host.clone()).filter(|host| !host.ends_with(".tandem")));
         Some(NodeCertificate {
-            files: mesh::Files { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() },
+            files: mesh::TlsFiles { ca: tls.ca.clone(), cert: tls.cert.clone(), key: tls.key.clone() },
             ca_key: tls.ca_key.clone()?,
             subject: Subject { name: self.node.name.clone(), hosts: hosts.into_iter().collect() },
         })

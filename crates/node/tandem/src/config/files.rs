@@ -1,7 +1,7 @@
 //! Checks the files and directories named in node.toml before startup.
 
-use super::{Config, Problem, read};
-use net::certificates::{Named, Unfit, pair};
+use super::{Config, ConfigFileError, read};
+use net::certificates::{ConfiguredFile, PemFileError, pair};
 use std::path::Path;
 
 impl Config {
@@ -9,9 +9,9 @@ impl Config {
     ///
     /// # Errors
     /// Returns the unusable paths, each with its line.
-    pub(crate) fn find_files(&self, path: &Path) -> Result<(), Problem> {
+    pub(crate) fn find_files(&self, path: &Path) -> Result<(), ConfigFileError> {
         let folder = no_folder(&self.node.data_dir).map(|what| ("node.data_dir".to_owned(), what));
-        let unfit = self.unfit().into_iter().map(|Unfit { section, key, path, what }| {
+        let unfit = self.unfit().into_iter().map(|PemFileError { section, key, path, what }| {
             let what = format!("{} {what}", path.display());
             (format!("{section}.{key}"), what)
         });
@@ -21,14 +21,14 @@ impl Config {
             return Ok(());
         }
         let text = read(path).unwrap_or_default();
-        let problem = |(key, what): (String, String)| Problem::of_key(path, &text, &key, &what);
-        Problem::first(wrong.into_iter().map(problem).collect()).map_or(Ok(()), Err)
+        let problem = |(key, what): (String, String)| ConfigFileError::of_key(path, &text, &key, &what);
+        ConfigFileError::first(wrong.into_iter().map(problem).collect()).map_or(Ok(()), Err)
     }
 
     /// Finds unusable certificate and key files. The names in a certificate are checked by the component that uses it.
-    fn unfit(&self) -> Vec<Unfit> {
+    fn unfit(&self) -> Vec<PemFileError> {
         let (cluster, http, sip) = (self.cluster.tls.as_ref(), self.http.tls.as_ref(), self.sip.tls.table());
-        let named = |section, key, path| Named { section, key, path };
+        let named = |section, key, path| ConfiguredFile { section, key, path };
         let trusted =
             sip.into_iter().flat_map(|tls| tls.trusted_files()).map(|(key, path)| named("sip.tls", key, path));
         let authorities = cluster.map(|tls| named("cluster.tls", "ca", &tls.ca)).into_iter().chain(trusted);
@@ -38,10 +38,10 @@ impl Config {
             self.http.portal_tls().map(|tls| ("http.portal.tls", &tls.cert, &tls.key)),
             sip.map(|tls| ("sip.tls", &tls.cert, &tls.key)),
         ];
-        let mut unfit: Vec<Unfit> = authorities.filter_map(|file| file.authorities().err()).collect();
+        let mut unfit: Vec<PemFileError> = authorities.filter_map(|file| file.authorities().err()).collect();
         for (section, cert, key) in own.into_iter().flatten() {
             let [cert, key] = [named(section, "cert", cert), named(section, "key", key)];
-            let unread: Vec<Unfit> = [cert, key].into_iter().filter_map(|file| file.read().err()).collect();
+            let unread: Vec<PemFileError> = [cert, key].into_iter().filter_map(|file| file.read().err()).collect();
             let wrong = if unread.is_empty() { pair(cert, key).err().into_iter().collect() } else { unread };
             unfit.extend(wrong);
         }

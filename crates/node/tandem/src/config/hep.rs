@@ -58,8 +58,8 @@ impl Hep {
 
     /// Converts the section to the switch's options.
     #[must_use]
-    pub(crate) fn options(&self) -> switch::trace::hep::Options {
-        switch::trace::hep::Options {
+    pub(crate) fn options(&self) -> switch::trace::hep::HepOptions {
+        switch::trace::hep::HepOptions {
             collector: self.collector.clone(),
             id: self.id,
             password: self.password.clone(),

@@ -21,7 +21,7 @@ pub(crate) struct Http {
     /// [Reverse proxies](../deploy/reverse-proxy.md#other-proxies) whose `X-Forwarded-For` names the client, on both
     /// listeners.
     /// Type: list of networks. Default: `[]`.
-    pub trusted_proxies: Vec<super::networks::Block>,
+    pub trusted_proxies: Vec<super::networks::CidrBlock>,
     /// A second listener, for customers only.
     /// Type: [table](#httpportal). Default: none.
     pub portal: Option<Portal>,

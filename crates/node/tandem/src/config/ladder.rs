@@ -29,10 +29,10 @@ pub(crate) struct Ladder {
 }
 
 /// The minimum for `messages`: enough for a trace to show a call's start and its current state.
-const LEAST: usize = 16;
-const MOST: usize = 256;
+const MIN_MESSAGES: usize = 16;
+const MAX_MESSAGES: usize = 256;
 /// Upper limit for `megabytes`: one terabyte.
-const MEGABYTES: usize = 1 << 20;
+const MAX_MEGABYTES: usize = 1 << 20;
 const WEEK_MINUTES: u64 = 7 * 24 * 60;
 
 impl Default for Ladder {
@@ -51,17 +51,17 @@ impl Default for Ladder {
 
 impl Ladder {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if self.messages != 0 && !(LEAST..=MOST).contains(&self.messages) {
-            return Err(("ladder.messages", format!("must be {LEAST} to {MOST}, or 0 to keep none")));
+        if self.messages != 0 && !(MIN_MESSAGES..=MAX_MESSAGES).contains(&self.messages) {
+            return Err(("ladder.messages", format!("must be {MIN_MESSAGES} to {MAX_MESSAGES}, or 0 to keep none")));
         }
-        if self.megabytes > MEGABYTES {
-            return Err(("ladder.megabytes", format!("must be at most {MEGABYTES}")));
+        if self.megabytes > MAX_MEGABYTES {
+            return Err(("ladder.megabytes", format!("must be at most {MAX_MEGABYTES}")));
         }
         if self.minutes > WEEK_MINUTES {
             return Err(("ladder.minutes", format!("must be at most {WEEK_MINUTES}, which is a week")));
         }
-        if self.disk_megabytes > MEGABYTES {
-            return Err(("ladder.disk_megabytes", format!("must be at most {MEGABYTES}")));
+        if self.disk_megabytes > MAX_MEGABYTES {
+            return Err(("ladder.disk_megabytes", format!("must be at most {MAX_MEGABYTES}")));
         }
         if self.disk_days == 0 {
             return Err(("ladder.disk_days", "must be at least 1; set disk_megabytes = 0 to keep none".to_owned()));
@@ -74,8 +74,8 @@ impl Ladder {
 
     /// The options for the traces on disk.
     #[must_use]
-    pub(crate) fn disk_options(&self, data_dir: &Path) -> switch::trace::disk::Options {
-        switch::trace::disk::Options {
+    pub(crate) fn disk_options(&self, data_dir: &Path) -> switch::trace::disk::DiskOptions {
+        switch::trace::disk::DiskOptions {
             folder: data_dir.join("traces"),
             bytes: (self.disk_megabytes as u64) << 20,
             kept_for: Duration::from_secs(u64::from(self.disk_days) * 86_400),

@@ -1,7 +1,7 @@
 //! `[media]`: the addresses and ports of the RTP relay.
 
 use super::dscp::Dscp;
-use super::networks::Block;
+use super::networks::CidrBlock;
 use serde::Deserialize;
 use std::net::IpAddr;
 
@@ -30,12 +30,12 @@ pub(crate) struct Media {
     /// userspace if capabilities or kernel support are missing; with `"required"` the node then does not start.
     /// Type: `"auto"`, `"off"` or `"required"`. Default: `"auto"`.
     #[serde(default)]
-    pub kernel: Kernel,
+    pub kernel: KernelMode,
     /// Whether calls use [shared sockets](../operate/kernel-forwarding.md#shared-sockets), which save CPU time and open
     /// files. `"auto"` uses them if the host allows it; with `true` the node does not start otherwise.
     /// Type: true, false or `"auto"`. Default: `false`.
     #[serde(default = "off", deserialize_with = "flag_or_auto")]
-    pub shared_sockets: Kernel,
+    pub shared_sockets: KernelMode,
     /// CPU budget of the [media engine](../media/media-services.md#cpu-budget), in cores, such as `1.5`. While it is
     /// used up, new calls are not transcoded.
     /// Type: number. Default: half of the cores.
@@ -49,7 +49,7 @@ pub(crate) struct Media {
     /// the address pool of a carrier-grade NAT. Any host in them can take a stream before its real party sends.
     /// Type: list of networks. Default: `[]`.
     #[serde(default)]
-    pub latch_from: Vec<Block>,
+    pub latch_from: Vec<CidrBlock>,
     /// DiffServ code point of audio and fax. 46 is EF.
     /// Type: 0 to 63. Default: `46`.
     #[serde(default)]
@@ -63,14 +63,14 @@ pub(crate) struct Media {
 /// Whether a feature of the kernel is used: if possible, never, or as a condition for starting.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) enum Kernel {
+pub(crate) enum KernelMode {
     #[default]
     Auto,
     Off,
     Required,
 }
 
-impl TryFrom<String> for Kernel {
+impl TryFrom<String> for KernelMode {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -83,16 +83,16 @@ impl TryFrom<String> for Kernel {
     }
 }
 
-const fn off() -> Kernel {
-    Kernel::Off
+const fn off() -> KernelMode {
+    KernelMode::Off
 }
 
-fn flag_or_auto<'de, D: serde::Deserializer<'de>>(value: D) -> Result<Kernel, D::Error> {
+fn flag_or_auto<'de, D: serde::Deserializer<'de>>(value: D) -> Result<KernelMode, D::Error> {
     let value = serde_json::Value::deserialize(value)?;
     match (value.as_bool(), value.as_str()) {
-        (Some(true), _) => Ok(Kernel::Required),
-        (Some(false), _) => Ok(Kernel::Off),
-        (_, Some("auto")) => Ok(Kernel::Auto),
+        (Some(true), _) => Ok(KernelMode::Required),
+        (Some(false), _) => Ok(KernelMode::Off),
+        (_, Some("auto")) => Ok(KernelMode::Auto),
         _ => Err(serde::de::Error::custom(format!("{value} is not a mode; write true, false or \"auto\""))),
     }
 }
@@ -118,8 +118,8 @@ impl Media {
             advertise: None,
             ports: default_ports(),
             workers: None,
-            kernel: Kernel::Off,
-            shared_sockets: Kernel::Off,
+            kernel: KernelMode::Off,
+            shared_sockets: KernelMode::Off,
             engine_cores: None,
             clear_keys: true,
             latch_from: Vec::new(),

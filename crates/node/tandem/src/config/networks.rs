@@ -2,20 +2,20 @@
 //! addresses.
 
 use super::Config;
-use primitives::ip::Realm;
+use primitives::ip::AddressScope;
 use schema::Cidr;
 use serde::Deserialize;
 use std::net::{IpAddr, SocketAddr};
 
 /// Private address ranges (RFC 1918, RFC 6598, RFC 4193).
-const PRIVATE: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
+const PRIVATE_NETWORKS: [&str; 5] = ["10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10", "fc00::/7"];
 
 /// A CIDR block.
 #[derive(Clone, Copy, Debug, Deserialize)]
 #[serde(try_from = "String")]
-pub(crate) struct Block(pub(crate) Cidr);
+pub(crate) struct CidrBlock(pub(crate) Cidr);
 
-impl TryFrom<String> for Block {
+impl TryFrom<String> for CidrBlock {
     type Error = String;
 
     fn try_from(text: String) -> Result<Self, String> {
@@ -23,7 +23,7 @@ impl TryFrom<String> for Block {
     }
 }
 
-fn network(Block(block): Block) -> primitives::ip::Network {
+fn network(CidrBlock(block): CidrBlock) -> primitives::ip::Network {
     primitives::ip::Network { address: block.network(), bits: block.length() }
 }
 
@@ -46,9 +46,9 @@ impl Config {
 
     /// The policy on where peers may direct SIP and media: not to this node's internal listeners, and to special
     /// networks only if `[node] allow_destinations` lists them.
-    pub(crate) fn destinations(&self) -> switch::Destinations {
+    pub(crate) fn destinations(&self) -> switch::DestinationPolicy {
         let listeners = [Some(self.http.listen), self.http.portal_listen(), self.cluster.listen];
-        switch::Destinations {
+        switch::DestinationPolicy {
             allowed: self.node.allow_destinations.iter().map(|block| block.0).collect(),
             closed: listeners.into_iter().flatten().chain(self.public_cluster_addresses()).collect(),
             own: Vec::new(),
@@ -68,7 +68,7 @@ impl Config {
         match &self.node.local_networks {
             Some(blocks) => blocks.iter().copied().map(network).collect(),
             None if self.stands_between() => {
-                PRIVATE.iter().filter_map(|block| block.parse().ok().map(Block).map(network)).collect()
+                PRIVATE_NETWORKS.iter().filter_map(|block| block.parse().ok().map(CidrBlock).map(network)).collect()
             }
             None => Vec::new(),
         }
@@ -82,8 +82,8 @@ impl Config {
         ]
         .concat();
         [true, false].into_iter().any(|is_ipv4| {
-            let has = |realm| known.iter().any(|at| at.is_ipv4() == is_ipv4 && Realm::of(*at) == realm);
-            has(Realm::Private) && has(Realm::Internet)
+            let has = |realm| known.iter().any(|at| at.is_ipv4() == is_ipv4 && AddressScope::of(*at) == realm);
+            has(AddressScope::Private) && has(AddressScope::Internet)
         })
     }
 }

@@ -1,7 +1,7 @@
 //! `[node]`: this node's name, site, data directory and role.
 
-use super::networks::Block;
-use net::certificates::Named;
+use super::networks::CidrBlock;
+use net::certificates::ConfiguredFile;
 use serde::Deserialize;
 use std::path::PathBuf;
 
@@ -39,12 +39,12 @@ pub(crate) struct Node {
     /// on several networks](#nodes-on-several-networks).
     /// Type: list of networks, such as `["10.0.0.0/8"]`. Default: none.
     #[serde(default)]
-    pub local_networks: Option<Vec<Block>>,
+    pub local_networks: Option<Vec<CidrBlock>>,
     /// Loopback, link-local or management addresses to which peers may direct SIP and media. See [Where Tandem
     /// sends](../../SECURITY.md#where-tandem-sends).
     /// Type: list of networks. Default: `[]`.
     #[serde(default)]
-    pub allow_destinations: Vec<Block>,
+    pub allow_destinations: Vec<CidrBlock>,
     /// At shutdown, the maximum time to wait for calls to move to other nodes or end. 0 hangs up all calls immediately.
     /// Type: seconds, 0 to 7200. Default: `60`.
     #[serde(default = "default_drain_seconds")]
@@ -65,12 +65,12 @@ const fn default_drain_seconds() -> u32 {
 }
 
 /// The longest drain: two hours.
-const DRAIN_MAX: u32 = 7_200;
+const MAX_DRAIN_SECONDS: u32 = 7_200;
 
 impl Node {
     /// The file with the private CAs.
-    pub(crate) fn ca_file(&self) -> Option<Named<'_>> {
-        self.ca.as_deref().map(|path| Named { section: "node", key: "ca", path })
+    pub(crate) fn ca_file(&self) -> Option<ConfiguredFile<'_>> {
+        self.ca.as_deref().map(|path| ConfiguredFile { section: "node", key: "ca", path })
     }
 
     /// Reads the key file.
@@ -107,8 +107,8 @@ impl Node {
         if !(16..=65_536).contains(&self.store_megabytes) {
             return Err(("node.store_megabytes", "must be from 16 to 65536".to_owned()));
         }
-        if self.drain_seconds > DRAIN_MAX {
-            return Err(("node.drain_seconds", format!("{} is longer than {DRAIN_MAX}", self.drain_seconds)));
+        if self.drain_seconds > MAX_DRAIN_SECONDS {
+            return Err(("node.drain_seconds", format!("{} is longer than {MAX_DRAIN_SECONDS}", self.drain_seconds)));
         }
         Ok(())
     }

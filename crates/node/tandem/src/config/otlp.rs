@@ -45,7 +45,7 @@ impl Otlp {
 
     /// Converts the section to the switch's options.
     #[must_use]
-    pub(crate) fn options(&self) -> switch::trace::otlp::Options {
-        switch::trace::otlp::Options { endpoint: self.endpoint.clone(), percent: self.percent }
+    pub(crate) fn options(&self) -> switch::trace::otlp::OtlpOptions {
+        switch::trace::otlp::OtlpOptions { endpoint: self.endpoint.clone(), percent: self.percent }
     }
 }

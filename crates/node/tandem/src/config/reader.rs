@@ -3,7 +3,7 @@
 //! serde's messages are written for programmers, so a custom deserializer tracks each value's position and explains
 //! what was expected. Parsing continues after an error, so that all errors are reported.
 
-use super::wanted::{PORT, article, is_of_library, unfit, usual_port};
+use super::expected_values::{PORT_PLACEHOLDER, article, is_of_library, unfit, usual_port};
 use schema::document::{meant, nearest};
 use serde::de::value::StrDeserializer;
 use serde::de::{DeserializeOwned, DeserializeSeed, Deserializer, Error as _, Expected, MapAccess, SeqAccess, Visitor};
@@ -14,13 +14,13 @@ use toml::Spanned;
 use toml::de::{DeString, DeTable, DeValue};
 
 /// Maximum errors reported per section.
-const MOST: usize = 20;
+const MAX_SECTION_ERRORS: usize = 20;
 
 /// A byte offset and an error message.
 pub(super) type LocatedMessage = (usize, String);
 
 /// The sections of a file.
-pub(super) struct Reader<'t, 'i> {
+pub(super) struct SectionReader<'t, 'i> {
     tables: &'t DeTable<'i>,
     asked: Vec<&'static str>,
     /// Missing required sections, each with an example.
@@ -28,7 +28,7 @@ pub(super) struct Reader<'t, 'i> {
     messages: Vec<LocatedMessage>,
 }
 
-impl<'t, 'i> Reader<'t, 'i> {
+impl<'t, 'i> SectionReader<'t, 'i> {
     pub(super) const fn new(tables: &'t DeTable<'i>) -> Self {
         Self { tables, asked: Vec::new(), missing: Vec::new(), messages: Vec::new() }
     }
@@ -53,8 +53,8 @@ impl<'t, 'i> Reader<'t, 'i> {
         };
         let (mut passed, mut is_misspelt) = (Vec::<String>::new(), false);
         loop {
-            let keys = Keys::of(table, &passed);
-            match T::deserialize(Table(keys)) {
+            let keys = TableAccess::of(table, &passed);
+            match T::deserialize(TableDeserializer(keys)) {
                 Ok(read) if passed.is_empty() => return Some(read),
                 Ok(_) => return None,
                 Err(error) => {
@@ -66,7 +66,7 @@ impl<'t, 'i> Reader<'t, 'i> {
                     if !is_known {
                         self.messages.push(error.describe(name, section.span().start));
                     }
-                    match key.filter(|key| !is_known && !passed.contains(key) && passed.len() < MOST) {
+                    match key.filter(|key| !is_known && !passed.contains(key) && passed.len() < MAX_SECTION_ERRORS) {
                         Some(key) => passed.push(key),
                         None => return None,
                     }
@@ -141,7 +141,7 @@ impl ConfigError {
         let below = || std::iter::once(section).chain(keys.iter().map(String::as_str)).collect::<Vec<_>>().join(".");
         let text = match what {
             ErrorDetail::Complete(text) => {
-                format!("[{section}] {}: {}", keys.join("."), text.replace(PORT, usual_port(section)))
+                format!("[{section}] {}: {}", keys.join("."), text.replace(PORT_PLACEHOLDER, usual_port(section)))
             }
             ErrorDetail::Unfit => format!("[{section}] {}: it cannot be read", keys.join(".")),
             ErrorDetail::Missing(key) => format!("[{}] has no `{key}`; write it", below()),
@@ -189,9 +189,9 @@ impl Display for ConfigError {
 impl std::error::Error for ConfigError {}
 
 /// A section, or a table within one.
-struct Table<'t, 'i>(Keys<'t, 'i>);
+struct TableDeserializer<'t, 'i>(TableAccess<'t, 'i>);
 
-impl<'de> Deserializer<'de> for Table<'_, '_> {
+impl<'de> Deserializer<'de> for TableDeserializer<'_, '_> {
     type Error = ConfigError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
@@ -204,13 +204,13 @@ impl<'de> Deserializer<'de> for Table<'_, '_> {
     }
 }
 
-struct Keys<'t, 'i> {
+struct TableAccess<'t, 'i> {
     rest: Vec<(&'t Spanned<DeString<'i>>, &'t Spanned<DeValue<'i>>)>,
     /// The value of the last key returned.
     value: Option<(&'t str, &'t Spanned<DeValue<'i>>)>,
 }
 
-impl<'t, 'i> Keys<'t, 'i> {
+impl<'t, 'i> TableAccess<'t, 'i> {
     fn of(table: &'t DeTable<'i>, passed: &[String]) -> Self {
         let is_left = |key: &Spanned<DeString<'i>>| passed.iter().any(|passed| *passed == **key.get_ref());
         let mut rest: Vec<_> = table.iter().filter(|(key, _)| !is_left(key)).collect();
@@ -220,7 +220,7 @@ impl<'t, 'i> Keys<'t, 'i> {
     }
 }
 
-impl<'de> MapAccess<'de> for Keys<'_, '_> {
+impl<'de> MapAccess<'de> for TableAccess<'_, '_> {
     type Error = ConfigError;
 
     fn next_key_seed<K: DeserializeSeed<'de>>(&mut self, seed: K) -> Result<Option<K::Value>, ConfigError> {
@@ -233,14 +233,14 @@ impl<'de> MapAccess<'de> for Keys<'_, '_> {
 
     fn next_value_seed<V: DeserializeSeed<'de>>(&mut self, seed: V) -> Result<V::Value, ConfigError> {
         let Some((key, value)) = self.value.take() else { return Err(ConfigError::custom("it has no value")) };
-        seed.deserialize(Value(value)).map_err(|error| error.at(&value.span()).below(key))
+        seed.deserialize(ValueDeserializer(value)).map_err(|error| error.at(&value.span()).below(key))
     }
 }
 
 /// A deserializer for one value.
-struct Value<'t, 'i>(&'t Spanned<DeValue<'i>>);
+struct ValueDeserializer<'t, 'i>(&'t Spanned<DeValue<'i>>);
 
-impl Value<'_, '_> {
+impl ValueDeserializer<'_, '_> {
     /// Passes the value to the visitor. On a mismatch, describes what was expected.
     fn visit<'de, V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
         let (value, wanted) = (self.0.get_ref(), (&visitor as &dyn Expected).to_string());
@@ -259,13 +259,13 @@ impl Value<'_, '_> {
             DeValue::Boolean(is) => visitor.visit_bool(*is),
             DeValue::Datetime(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
             DeValue::Array(items) => {
-                let mut items = Items(items.iter());
+                let mut items = ArrayAccess(items.iter());
                 visitor.visit_seq(&mut items).and_then(|read| match items.0.next() {
                     None => Ok(read),
                     Some(_) => Err(ConfigError::new(ErrorDetail::Unfit)),
                 })
             }
-            DeValue::Table(table) => visitor.visit_map(Keys::of(table, &[])),
+            DeValue::Table(table) => visitor.visit_map(TableAccess::of(table, &[])),
         };
         read.map_err(|ConfigError { what, at, keys }| {
             // Keep nested errors, which already have a position, and our own types' messages.
@@ -277,7 +277,7 @@ impl Value<'_, '_> {
     }
 }
 
-impl<'de> Deserializer<'de> for Value<'_, '_> {
+impl<'de> Deserializer<'de> for ValueDeserializer<'_, '_> {
     type Error = ConfigError;
 
     fn deserialize_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, ConfigError> {
@@ -299,7 +299,7 @@ impl<'de> Deserializer<'de> for Value<'_, '_> {
                 let what = "one string contains several values; write each in quotes of its own: [\"…\", \"…\"]";
                 Err(ConfigError::custom(what).at(&self.0.span()))
             }
-            DeValue::String(_) => visitor.visit_seq(Items(std::slice::from_ref(self.0).iter())),
+            DeValue::String(_) => visitor.visit_seq(ArrayAccess(std::slice::from_ref(self.0).iter())),
             DeValue::Integer(_)
             | DeValue::Float(_)
             | DeValue::Boolean(_)
@@ -315,13 +315,13 @@ impl<'de> Deserializer<'de> for Value<'_, '_> {
     }
 }
 
-struct Items<'t, 'i>(std::slice::Iter<'t, Spanned<DeValue<'i>>>);
+struct ArrayAccess<'t, 'i>(std::slice::Iter<'t, Spanned<DeValue<'i>>>);
 
-impl<'de> SeqAccess<'de> for Items<'_, '_> {
+impl<'de> SeqAccess<'de> for ArrayAccess<'_, '_> {
     type Error = ConfigError;
 
     fn next_element_seed<T: DeserializeSeed<'de>>(&mut self, seed: T) -> Result<Option<T::Value>, ConfigError> {
         let Some(item) = self.0.next() else { return Ok(None) };
-        seed.deserialize(Value(item)).map(Some).map_err(|error| error.at(&item.span()))
+        seed.deserialize(ValueDeserializer(item)).map(Some).map_err(|error| error.at(&item.span()))
     }
 }

@@ -30,14 +30,14 @@ pub(crate) struct Records {
 }
 
 /// Minimum `file_seconds`, since each file costs two disk syncs.
-const LEAST: f64 = 0.1;
+const MIN_FILE_SECONDS: f64 = 0.1;
 /// Maximum `file_seconds`, since the CDR backlog alert uses a two-minute window.
-const MOST: f64 = 60.0;
+const MAX_FILE_SECONDS: f64 = 60.0;
 
 impl Default for Records {
     fn default() -> Self {
         Self {
-            file_seconds: cdr_log::FILE_EVERY.as_secs_f64(),
+            file_seconds: cdr_log::DEFAULT_EXPORT_INTERVAL.as_secs_f64(),
             sink: Vec::new(),
             search_sink: None,
             history: true,
@@ -49,8 +49,8 @@ impl Default for Records {
 
 impl Records {
     pub(super) fn check(&self) -> Result<(), (&'static str, String)> {
-        if !(LEAST..=MOST).contains(&self.file_seconds) {
-            return Err(("records.file_seconds", format!("must be {LEAST} to {MOST}")));
+        if !(MIN_FILE_SECONDS..=MAX_FILE_SECONDS).contains(&self.file_seconds) {
+            return Err(("records.file_seconds", format!("must be {MIN_FILE_SECONDS} to {MAX_FILE_SECONDS}")));
         }
         if let Some(keep_days) = self.keep_days.filter(|days| *days > 0 && self.mask_days >= Some(*days)) {
             return Err(("records.mask_days", format!("must be less than `keep_days`, which is {keep_days}")));

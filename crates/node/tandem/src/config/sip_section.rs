@@ -20,7 +20,7 @@ pub(crate) struct Sip {
     pub tcp: Vec<SocketAddr>,
     /// SIP over TLS. A plain list of addresses is accepted here, but opens no listener because it has no certificate.
     /// Type: [table](#siptls). Default: none.
-    pub tls: ListOf,
+    pub tls: ListOrTable,
     /// Listen addresses for SIP over WebSocket (RFC 7118). Clients must request the subprotocol `sip`.
     /// Type: list of addresses. Default: `[]`.
     pub ws: Vec<SocketAddr>,
@@ -30,11 +30,11 @@ pub(crate) struct Sip {
     /// Public address to use in SIP messages when the node is behind NAT. Required when listening on `0.0.0.0`.
     /// Listeners of the other address family use their own address.
     /// Type: IP address, or a list with one per address family. Default: none.
-    pub advertise: Advertise,
+    pub advertise: AdvertisedAddresses,
     /// [Load balancers](../partners/trunk-options.md#behind-a-load-balancer) whose TCP, TLS and WebSocket connections
     /// start with a PROXY protocol header, version 1 or 2. The client in that header counts as the source.
     /// Type: list of networks. Default: `[]`.
-    pub proxy_protocol_from: Vec<super::networks::Block>,
+    pub proxy_protocol_from: Vec<super::networks::CidrBlock>,
     /// DiffServ code point of SIP packets. 40 is CS5.
     /// Type: 0 to 63. Default: `40`.
     pub dscp: super::dscp::Dscp<{ switch::transport::SIP_DSCP }>,
@@ -44,9 +44,9 @@ pub(crate) struct Sip {
 /// without one advertise their own address.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct Advertise(Vec<IpAddr>);
+pub(crate) struct AdvertisedAddresses(Vec<IpAddr>);
 
-impl Advertise {
+impl AdvertisedAddresses {
     /// The addresses.
     #[must_use]
     pub(crate) fn addresses(&self) -> &[IpAddr] {
@@ -57,7 +57,7 @@ impl Advertise {
 /// `tls` is a list of addresses, or the table `[sip.tls]` with certificate and key; TOML cannot hold both under one
 /// name, so the table may carry `listen` as well.
 #[derive(Clone, Debug)]
-pub(crate) enum ListOf {
+pub(crate) enum ListOrTable {
     /// `tls = ["127.0.1.1:5061"]`
     Addresses(Vec<SocketAddr>),
     /// The `[sip.tls]` table, with certificate and key.
@@ -124,35 +124,35 @@ impl Tls {
     }
 }
 
-impl<'de> Deserialize<'de> for ListOf {
+impl<'de> Deserialize<'de> for ListOrTable {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
-            type Value = ListOf;
+        struct ListOrTableVisitor;
+        impl<'de> Visitor<'de> for ListOrTableVisitor {
+            type Value = ListOrTable;
 
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a list of addresses, or the section [sip.tls]")
             }
 
-            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<ListOf, A::Error> {
-                Vec::deserialize(SeqAccessDeserializer::new(items)).map(ListOf::Addresses)
+            fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<ListOrTable, A::Error> {
+                Vec::deserialize(SeqAccessDeserializer::new(items)).map(ListOrTable::Addresses)
             }
 
-            fn visit_map<A: MapAccess<'de>>(self, keys: A) -> Result<ListOf, A::Error> {
-                Box::deserialize(MapAccessDeserializer::new(keys)).map(ListOf::Table)
+            fn visit_map<A: MapAccess<'de>>(self, keys: A) -> Result<ListOrTable, A::Error> {
+                Box::deserialize(MapAccessDeserializer::new(keys)).map(ListOrTable::Table)
             }
         }
-        deserializer.deserialize_any(Either)
+        deserializer.deserialize_any(ListOrTableVisitor)
     }
 }
 
-impl Default for ListOf {
+impl Default for ListOrTable {
     fn default() -> Self {
         Self::Addresses(Vec::new())
     }
 }
 
-impl ListOf {
+impl ListOrTable {
     /// The `[sip.tls]` table. TLS listeners need its certificate.
     #[must_use]
     pub(crate) fn table(&self) -> Option<&Tls> {

@@ -1,13 +1,13 @@
 //! `[stir]`: the keys that sign calls, and the CAs that signers must have their certificates from.
 
-use super::networks::Block;
-use net::certificates::{Named, Unfit};
+use super::networks::CidrBlock;
+use net::certificates::{ConfiguredFile, PemFileError};
 use primitives::clock::Wall;
 use serde::Deserialize;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use stir::{Key, List, ListKind, Unusable};
+use stir::{Key, ListKind, LoadError, TrustList};
 use ureq::http::Uri;
 
 /// The `[stir]` section.
@@ -37,7 +37,7 @@ pub(crate) struct Stir {
     /// Networks from which signers' certificates are fetched on any port, also by plain HTTP. Otherwise only public
     /// addresses are used, by HTTPS on port 443 or 8443.
     /// Type: list of address blocks. Default: `[]`.
-    pub private_networks: Vec<Block>,
+    pub private_networks: Vec<CidrBlock>,
 }
 
 impl Default for Stir {
@@ -79,21 +79,21 @@ impl TryFrom<String> for Location {
 #[derive(Default)]
 pub(crate) struct StirFiles {
     pub keys: BTreeMap<String, Arc<Key>>,
-    pub signers: Option<List>,
+    pub signers: Option<TrustList>,
     /// Each list with its path.
-    pub lists: Vec<(ListKind, String, List)>,
+    pub lists: Vec<(ListKind, String, TrustList)>,
     /// What has expired or cannot be verified. That is no error, because the node must still start and carry calls.
     pub warnings: Vec<String>,
 }
 
 impl StirFiles {
     /// The trusted CAs, if they are in a file.
-    pub(crate) fn authorities(&self) -> Option<&List> {
+    pub(crate) fn authorities(&self) -> Option<&TrustList> {
         self.lists.iter().find(|(kind, ..)| *kind == ListKind::Authorities).map(|(.., list)| list)
     }
 
     /// A warning for each signing key that the list from `source` revokes.
-    pub(crate) fn revoked_keys(&self, source: &str, list: &List) -> Vec<String> {
+    pub(crate) fn revoked_keys(&self, source: &str, list: &TrustList) -> Vec<String> {
         let hint = "verifiers reject the calls that it signs; replace it";
         let revoked = self.keys.iter().filter(|(_, key)| key.is_revoked_by(list));
         revoked
@@ -101,13 +101,13 @@ impl StirFiles {
             .collect()
     }
 
-    fn add_list(&mut self, kind: ListKind, path: &Path, now: Wall) -> Result<(), Unfit> {
+    fn add_list(&mut self, kind: ListKind, path: &Path, now: Wall) -> Result<(), PemFileError> {
         let file = named(if kind == ListKind::Authorities { "ca" } else { "crl" }, path);
         let (list, name) = (read_list(kind, file)?, path.display().to_string());
         match list.verify(self.signers.as_ref(), self.authorities(), None) {
             Ok(()) => {}
             // The operator has supplied this file, and ignoring it would accept the certificates that it revokes.
-            Err(fault @ Unusable::UnknownSigner) if kind == ListKind::Revocations && self.signers.is_none() => {
+            Err(fault @ LoadError::UnknownSigner) if kind == ListKind::Revocations && self.signers.is_none() => {
                 self.warnings.push(format!("{name}: the CRL is used unverified, because it {fault}"));
             }
             Err(fault) => return Err(file.unfit(fault.to_string())),
@@ -177,11 +177,11 @@ impl Stir {
     }
 
     /// Reads and checks all files.
-    pub(crate) fn read(&self) -> Result<StirFiles, Unfit> {
+    pub(crate) fn read(&self) -> Result<StirFiles, PemFileError> {
         let (mut files, now) = (StirFiles::default(), supervise::now().wall);
         for SigningKey { name, cert, key, url } in &self.keys {
             let (cert, key) = (named("keys", cert), named("keys", key));
-            let blame = |fault: Unusable| (if fault == Unusable::Key { key } else { cert }).unfit(fault.to_string());
+            let blame = |fault: LoadError| (if fault == LoadError::Key { key } else { cert }).unfit(fault.to_string());
             let signer = Key::from_pem(&key.read()?, &cert.read()?, url).map_err(blame)?;
             if signer.expires() < now {
                 let hint = "verifiers reject the calls that it signs; renew it";
@@ -206,19 +206,19 @@ impl Stir {
         self.read().unwrap_or_default().warnings
     }
 
-    /// Converts the section to the switch's options. [`crate::stir_lists::Lists`] supplies their keys and lists.
+    /// Converts the section to the switch's options. [`crate::stir_lists::StirLists`] supplies their keys and lists.
     pub(crate) fn options(&self) -> switch::StirOptions {
         let private_networks = self.private_networks.iter().map(|block| block.0).collect();
         switch::StirOptions { service: Arc::default(), private_networks }
     }
 }
 
-fn read_list(kind: ListKind, file: Named<'_>) -> Result<List, Unfit> {
-    List::parse(kind, &file.read()?).map_err(|fault| file.unfit(fault.to_string()))
+fn read_list(kind: ListKind, file: ConfiguredFile<'_>) -> Result<TrustList, PemFileError> {
+    TrustList::parse(kind, &file.read()?).map_err(|fault| file.unfit(fault.to_string()))
 }
 
-const fn named<'p>(key: &'static str, path: &'p Path) -> Named<'p> {
-    Named { section: "stir", key, path }
+const fn named<'p>(key: &'static str, path: &'p Path) -> ConfiguredFile<'p> {
+    ConfiguredFile { section: "stir", key, path }
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! The example of the documentation, and every mistake with its line.
 
-use super::{Config, Kernel, Problem};
+use super::{Config, ConfigFileError, KernelMode};
 use std::path::Path;
 use std::time::Duration;
 
@@ -49,7 +49,7 @@ percent = 1
 file_seconds = 0.5
 "#;
 
-fn parse(text: &str) -> Result<Config, Problem> {
+fn parse(text: &str) -> Result<Config, ConfigFileError> {
     Config::parse(Path::new("node.toml"), text)
 }
 
@@ -72,7 +72,7 @@ fn the_documented_file_is_read_whole_and_reports_what_is_not_done_yet() {
     let short = &EXAMPLE[..EXAMPLE.find("[ladder]").expect("there")];
     let short = parse(short).expect("valid");
     assert!(short.hep.is_none() && short.otlp.is_none() && short.ladder.messages == 96);
-    assert_eq!(short.records.file_every(), cdr_log::FILE_EVERY);
+    assert_eq!(short.records.file_every(), cdr_log::DEFAULT_EXPORT_INTERVAL);
 }
 
 #[test]
@@ -88,7 +88,7 @@ fn several_media_addresses_are_a_list() {
 #[test]
 fn the_kernel_mode_is_read() {
     for (line, mode) in
-        [("", Kernel::Auto), ("kernel = \"off\"", Kernel::Off), ("kernel = \"required\"", Kernel::Required)]
+        [("", KernelMode::Auto), ("kernel = \"off\"", KernelMode::Off), ("kernel = \"required\"", KernelMode::Required)]
     {
         let config = parse(&least("[media]", &format!("[media]\n{line}"))).expect("valid");
         assert_eq!(config.media.kernel, mode);
@@ -163,10 +163,10 @@ fn misreported(wrong: &[(&str, &str, usize, &str)], made: impl Fn(&str, &str) ->
 
 /// The least that a node needs, with a line of it replaced.
 fn least(from: &str, to: &str) -> String {
-    const LEAST: &str = "[node]\nname = \"a\"\nsite = \"s\"\ndata_dir = \"/a\"\n[sip]\nudp = [\"127.0.0.1:5060\"]\n[media]\n\
+    const MINIMAL_CONFIG: &str = "[node]\nname = \"a\"\nsite = \"s\"\ndata_dir = \"/a\"\n[sip]\nudp = [\"127.0.0.1:5060\"]\n[media]\n\
                          address = \"127.0.0.1\"\n";
-    assert!(LEAST.contains(from), "{from}");
-    LEAST.replacen(from, to, 1)
+    assert!(MINIMAL_CONFIG.contains(from), "{from}");
+    MINIMAL_CONFIG.replacen(from, to, 1)
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn no_part_of_a_token_is_shown() {
 }
 
 #[test]
-fn every_address_that_is_listened_on_is_an_own_one() {
+fn own_addresses_include_every_listener() {
     let more = "ws = [\"127.0.0.2:80\"]\nwss = [\"127.0.0.3:443\"]\n[sip.tls]\nlisten = [\"127.0.0.4:5061\"]\ncert = \"c\"\nkey = \"k\"\n[media]";
     let own = parse(&least("[media]", more)).expect("valid").own_addresses();
     assert_eq!(
@@ -231,7 +231,7 @@ fn every_address_that_is_listened_on_is_an_own_one() {
 }
 
 #[test]
-fn what_is_clear_is_taken() {
+fn single_address_is_accepted_in_place_of_a_list() {
     let one = parse(&least("[\"127.0.0.1:5060\"]", "\"127.0.0.1:5060 \"")).expect("a list of one");
     assert_eq!(one.sip.udp.len(), 1);
 }
@@ -275,7 +275,7 @@ fn two_listeners_on_one_port_are_refused_and_unlikely_settings_warn() {
 }
 
 /// The smallest valid file with this `[cluster]` section, whose first key is on line 10.
-fn clustered(keys: &str) -> Result<Config, Problem> {
+fn clustered(keys: &str) -> Result<Config, ConfigFileError> {
     parse(&format!("{}[cluster]\n{keys}\n", least("[media]", "[media]")))
 }
 

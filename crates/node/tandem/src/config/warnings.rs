@@ -1,16 +1,16 @@
 //! Warnings about settings that are valid but probably unintended. The node still starts, since it may have run that
 //! way for years. `--check` prints them too.
 
-use super::{Config, Problem, read};
+use super::{Config, ConfigFileError, read};
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::path::Path;
 
 impl Config {
     /// All warnings, each with its line.
-    pub(crate) fn doubts(&self, path: &Path) -> Vec<Problem> {
+    pub(crate) fn doubts(&self, path: &Path) -> Vec<ConfigFileError> {
         let text = read(path).unwrap_or_default();
-        self.doubted().into_iter().map(|(key, what)| Problem::of_key(path, &text, key, &what)).collect()
+        self.doubted().into_iter().map(|(key, what)| ConfigFileError::of_key(path, &text, key, &what)).collect()
     }
 
     pub(super) fn doubted(&self) -> Vec<(&'static str, String)> {

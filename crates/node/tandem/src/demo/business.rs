@@ -1,11 +1,11 @@
 //! The made-up provider that fills the demo's console: its customers, prices and live traffic.
 
-mod past;
+mod past_cdrs;
 
-pub(super) use past::write as write_past_calls;
+pub(super) use past_cdrs::write as write_past_calls;
 
 use super::network::Network;
-use super::partners::{Flow, Partners};
+use super::partners::{Partners, TrafficFlow};
 use cli::Client;
 use serde_json::{Value, json};
 use std::fmt::Write as _;
@@ -102,7 +102,7 @@ pub(super) fn configure(client: &Client, network: Network) -> anyhow::Result<()>
 /// # Errors
 /// Fails if a thread cannot be started.
 pub(super) fn traffic(network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Vec<Partners>> {
-    let flow = |pbx, carrier, destination: usize, rate, hold_seconds, most| Flow {
+    let flow = |pbx, carrier, destination: usize, rate, hold_seconds, most| TrafficFlow {
         caller: network.partner((pbx, 5060)),
         callee: network.partner((carrier, 5080)),
         first_number: format!("{}0000", DESTINATIONS[destination].numbers),

@@ -2,7 +2,7 @@
 
 use super::network::Network;
 use anyhow::{Context as _, anyhow};
-use load::{Mix, NumberRange, Options, Progress, Report, Snapshot};
+use load::{NumberRange, Options, Progress, Report, ScenarioMix, Snapshot};
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -14,20 +14,20 @@ const PBX_SECOND: (u8, u16) = (2, 5060);
 const ALPHA: (u8, u16) = (10, 5080);
 const BETA: (u8, u16) = (20, 5080);
 /// The name of the demo's trunk with a low channel limit.
-pub(super) const SMALL: &str = "beta";
+pub(super) const SMALL_TRUNK: &str = "beta";
 /// Interval between calls in milliseconds, slow enough to follow on screen.
-const EVERY: u32 = 50;
+const CALL_INTERVAL_MS: u32 = 50;
 /// Number of simultaneous burst calls to the small trunk, across all sites.
-pub(super) const AT_ONCE: u64 = 60;
+pub(super) const BURST_CALLS: u64 = 60;
 /// Duration of admitted burst calls, which outlasts the rest of the burst.
-const HELD: Duration = Duration::from_secs(6);
+const BURST_CALL_DURATION: Duration = Duration::from_secs(6);
 
 /// Timeout after which a partner fails over to the next ingress node. Only endless calls do: failing over from a node
 /// that is merely slow creates a second call with its own CDR, which the checks would count.
-const FAILOVER: Duration = Duration::from_millis(500);
+const FAILOVER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One customer's calls to one carrier.
-pub(super) struct Flow {
+pub(super) struct TrafficFlow {
     pub caller: SocketAddr,
     pub callee: SocketAddr,
     /// The first of 10,000 called numbers.
@@ -52,7 +52,7 @@ impl Partners {
     /// Fails if the thread cannot be started.
     pub(super) fn usual(calls: u64, network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
         let mut options = options(network.partner(PBX), network.partner(ALPHA), ingresses)?;
-        options.rate = 1_000.0 / f64::from(EVERY);
+        options.rate = 1_000.0 / f64::from(CALL_INTERVAL_MS);
         options.calls = Some(calls);
         // Allow twice the time that the calls need at this rate, so that the call count ends the run rather than the
         // clock.
@@ -60,7 +60,7 @@ impl Partners {
         // Hold calls long enough that, by default, the first is still up when the last is answered and a site fails.
         options.hold = Duration::from_secs(11);
         options.ring = Duration::from_millis(300);
-        options.mix = Mix { answered: 8, busy: 1, cancelled: 1, no_answer: 0 };
+        options.mix = ScenarioMix { answered: 8, busy: 1, cancelled: 1, no_answer: 0 };
         options.called_numbers = NumberRange { first: "+447700900000".into(), count: 10_000 };
         Self::start("partners", options)
     }
@@ -72,8 +72,8 @@ impl Partners {
     pub(super) fn burst(network: Network, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
         let mut options = options(network.partner(PBX_SECOND), network.partner(BETA), ingresses)?;
         options.rate = 1_000.0;
-        options.calls = Some(AT_ONCE);
-        options.hold = HELD;
+        options.calls = Some(BURST_CALLS);
+        options.hold = BURST_CALL_DURATION;
         options.called_numbers = NumberRange { first: "+491510000000".into(), count: 10_000 };
         Self::start("burst", options)
     }
@@ -82,13 +82,13 @@ impl Partners {
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
-    pub(super) fn endless(flow: Flow, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
+    pub(super) fn endless(flow: TrafficFlow, ingresses: &[SocketAddr]) -> anyhow::Result<Self> {
         let mut options = options(flow.caller, flow.callee, ingresses)?;
         (options.rate, options.hold, options.max_in_flight) = (flow.rate, flow.hold, flow.most);
         options.duration = Duration::from_secs(30 * 24 * 3600);
-        options.failover = Some(FAILOVER);
+        options.failover = Some(FAILOVER_TIMEOUT);
         options.ring = Duration::from_millis(900);
-        options.mix = Mix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
+        options.mix = ScenarioMix { answered: 7, busy: 1, cancelled: 1, no_answer: 1 };
         options.called_numbers = NumberRange { first: flow.first_number, count: 10_000 };
         let mut partners = Self::start("customer", options)?;
         // Never joined: a BYE to a killed site is retransmitted for 32 s, which must not delay the end of the demo.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 /// The final CDR row of a call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) struct Final {
+pub(super) struct FinalRow {
     /// The row's `node` column.
     pub node: String,
     /// Whether the call was answered.
@@ -16,12 +16,13 @@ pub(super) struct Final {
 }
 
 /// Final CDR rows by call. Waits until `calls` calls have one, or until the timeout.
-pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<Final>> {
+pub(super) fn finals(folders: &[PathBuf], calls: u64) -> BTreeMap<String, Vec<FinalRow>> {
     let deadline = Instant::now() + HANG_TIMEOUT;
     loop {
-        let mut by_call: BTreeMap<String, Vec<Final>> = BTreeMap::new();
+        let mut by_call: BTreeMap<String, Vec<FinalRow>> = BTreeMap::new();
         for row in folders.iter().flat_map(|folder| all(folder)).filter(|row| column(row, "final") == "true") {
-            let last = Final { node: column(&row, "node").to_owned(), answered: !column(&row, "answered").is_empty() };
+            let last =
+                FinalRow { node: column(&row, "node").to_owned(), answered: !column(&row, "answered").is_empty() };
             by_call.entry(column(&row, "call_id").to_owned()).or_default().push(last);
         }
         if by_call.len() as u64 >= calls || Instant::now() > deadline || super::signals::to_end() {

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 /// One node's responses; empty while it does not respond.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Answers {
+pub(super) struct NodeResponses {
     /// The cluster as the node sees it.
     pub cluster: Option<Cluster>,
     /// The trunks as the node reports them.
@@ -85,7 +85,7 @@ impl Scene {
     /// Builds a frame from the nodes' responses, which are in the order of `names` (site and node).
     pub(super) fn of(
         names: &[(String, String)],
-        answers: &[Answers],
+        answers: &[NodeResponses],
         elapsed: Duration,
         usual: Snapshot,
         burst: Option<Snapshot>,
@@ -130,7 +130,7 @@ fn of_site(site: &str, node: &str, clusters: &[&Cluster]) -> Site {
 }
 
 /// Builds each trunk's channel usage by summing what each node reports about itself, so that nothing is counted twice.
-fn of_trunks(names: &[(String, String)], answers: &[Answers]) -> Vec<TrunkLine> {
+fn of_trunks(names: &[(String, String)], answers: &[NodeResponses]) -> Vec<TrunkLine> {
     let mut lines: Vec<TrunkLine> = Vec::new();
     for ((_, node), answer) in names.iter().zip(answers) {
         for trunk in &answer.trunks {
@@ -188,10 +188,10 @@ mod tests {
     }
 
     #[test]
-    fn each_node_is_believed_about_itself_and_the_others_about_one_that_is_silent() {
+    fn node_status_comes_from_the_node_itself_or_from_its_peers_if_it_is_silent() {
         let fra = cluster("fra-1", &[("fra-1", 5), ("lon-1", 9), ("ams-1", 2)]);
         let lon = cluster("lon-1", &[("fra-1", 0), ("lon-1", 7)]);
-        let answers = [Some(fra), Some(lon), None].map(|cluster| Answers { cluster, trunks: vec![] });
+        let answers = [Some(fra), Some(lon), None].map(|cluster| NodeResponses { cluster, trunks: vec![] });
         let scene = Scene::of(&names(), &answers, Duration::ZERO, Snapshot::default(), None, None);
         let seen: Vec<_> = scene.sites.iter().map(|site| (&*site.node, &*site.state, site.calls, site.legs)).collect();
         assert_eq!(seen, [("fra-1", "up", 5, 10), ("lon-1", "up", 7, 14), ("ams-1", "up", 2, 4)]);
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn channels_are_summed_over_the_nodes_however_much_each_knows() {
         let all = [("fra-1", 4), ("lon-1", 3), ("ams-1", 3)];
-        let answer = |trunks| Answers { cluster: None, trunks };
+        let answer = |trunks| NodeResponses { cluster: None, trunks };
         let answers = [
             answer(vec![trunk("beta", &all), trunk("alpha", &[("fra-1", 1)])]),
             answer(vec![trunk("beta", &all)]),

@@ -1,8 +1,8 @@
 //! A vendor fails for one country, and only that country's traffic moves.
 
+use super::checks::DemoCheck;
 use super::network::Network;
-use super::promises::Promise;
-use super::stage::Stage;
+use super::nodes::DemoCluster;
 use anyhow::Context;
 use load::{NumberRange, Options};
 
@@ -11,8 +11,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 const CUSTOMER: (u8, u16) = (6, 5060);
-const BUDGET: (u8, u16) = (50, 5080);
-const PREMIUM: (u8, u16) = (60, 5080);
+const BUDGET_VENDOR: (u8, u16) = (50, 5080);
+const PREMIUM_VENDOR: (u8, u16) = (60, 5080);
 const GHANA: &str = "+233240000000";
 const BRITAIN: &str = "+442079460000";
 /// The calls from which Tandem learns, and those that then show the result.
@@ -27,7 +27,7 @@ trunk = [
 plan = [{ name = "a-z", health = true, route = [{ prefix = "", trunks = ["budget", "premium"] }] }]
 "#;
 
-pub(super) fn show(stage: &mut Stage, network: Network) -> anyhow::Result<Promise> {
+pub(super) fn show(stage: &mut DemoCluster, network: Network) -> anyhow::Result<DemoCheck> {
     stage.apply("vendors.toml", &network.text(TABLES), "Wholesale vendors")?;
     let ingresses = stage.ingresses();
     let answered = |first: &str, vendor, calls| -> anyhow::Result<u64> {
@@ -37,16 +37,16 @@ pub(super) fn show(stage: &mut Stage, network: Network) -> anyhow::Result<Promis
         options.called_numbers = NumberRange { first: first.into(), count: 1_000 };
         Ok(load::run(&options, &Default::default()).context("the reseller could not call")?.answered)
     };
-    let (socket, is_done) = (UdpSocket::bind(network.partner(BUDGET))?, &AtomicBool::new(false));
+    let (socket, is_done) = (UdpSocket::bind(network.partner(BUDGET_VENDOR))?, &AtomicBool::new(false));
     socket.set_read_timeout(Some(Duration::from_millis(50)))?;
     let [learning, ghana] = std::thread::scope(|scope| {
         scope.spawn(move || reject_calls(&socket, is_done));
-        let results = [LEARNING_CALLS, CHECKED_CALLS].map(|calls| answered(GHANA, PREMIUM, calls));
+        let results = [LEARNING_CALLS, CHECKED_CALLS].map(|calls| answered(GHANA, PREMIUM_VENDOR, calls));
         is_done.store(true, Ordering::Relaxed);
         results
     });
-    let (lost, ghana, britain) = (LEARNING_CALLS - learning?, ghana?, answered(BRITAIN, BUDGET, CHECKED_CALLS)?);
-    Ok(Promise {
+    let (lost, ghana, britain) = (LEARNING_CALLS - learning?, ghana?, answered(BRITAIN, BUDGET_VENDOR, CHECKED_CALLS)?);
+    Ok(DemoCheck {
         // A few calls still test the failing vendor.
         held: ghana > CHECKED_CALLS / 2 && britain == CHECKED_CALLS,
         text: format!(

@@ -11,9 +11,9 @@ use std::io::{IsTerminal as _, Stdout, stdout};
 use std::time::Duration;
 
 /// The panel's height. With the output above it, it fits a 30-line screen.
-const HEIGHT: u16 = 18;
+const PANEL_HEIGHT: u16 = 18;
 /// Interval between status lines if there is no terminal.
-const LINES: Duration = Duration::from_secs(2);
+const STATUS_LINE_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The demo's live view, which draws one `Scene` at a time.
 pub(super) enum View {
@@ -29,7 +29,7 @@ impl View {
         if !stdout().is_terminal() {
             return Self::Lines(None);
         }
-        let options = TerminalOptions { viewport: Viewport::Inline(HEIGHT) };
+        let options = TerminalOptions { viewport: Viewport::Inline(PANEL_HEIGHT) };
         Terminal::with_options(CrosstermBackend::new(stdout()), options).map_or(Self::Lines(None), Self::Panel)
     }
 
@@ -40,7 +40,7 @@ impl View {
                 let _ = terminal.draw(|frame| frame.render_widget(panel::of(scene, frame.area().width), frame.area()));
             }
             Self::Lines(last) => {
-                if last.is_none_or(|last| scene.elapsed >= last + LINES) {
+                if last.is_none_or(|last| scene.elapsed >= last + STATUS_LINE_INTERVAL) {
                     *last = Some(scene.elapsed);
                     lines(scene).iter().for_each(|line| print_line(line));
                 }

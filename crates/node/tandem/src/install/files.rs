@@ -7,7 +7,7 @@ use crate::config::Config;
 use anyhow::{Context as _, anyhow, ensure};
 use api::Enrolment;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
-use enrolment::Authority;
+use enrolment::SigningCa;
 use rand::{Rng as _, SeedableRng as _};
 use std::fs::{self, File, Permissions};
 use std::io::{self, Write as _};
@@ -16,19 +16,19 @@ use std::os::unix::fs::{PermissionsExt as _, chown, fchown};
 use std::path::{Path, PathBuf};
 use toml::Value;
 
-pub(super) const CLIENT: &str = "client.toml";
-pub(super) const SECRETS: &str = "secrets.key";
-const CA: &str = "ca.pem";
-const CA_KEY: &str = "ca.key";
-const NODE_KEY: &str = "node.key";
+pub(super) const CLIENT_FILE: &str = "client.toml";
+pub(super) const SECRETS_KEY_FILE: &str = "secrets.key";
+const CA_FILE: &str = "ca.pem";
+const CA_KEY_FILE: &str = "ca.key";
+const NODE_KEY_FILE: &str = "node.key";
 
 /// The keys of a new cluster. Those that are already there are kept, because restoring a backup needs its key.
 ///
 /// # Errors
 /// An existing file is unusable.
 pub(super) fn founding_keys(host: &Host) -> anyhow::Result<Enrolment> {
-    let [ca, ca_key, secrets] = [CA, CA_KEY, SECRETS].map(|name| host.path(name));
-    let authority = if ca_key.exists() { Authority::load(&ca, &ca_key)? } else { Authority::generate()? };
+    let [ca, ca_key, secrets] = [CA_FILE, CA_KEY_FILE, SECRETS_KEY_FILE].map(|name| host.path(name));
+    let authority = if ca_key.exists() { SigningCa::load(&ca, &ca_key)? } else { SigningCa::generate()? };
     let random = || BASE64_STANDARD.encode(rand::rngs::StdRng::from_os_rng().random::<[u8; 32]>()) + "\n";
     let secrets_key = existing(&secrets)?.unwrap_or_else(random);
     raft_store::Keyring::parse(&secrets_key).map_err(|what| anyhow!("{} {what}", secrets.display()))?;
@@ -43,16 +43,16 @@ pub(super) fn founding_keys(host: &Host) -> anyhow::Result<Enrolment> {
 pub(super) fn write(host: &Host, keys: &Enrolment, token: &str) -> anyhow::Result<()> {
     let (config, text) = (&host.options.config, node_toml(host, keys, token));
     Config::parse(config, &text).map_err(|problem| anyhow!("an option is invalid: {}", problem.what))?;
-    let mut files = vec![(host.path(CA), keys.ca.clone()), (host.path(CA_KEY), keys.ca_key.clone())];
-    files.extend(keys.secrets_key.clone().map(|key| (host.path(SECRETS), key)));
+    let mut files = vec![(host.path(CA_FILE), keys.ca.clone()), (host.path(CA_KEY_FILE), keys.ca_key.clone())];
+    files.extend(keys.secrets_key.clone().map(|key| (host.path(SECRETS_KEY_FILE), key)));
     for (path, content) in &files {
         let is_same = existing(path)?.is_none_or(|old| old.trim() == content.trim());
         ensure!(is_same, "{} belongs to another cluster; move it away", path.display());
     }
-    let ca = Some(host.path(CA).display().to_string());
+    let ca = Some(host.path(CA_FILE).display().to_string());
     let client = cli::ClientConfig { node: host.local_url(), token: Some(token.to_owned()), ca };
-    files.push((host.path(NODE_KEY), enrolment::generate_key()?));
-    files.push((host.path(CLIENT), toml::to_string(&client)?));
+    files.push((host.path(NODE_KEY_FILE), enrolment::generate_key()?));
+    files.push((host.path(CLIENT_FILE), toml::to_string(&client)?));
     files.extend(existing(config)?.map(|example| (config.with_extension("toml.orig"), example)));
     files.push((config.clone(), text));
 
@@ -93,7 +93,8 @@ fn replace(folder: &Path, path: &Path, content: &str, group: Option<u32>) -> io:
 
 fn node_toml(host: &Host, keys: &Enrolment, token: &str) -> String {
     let quoted = |path: PathBuf| Value::from(path.display().to_string());
-    let [ca, ca_key, key, secrets] = [CA, CA_KEY, NODE_KEY, SECRETS].map(|name| quoted(host.path(name)));
+    let [ca, ca_key, key, secrets] =
+        [CA_FILE, CA_KEY_FILE, NODE_KEY_FILE, SECRETS_KEY_FILE].map(|name| quoted(host.path(name)));
     let [data_dir, cert] = [host.options.data_dir.clone(), host.options.data_dir.join("node.pem")].map(quoted);
     let [sip, mesh, http] = [SIP_PORT, MESH_PORT, HTTP_PORT].map(|port| SocketAddr::new(host.address, port));
     let [name, site] = [&host.name, &host.site].map(|text| Value::from(text.as_str()));

@@ -4,7 +4,7 @@ use super::address;
 use crate::config::{Config, Endpoint};
 use anyhow::{Context as _, ensure};
 use clap::Args;
-use primitives::ip::Realm;
+use primitives::ip::AddressScope;
 use std::net::{IpAddr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -13,7 +13,7 @@ pub(super) const SIP_PORT: u16 = 5060;
 pub(super) const MESH_PORT: u16 = 7060;
 pub(super) const HTTP_PORT: u16 = 8060;
 /// The paths that the systemd unit uses.
-const CONFIG: &str = "/etc/tandem/node.toml";
+const CONFIG_PATH: &str = "/etc/tandem/node.toml";
 const DATA_DIR: &str = "/var/lib/tandem";
 
 /// The options that `tandem init` and `tandem join` share.
@@ -35,7 +35,7 @@ pub(super) struct HostArguments {
     #[arg(long, value_name = "NAME", value_parser = host_name)]
     host_name: Option<String>,
     /// The file to write. The keys go into the same directory.
-    #[arg(short, long, default_value = CONFIG, value_name = "FILE")]
+    #[arg(short, long, default_value = CONFIG_PATH, value_name = "FILE")]
     pub config: PathBuf,
     /// The node's data directory.
     #[arg(long, default_value = DATA_DIR, value_name = "DIR")]
@@ -83,7 +83,7 @@ impl Host {
             );
         }
         check_ports(address, is_witness)?;
-        let is_packaged = options.config == Path::new(CONFIG) && rustix::process::geteuid().is_root();
+        let is_packaged = options.config == Path::new(CONFIG_PATH) && rustix::process::geteuid().is_root();
         let owner = is_packaged.then(|| user_id("-u").zip(user_id("-g"))).flatten();
         let uses_systemd = owner.is_some() && !options.no_start && Path::new("/run/systemd/system").exists();
         ensure!(
@@ -99,11 +99,13 @@ impl Host {
     }
 
     pub(super) fn has_default_config(&self) -> bool {
-        self.options.config == Path::new(CONFIG)
+        self.options.config == Path::new(CONFIG_PATH)
     }
 
     pub(super) fn may_be_behind_nat(&self) -> bool {
-        !self.is_witness && self.options.public_address.is_none() && Realm::of(self.address) == Realm::Private
+        !self.is_witness
+            && self.options.public_address.is_none()
+            && AddressScope::of(self.address) == AddressScope::Private
     }
 
     /// The name or address that others use, if it is not the local address.

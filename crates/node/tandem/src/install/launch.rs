@@ -10,16 +10,16 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const TIMEOUT: Duration = Duration::from_secs(90);
+const START_TIMEOUT: Duration = Duration::from_secs(90);
 /// A starting node holds a request until it has joined.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-const POLL: Duration = Duration::from_millis(200);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The files are complete, but the node is not a member yet. Holds the way to its log.
 #[derive(Debug)]
-pub(crate) struct NotStarted(String);
+pub(crate) struct NotStartedError(String);
 
-impl std::fmt::Display for NotStarted {
+impl std::fmt::Display for NotStartedError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "the node is installed but not in service (see {})", self.0)
     }
@@ -28,18 +28,18 @@ impl std::fmt::Display for NotStarted {
 /// Returns the process ID, unless systemd runs the node.
 ///
 /// # Errors
-/// Returns [`NotStarted`] with its cause.
+/// Returns [`NotStartedError`] with its cause.
 pub(super) fn start(host: &Host, client: &Client) -> anyhow::Result<Option<u32>> {
     if !host.options.json {
         cli::output::remark(&format!("starting {}", host.name));
     }
     if host.uses_systemd {
         let started = enable_unit().and_then(|()| wait(client, None));
-        return started.map(|()| None).context(NotStarted("`journalctl -u tandem`".to_owned()));
+        return started.map(|()| None).context(NotStartedError("`journalctl -u tandem`".to_owned()));
     }
     let log = host.options.data_dir.join("node.log");
     let started = spawn(host, &log).and_then(|mut child| wait(client, Some(&mut child)).map(|()| Some(child.id())));
-    started.context(NotStarted(log.display().to_string()))
+    started.context(NotStartedError(log.display().to_string()))
 }
 
 fn enable_unit() -> anyhow::Result<()> {
@@ -62,7 +62,7 @@ fn spawn(host: &Host, log: &Path) -> anyhow::Result<Child> {
 }
 
 fn wait(client: &Client, mut child: Option<&mut Child>) -> anyhow::Result<()> {
-    let deadline = Instant::now() + TIMEOUT;
+    let deadline = Instant::now() + START_TIMEOUT;
     while !client.get_within("cluster", Some(REQUEST_TIMEOUT)).is_ok_and(|cluster| cluster["quorum"] == true) {
         if let Some(child) = &mut child {
             ensure!(child.try_wait()?.is_none(), "it has exited");
@@ -71,7 +71,7 @@ fn wait(client: &Client, mut child: Option<&mut Child>) -> anyhow::Result<()> {
             Instant::now() < deadline,
             "it keeps trying to join; check that all nodes reach each other on TCP port {MESH_PORT}"
         );
-        std::thread::sleep(POLL);
+        std::thread::sleep(POLL_INTERVAL);
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 //! Keeps `TANDEM_LOG` filters working that name a crate or module as an earlier release called it.
 
-/// Released log targets and their current names. A module comes before its crate.
-const ALIASES: [(&str, &str); 9] = [
+/// Released log targets and their next names, which apply in this order.
+const TARGET_ALIASES: &[(&str, &str)] = &[
     ("history::node::upkeep", "cdr_store::node::maintenance"),
     ("history", "cdr_store"),
     ("records::legacy", "cdr_log::removed_nodes"),
@@ -11,16 +11,32 @@ const ALIASES: [(&str, &str); 9] = [
     ("switch::cluster::solitude", "switch::cluster::isolation"),
     ("tables::standstill", "raft_store::stall_detector"),
     ("tables", "raft_store"),
+    ("cdr_log::booking", "cdr_log::posting"),
+    ("cdr_log::copying", "cdr_log::replication"),
+    ("cdr_log::outbox::former", "cdr_log::outbox::migration"),
+    ("cdr_log::outbox::home", "cdr_log::outbox::owner"),
+    ("cdr_log::recall", "cdr_log::replica_restore"),
+    ("cdr_sinks::running", "cdr_sinks::sinks"),
+    ("mesh::admit", "mesh::authorisation"),
+    ("mesh::entry", "mesh::bootstrap"),
+    ("raft_store::renewal", "raft_store::resync"),
+    ("relay::worker::services", "relay::worker::engines"),
+    ("switch::calls::shard", "switch::calls::supervisor"),
+    ("switch::calls::turn::storing", "switch::calls::turn::storage"),
+    ("switch::registrations::placed", "switch::registrations::distributed"),
+    ("switch::registrations::shard", "switch::registrations::supervisor"),
+    ("transport::notices", "transport::warnings"),
 ];
 
 /// Replaces the released targets in comma-separated filter directives.
 pub(super) fn resolve(directives: &str) -> String {
     let resolve_one = |directive: &str| {
-        let renamed = ALIASES.iter().find_map(|(released, current)| {
-            let rest = directive.trim_start().strip_prefix(released)?;
-            (rest.is_empty() || rest.starts_with([':', '=', '['])).then(|| format!("{current}{rest}"))
-        });
-        renamed.unwrap_or_else(|| directive.to_owned())
+        TARGET_ALIASES.iter().fold(directive.to_owned(), |directive, (released, next)| {
+            match directive.trim_start().strip_prefix(released) {
+                Some(rest) if rest.is_empty() || rest.starts_with([':', '=', '[']) => format!("{next}{rest}"),
+                _ => directive,
+            }
+        })
     };
     directives.split(',').map(resolve_one).collect::<Vec<_>>().join(",")
 }

@@ -11,41 +11,41 @@ use tracing_core::subscriber::Interest;
 use tracing_core::{Dispatch, Event, Kind, Level, LevelFilter, Metadata, Subscriber};
 
 /// The metadata of a call's span.
-static SPAN: Metadata<'static> = tracing_core::metadata! {
+static SPAN_METADATA: Metadata<'static> = tracing_core::metadata! {
     name: "call",
     target: "switch::calls",
     level: Level::ERROR,
     fields: &["call"],
-    callsite: &Here,
+    callsite: &SpanCallsite,
     kind: Kind::SPAN
 };
 
 /// The span's callsite. It is never registered or filtered, since every logged line should show its call.
-struct Here;
+struct SpanCallsite;
 
-impl Callsite for Here {
+impl Callsite for SpanCallsite {
     fn set_interest(&self, _: Interest) {}
 
     fn metadata(&self) -> &Metadata<'_> {
-        &SPAN
+        &SPAN_METADATA
     }
 }
 
 /// A subscriber that wraps each event in the current call's span.
-pub(super) struct ByLine<S>(pub(super) S);
+pub(super) struct LazySpanSubscriber<S>(pub(super) S);
 
-impl<S: Subscriber> ByLine<S> {
+impl<S: Subscriber> LazySpanSubscriber<S> {
     /// Enters the span of the call being processed; `None` if there is none.
     fn enter_span(&self) -> Option<Id> {
-        let (fields, call) = (SPAN.fields(), display(switch::calls::span::turn()?));
+        let (fields, call) = (SPAN_METADATA.fields(), display(switch::calls::span::turn()?));
         let values = [(&fields.field("call")?, Some(&call as &dyn Value))];
-        let id = self.0.new_span(&Attributes::new_root(&SPAN, &fields.value_set(&values)));
+        let id = self.0.new_span(&Attributes::new_root(&SPAN_METADATA, &fields.value_set(&values)));
         self.0.enter(&id);
         Some(id)
     }
 }
 
-impl<S: Subscriber> Subscriber for ByLine<S> {
+impl<S: Subscriber> Subscriber for LazySpanSubscriber<S> {
     fn event(&self, event: &Event<'_>) {
         let span = self.enter_span();
         self.0.event(event);

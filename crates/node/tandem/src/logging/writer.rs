@@ -9,40 +9,40 @@ use std::time::Duration;
 use tracing_appender::non_blocking::{ErrorCounter, NonBlocking, NonBlockingBuilder, WorkerGuard};
 
 /// Queue capacity in lines: a few megabytes.
-const LINES: usize = 16_384;
+const MAX_QUEUED_LINES: usize = 16_384;
 /// Timeout for flushing at exit.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
 /// Interval for counting and reporting dropped lines.
-const LOOKS: Duration = Duration::from_secs(1);
+const DROP_REPORT_INTERVAL: Duration = Duration::from_secs(1);
 
-static WORKER: Mutex<Option<WorkerGuard>> = Mutex::new(None);
-static LOST: OnceLock<ErrorCounter> = OnceLock::new();
+static WORKER_GUARD: Mutex<Option<WorkerGuard>> = Mutex::new(None);
+static DROPPED_LINES: OnceLock<ErrorCounter> = OnceLock::new();
 
 /// A guard that flushes the log on drop, however the process ends.
 #[must_use]
-pub(crate) struct Log;
+pub(crate) struct FlushGuard;
 
-impl Drop for Log {
+impl Drop for FlushGuard {
     fn drop(&mut self) {
         flush();
     }
 }
 
 /// Starts the process's log writer.
-pub(super) fn start() -> (NonBlocking, Log) {
+pub(super) fn start() -> (NonBlocking, FlushGuard) {
     let (writer, worker) = queue(std::io::stderr());
-    *WORKER.lock() = Some(worker);
-    let _ = LOST.set(writer.error_counter());
-    (writer, Log)
+    *WORKER_GUARD.lock() = Some(worker);
+    let _ = DROPPED_LINES.set(writer.error_counter());
+    (writer, FlushGuard)
 }
 
 fn queue(to: impl Write + Send + 'static) -> (NonBlocking, WorkerGuard) {
-    NonBlockingBuilder::default().lossy(true).buffered_lines_limit(LINES).thread_name("log").finish(to)
+    NonBlockingBuilder::default().lossy(true).buffered_lines_limit(MAX_QUEUED_LINES).thread_name("log").finish(to)
 }
 
 /// Flushes the log for up to a second and closes it, at process exit.
 pub(crate) fn flush() {
-    if let Some(worker) = WORKER.lock().take() {
+    if let Some(worker) = WORKER_GUARD.lock().take() {
         // The worker reports a full queue on standard output, and may block there on the same reader.
         within(FLUSH_TIMEOUT, move || drop(worker));
     }
@@ -50,9 +50,9 @@ pub(crate) fn flush() {
 
 /// Counts dropped lines, and logs the count once the log accepts lines again.
 pub(crate) async fn watch() {
-    let Some(lost) = LOST.get() else { return };
+    let Some(lost) = DROPPED_LINES.get() else { return };
     let counter = metrics::counter!("tandem_queue_full_total", "queue" => "log");
-    let (mut last, mut logged, mut ticks) = (0, 0, tokio::time::interval(LOOKS));
+    let (mut last, mut logged, mut ticks) = (0, 0, tokio::time::interval(DROP_REPORT_INTERVAL));
     loop {
         ticks.tick().await;
         let now = lost.dropped_lines();
@@ -100,11 +100,16 @@ mod tests {
         let lost = writer.error_counter();
         let subscriber = fmt().with_writer(writer).with_ansi(false).finish();
         // This would hang if logging blocked.
-        tracing::subscriber::with_default(subscriber, || (0..2 * LINES).for_each(|line| tracing::info!(line, "said")));
-        assert!((LINES - 1..=LINES).contains(&lost.dropped_lines()), "{}", lost.dropped_lines());
+        tracing::subscriber::with_default(subscriber, || {
+            (0..2 * MAX_QUEUED_LINES).for_each(|line| tracing::info!(line, "said"))
+        });
+        assert!((MAX_QUEUED_LINES - 1..=MAX_QUEUED_LINES).contains(&lost.dropped_lines()), "{}", lost.dropped_lines());
         within(Duration::from_millis(50), move || drop(worker));
         drop(go);
         assert!(lines.recv().expect("a line").contains("said line=0"));
-        assert!((LINES..=LINES + 1).contains(&(1 + lines.iter().count())), "what waited is written");
+        assert!(
+            (MAX_QUEUED_LINES..=MAX_QUEUED_LINES + 1).contains(&(1 + lines.iter().count())),
+            "what waited is written"
+        );
     }
 }

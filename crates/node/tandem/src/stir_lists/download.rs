@@ -9,18 +9,18 @@ use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
-use stir::{List, ListKind, Unusable};
+use stir::{ListKind, LoadError, TrustList};
 use ureq::http::Uri;
 
 /// The time limit of a download.
-const TIMEOUT: Duration = Duration::from_secs(30);
+const DOWNLOAD_TIMEOUT: Duration = Duration::from_secs(30);
 /// The largest list, in bytes.
 const MAX_BYTES: u64 = 16_777_216;
 /// How long after its download a list is due if it does not say so itself.
 const LIFETIME_MS: u64 = 86_400_000;
 
 /// The URL of a list.
-pub(super) struct Source {
+pub(super) struct ListSource {
     pub(super) kind: ListKind,
     /// The URL without credentials and query, for logs and metrics.
     pub(super) name: String,
@@ -32,20 +32,20 @@ pub(super) struct Source {
 
 /// An accepted list.
 pub(super) struct Download {
-    pub(super) list: List,
+    pub(super) list: TrustList,
     /// When it should have been replaced.
     pub(super) due: Wall,
 }
 
 /// The copy on disk, as JSON. The list and its signer's certificates are in Base64, as they were received.
 #[derive(Serialize, Deserialize)]
-struct Saved {
+struct SavedList {
     due: Wall,
     list: String,
     signer: String,
 }
 
-impl Source {
+impl ListSource {
     pub(super) fn new(config: &Config, kind: ListKind, url: &Uri) -> Self {
         let address = url.host().and_then(|host| host.trim_matches(['[', ']']).parse::<IpAddr>().ok());
         let is_private = address.is_some_and(|ip| config.stir.private_networks.iter().any(|block| block.0.holds(ip)));
@@ -59,15 +59,15 @@ impl Source {
         }
     }
 
-    /// Downloads the successor of `current`, checks it with [`List::verify`], and saves it.
+    /// Downloads the successor of `current`, checks it with [`TrustList::verify`], and saves it.
     pub(super) fn fetch(
         &self,
-        signers: Option<&List>,
-        authorities: Option<&List>,
-        current: Option<&List>,
+        signers: Option<&TrustList>,
+        authorities: Option<&TrustList>,
+        current: Option<&TrustList>,
     ) -> anyhow::Result<Download> {
         let (body, now) = (get(&self.url)?, supervise::now().wall);
-        let mut list = List::parse(self.kind, &body).map_err(rejected)?;
+        let mut list = TrustList::parse(self.kind, &body).map_err(rejected)?;
         ensure!(list.is_signed() || self.is_protected, "the list has no signature; download it by HTTPS");
         let mut signer = Vec::new();
         if list.verify(signers, authorities, Some(now)).is_err() {
@@ -81,14 +81,14 @@ impl Source {
         }
         list.may_replace(current, now).map_err(rejected)?;
         let due = list.next_update().unwrap_or(Wall(now.0 + LIFETIME_MS));
-        let saved = Saved { due, list: BASE64_STANDARD.encode(body), signer: BASE64_STANDARD.encode(signer) };
+        let saved = SavedList { due, list: BASE64_STANDARD.encode(body), signer: BASE64_STANDARD.encode(signer) };
         if let Err(error) = self.save(&saved) {
             tracing::warn!(list = %self.name, %error, "stir: failed to save a list; it is in use until the node stops");
         }
         Ok(Download { list, due })
     }
 
-    fn save(&self, saved: &Saved) -> anyhow::Result<()> {
+    fn save(&self, saved: &SavedList) -> anyhow::Result<()> {
         std::fs::create_dir_all(self.copy.with_file_name(""))?;
         Ok(state_file::save(&self.copy, saved)?)
     }
@@ -96,21 +96,21 @@ impl Source {
     /// Reads the saved copy, if there is one. It is verified again, because the operator may have changed the signers.
     pub(super) fn restore(
         &self,
-        signers: Option<&List>,
-        authorities: Option<&List>,
+        signers: Option<&TrustList>,
+        authorities: Option<&TrustList>,
     ) -> anyhow::Result<Option<Download>> {
-        let saved: Saved = match std::fs::read(&self.copy) {
+        let saved: SavedList = match std::fs::read(&self.copy) {
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             read => serde_json::from_slice(&read?)?,
         };
-        let mut list = List::parse(self.kind, &BASE64_STANDARD.decode(saved.list)?).map_err(rejected)?;
+        let mut list = TrustList::parse(self.kind, &BASE64_STANDARD.decode(saved.list)?).map_err(rejected)?;
         list.attach(&BASE64_STANDARD.decode(saved.signer)?);
         list.verify(signers, authorities, None).map_err(rejected)?;
         Ok(Some(Download { list, due: saved.due }))
     }
 }
 
-fn rejected(fault: Unusable) -> anyhow::Error {
+fn rejected(fault: LoadError) -> anyhow::Error {
     anyhow!("the list {fault}")
 }
 
@@ -121,7 +121,7 @@ fn origin(url: &Uri) -> String {
 
 fn get(url: &Uri) -> anyhow::Result<Vec<u8>> {
     let url = url.to_string();
-    let mut request = net::http::client(net::http::config(TIMEOUT), None).get(&url);
+    let mut request = net::http::client(net::http::config(DOWNLOAD_TIMEOUT), None).get(&url);
     if let Some(credentials) = net::http::basic_credentials(&url) {
         request = request.header("authorization", credentials);
     }

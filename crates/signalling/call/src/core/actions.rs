@@ -11,11 +11,11 @@ use proto::{ActionKind, ActionState, CallAction};
 /// The most actions that a call keeps. Finished ones make room for new ones.
 pub const MAX_ACTIONS: usize = 16;
 /// The most actions over a call's whole duration. Each transfer adds CDR rows.
-const MAX_TOTAL: u32 = 1000;
+const MAX_TOTAL_ACTIONS: u32 = 1000;
 
 /// The actions of a call, the oldest first. They run one at a time.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Actions {
+pub(crate) struct ActionQueue {
     pub(crate) all: Vec<CallAction>,
     /// The ID of the last result that this node has reported. A node that takes over reports them again, because the
     /// events of a failed node may be lost.
@@ -28,10 +28,10 @@ fn is_over(action: &CallAction) -> bool {
     matches!(action.state(), ActionState::Done | ActionState::Failed)
 }
 
-impl Actions {
+impl ActionQueue {
     /// Why no further action can be added.
     pub(crate) fn refusal(&self) -> Option<&'static str> {
-        if self.all.last()?.id >= MAX_TOTAL {
+        if self.all.last()?.id >= MAX_TOTAL_ACTIONS {
             return Some("it has had 1,000 actions");
         }
         (self.all.len() >= MAX_ACTIONS && !is_over(&self.all[0])).then_some("it has 16 unfinished actions")
@@ -98,7 +98,7 @@ impl Core {
 
     /// Reports the new results.
     pub(crate) fn report_actions(&mut self) {
-        let Some(Actions { all, reported, .. }) = self.actions.as_deref_mut() else { return };
+        let Some(ActionQueue { all, reported, .. }) = self.actions.as_deref_mut() else { return };
         for action in all.iter().take_while(|action| is_over(action)) {
             if action.id > *reported {
                 *reported = action.id;

@@ -2,18 +2,18 @@
 
 use crate::context::Env;
 use crate::core::caller::Caller;
-use crate::core::credentials::{Credentials, Headers};
-use crate::core::encryption::{Unfit, is_read};
+use crate::core::credentials::{AuthHeaders, Credentials};
+use crate::core::encryption::{MediaMismatch, is_read};
 use crate::core::requester::Requester;
 use crate::core::resources::GrantedHops;
 use crate::effect::{AttemptFlags, MediaSide};
 use crate::identity::source::Source;
-use crate::input::{Hop, Refused};
+use crate::input::{ChannelRefusal, Hop};
 use crate::media::{LinkSecurity, Media};
 use crate::record::{Findings, NO_CREDIT};
 use primitives::clock::{Instant, Now};
-use rating::Role;
-use routing::{Attempt, BillTo, Missed};
+use rating::ChargeRole;
+use routing::{Attempt, BillTo, MissedReason};
 use schema::{E164, Egress, RoutingNumber, Srtp, Trunk};
 use serde::{Deserialize, Serialize};
 use sip::Message;
@@ -26,9 +26,9 @@ use trunk::Failure;
 /// The two timeouts after which an emergency call fails over to its next route: for any response, and for ringing after
 /// a 100. A live peer sends 100 within 200 ms (RFC 3261 §17.2.1), and a lost INVITE is retransmitted once within the
 /// first timeout.
-const URGENT: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
+const EMERGENCY_FAILOVER_TIMEOUTS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(6)];
 /// The maximum duration of an emergency call. It only clears a call whose parties have vanished.
-pub(crate) const LONGEST_EMERGENCY: Duration = Duration::from_secs(24 * 3600);
+pub(crate) const MAX_EMERGENCY_DURATION: Duration = Duration::from_secs(24 * 3600);
 
 /// The attempts that routing has planned for a call and that are still to be tried, and the results of those made so
 /// far.
@@ -53,7 +53,7 @@ pub(crate) struct Route {
     /// The party that requested these attempts; `None` if they serve the caller's INVITE.
     pub(crate) requester: Option<Arc<Requester>>,
     /// Why the call last went to a fallback of a DID or group.
-    pub(crate) missed: Option<Missed>,
+    pub(crate) missed: Option<MissedReason>,
     /// The lookups for the number to which the call was last forwarded or transferred. They are repeated after a takeover.
     pub(crate) looked_up: Option<Box<(E164, Findings)>>,
 }
@@ -125,7 +125,7 @@ impl Route {
 
 /// The state of one attempt to reach the callee through one trunk or SIP user.
 #[derive(Clone, Debug)]
-pub(crate) struct Try {
+pub(crate) struct CallAttempt {
     /// The attempt number, starting at 1.
     pub(crate) number: u32,
     pub(crate) plan: Attempt,
@@ -154,7 +154,7 @@ pub(crate) struct Try {
     /// Parameters of the called number in the Request-URI, each with its `;`.
     pub(crate) ported: Arc<str>,
     /// The egress rules that rewrote the numbers, until the SIP trace has them.
-    pub(crate) renumbered: Vec<rules::Acted>,
+    pub(crate) renumbered: Vec<rules::AppliedRule>,
     pub(crate) call_id: Arc<str>,
     /// Our tag in the attempt's dialogs.
     pub(crate) tag: Arc<str>,
@@ -169,7 +169,7 @@ pub(crate) struct Try {
     /// The digest challenges received from the current hop. `credentials` holds the headers that answer them in the
     /// next INVITE.
     pub(crate) login: Option<Box<Credentials>>,
-    pub(crate) credentials: Headers,
+    pub(crate) credentials: AuthHeaders,
     /// The session interval was raised after a 422.
     pub(crate) raised: bool,
     /// The last INVITE had an ISUP body.
@@ -194,22 +194,22 @@ pub(crate) struct Try {
 
 /// An attempt whose carrier may still answer, and bill, an INVITE that we have given up.
 #[derive(Clone, Debug)]
-pub(crate) struct Abandoned {
-    pub(crate) attempt: Try,
+pub(crate) struct AbandonedAttempt {
+    pub(crate) attempt: CallAttempt,
     /// An account would pay for that answer, and its credit stays reserved.
     pub(crate) holds_credit: bool,
 }
 
 /// The `reason` parameter of Diversion (RFC 5806 §4), which checkpoints also store.
-pub(crate) const fn diversion_reason(missed: Missed) -> &'static str {
+pub(crate) const fn diversion_reason(missed: MissedReason) -> &'static str {
     match missed {
-        Missed::Busy => "user-busy",
-        Missed::NoAnswer => "no-answer",
-        Missed::Unreachable => "unavailable",
+        MissedReason::Busy => "user-busy",
+        MissedReason::NoAnswer => "no-answer",
+        MissedReason::Unreachable => "unavailable",
     }
 }
 
-impl Try {
+impl CallAttempt {
     /// Creates an attempt that has no channel yet.
     pub(crate) fn new(number: u32, plan: Attempt, started: Now, since: Instant) -> Self {
         Self {
@@ -236,7 +236,7 @@ impl Try {
             session: Policy::default(),
             asks_session: false,
             login: None,
-            credentials: Headers::new(),
+            credentials: AuthHeaders::new(),
             raised: false,
             has_isup: false,
             refuses_isup: false,
@@ -254,7 +254,7 @@ impl Try {
     /// that it saw fail, and a DID without an account forwards at the operator's cost.
     pub(crate) fn has_late_payer(&self) -> bool {
         let payer = self.bill_to().filter(|_| !self.flags.is_emergency);
-        payer.is_some_and(|payer| self.plan.forwarded_by.is_none() || payer.role == Role::Forwarder)
+        payer.is_some_and(|payer| self.plan.forwarded_by.is_none() || payer.role == ChargeRole::Forwarder)
     }
 
     /// The LRN from outside the tables by which the attempt is routed and rated.
@@ -276,7 +276,7 @@ impl Try {
     /// The accounts that pay for a forwarded or transferred leg; `None` for one that the caller has dialled.
     pub(crate) fn bill_to(&self) -> Option<Arc<BillTo>> {
         let of_transfer = self.payer().map(|payer| Arc::new(self.plan.payer(&payer.source.account())));
-        of_transfer.or_else(|| self.plan.bill_to.clone().filter(|bill_to| bill_to.role == Role::Forwarder))
+        of_transfer.or_else(|| self.plan.bill_to.clone().filter(|bill_to| bill_to.role == ChargeRole::Forwarder))
     }
 
     /// Whether the current hop is offered DTLS-SRTP.
@@ -297,12 +297,12 @@ impl Try {
 
     /// Returns why SRTP keys cannot be negotiated with the current hop although its policy requires SRTP; `None` if
     /// there is no such problem. `is_secured` says whether this node can terminate SRTP for the call.
-    pub(crate) fn unfit(&self, env: &Env<'_>, is_secured: bool) -> Option<Unfit> {
+    pub(crate) fn unfit(&self, env: &Env<'_>, is_secured: bool) -> Option<MediaMismatch> {
         let way = self.way(env);
         let why = match is_secured {
             true if way.shakes || !way.is_read => return None,
-            true => Unfit::Read,
-            false => Unfit::BadSdp(sip::sdp::Error::NoKeys),
+            true => MediaMismatch::Read,
+            false => MediaMismatch::BadSdp(sip::sdp::Error::NoKeys),
         };
         (self.srtp == Srtp::Required).then_some(why)
     }
@@ -329,7 +329,7 @@ impl Try {
 
     /// Whether a failure causes failover to the next attempt instead of being returned to the caller.
     pub(crate) fn reroutes(&self, failure: Failure) -> bool {
-        let usual: &[u16] = &Egress::REROUTE;
+        let usual: &[u16] = &Egress::DEFAULT_REROUTE_CODES;
         failure.reroutes(self.egress().map_or(usual, |egress| &egress.reroute), self.rang)
     }
 
@@ -337,7 +337,7 @@ impl Try {
     /// the call's limit so far.
     pub(crate) fn deadline(&self, env: &Env<'_>, from: Option<&Arc<Trunk>>, until: Instant) -> Instant {
         if self.flags.is_emergency {
-            return until.max(env.now.mono + LONGEST_EMERGENCY);
+            return until.max(env.now.mono + MAX_EMERGENCY_DURATION);
         }
         let trunks =
             [from.map(Arc::as_ref), self.plan.target.as_origin().trunk(), env.view.forwarding_trunk(&self.plan)];
@@ -349,29 +349,29 @@ impl Try {
     /// routes.
     pub(crate) fn timeout(&self, env: &Env<'_>) -> [Duration; 2] {
         let seconds = |seconds: u32| Duration::from_secs(u64::from(seconds));
-        let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::PROGRESS_SECONDS)], |egress| {
+        let own = self.egress().map_or([env.settings.max_wait, seconds(Egress::DEFAULT_PROGRESS_SECONDS)], |egress| {
             [seconds(egress.timeout_seconds), seconds(egress.progress_seconds)]
         });
         if self.flags.is_emergency && self.flags.has_others {
-            return [own[0].min(URGENT[0]), own[1].min(URGENT[1])];
+            return [own[0].min(EMERGENCY_FAILOVER_TIMEOUTS[0]), own[1].min(EMERGENCY_FAILOVER_TIMEOUTS[1])];
         }
         own
     }
 }
 
 /// The failure and the CDR reason for a refused channel request.
-pub(crate) const fn failure_of(refused: Refused) -> (Failure, &'static str) {
+pub(crate) const fn failure_of(refused: ChannelRefusal) -> (Failure, &'static str) {
     match refused {
-        Refused::Channels | Refused::Rate => (Failure::Capacity, Failure::Capacity.reject().reason),
-        Refused::NoLeader => (Failure::Capacity, "the trunk's limits cannot be asked"),
-        Refused::AccountLimit => (Failure::Capacity, "account limit reached"),
-        Refused::Credit => (Failure::Response { code: 402, q850: Some(21) }, NO_CREDIT),
-        Refused::NoBooks => (Failure::Capacity, "the payer's balance cannot be asked"),
-        Refused::NotRegistered => (Failure::Absent, Failure::Absent.reject().reason),
-        Refused::Unresolvable => (Failure::Transport, "the carrier's name does not resolve"),
-        Refused::Unanswered => (Failure::Transport, "no name server answers"),
-        Refused::Down => (Failure::Transport, Failure::Transport.reject().reason),
-        Refused::NoService => (Failure::Transport, "stream unreachable"),
-        Refused::Gone => (Failure::Transport, "trunk or user is gone"),
+        ChannelRefusal::Channels | ChannelRefusal::Rate => (Failure::Capacity, Failure::Capacity.reject().reason),
+        ChannelRefusal::NoLeader => (Failure::Capacity, "the trunk's limits cannot be asked"),
+        ChannelRefusal::AccountLimit => (Failure::Capacity, "account limit reached"),
+        ChannelRefusal::Credit => (Failure::Response { code: 402, q850: Some(21) }, NO_CREDIT),
+        ChannelRefusal::NoBooks => (Failure::Capacity, "the payer's balance cannot be asked"),
+        ChannelRefusal::NotRegistered => (Failure::Absent, Failure::Absent.reject().reason),
+        ChannelRefusal::Unresolvable => (Failure::Transport, "the carrier's name does not resolve"),
+        ChannelRefusal::Unanswered => (Failure::Transport, "no name server answers"),
+        ChannelRefusal::Down => (Failure::Transport, Failure::Transport.reject().reason),
+        ChannelRefusal::NoService => (Failure::Transport, "stream unreachable"),
+        ChannelRefusal::Gone => (Failure::Transport, "trunk or user is gone"),
     }
 }

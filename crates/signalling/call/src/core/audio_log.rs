@@ -1,7 +1,7 @@
 //! What a call remembers of the gaps in its audio. The relay's own count is lost with its node, and arrives too late
 //! for a CDR row that a transfer closes.
 
-use crate::input::{Gaps, MediaStats};
+use crate::input::{AudioGaps, MediaStats};
 use crate::stored::{AudioRecord, StoredGaps};
 use primitives::clock::Instant;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use std::time::Duration;
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AudioLog {
     /// The last report of this node's relay, and its time.
-    pub(crate) gaps: [Gaps; 2],
+    pub(crate) gaps: [AudioGaps; 2],
     pub(crate) reported: Instant,
     /// The gaps on former nodes, in milliseconds.
     pub(crate) carried_ms: [u32; 2],
@@ -25,12 +25,12 @@ pub(crate) struct AudioLog {
     /// The relay's statistics when the latest transfer began.
     pub(crate) measured: Option<Box<MediaStats>>,
     /// The attempts whose rows were open at the last transfer, and the judgement of their audio.
-    pub(crate) former: Vec<(u32, Judgement)>,
+    pub(crate) former: Vec<(u32, AudioAssessment)>,
 }
 
 /// The audio fields of a CDR row.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Judgement {
+pub(crate) struct AudioAssessment {
     pub(crate) mos: f32,
     pub(crate) jitter_ms: f32,
     pub(crate) loss_percent: f32,
@@ -39,13 +39,13 @@ pub(crate) struct Judgement {
 
 impl AudioLog {
     /// The judgement for the CDR row of an attempt that was answered before the last transfer.
-    pub(crate) fn judgement_of(&self, attempt: u32) -> Option<Judgement> {
+    pub(crate) fn judgement_of(&self, attempt: u32) -> Option<AudioAssessment> {
         self.former.iter().find(|(former, _)| *former == attempt).map(|(_, judgement)| judgement.clone())
     }
 
     /// A side's gaps on this node, in milliseconds.
     pub(crate) fn silent_ms(&self, side: usize, now: Instant) -> u32 {
-        let Gaps { ended_ms, open_ms } = self.gaps[side];
+        let AudioGaps { ended_ms, open_ms } = self.gaps[side];
         let since_ms = if open_ms > 0 { millis(now.since(self.reported)) } else { 0 };
         ended_ms.saturating_add(open_ms).saturating_add(since_ms)
     }
@@ -81,8 +81,8 @@ impl AudioLog {
     pub(crate) fn restored(stored: StoredGaps, written: Instant) -> Box<Self> {
         let StoredGaps { a_ms, b_ms, is_a_silent, is_b_silent, interrupted_ms, survives_crash } = stored;
         let gaps = [(a_ms, is_a_silent), (b_ms, is_b_silent)].map(|(ms, is_silent)| match is_silent {
-            true => Gaps { ended_ms: 0, open_ms: ms },
-            false => Gaps { ended_ms: ms, open_ms: 0 },
+            true => AudioGaps { ended_ms: 0, open_ms: ms },
+            false => AudioGaps { ended_ms: ms, open_ms: 0 },
         });
         let is_counted = gaps.map(is_serious);
         Box::new(Self { gaps, reported: written, is_counted, interrupted_ms, survives_crash, ..Self::default() })
@@ -90,7 +90,7 @@ impl AudioLog {
 }
 
 /// Whether reported gaps count in the metrics: one is open, or several short ones add up to 10 s.
-pub(crate) const fn is_serious(gaps: Gaps) -> bool {
+pub(crate) const fn is_serious(gaps: AudioGaps) -> bool {
     gaps.open_ms > 0 || gaps.ended_ms >= 10_000
 }
 

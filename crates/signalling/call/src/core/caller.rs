@@ -13,7 +13,7 @@ use sip::{Flow, Message, Name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 use trunk::Identity;
-use trunk::translate::Unread;
+use trunk::translate::DiallingError;
 
 /// An early dialog that the previous node had with a callee.
 #[derive(Clone, Debug)]
@@ -193,7 +193,7 @@ impl Caller {
 }
 
 /// Returns why the string that the caller dialled could not be read as a number; `None` if it is valid or empty.
-pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<Unread> {
+pub(crate) fn unread(env: &Env<'_>, caller: &Caller) -> Option<DiallingError> {
     let is_unread = caller.called.is_empty() && !caller.called_in.is_empty();
     if is_unread { numbers::called(env, &caller.source, &caller.called_in).err() } else { None }
 }

@@ -9,10 +9,10 @@ use std::sync::Arc;
 
 /// The most challenges answered per request: one from a proxy and one from the far end, each repeated once for a stale
 /// nonce.
-const MOST: u8 = 4;
+const MAX_CHALLENGES: u8 = 4;
 
 /// Authorization and Proxy-Authorization headers.
-pub(crate) type Headers = SmallVec<[(Name, String); 1]>;
+pub(crate) type AuthHeaders = SmallVec<[(Name, String); 1]>;
 
 /// The digest authentication state of one outgoing request: the challenges received, and the trunk whose password
 /// answers them.
@@ -48,7 +48,7 @@ impl Credentials {
         let refused = |challenge: &Challenge| {
             !challenge.is_stale() && self.challenges.iter().any(|former| former.same_nonce(challenge))
         };
-        if asked.is_empty() || self.answered >= MOST || asked.iter().any(refused) {
+        if asked.is_empty() || self.answered >= MAX_CHALLENGES || asked.iter().any(refused) {
             return false;
         }
         self.answered += 1;
@@ -60,9 +60,9 @@ impl Credentials {
     }
 
     /// Builds the authorization headers that answer all challenges.
-    pub(crate) fn headers(&mut self, method: &str, uri: &str, mut seed: u64) -> Headers {
+    pub(crate) fn headers(&mut self, method: &str, uri: &str, mut seed: u64) -> AuthHeaders {
         let Some((username, password)) = self.trunk.egress.as_ref().and_then(Egress::credentials) else {
-            return Headers::new();
+            return AuthHeaders::new();
         };
         let mut answer = |challenge: &mut Challenge| {
             seed = seed.rotate_left(1);

@@ -5,15 +5,15 @@ use crate::core::Core;
 use crate::core::rng::CallRng;
 use crate::id::CallId;
 use crate::identity::source::Source;
-use crate::media::{KeyMaker, LinkSecurity, is_shaken};
+use crate::media::{KeyGenerator, LinkSecurity, is_shaken};
 use bytes::Bytes;
 use schema::Srtp;
 use sip::sdp::{Error, Session};
-use sip::{Builder, Flow, Name, Sent, Transport};
+use sip::{Builder, Flow, Name, SentRequest, Transport};
 
 /// Why the media of two parties is incompatible.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Unfit {
+pub(crate) enum MediaMismatch {
     /// A party's SDP cannot be forwarded, because of this error.
     BadSdp(Error),
     /// The callee rejects SRTP although it is required.
@@ -24,7 +24,7 @@ pub(crate) enum Unfit {
     NoBudget,
 }
 
-impl Unfit {
+impl MediaMismatch {
     /// The text for the CDR's `reason` column.
     pub(crate) const fn reason(self) -> &'static str {
         match self {
@@ -67,25 +67,25 @@ pub(crate) fn link_of(env: &Env<'_>, offer: Option<&Session>, flow: &Flow) -> Li
 }
 
 /// Creates the generator of our SRTP keys, if this node has a key secret.
-pub(super) fn key_maker(env: &Env<'_>, call: CallId, rng: &mut CallRng) -> Option<KeyMaker> {
-    let maker = KeyMaker::new(env.settings.key_secret.as_ref()?, call, rng.next(), env.now.wall);
+pub(super) fn key_maker(env: &Env<'_>, call: CallId, rng: &mut CallRng) -> Option<KeyGenerator> {
+    let maker = KeyGenerator::new(env.settings.key_secret.as_ref()?, call, rng.next(), env.now.wall);
     Some(maker.known_by(env.settings.fingerprint.clone()))
 }
 
 impl Core {
     /// [`key_maker`] for this call.
-    pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyMaker> {
+    pub(crate) fn key_maker(&mut self, env: &Env<'_>) -> Option<KeyGenerator> {
         key_maker(env, self.id, &mut self.rng)
     }
 
     /// The SDP offer in a pending request of ours.
     pub(crate) fn offered(&mut self, client: u32) -> Option<Bytes> {
-        self.tx.client(client)?.request.as_ref().and_then(Sent::message)?.sdp()
+        self.tx.client(client)?.request.as_ref().and_then(SentRequest::message)?.sdp()
     }
 
     /// Rejects a request with unacceptable SDP, giving the reason in a Warning.
     pub(crate) fn refuse_description(&mut self, env: &Env<'_>, server: u32, error: Error) {
         let Some(to) = self.tx.server(server).map(|server| server.to) else { return };
-        self.refuse_with(env, server, 488, |reply| Unfit::BadSdp(error).warn(env, reply, &to));
+        self.refuse_with(env, server, 488, |reply| MediaMismatch::BadSdp(error).warn(env, reply, &to));
     }
 }

@@ -1,9 +1,9 @@
 //! Events that states handle: inputs already matched to their transactions, and expired timers.
 
 use crate::core::resources::GrantedHops;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::effect::MediaSide;
-use crate::input::{MediaStats, Refused};
+use crate::input::{ChannelRefusal, MediaStats};
 use sip::{Flow, Message};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
@@ -11,15 +11,15 @@ use std::sync::Arc;
 
 /// Identifies the outgoing request that a response or failure belongs to.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct About {
+pub(crate) struct RequestRef {
     pub(crate) client: u32,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: RequestPurpose,
     pub(crate) attempt: u32,
 }
 
 /// Why an outgoing request got no response.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Loss {
+pub(crate) enum NoResponseCause {
     Timeout,
     /// The message could not be sent. Holds the cause if TLS failed.
     Unreachable(Option<sip::TlsFault>),
@@ -27,7 +27,7 @@ pub(crate) enum Loss {
 
 /// A party's request, with its server transaction and the index of its pair of legs.
 #[derive(Clone, Debug)]
-pub(crate) struct Incoming {
+pub(crate) struct IncomingRequest {
     pub(crate) server: u32,
     pub(crate) side: MediaSide,
     pub(crate) path: usize,
@@ -43,16 +43,16 @@ pub(crate) enum Event {
         flow: Flow,
     },
     /// A request within a dialog, in order and seen for the first time.
-    Request(Incoming),
+    Request(IncomingRequest),
     /// A response that is not a retransmission.
     Response {
-        about: About,
+        about: RequestRef,
         message: Box<Message>,
     },
     /// An outgoing request got no response.
     Lost {
-        about: About,
-        loss: Loss,
+        about: RequestRef,
+        loss: NoResponseCause,
     },
     /// The ACK of our 2xx arrived. If the ACK carries the SDP answer to a late offer, `late` is the ID of our INVITE
     /// transaction on the other leg, whose ACK must forward that answer.
@@ -70,14 +70,14 @@ pub(crate) enum Event {
         server: u32,
         reason: Option<Box<str>>,
     },
-    Admitted(Result<(), Refused>),
+    Admitted(Result<(), ChannelRefusal>),
     /// The original caller of a forwarded call, if its delivery is confirmed.
     DeliveryChecked(Option<schema::E164>),
     /// The reply to the inquiry with this ID.
-    Replied(u32, Box<crate::inquiry::Reply>),
+    Replied(u32, Box<crate::inquiry::InquiryReply>),
     EgressAcquired {
         attempt: u32,
-        result: Result<GrantedHops, Refused>,
+        result: Result<GrantedHops, ChannelRefusal>,
     },
     Anchored(Option<SmallVec<[[SocketAddr; 2]; 1]>>),
     MediaSilent {
@@ -95,9 +95,9 @@ pub(crate) enum Event {
     },
 }
 
-impl Client {
+impl ClientTransaction {
     /// Identifies this client transaction in an event for the state machine.
-    pub(crate) const fn about(&self) -> About {
-        About { client: self.id, purpose: self.purpose, attempt: self.attempt }
+    pub(crate) const fn about(&self) -> RequestRef {
+        RequestRef { client: self.id, purpose: self.purpose, attempt: self.attempt }
     }
 }

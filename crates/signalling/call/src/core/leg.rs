@@ -1,6 +1,6 @@
 //! A leg (a dialog and its network flow), and a path (the pair of legs that the B2BUA connects).
 
-use crate::context::Locals;
+use crate::context::LocalListeners;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
 use crate::input::LOCAL_FLOW;
@@ -9,12 +9,12 @@ use primitives::clock::Instant;
 use sip::dialog::Dialog;
 use sip::session_timer::SessionTimer;
 use sip::uri::{Scheme, Uri};
-use sip::{Flow, Message, Method, Name, Realm, Transport};
+use sip::{AddressScope, Flow, Message, Method, Name, Transport};
 use std::net::{IpAddr, SocketAddr};
 
 /// The placeholder attempt number of a party that joined the call through an INVITE with Replaces (RFC 3891). Such a
 /// party holds no channel, has no CDR row and is not counted in metrics.
-pub(crate) const GUEST: u32 = u32::MAX;
+pub(crate) const REPLACES_ATTEMPT: u32 = u32::MAX;
 
 /// One leg of a call: the SIP dialog with one party, the flow that reaches it, and its session timer.
 #[derive(Clone, Debug)]
@@ -34,7 +34,7 @@ pub(crate) struct Leg {
     pub(crate) updates: bool,
     /// The number of consecutive unanswered session refreshes.
     pub(crate) unanswered: u8,
-    /// The attempt that created the leg: 0 for the caller, and [`GUEST`] for a party that joined through Replaces.
+    /// The attempt that created the leg: 0 for the caller, and [`REPLACES_ATTEMPT`] for a party that joined through Replaces.
     pub(crate) attempt: u32,
     /// The trunk or SIP user that joined through Replaces, or has left. Any other is found by `attempt`.
     pub(crate) guest: Option<Box<Source>>,
@@ -45,7 +45,7 @@ pub(crate) struct Leg {
 impl Leg {
     /// Creates the leg for a dialog established by `message`, received on `flow`. `roams`: the peer is authenticated by
     /// digest, not by address.
-    pub(crate) fn new(dialog: Dialog, flow: Flow, roams: bool, message: &Message, locals: &Locals) -> Self {
+    pub(crate) fn new(dialog: Dialog, flow: Flow, roams: bool, message: &Message, locals: &LocalListeners) -> Self {
         let updates = message.lists(Name::Allow, Method::Update.token());
         let mut leg = Self { updates, ..Self::of_dialog((dialog, flow, roams)) };
         leg.aim(&flow, via_of(message), locals);
@@ -64,12 +64,12 @@ impl Leg {
         tag: &str,
         flow: Flow,
         source: Option<Source>,
-        locals: &Locals,
+        locals: &LocalListeners,
     ) -> Option<Self> {
         let mut dialog = Dialog::uas(invite, tag)?;
         dialog.confirm_as_uas();
         let leg = Self::new(dialog, flow, invite.has(Name::Authorization), invite, locals);
-        Some(Self { attempt: GUEST, guest: source.map(Box::new), ..leg })
+        Some(Self { attempt: REPLACES_ATTEMPT, guest: source.map(Box::new), ..leg })
     }
 
     /// Whether the party is a player or a stream of ours, to which no SIP message is sent.
@@ -84,7 +84,7 @@ impl Leg {
     }
 
     /// Updates the remote target and allowed methods from a 2xx to our request.
-    pub(crate) fn refresh(&mut self, answer: &Message, locals: &Locals) {
+    pub(crate) fn refresh(&mut self, answer: &Message, locals: &LocalListeners) {
         self.note_allowed(answer);
         if self.dialog.refresh_target(answer) && !self.pinned {
             let heard = self.flow;
@@ -94,7 +94,7 @@ impl Leg {
 
     /// Confirms the leg's dialog with `answer`, the 2xx to our initial INVITE. `heard` is the flow that the INVITE was
     /// sent on.
-    pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &Locals) {
+    pub(crate) fn confirm(&mut self, answer: &Message, heard: &Flow, locals: &LocalListeners) {
         self.note_allowed(answer);
         self.dialog.confirm_as_uac(answer);
         if !self.pinned {
@@ -104,7 +104,7 @@ impl Leg {
 
     /// Updates the leg from an incoming request. A peer that changed networks signals it with INVITE or UPDATE. For a
     /// peer behind NAT, any request updates the address.
-    pub(crate) fn hear(&mut self, request: &Message, flow: &Flow, locals: &Locals) {
+    pub(crate) fn hear(&mut self, request: &Message, flow: &Flow, locals: &LocalListeners) {
         if !matches!(
             request.method(),
             Method::Invite | Method::Update | Method::Refer | Method::Subscribe | Method::Notify
@@ -128,7 +128,7 @@ impl Leg {
     /// Adapts the leg after a takeover: skips the CSeq numbers that earlier owners may have used, plus `spare`, and
     /// sends further requests from this node. A flow through another node's socket is unaffected by the takeover and
     /// stays in use. `returns` means that the party reconnects by itself.
-    pub(crate) fn take_over(&mut self, locals: &Locals, spare: u32, returns: bool) {
+    pub(crate) fn take_over(&mut self, locals: &LocalListeners, spare: u32, returns: bool) {
         self.dialog.take_over(spare);
         if self.flow.edge != 0 || self.flow.is_between_calls() {
             return;
@@ -140,9 +140,10 @@ impl Leg {
 
     /// A flow directly from this node to the party, bypassing the node that holds the leg's socket. `None` if the party
     /// cannot be reached that way.
-    pub(crate) fn direct_flow(&self, locals: &Locals, is_certified: bool) -> Option<Flow> {
+    pub(crate) fn direct_flow(&self, locals: &LocalListeners, is_certified: bool) -> Option<Flow> {
         let remote = self.listens_at();
-        let is_reachable = self.accepts_connections(is_certified) && !Realm::hides(remote.ip(), self.flow.remote.ip());
+        let is_reachable =
+            self.accepts_connections(is_certified) && !AddressScope::hides(remote.ip(), self.flow.remote.ip());
         is_reachable.then(|| locals.flow_like(&self.flow, remote))
     }
 
@@ -187,7 +188,7 @@ impl Leg {
     /// Sets the leg's flow so that requests go to the dialog's next hop (RFC 3261 §12.2.1.1). Falls back to `heard`,
     /// the flow that the peer's message arrived on, if the hop is a host name (not resolved here) or behind NAT. An
     /// existing connection to the hop's host is used while it lasts; after that a new one is opened to the hop.
-    pub(crate) fn aim(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &Locals) {
+    pub(crate) fn aim(&mut self, heard: &Flow, via: Option<IpAddr>, locals: &LocalListeners) {
         if heard.is_between_calls() {
             (self.flow, self.pinned) = (*heard, true);
             return;
@@ -233,12 +234,12 @@ fn via_of(message: &Message) -> Option<IpAddr> {
 /// has its source address.
 fn is_natted(hop: IpAddr, heard: IpAddr, via: Option<IpAddr>, roams: bool) -> bool {
     let is_elsewhere = hop != heard && via == Some(hop) && !heard.is_loopback();
-    is_elsewhere || hop.is_unspecified() || (roams && via != Some(heard)) || Realm::hides(hop, heard)
+    is_elsewhere || hop.is_unspecified() || (roams && via != Some(heard)) || AddressScope::hides(hop, heard)
 }
 
 /// A pair of legs that the B2BUA connects: a dialog with the callee, and the corresponding dialog with the caller.
 #[derive(Clone, Debug)]
-pub(crate) struct Path {
+pub(crate) struct LegPair {
     pub(crate) legs: [Leg; 2],
     /// The SDP from the callee's provisional response.
     pub(crate) early: Option<Bytes>,
@@ -252,7 +253,7 @@ pub(crate) struct Path {
     pub(crate) rseq: u32,
 }
 
-impl Path {
+impl LegPair {
     pub(crate) fn leg(&self, side: MediaSide) -> &Leg {
         &self.legs[side.index()]
     }
@@ -265,21 +266,21 @@ impl Path {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::context::Local;
+    use crate::context::LocalListener;
     use sip::Transport;
 
-    fn local(transport: Transport, address: &str) -> Local {
-        Local { transport, bound: address.parse().expect("an address"), advertised: address.into() }
+    fn local(transport: Transport, address: &str) -> LocalListener {
+        LocalListener { transport, bound: address.parse().expect("an address"), advertised: address.into() }
     }
 
-    fn here() -> Locals {
-        Locals {
+    fn here() -> LocalListeners {
+        LocalListeners {
             sip: vec![
                 local(Transport::Udp, "203.0.113.2:5060"),
                 local(Transport::Tcp, "203.0.113.2:5062"),
                 local(Transport::Udp, "[2001:db8::2]:5060"),
             ],
-            ..Locals::default()
+            ..LocalListeners::default()
         }
     }
 
@@ -293,7 +294,7 @@ mod tests {
         let local = "198.51.100.1:5060".parse().expect("an address");
         let flow = Flow { edge, connection: 7, ..Flow::new(transport, local, remote.parse().expect("an address")) };
         let dialog = Dialog::uas(&invite, "near").expect("a dialog");
-        Leg::new(dialog, flow, pinned, &invite, &Locals::default())
+        Leg::new(dialog, flow, pinned, &invite, &LocalListeners::default())
     }
 
     /// The destination of requests to a caller with source address `heard` and these Via and Contact addresses.
@@ -331,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_is_the_way_to_its_own_host_and_another_one_follows_it() {
+    fn connection_is_reused_unless_the_contact_names_another_public_host() {
         let own = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@192.0.2.1:5070;transport=tcp", 0, false);
         assert_eq!((own.flow.remote.to_string(), own.flow.connection), ("192.0.2.1:5070".into(), 7));
         let other = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@192.0.2.9:5070;transport=tcp", 0, false);
@@ -341,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_heard_over_tls_stays_there_unless_it_asks_for_less() {
+    fn tls_peer_stays_on_tls_unless_it_requests_another_transport() {
         for (contact, expected) in [
             ("sip:a@192.0.2.1:5071", Transport::Tls),
             ("sip:a@192.0.2.1:5071;transport=tls", Transport::Tls),
@@ -364,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn datagrams_find_their_old_way_from_a_listener_of_this_node() {
+    fn takeover_keeps_the_udp_destination_and_uses_a_local_listener() {
         let pinned = leg(Transport::Udp, "192.0.2.9:1024", "sip:a@10.0.0.1", 0, true);
         assert_eq!(moved(pinned), ("203.0.113.2:5060".into(), "192.0.2.9:1024".into(), 0, 0));
         let wide = leg(Transport::Udp, "[2001:db8::9]:5060", "sip:a@[2001:db8::9]", 0, false);
@@ -398,7 +399,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_of_a_third_node_stays_the_way() {
+    fn takeover_keeps_a_connection_held_by_a_third_node() {
         let held = leg(Transport::Tcp, "192.0.2.1:40000", "sip:a@10.0.0.1;transport=tcp", 9, true);
         assert_eq!(moved(held), ("198.51.100.1:5060".into(), "192.0.2.1:40000".into(), 7, 9));
     }

@@ -13,7 +13,7 @@ use schema::{Number, Srtp, Trunk};
 use std::sync::Arc;
 
 /// A party that is about to enter the call.
-pub(crate) struct Newcomer<'a> {
+pub(crate) struct PairingParty<'a> {
     pub(crate) side: MediaSide,
     /// `None` for another call of ours, which applies the settings of its own party.
     pub(crate) source: Option<Source>,
@@ -31,9 +31,9 @@ pub(crate) struct Newcomer<'a> {
 
 impl Core {
     /// Describes a party that enters through Replaces.
-    pub(crate) fn guest(&self, side: MediaSide, source: Option<Source>, link: LinkSecurity) -> Newcomer<'static> {
+    pub(crate) fn guest(&self, side: MediaSide, source: Option<Source>, link: LinkSecurity) -> PairingParty<'static> {
         let is_emergency = self.is_emergency();
-        Newcomer {
+        PairingParty {
             side,
             source,
             link,
@@ -66,7 +66,7 @@ impl Core {
                 .is_some_and(|it| it.caller.emergency)
     }
 
-    fn needs_transcoding(&self, new: &Newcomer<'_>, callers_offer: Option<&sip::sdp::Session>) -> bool {
+    fn needs_transcoding(&self, new: &PairingParty<'_>, callers_offer: Option<&sip::sdp::Session>) -> bool {
         let others = || callers_offer.cloned().or_else(|| self.media.capabilities(new.side.other()));
         self.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs == OfferedCodecs::Transcoded)
             || new
@@ -79,10 +79,10 @@ impl Core {
     pub(crate) fn pair(
         &mut self,
         env: &Env<'_>,
-        new: &Newcomer<'_>,
+        new: &PairingParty<'_>,
         handover: Option<&mut Media>,
     ) -> (Srtp, Option<Recording>) {
-        let Newcomer { side, is_emergency, .. } = *new;
+        let PairingParty { side, is_emergency, .. } = *new;
         let (other, callers_offer) = (self.opposite(side), self.callers_offer().ok().flatten());
         let is_exempt = handover.is_some() || self.setup.invite.is_some() || self.has_emergency_service();
         let transcodes = self.needs_transcoding(new, callers_offer.as_deref())
@@ -165,7 +165,7 @@ fn stand_in(source: &Source) -> Source {
     Source::Trunk(Arc::new(Trunk {
         account: source.origin().account().cloned(),
         recording,
-        ..Trunk::named(Trunk::MENU)
+        ..Trunk::named(Trunk::MENU_PREFIX)
     }))
 }
 

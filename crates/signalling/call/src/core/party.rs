@@ -15,7 +15,7 @@ use sip::Builder;
 use sip::addr::NameAddr;
 use sip::uri::{Uri, unescape};
 use std::fmt::Write as _;
-use trunk::caller::{Identity, Presented, is_anonymous, is_user_name, of_origin};
+use trunk::caller::{Identity, IncomingIdentity, is_anonymous, is_user_name, of_origin};
 
 /// A longer display name is left out.
 const MAX_NAME_BYTES: usize = 128;
@@ -75,10 +75,11 @@ impl Party {
             _ if is_caller => caller.caller_in.to_string(),
             Source::User(user) => user.login().to_owned(),
             Source::Trunk(_) if leg.guest.is_some() => address.parsed_uri()?.number()?,
-            Source::Trunk(trunk) if *trunk.name == *schema::Trunk::BRIDGE => return None,
+            Source::Trunk(trunk) if *trunk.name == *schema::Trunk::BRIDGE_NAME => return None,
             Source::Trunk(_) => return Some(Self { number: called_number(core, env, leg)?, ..party }),
         };
-        let presented = Presented { from: &from, notation: numbers::notation(env, &source), ..Presented::default() };
+        let presented =
+            IncomingIdentity { from: &from, notation: numbers::notation(env, &source), ..IncomingIdentity::default() };
         let identity = of_origin(env.view, source.origin(), &presented);
         if address.display.len() <= MAX_NAME_BYTES && identity.shows(&address.display_text()) {
             address.display.clone_into(&mut party.name);
@@ -161,7 +162,7 @@ impl Party {
     /// The caller ID of a leg that `payer` dials for this party, which it knows as `number`. The payer's colleagues see
     /// the party itself, whatever the payer may present outside.
     pub(crate) fn caller_id(&self, env: &Env<'_>, payer: &Source, number: &str, notation: Notation) -> Identity {
-        let presented = Presented { from: number, asserted: None, privacy: self.is_withheld, notation };
+        let presented = IncomingIdentity { from: number, asserted: None, privacy: self.is_withheld, notation };
         Identity {
             extension: self.shown_to(&payer.account()).map(Box::from),
             ..of_origin(env.view, payer.origin(), &presented)

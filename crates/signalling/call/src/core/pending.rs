@@ -1,7 +1,7 @@
 //! Signalling that is still pending during and after a transfer.
 
 use crate::core::credentials::Credentials;
-use crate::core::event::Incoming;
+use crate::core::event::IncomingRequest;
 use crate::core::leg::Leg;
 use crate::effect::MediaSide;
 use crate::media::{Media, Ports, Recording};
@@ -129,13 +129,13 @@ pub(crate) struct Replacement {
     pub(crate) former: Option<Media>,
     /// The recording to add if it succeeds.
     pub(crate) recording: Option<Recording>,
-    pub(crate) accepted: Option<Accepted>,
+    pub(crate) accepted: Option<ReplacesAnswer>,
 }
 
 /// The 2xx to an INVITE with Replaces, which waits until its sender has joined ([`crate::dialog::local::respond`]).
 #[derive(Clone, Debug)]
-pub(crate) struct Accepted {
-    pub(crate) request: Incoming,
+pub(crate) struct ReplacesAnswer {
+    pub(crate) request: IncomingRequest,
     pub(crate) passed: Option<Message>,
     pub(crate) sdp: Option<Bytes>,
     pub(crate) late: Option<u32>,

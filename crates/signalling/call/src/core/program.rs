@@ -1,12 +1,12 @@
 //! The checkpointed state from which the steps of a menu or stream follow ([`crate::steps`]).
 
 use crate::core::Core;
-use crate::core::visit::Visit;
+use crate::core::visit::VenueVisit;
 use crate::effect::MediaSide;
 use crate::identity::source::Source;
 pub(crate) use crate::stored::{StoredOrigin as Origin, StoredPosition as Position};
 use primitives::clock::Instant;
-use routing::Answered;
+use routing::AnsweredLeg;
 use schema::Destination;
 
 /// The program of a local party that can send the call onward.
@@ -17,13 +17,13 @@ pub(crate) struct Program {
     /// The party that called the local party: the caller, or a transferor. `origin` has the details of its call.
     pub(crate) source: Source,
     pub(crate) origin: Origin,
-    pub(crate) answered: Answered,
+    pub(crate) answered: AnsweredLeg,
     /// The destination, from its choice until it answers or fails. A restored call dials it again.
     pub(crate) next: Option<Destination>,
     /// The caller's position, if the local party is a menu.
     pub(crate) menu: Option<Position>,
     /// The same for a queue or conference room.
-    pub(crate) visit: Option<Box<Visit>>,
+    pub(crate) visit: Option<Box<VenueVisit>>,
     /// When the current wait ends. It is not replicated: a caller gets the full time again after a takeover.
     pub(crate) until: Option<Instant>,
 }

@@ -6,10 +6,10 @@
 //! copies share one branch, so the party treats them as retransmissions. The leg keeps the flow that brings the
 //! response.
 
-use crate::context::{Env, Locals};
+use crate::context::{Env, LocalListeners};
 use crate::core::Core;
-use crate::core::transactions::{Client, Purpose, Recovery};
-use crate::effect::{Absent, Effect, MediaSide};
+use crate::core::transactions::{ClientTransaction, FlowRecovery, RequestPurpose};
+use crate::effect::{AbsentParty, Effect, MediaSide};
 use crate::identity::source::Source;
 use primitives::clock::Instant;
 use routing::Target;
@@ -19,14 +19,14 @@ use std::time::Duration;
 
 /// How long a re-INVITE or session refresh waits for a party to reconnect. PBXs commonly retry a failed registration
 /// after 60 s, and RFC 5626 §4.5 lets a phone wait as long.
-const ABSENCE: Duration = Duration::from_secs(90);
+const RECONNECT_TIMEOUT: Duration = Duration::from_secs(90);
 /// How long a BYE waits for its recipient to reconnect: long enough for two registration retries. The wait delays no
 /// other party, and is shorter than the timeout for clearing a call.
-const BYE_ABSENCE: Duration = Duration::from_secs(140);
+const BYE_RECONNECT_TIMEOUT: Duration = Duration::from_secs(140);
 /// The shortest and longest interval between resending a request over all alternative flows.
-const INTERVALS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
+const RESEND_INTERVAL_BOUNDS: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(2)];
 /// How long one [`Effect::AwaitReconnect`] watches the registrar. It is repeated while the request is unanswered.
-const SEARCH: Duration = Duration::from_secs(8);
+const REGISTRAR_WATCH_TIME: Duration = Duration::from_secs(8);
 /// The most flows that one request is sent over.
 const MAX_FLOWS: usize = 8;
 
@@ -47,7 +47,7 @@ impl Core {
 
     /// The flow over any connection that the TLS party on `side` opens to this node, if its address alone identifies
     /// it. Such a peer rarely has a certificate that this node could verify when connecting to it.
-    pub(crate) fn inbound_flow(&self, side: MediaSide, locals: &Locals) -> Option<Flow> {
+    pub(crate) fn inbound_flow(&self, side: MediaSide, locals: &LocalListeners) -> Option<Flow> {
         let flow = self.leg(side).map(|leg| leg.flow).filter(|flow| flow.transport == Transport::Tls)?;
         self.party(side).filter(|party| party.is_identified_by(flow.remote.ip()))?;
         Some(Flow { connection: Flow::ANY_CONNECTION, ..locals.flow_like(&flow, flow.remote) })
@@ -55,7 +55,7 @@ impl Core {
 
     /// Prepares a new in-dialog request to be resent over alternative flows if it gets no response, unless the leg's
     /// flow is the only one to its party.
-    pub(crate) fn prepare_recovery(&self, env: &Env<'_>, path: usize, client: &mut Client) {
+    pub(crate) fn prepare_recovery(&self, env: &Env<'_>, path: usize, client: &mut ClientTransaction) {
         let (side, now, timers) = (client.side, env.now.mono, &env.settings.timers);
         let Some(leg) = self.paths.get(path).map(|path| path.leg(side)) else { return };
         let party = self.registrant(path, side);
@@ -85,8 +85,8 @@ impl Core {
         let timeout = absence(client.purpose).filter(|_| may_be_cut_off).unwrap_or_default().max(timers.give_up());
         client.prolong(timeout.saturating_sub(timers.give_up()));
         // Retry sooner during a takeover, because the party may have no audio until it responds.
-        let first = if leg.previous.is_some() { timers.t1() } else { INTERVALS[0] };
-        client.recovery = Some(Box::new(Recovery {
+        let first = if leg.previous.is_some() { timers.t1() } else { RESEND_INTERVAL_BOUNDS[0] };
+        client.recovery = Some(Box::new(FlowRecovery {
             party,
             fallbacks,
             tried: smallvec![client.to],
@@ -100,7 +100,7 @@ impl Core {
     /// Resends unanswered requests over their alternative flows when due, and keeps watching the registrar for their
     /// parties.
     pub(crate) fn recover_due(&mut self, now: Instant) {
-        let is_due = |client: &Client| client.recovery.as_ref().is_some_and(|recovery| recovery.due <= now);
+        let is_due = |client: &ClientTransaction| client.recovery.as_ref().is_some_and(|recovery| recovery.due <= now);
         let due: SmallVec<[u32; 2]> =
             self.tx.clients.iter().filter(|client| is_due(client)).map(|client| client.id).collect();
         for mark in due {
@@ -118,9 +118,9 @@ impl Core {
         let (current, outline, is_invite) = (client.to, client.outline, client.method == Method::Invite);
         let Some(recovery) = client.recovery.as_deref_mut() else { return };
         let waited = now.since(recovery.began);
-        recovery.due = now + (waited / 4).clamp(INTERVALS[0], INTERVALS[1]);
+        recovery.due = now + (waited / 4).clamp(RESEND_INTERVAL_BOUNDS[0], RESEND_INTERVAL_BOUNDS[1]);
         // The transaction retransmits over its current flow, but timer A soon grows too long to notice a reopened NAT.
-        let is_covered = |flow: &Flow| *flow == current && !(is_invite && waited > 2 * INTERVALS[1]);
+        let is_covered = |flow: &Flow| *flow == current && !(is_invite && waited > 2 * RESEND_INTERVAL_BOUNDS[1]);
         let is_repeated = |flow: &Flow| match flow.transport.is_reliable() {
             // The connection is reliable, but the hop to its edge node is not, for example just after a partition.
             true => flow.connection == Flow::ANY_CONNECTION || flow.edge != 0,
@@ -148,15 +148,15 @@ impl Core {
             return true;
         }
         let Ok(request) = Message::parse(request) else { return false };
-        recovery.searches_until = now + SEARCH;
+        recovery.searches_until = now + REGISTRAR_WATCH_TIME;
         let (contact, tried, waited) = (request.uri().into(), recovery.tried.to_vec(), now.since(recovery.began));
-        self.out.push_back(Effect::AwaitReconnect(Box::new(Absent {
+        self.out.push_back(Effect::AwaitReconnect(Box::new(AbsentParty {
             mark,
             party,
             contact,
             tried,
             waited,
-            timeout: SEARCH,
+            timeout: REGISTRAR_WATCH_TIME,
         })));
         true
     }
@@ -247,7 +247,11 @@ impl Core {
 
 /// How long a request may wait for its party to reconnect. `None` if it must time out as usual, for example because the
 /// other party waits for its result.
-fn absence(purpose: Purpose) -> Option<Duration> {
-    let is_vital = matches!(purpose, Purpose::AfterTakeover(_) | Purpose::Refresh(_));
-    if purpose == Purpose::FireAndForget { Some(BYE_ABSENCE) } else { is_vital.then_some(ABSENCE) }
+fn absence(purpose: RequestPurpose) -> Option<Duration> {
+    let is_vital = matches!(purpose, RequestPurpose::AfterTakeover(_) | RequestPurpose::Refresh(_));
+    if purpose == RequestPurpose::FireAndForget {
+        Some(BYE_RECONNECT_TIMEOUT)
+    } else {
+        is_vital.then_some(RECONNECT_TIMEOUT)
+    }
 }

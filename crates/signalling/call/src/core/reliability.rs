@@ -4,10 +4,10 @@
 //! answer its PRACK ([`crate::dialog::local`]).
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::peer::{is_prack_per_leg, makes_offer, prack_of, wants_preconditions};
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request, sip_i, trunk_rules};
 use crate::effect::MediaSide;
 use bytes::Bytes;
@@ -19,16 +19,16 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 /// The option tag.
-pub(crate) const OPTION: &str = "100rel";
+pub(crate) const OPTION_100REL: &str = "100rel";
 /// The most responses that wait for the PRACK of an earlier one. Further ones are dropped.
-const MOST_WAITING: usize = 8;
+const MAX_QUEUED_RESPONSES: usize = 8;
 
 /// Whether the callee is offered 100rel on our own initiative. Without an offer in the INVITE, our PRACK would have to
 /// carry an SDP answer that only the caller can give.
-pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &Try) -> bool {
+pub(crate) fn is_offered(core: &Core, caller: &Caller, attempt: &CallAttempt) -> bool {
     let callee = attempt.plan.target.trunk();
     // Towards the members of a ring-all group and the target of a transfer, we acknowledge in place of the caller.
-    let is_absorbed = core.setup.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION));
+    let is_absorbed = core.setup.invite.is_none() || (attempt.is_parallel && caller.options.contains(&OPTION_100REL));
     let stands_in = is_absorbed && !is_prack_per_leg(caller, callee);
     (stands_in || prack_of(callee) == Prack::Local) && (has_offer(core) || makes_offer(caller, callee))
 }
@@ -41,16 +41,16 @@ pub(crate) fn has_offer(core: &Core) -> bool {
 /// Whether the caller wants reliable responses from us, when the legs are separate.
 pub(crate) fn is_wanted(caller: &Caller) -> bool {
     let is_local = prack_of(caller.source.trunk()) == Prack::Local || wants_preconditions(caller);
-    caller.required.contains(&OPTION) || (is_local && caller.options.contains(&OPTION))
+    caller.required.contains(&OPTION_100REL) || (is_local && caller.options.contains(&OPTION_100REL))
 }
 
 /// Our own reliable provisional responses to the caller.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Reliability {
+pub(crate) struct ReliableResponses {
     /// Our tag in each dialog, with its last RSeq.
     numbers: BTreeMap<Box<str>, u32>,
     /// Responses without a PRACK. Only the first has been sent (RFC 3262 §3).
-    waiting: VecDeque<Waiting>,
+    waiting: VecDeque<QueuedResponse>,
     /// When the first response is next retransmitted, and the interval before that.
     resend: Option<(Instant, Duration)>,
     /// Our tag in the last dialog in which a response has carried an offer.
@@ -59,7 +59,7 @@ pub(crate) struct Reliability {
     pub(crate) reserves_until: Option<Instant>,
 }
 
-impl Reliability {
+impl ReliableResponses {
     /// When [`on_timer`] is due.
     pub(crate) fn poll_timeout(&self) -> Option<Instant> {
         self.resend.map(|(at, _)| at).into_iter().chain(self.reserves_until).min()
@@ -67,7 +67,7 @@ impl Reliability {
 }
 
 #[derive(Clone, Debug)]
-struct Waiting {
+struct QueuedResponse {
     tag: Box<str>,
     rseq: u32,
     code: u16,
@@ -90,7 +90,7 @@ pub(crate) fn acknowledge(
         return false;
     }
     *last = rseq;
-    let request = Request { path, ..Request::new(env, "PRACK", Purpose::FireAndForget, b"") };
+    let request = Request { path, ..Request::new(env, "PRACK", RequestPurpose::FireAndForget, b"") };
     core.request(env, side, request, |builder| builder.add(Name::RAck, format_args!("{rseq} {} INVITE", cseq.number)));
     true
 }
@@ -109,17 +109,17 @@ pub(crate) fn send(
         return core.respond(env, server, code, finish(reply));
     }
     let own = core.setup.reliability.get_or_insert_default();
-    if own.waiting.len() >= MOST_WAITING {
+    if own.waiting.len() >= MAX_QUEUED_RESPONSES {
         return;
     }
     let rseq = *own.numbers.entry(tag.into()).and_modify(|last| *last += 1).or_insert(core.last_number.max(1));
     let is_first = own.waiting.is_empty();
     reply.add_number(Name::RSeq, rseq);
-    reply.add(Name::Require, OPTION);
+    reply.add(Name::Require, OPTION_100REL);
     let (code, bytes) = trunk_rules::sent_response(core, server, code, finish(reply));
     let bytes = sip_i::sent_response(core, server, code, bytes);
     let has_sdp = Message::parse(bytes.clone()).is_ok_and(|response| response.has_sdp());
-    core.setup.reliability.get_or_insert_default().waiting.push_back(Waiting {
+    core.setup.reliability.get_or_insert_default().waiting.push_back(QueuedResponse {
         tag: tag.into(),
         rseq,
         code,
@@ -134,7 +134,7 @@ pub(crate) fn send(
 fn transmit(core: &mut Core, env: &Env<'_>, interval: Duration) {
     let (Some(own), Some(caller)) = (&mut core.setup.reliability, &core.caller) else { return };
     own.resend = own.waiting.front().map(|_| (env.now.mono + interval, interval));
-    if let Some(Waiting { code, bytes, .. }) = own.waiting.front().cloned() {
+    if let Some(QueuedResponse { code, bytes, .. }) = own.waiting.front().cloned() {
         core.respond_as_is(env, caller.server, code, bytes);
     }
 }
@@ -162,6 +162,7 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
 
 /// Whether the 2xx must wait for the PRACK of a response with SDP (RFC 3262 §3), or for the caller's preconditions.
 pub(crate) fn delays_answer(core: &Core) -> bool {
-    let waits = |own: &Reliability| own.reserves_until.is_some() || own.waiting.iter().any(|waiting| waiting.has_sdp);
+    let waits =
+        |own: &ReliableResponses| own.reserves_until.is_some() || own.waiting.iter().any(|waiting| waiting.has_sdp);
     core.setup.reliability.as_deref().is_some_and(waits)
 }

@@ -2,12 +2,12 @@
 
 use crate::context::Env;
 use crate::core::credentials::Credentials;
-use crate::core::large::Transports;
+use crate::core::large_requests::TransportHistory;
 use crate::core::leg::Leg;
 use crate::core::sip_i;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{Core, trunk_rules};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::dialog::Dialog;
 use sip::{Builder, Message, Method, Name};
 use std::borrow::Cow;
@@ -16,7 +16,7 @@ use std::borrow::Cow;
 pub(crate) struct Request<'a> {
     pub(crate) path: usize,
     pub(crate) method: &'a str,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: RequestPurpose,
     pub(crate) max_forwards: u8,
     pub(crate) content_type: &'a str,
     pub(crate) body: &'a [u8],
@@ -28,7 +28,7 @@ pub(crate) struct Request<'a> {
 
 impl<'a> Request<'a> {
     /// A request of our own in the call's first pair of legs. `body` is SDP or empty.
-    pub(crate) fn new(env: &Env<'_>, method: &'a str, purpose: Purpose, body: &'a [u8]) -> Self {
+    pub(crate) fn new(env: &Env<'_>, method: &'a str, purpose: RequestPurpose, body: &'a [u8]) -> Self {
         let (max_forwards, min_se, content_type) = (env.settings.max_forwards, env.settings.min_se, "application/sdp");
         Self { path: 0, method, purpose, max_forwards, content_type, body, min_se, claims_refresh: false }
     }
@@ -74,8 +74,8 @@ impl Core {
         let method = Method::of(request.method.as_bytes());
         let bytes = sip_i::sent_request(self, self.paths[request.path].leg(side), method, request.content_type, bytes);
         let timers = &env.settings.timers;
-        let mut client = Client::new(env, number, method, side, flow, bytes.clone());
-        if let Purpose::Bridge { .. } = request.purpose {
+        let mut client = ClientTransaction::new(env, number, method, side, flow, bytes.clone());
+        if let RequestPurpose::Bridge { .. } = request.purpose {
             client.hurry(timers);
         }
         client.purpose = request.purpose;
@@ -87,9 +87,10 @@ impl Core {
         let (outline, transports) = (client.outline, client.transports);
         self.tx.clients.push(Box::new(client));
         // A node that takes over must use higher CSeq numbers than this one.
-        if self.paths[request.path].leg(side).dialog.ceiling() != reserved && request.purpose != Purpose::FireAndForget
+        if self.paths[request.path].leg(side).dialog.ceiling() != reserved
+            && request.purpose != RequestPurpose::FireAndForget
         {
-            self.out.push_back(Effect::Checkpoint(Point::C4));
+            self.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         // Connecting anyway would take seconds and report a misleading handshake failure.
         if !is_away || !self.seek(env.now.mono, number) {
@@ -99,9 +100,9 @@ impl Core {
     }
 
     /// Chooses the first transport of a request on a leg.
-    fn transports_on(&self, env: &Env<'_>, leg: &Leg, request: &[u8]) -> Transports {
+    fn transports_on(&self, env: &Env<'_>, leg: &Leg, request: &[u8]) -> TransportHistory {
         let trunk = self.trunk_of(leg).filter(|trunk| !leg.pinned && !trunk.registers());
-        Transports::new(env, trunk.map(|trunk| &**trunk), &leg.flow, request, false)
+        TransportHistory::new(env, trunk.map(|trunk| &**trunk), &leg.flow, request, false)
     }
 
     /// Creates the leg that a response to the INVITE of transaction `client` establishes.
@@ -116,7 +117,7 @@ impl Core {
         &mut self,
         env: &Env<'_>,
         (side, mut leg): (MediaSide, Leg),
-        (method, purpose): (Method, Purpose),
+        (method, purpose): (Method, RequestPurpose),
         credentials: Option<Box<Credentials>>,
     ) {
         let (number, flow) = (self.number(), leg.flow);
@@ -124,7 +125,7 @@ impl Core {
         Self::sign(env, &mut builder, Name::UserAgent);
         let bytes = trunk_rules::sent(self, builder.finish());
         let bytes = sip_i::sent_request(self, &leg, method, "", bytes);
-        let mut client = Client::new(env, number, method, side, flow, bytes.clone());
+        let mut client = ClientTransaction::new(env, number, method, side, flow, bytes.clone());
         (client.purpose, client.credentials, client.outline) = (purpose, credentials, client.outline.within());
         self.begin(client, bytes);
     }

@@ -1,12 +1,12 @@
 //! Flows from this node that take the place of another node's.
 
-use crate::context::{Env, Locals};
+use crate::context::{Env, LocalListeners};
 use sip::{Flow, Message};
 use std::net::SocketAddr;
 
 /// Returns a flow to the same remote address from a listener of this node. A flow through another node's socket, or
 /// between two calls, is returned unchanged.
-pub(crate) fn moved(flow: Flow, locals: &Locals) -> Flow {
+pub(crate) fn moved(flow: Flow, locals: &LocalListeners) -> Flow {
     if flow.edge != 0 || flow.is_between_calls() { flow } else { locals.flow_like(&flow, flow.remote) }
 }
 

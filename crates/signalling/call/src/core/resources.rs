@@ -1,7 +1,7 @@
 //! Resources that a call holds and must release on every code path: channels, ports and its open CDR.
 
-use crate::effect::{Effect, Wanted};
-use crate::input::{Hop, Refused};
+use crate::effect::{Effect, PortRequests};
+use crate::input::{ChannelRefusal, Hop};
 use routing::{BillTo, Target};
 use schema::{Name, Trunk};
 use smallvec::SmallVec;
@@ -141,8 +141,8 @@ impl Resources {
         &mut self,
         out: &mut VecDeque<Effect>,
         attempt: u32,
-        result: Result<SmallVec<[Hop; 1]>, Refused>,
-    ) -> Option<Result<GrantedHops, Refused>> {
+        result: Result<SmallVec<[Hop; 1]>, ChannelRefusal>,
+    ) -> Option<Result<GrantedHops, ChannelRefusal>> {
         let at = self.acquiring.iter().position(|(number, _, _)| *number == attempt)?;
         let (_, target, stale) = self.acquiring.remove(at);
         if result.is_ok() && stale {
@@ -155,7 +155,7 @@ impl Resources {
     }
 
     /// Requests relay ports.
-    pub(crate) fn anchor(&mut self, out: &mut VecDeque<Effect>, ports: Wanted) {
+    pub(crate) fn anchor(&mut self, out: &mut VecDeque<Effect>, ports: PortRequests) {
         self.anchoring = true;
         out.push_back(Effect::Anchor { ports });
     }
@@ -277,13 +277,13 @@ mod tests {
         let text = "[[trunk]]\nname = \"t\"\n[trunk.egress]\ngateways = [ { address = \"192.0.2.2\" } ]\n";
         let document = schema::Document::parse(&[("t.toml".into(), text.to_owned())]).expect("valid");
         let mut tables = Tables::default();
-        let change = tables.plan_change(&document, schema::Scope::Declare).expect("valid");
+        let change = tables.plan_change(&document, schema::ApplyScope::Declare).expect("valid");
         tables.apply(&change).expect("valid");
         tables.trunks()["t"].clone()
     }
 
     #[test]
-    fn a_channel_that_comes_too_late_goes_back_at_once() {
+    fn channel_granted_too_late_is_released_at_once() {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
         resources.await_egress(1, Target::Trunk(trunk()), None);
         resources.forget_acquiring(1);
@@ -294,14 +294,14 @@ mod tests {
     }
 
     #[test]
-    fn everything_is_given_back_once() {
+    fn every_resource_is_released_once() {
         let (mut resources, mut out) = (Resources::default(), VecDeque::new());
         resources.admit(&mut out, Target::Trunk(trunk()));
         resources.admitted(true);
         resources.await_egress(1, Target::Trunk(trunk()), None);
         assert!(resources.on_acquired(&mut out, 2, Ok(SmallVec::new())).is_none(), "never requested");
         assert!(resources.on_acquired(&mut out, 1, Ok(SmallVec::new())).is_some());
-        resources.anchor(&mut out, Wanted::new());
+        resources.anchor(&mut out, PortRequests::new());
         resources.anchored(true);
         assert!(!resources.is_balanced());
         out.clear();

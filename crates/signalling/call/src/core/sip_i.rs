@@ -5,14 +5,14 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
-use crate::core::trunk_rules::TooLarge;
+use crate::core::trunk_rules::TooLargeError;
 use crate::identity::asserted::{CallerDetails, asserted, wants_privacy};
 use crate::identity::source::Source;
 use bytes::Bytes;
-use isup::{Body, Kind, Parties, Redirection};
+use isup::{MessageType, Parties, Redirection, SplitBody};
 use schema::country::Country;
 use schema::{Identity, Isup, Notation, Trunk};
 use sip::addr::NameAddr;
@@ -24,19 +24,19 @@ use trunk::cause::q850_of_sip;
 use trunk::{Failure, translate};
 
 const NORMAL_CLEARING: u8 = 16;
-/// [`Status::acm`] for an ACM in an unreliable response.
-const UNRELIABLE: u16 = 1;
+/// [`IsupState::acm`] for an ACM in an unreliable response.
+const UNRELIABLE_ACM: u16 = 1;
 
 /// A call's use of ISUP.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Status {
+pub(crate) struct IsupState {
     /// This node has received ISUP in the call, so its responses need to be examined.
     is_used: bool,
     /// The [`fingerprint`] of the response that took the ACM to the caller; 0 before that.
     pub(crate) acm: u16,
 }
 
-impl Status {
+impl IsupState {
     /// The status of a call that is restored before its answer.
     pub(crate) fn restored(invite: &Message, acm: u32) -> Self {
         Self { is_used: isup::is_present(invite), acm: acm as u16 }
@@ -76,7 +76,7 @@ pub(crate) fn received_invite(
     env: &Env<'_>,
     source: &Source,
     invite: &Message,
-) -> Result<Option<Message>, TooLarge> {
+) -> Result<Option<Message>, TooLargeError> {
     if !isup::is_present(invite) {
         return Ok(None);
     }
@@ -94,7 +94,7 @@ pub(crate) fn received(
     env: &Env<'_>,
     message: &mut Message,
     attempt: Option<u32>,
-) -> Result<(), TooLarge> {
+) -> Result<(), TooLargeError> {
     let is_initial = core.caller.is_none() && message.method() == Method::Invite;
     if is_initial || !isup::is_present(message) {
         return Ok(());
@@ -109,8 +109,8 @@ pub(crate) fn received(
     Ok(())
 }
 
-fn read(env: &Env<'_>, from: Option<&Arc<Trunk>>, keeps: bool, message: &Message) -> Result<Message, TooLarge> {
-    let mut body = Body::of(message);
+fn read(env: &Env<'_>, from: Option<&Arc<Trunk>>, keeps: bool, message: &Message) -> Result<Message, TooLargeError> {
+    let mut body = SplitBody::of(message);
     let decoded = body.decode();
     let added = match (&decoded, from.filter(|trunk| trunk.is_trusted())) {
         (Some(Ok(decoded)), Some(trunk)) => {
@@ -122,7 +122,7 @@ fn read(env: &Env<'_>, from: Option<&Arc<Trunk>>, keeps: bool, message: &Message
     if !keeps || decoded == Some(Err(isup::Error::Malformed)) {
         body.set(None);
     }
-    let new = Message::parse(body.finish(&added)).map_err(|_| TooLarge)?;
+    let new = Message::parse(body.finish(&added)).map_err(|_| TooLargeError)?;
     let new = new.proven_by((!message.proven().is_empty()).then(|| message.proven().into()));
     Ok(match message.source() {
         Some(source) => new.from_source(source),
@@ -131,7 +131,7 @@ fn read(env: &Env<'_>, from: Option<&Arc<Trunk>>, keeps: bool, message: &Message
 }
 
 /// Gives a body the ISUP that its recipient needs. `make` turns the passed message, if any, into the one to send.
-fn settle(body: &mut Body<'_>, mode: Isup, make: impl FnOnce(Option<isup::Message>) -> Option<isup::Message>) {
+fn settle(body: &mut SplitBody<'_>, mode: Isup, make: impl FnOnce(Option<isup::Message>) -> Option<isup::Message>) {
     match (mode, body.decode()) {
         (Isup::Strip, _) => body.set(None),
         (Isup::Pass, None | Some(Err(_))) => {}
@@ -147,7 +147,7 @@ pub(crate) fn sent_invite(
     core: &Core,
     env: &Env<'_>,
     caller: &Caller,
-    attempt: &mut Try,
+    attempt: &mut CallAttempt,
     bytes: Bytes,
 ) -> Result<Bytes, Failure> {
     let to = if attempt.refuses_isup { Isup::Strip } else { mode(attempt.plan.target.trunk()) };
@@ -156,7 +156,7 @@ pub(crate) fn sent_invite(
         return Ok(bytes);
     }
     let invite = Message::parse(bytes).map_err(|_| Failure::Response { code: 513, q850: None })?;
-    let mut body = Body::of(&invite);
+    let mut body = SplitBody::of(&invite);
     if !passes(mode(caller.source.trunk()), to) {
         body.set(None);
     } else if let Some(original) = core.setup.invite.as_ref().filter(|original| invite.has_sdp() && !original.has_sdp())
@@ -175,7 +175,7 @@ pub(crate) fn sent_invite(
 fn initial_address(
     env: &Env<'_>,
     caller: &Caller,
-    attempt: &Try,
+    attempt: &CallAttempt,
     invite: &Message,
     passed: Option<isup::Message>,
 ) -> Option<isup::Message> {
@@ -237,7 +237,7 @@ pub(crate) fn sent_request(core: &Core, leg: &Leg, method: Method, content_type:
 /// Sets the ISUP of a finished request within a dialog, for a recipient with the mode `to`.
 pub(crate) fn request_for(to: Isup, bytes: Bytes) -> Bytes {
     let Ok(request) = Message::parse(bytes.clone()) else { return bytes };
-    let mut body = Body::of(&request);
+    let mut body = SplitBody::of(&request);
     if request.method() == Method::Bye {
         settle(&mut body, to, |passed| {
             let cause = cause_of(&request).or_else(|| passed.as_ref()?.cause()).unwrap_or(NORMAL_CLEARING);
@@ -262,7 +262,7 @@ pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Byte
     }
     let Some(request) = core.tx.server(server).and_then(|server| server.request.clone()) else { return bytes };
     let Ok(response) = Message::parse(bytes.clone()) else { return bytes };
-    let mut body = Body::of(&response);
+    let mut body = SplitBody::of(&response);
     let has_isup = isup::is_present(&request);
     if core.caller.as_ref().is_some_and(|caller| caller.server == server) {
         // Only a caller that has sent ISUP gets it in responses.
@@ -275,21 +275,27 @@ pub(crate) fn sent_response(core: &mut Core, server: u32, code: u16, bytes: Byte
         body.set(None);
     } else if request.method() == Method::Bye && code == 200 {
         // We answer a BYE ourselves, so there is no RLC to pass.
-        let is_due = to == Isup::Generate || matches!(Body::of(&request).decode(), Some(Ok(_)));
+        let is_due = to == Isup::Generate || matches!(SplitBody::of(&request).decode(), Some(Ok(_)));
         body.set(is_due.then(isup::Message::release_complete));
     }
     body.finish(&[])
 }
 
 /// The ISUP message for a response to the caller's INVITE.
-fn backward(status: &mut Status, to: Isup, response: &Message, passed: Option<isup::Message>) -> Option<isup::Message> {
-    let keeps_kind = to == Isup::Pass && passed.as_ref().is_some_and(|it| matches!(it.kind(), Kind::Cpg | Kind::Anm));
+fn backward(
+    status: &mut IsupState,
+    to: Isup,
+    response: &Message,
+    passed: Option<isup::Message>,
+) -> Option<isup::Message> {
+    let keeps_kind =
+        to == Isup::Pass && passed.as_ref().is_some_and(|it| matches!(it.kind(), MessageType::Cpg | MessageType::Anm));
     match response.code()? {
         // These end an early dialog or ask for another INVITE, but do not release the call.
         199 | 401 | 407 | 420..=422 => None,
         code @ ..199 => {
             let this = fingerprint(response);
-            let is_acm = !keeps_kind && (status.acm == 0 || (status.acm == this && this != UNRELIABLE));
+            let is_acm = !keeps_kind && (status.acm == 0 || (status.acm == this && this != UNRELIABLE_ACM));
             if is_acm {
                 status.acm = this;
             }
@@ -304,7 +310,7 @@ fn backward(status: &mut Status, to: Isup, response: &Message, passed: Option<is
 /// Identifies a reliable provisional response. Each retransmission of the callee's is forwarded separately, and must also
 /// have the ACM.
 fn fingerprint(response: &Message) -> u16 {
-    let Some(rseq) = response.get(Name::RSeq) else { return UNRELIABLE };
+    let Some(rseq) = response.get(Name::RSeq) else { return UNRELIABLE_ACM };
     let bytes = response.to_tag().unwrap_or("").bytes().chain(rseq.bytes());
     bytes.fold(0_u16, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte.into())) | 0x8000
 }

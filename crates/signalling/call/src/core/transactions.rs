@@ -2,9 +2,9 @@
 //! only reports events to the state machine.
 
 use crate::context::Env;
-use crate::core::attempt::Abandoned;
+use crate::core::attempt::AbandonedAttempt;
 use crate::core::credentials::Credentials;
-use crate::core::large::{self, Transports};
+use crate::core::large_requests::{self, TransportHistory};
 use crate::effect::{Effect, MediaSide};
 use crate::identity::source::Source;
 use bytes::Bytes;
@@ -13,7 +13,7 @@ use rustc_hash::FxHasher;
 use sip::transaction::{
     Action, AnswerRetransmit, ClientInvite, ClientNonInvite, ServerInvite, ServerNonInvite, Timers,
 };
-use sip::{Flow, Message, Method, Outline, Sent};
+use sip::{Flow, Message, Method, Outline, SentRequest};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::hash::{Hash as _, Hasher as _};
@@ -22,7 +22,7 @@ use std::time::Duration;
 
 /// A server transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct Server {
+pub(crate) struct ServerTransaction {
     /// The transaction's ID, unique within the call.
     pub(crate) id: u32,
     key: u64,
@@ -33,7 +33,7 @@ pub(crate) struct Server {
     pub(crate) to: Flow,
     /// The request, kept until its final response is built.
     pub(crate) request: Option<Arc<Message>>,
-    machine: Machine<ServerInvite, ServerNonInvite>,
+    machine: TransactionMachine<ServerInvite, ServerNonInvite>,
     /// A summary of the last response sent, which accompanies its send effects.
     pub(crate) outline: Outline,
     /// A failure response is still waiting for its ACK.
@@ -42,30 +42,30 @@ pub(crate) struct Server {
 
 /// The state machine of an INVITE transaction, or of any other (RFC 3261 §17).
 #[derive(Clone, Debug)]
-enum Machine<I, O> {
+enum TransactionMachine<I, O> {
     Invite(I),
     Other(O),
 }
 
-/// Calls a method that both kinds of [`Machine`] have.
+/// Calls a method that both kinds of [`TransactionMachine`] have.
 macro_rules! either {
     ($machine:expr, $($call:tt)+) => {
         match $machine {
-            Machine::Invite(machine) => machine.$($call)+,
-            Machine::Other(machine) => machine.$($call)+,
+            TransactionMachine::Invite(machine) => machine.$($call)+,
+            TransactionMachine::Other(machine) => machine.$($call)+,
         }
     };
 }
 
-impl Server {
+impl ServerTransaction {
     /// Creates the transaction for a new request.
     pub(crate) fn new(id: u32, side: MediaSide, to: Flow, request: Arc<Message>, timers: &Timers) -> Self {
         let method = request.method();
         let reliable = to.transport.is_reliable();
         let machine = if method == Method::Invite {
-            Machine::Invite(ServerInvite::new(reliable, timers))
+            TransactionMachine::Invite(ServerInvite::new(reliable, timers))
         } else {
-            Machine::Other(ServerNonInvite::new(reliable, timers))
+            TransactionMachine::Other(ServerNonInvite::new(reliable, timers))
         };
         let key = key_of(&request);
         let outline = Outline::response(method, 100, b"");
@@ -75,11 +75,11 @@ impl Server {
     /// Handles a retransmission of the request, or the ACK of its failure response.
     pub(crate) fn handle_request(&mut self, now: Instant, method: Method) -> Action {
         match &mut self.machine {
-            Machine::Invite(machine) => {
+            TransactionMachine::Invite(machine) => {
                 self.unacknowledged &= method != Method::Ack;
                 machine.handle_request(now, method)
             }
-            Machine::Other(machine) => machine.handle_request(),
+            TransactionMachine::Other(machine) => machine.handle_request(),
         }
     }
 
@@ -98,17 +98,17 @@ impl Server {
     }
 
     /// The retransmission of the 2xx that has just been sent, if the request is an INVITE.
-    pub(crate) fn await_ack(&self, env: &Env<'_>, bytes: Bytes, cseq: u32, late: Option<u32>) -> Option<Answer> {
+    pub(crate) fn await_ack(&self, env: &Env<'_>, bytes: Bytes, cseq: u32, late: Option<u32>) -> Option<UnackedAnswer> {
         let Self { method: Method::Invite, side, outline, to, .. } = *self else { return None };
         let machine = AnswerRetransmit::new(env.now.mono, bytes, cseq, &env.settings.timers);
-        Some(Answer { side, outline, to, machine, late })
+        Some(UnackedAnswer { side, outline, to, machine, late })
     }
 
     /// Whether no final response was sent.
     pub(crate) fn is_open(&self) -> bool {
         match &self.machine {
-            Machine::Invite(machine) => machine.is_proceeding(),
-            Machine::Other(machine) => machine.is_open(),
+            TransactionMachine::Invite(machine) => machine.is_proceeding(),
+            TransactionMachine::Other(machine) => machine.is_open(),
         }
     }
 
@@ -126,7 +126,7 @@ impl Server {
 
 /// The purpose of an outgoing request.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Purpose {
+pub(crate) enum RequestPurpose {
     /// The INVITE, or the out-of-dialog MESSAGE, of the current attempt.
     Setup,
     /// An INVITE that the call has given up on. A 2xx to it gets ACK and BYE.
@@ -156,7 +156,7 @@ pub(crate) enum Purpose {
     MediaRestart,
 }
 
-impl Purpose {
+impl RequestPurpose {
     /// Whether the request belongs to an answered call's dialogs, so that its result is irrelevant once the call ends.
     pub(crate) const fn is_within(self) -> bool {
         matches!(
@@ -172,7 +172,7 @@ impl Purpose {
 
 /// The cancellation state of an INVITE.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Cancelling {
+pub(crate) enum CancelState {
     /// Cancellation was not requested.
     No,
     /// Requested, but waiting for the first provisional response (RFC 3261 §9.1).
@@ -183,7 +183,7 @@ pub(crate) enum Cancelling {
 
 /// The ACK of a 2xx, resent for each retransmission of that 2xx.
 #[derive(Clone, Debug)]
-pub(crate) struct Acked {
+pub(crate) struct SentAck {
     pub(crate) tag: Box<str>,
     pub(crate) ack: Bytes,
     pub(crate) outline: Outline,
@@ -195,7 +195,7 @@ pub(crate) struct Acked {
 /// The state of resending one unanswered request over alternative flows (`core/recovery.rs`). Kept until the first
 /// response.
 #[derive(Clone, Debug)]
-pub(crate) struct Recovery {
+pub(crate) struct FlowRecovery {
     /// The request's recipient, if it can be found by its registration.
     pub(crate) party: Option<Source>,
     /// Flows that were not tried yet, best first.
@@ -211,7 +211,7 @@ pub(crate) struct Recovery {
     pub(crate) searches_until: Instant,
 }
 
-impl Recovery {
+impl FlowRecovery {
     pub(crate) fn next_fallback(&mut self) -> Option<Flow> {
         let flow = (!self.fallbacks.is_empty()).then(|| self.fallbacks.remove(0))?;
         self.tried.push(flow);
@@ -221,27 +221,27 @@ impl Recovery {
 
 /// A client transaction.
 #[derive(Clone, Debug)]
-pub(crate) struct Client {
+pub(crate) struct ClientTransaction {
     /// The transaction's ID, unique within the call. It also identifies the transaction's send effects.
     pub(crate) id: u32,
     /// The branch suffix: the transaction's own number or, for a CANCEL, that of its INVITE.
     pub(crate) branch: u32,
     pub(crate) method: Method,
-    pub(crate) purpose: Purpose,
+    pub(crate) purpose: RequestPurpose,
     /// The leg that the request was sent on.
     pub(crate) side: MediaSide,
     pub(crate) to: Flow,
-    pub(crate) transports: Transports,
+    pub(crate) transports: TransportHistory,
     /// The attempt that the request belongs to.
     pub(crate) attempt: u32,
     /// Summary of the request.
     pub(crate) outline: Outline,
     /// The request, if it is an INVITE. Kept for creating dialogs.
-    pub(crate) request: Option<Sent>,
+    pub(crate) request: Option<SentRequest>,
     /// The To tag of the accepted 2xx.
     pub(crate) won: Option<Box<str>>,
-    pub(crate) acked: SmallVec<[Acked; 1]>,
-    pub(crate) cancelling: Cancelling,
+    pub(crate) acked: SmallVec<[SentAck; 1]>,
+    pub(crate) cancelling: CancelState,
     /// The Reason header values for the CANCEL, one per line.
     pub(crate) reason: Option<Box<str>>,
     /// The request went to a registered contact, which may be behind NAT.
@@ -251,38 +251,41 @@ pub(crate) struct Client {
     /// Credentials for answering challenges; `None` if we have no password.
     pub(crate) credentials: Option<Box<Credentials>>,
     /// Alternative flows to the recipient, kept until the first response.
-    pub(crate) recovery: Option<Box<Recovery>>,
+    pub(crate) recovery: Option<Box<FlowRecovery>>,
     /// For an abandoned INVITE to a carrier that charges us: its attempt, kept unless it fails, so that a late
     /// answer still gets a CDR.
-    pub(crate) abandoned: Option<Box<Abandoned>>,
-    machine: Machine<ClientInvite, ClientNonInvite>,
+    pub(crate) abandoned: Option<Box<AbandonedAttempt>>,
+    machine: TransactionMachine<ClientInvite, ClientNonInvite>,
     answered: bool,
 }
 
-impl Client {
+impl ClientTransaction {
     /// Creates the transaction for a request that is sent now.
     pub(crate) fn new(env: &Env<'_>, id: u32, method: Method, side: MediaSide, to: Flow, bytes: Bytes) -> Self {
         let (now, is_reliable, timers) = (env.now.mono, to.transport.is_reliable(), &env.settings.timers);
         let outline = Outline::request(method, &bytes);
         let (request, machine) = if method == Method::Invite {
-            (Sent::of(bytes.clone()), Machine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)))
+            (
+                SentRequest::of(bytes.clone()),
+                TransactionMachine::Invite(ClientInvite::new(now, bytes, is_reliable, timers)),
+            )
         } else {
-            (None, Machine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
+            (None, TransactionMachine::Other(ClientNonInvite::new(now, bytes, is_reliable, timers)))
         };
         Self {
             id,
             branch: id,
             method,
-            purpose: Purpose::FireAndForget,
+            purpose: RequestPurpose::FireAndForget,
             side,
             to,
-            transports: Transports::default(),
+            transports: TransportHistory::default(),
             attempt: 0,
             outline,
             request,
             won: None,
             acked: SmallVec::new(),
-            cancelling: Cancelling::No,
+            cancelling: CancelState::No,
             reason: None,
             roams: false,
             is_sip_i: false,
@@ -296,7 +299,8 @@ impl Client {
 
     /// Whether this is a pending re-INVITE. The INVITE of a transfer or to a recorder belongs to another dialog.
     pub(crate) fn is_reinviting(&self) -> bool {
-        let is_apart = matches!(self.purpose, Purpose::Abandoned | Purpose::Setup | Purpose::Siprec);
+        let is_apart =
+            matches!(self.purpose, RequestPurpose::Abandoned | RequestPurpose::Setup | RequestPurpose::Siprec);
         self.method == Method::Invite && !is_apart && self.is_needed()
     }
 
@@ -304,8 +308,8 @@ impl Client {
     /// dialog (RFC 3261 §12.2.1.2), so our failure response must arrive earlier.
     pub(crate) fn hurry(&mut self, timers: &Timers) {
         match &mut self.machine {
-            Machine::Invite(_) => {}
-            Machine::Other(machine) => machine.hurry(timers.t2()),
+            TransactionMachine::Invite(_) => {}
+            TransactionMachine::Other(machine) => machine.hurry(timers.t2()),
         }
     }
 
@@ -318,9 +322,9 @@ impl Client {
     /// machine. That excludes the setup INVITE, whose failures call setup handles, and abandoned requests. A CANCEL is
     /// never resubmitted (RFC 3261 §22.1).
     pub(crate) fn repeatable(&self) -> Option<Bytes> {
-        let is_setup = self.purpose == Purpose::Setup && self.method == Method::Invite;
-        let apart = is_setup || self.purpose == Purpose::Abandoned || self.method == Method::Cancel;
-        if apart || self.cancelling != Cancelling::No {
+        let is_setup = self.purpose == RequestPurpose::Setup && self.method == Method::Invite;
+        let apart = is_setup || self.purpose == RequestPurpose::Abandoned || self.method == Method::Cancel;
+        if apart || self.cancelling != CancelState::No {
             return None;
         }
         self.sent()
@@ -329,8 +333,8 @@ impl Client {
     /// The serialised request, while it may still need retransmission.
     pub(crate) fn sent(&self) -> Option<Bytes> {
         match &self.machine {
-            Machine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
-            Machine::Other(machine) => machine.request().cloned(),
+            TransactionMachine::Invite(_) => self.request.as_ref().map(|request| request.bytes().clone()),
+            TransactionMachine::Other(machine) => machine.request().cloned(),
         }
     }
 
@@ -338,8 +342,8 @@ impl Client {
         let code = response.code().unwrap_or(0);
         self.answered |= code >= 200;
         match &mut self.machine {
-            Machine::Invite(machine) => machine.handle_response(now, response),
-            Machine::Other(machine) => machine.handle_response(now, code),
+            TransactionMachine::Invite(machine) => machine.handle_response(now, response),
+            TransactionMachine::Other(machine) => machine.handle_response(now, code),
         }
     }
 
@@ -351,16 +355,16 @@ impl Client {
     /// Builds the CANCEL, if it may be sent now.
     pub(crate) fn cancel(&mut self, now: Instant) -> Option<Bytes> {
         match &mut self.machine {
-            Machine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
-            Machine::Other(_) => None,
+            TransactionMachine::Invite(machine) => machine.cancel(now, self.reason.as_deref()),
+            TransactionMachine::Other(_) => None,
         }
     }
 
     /// Whether no response has been received.
     pub(crate) fn is_calling(&self) -> bool {
         match &self.machine {
-            Machine::Invite(machine) => machine.is_calling(),
-            Machine::Other(machine) => !machine.is_answered(),
+            TransactionMachine::Invite(machine) => machine.is_calling(),
+            TransactionMachine::Other(machine) => !machine.is_answered(),
         }
     }
 
@@ -387,7 +391,7 @@ impl Client {
 
 /// Our 2xx to an INVITE, retransmitted until its ACK arrives.
 #[derive(Clone, Debug)]
-pub(crate) struct Answer {
+pub(crate) struct UnackedAnswer {
     pub(crate) side: MediaSide,
     pub(crate) outline: Outline,
     pub(crate) to: Flow,
@@ -400,28 +404,28 @@ pub(crate) struct Answer {
 /// All transactions of a call.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Transactions {
-    pub(crate) servers: SmallVec<[Box<Server>; 2]>,
-    pub(crate) clients: SmallVec<[Box<Client>; 2]>,
-    pub(crate) answers: SmallVec<[Box<Answer>; 1]>,
+    pub(crate) servers: SmallVec<[Box<ServerTransaction>; 2]>,
+    pub(crate) clients: SmallVec<[Box<ClientTransaction>; 2]>,
+    pub(crate) answers: SmallVec<[Box<UnackedAnswer>; 1]>,
 }
 
 impl Transactions {
     /// The server transaction of this `method` to which a request belongs or, as an ACK or CANCEL, refers.
-    pub(crate) fn server_of(&mut self, request: &Message, method: Method) -> Option<&mut Server> {
+    pub(crate) fn server_of(&mut self, request: &Message, method: Method) -> Option<&mut ServerTransaction> {
         let key = key_of(request);
         self.servers.iter_mut().find(|server| server.key == key && server.method == method).map(|server| &mut **server)
     }
 
-    pub(crate) fn server(&mut self, id: u32) -> Option<&mut Server> {
+    pub(crate) fn server(&mut self, id: u32) -> Option<&mut ServerTransaction> {
         self.servers.iter_mut().find(|server| server.id == id).map(|server| &mut **server)
     }
 
-    pub(crate) fn client(&mut self, id: u32) -> Option<&mut Client> {
+    pub(crate) fn client(&mut self, id: u32) -> Option<&mut ClientTransaction> {
         self.clients.iter_mut().find(|client| client.id == id).map(|client| &mut **client)
     }
 
     /// Our 2xx to the party on `side`, while it waits for its ACK.
-    pub(crate) fn unacknowledged(&self, side: MediaSide) -> Option<&Answer> {
+    pub(crate) fn unacknowledged(&self, side: MediaSide) -> Option<&UnackedAnswer> {
         self.answers.iter().find(|answer| answer.side == side && !answer.machine.is_over()).map(|answer| &**answer)
     }
 
@@ -434,16 +438,16 @@ impl Transactions {
         else {
             return;
         };
-        client.request = client.request.as_ref().map(Sent::condensed);
+        client.request = client.request.as_ref().map(SentRequest::condensed);
     }
 
     /// The client transaction that a response belongs to. The two copies of a large request may each have one.
-    pub(crate) fn client_of(&mut self, branch: u32, response: &Message) -> Option<&mut Client> {
+    pub(crate) fn client_of(&mut self, branch: u32, response: &Message) -> Option<&mut ClientTransaction> {
         let method = response.method();
         let mut found = self.clients.iter_mut().filter(|client| client.branch == branch && client.method == method);
         let first = found.next()?;
-        let is_tcp = |client: &Client| client.transports.is_tcp() || client.to.transport.is_reliable();
-        Some(&mut **found.find(|second| is_tcp(second) == large::is_over_tcp(response)).unwrap_or(first))
+        let is_tcp = |client: &ClientTransaction| client.transports.is_tcp() || client.to.transport.is_reliable();
+        Some(&mut **found.find(|second| is_tcp(second) == large_requests::is_over_tcp(response)).unwrap_or(first))
     }
 
     /// Resends a request with a new branch but the same transaction ID, so the code waiting for the response is
@@ -452,14 +456,18 @@ impl Transactions {
     pub(crate) fn renew(&mut self, env: &Env<'_>, id: u32, (branch, spare): (u32, u32), bytes: Bytes) {
         let Some(former) = self.client(id) else { return };
         let (method, side, to) = (former.method, former.side, former.to);
-        let next = Client::new(env, id, method, side, to, bytes);
+        let next = ClientTransaction::new(env, id, method, side, to, bytes);
         let credentials = former.credentials.take();
         let (purpose, attempt, roams) = (former.purpose, former.attempt, former.roams);
         let outline = Outline { is_within: former.outline.is_within, ..next.outline.proving(true) };
-        let next = Client { branch, purpose, attempt, outline, roams, credentials, ..next };
+        let next = ClientTransaction { branch, purpose, attempt, outline, roams, credentials, ..next };
         let former = std::mem::replace(former, next);
         if method == Method::Invite {
-            self.clients.push(Box::new(Client { id: spare, purpose: Purpose::FireAndForget, ..former }));
+            self.clients.push(Box::new(ClientTransaction {
+                id: spare,
+                purpose: RequestPurpose::FireAndForget,
+                ..former
+            }));
         }
     }
 
@@ -487,7 +495,7 @@ impl Transactions {
             let tries_tcp = matches!(action, Action::Send(_)) && it.transports.retransmits(&it.to);
             silent.extend(has_expired(out, action, it.outline, it.to, it.id).then_some(it.id));
             if tries_tcp {
-                out.extend(it.sent().map(|request| large::tcp_copy(it.outline, &request, it.to, it.id)));
+                out.extend(it.sent().map(|request| large_requests::tcp_copy(it.outline, &request, it.to, it.id)));
             }
         }
         for it in &mut self.answers {
@@ -506,7 +514,7 @@ impl Transactions {
     /// Drops the non-INVITE client transactions of an ended call, keeping only the transactions that answer
     /// retransmissions.
     pub(crate) fn rest(&mut self) {
-        self.clients.retain(|client| matches!(client.machine, Machine::Invite(_)));
+        self.clients.retain(|client| matches!(client.machine, TransactionMachine::Invite(_)));
         self.shrink();
     }
 

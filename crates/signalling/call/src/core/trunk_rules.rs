@@ -5,16 +5,16 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::SIDES;
 use crate::identity::source::{Source, trunk_named};
 use crate::note::Note;
 use crate::record::RecordedHeader;
-use crate::rewriting::{Original, headers_of, username};
+use crate::rewriting::{OriginalMessage, headers_of, username};
 use crate::stored::{CheckpointExtension, RuledLeg};
 use bytes::Bytes;
-use rules::{Acted, Header, Number, Phase, Rules, Scope, Status, Variable};
+use rules::{AppliedRule, Header, NumberField, Phase, Rules, Scope, Status, Variable};
 use schema::Trunk;
 use sip::{Builder, Flow, Message, Name};
 use std::borrow::Cow;
@@ -22,11 +22,11 @@ use std::sync::Arc;
 use trunk::{Failure, translate};
 
 /// The most headers that are recorded for the caller, and for each attempt.
-const MOST_RECORDED: usize = 8;
+const MAX_RECORDED_HEADERS: usize = 8;
 /// The length in bytes at which the name and value of a recorded header are cut.
-const LONGEST_RECORDED: usize = 256;
+const MAX_RECORDED_HEADER_BYTES: usize = 256;
 /// The phases of the rules that outlast call setup.
-const WHOLE_CALL: &[Phase] = &[Phase::Sent, Phase::Received];
+const WHOLE_CALL_PHASES: &[Phase] = &[Phase::Sent, Phase::Received];
 
 /// What a call keeps for its trunks' rules. Most calls have none.
 #[derive(Clone, Debug, Default)]
@@ -97,17 +97,17 @@ pub(crate) struct LegRules {
 }
 
 /// A rewritten message would exceed the limits of a SIP message.
-pub(crate) struct TooLarge;
+pub(crate) struct TooLargeError;
 
 impl LegRules {
     /// The rules for the leg of `attempt`, or else for the caller's; `None` if there are none for these phases.
-    fn of(caller: &Caller, attempt: Option<&Try>, phases: &[Phase]) -> Option<Self> {
+    fn of(caller: &Caller, attempt: Option<&CallAttempt>, phases: &[Phase]) -> Option<Self> {
         let (trunk, number, call_id) = match attempt {
             Some(attempt) => (attempt.plan.target.trunk()?, attempt.number.max(1), &*attempt.call_id),
             None => (caller.source.trunk()?, 0, &*caller.call_id),
         };
         rules_of(trunk, number).filter(|rules| rules.has_message_rules(phases))?;
-        let payer = attempt.and_then(Try::bill_to).map(|payer| payer.account.to_string());
+        let payer = attempt.and_then(CallAttempt::bill_to).map(|payer| payer.account.to_string());
         let leg = RuledLeg {
             call_id: call_id.into(),
             trunk: trunk.name.to_string(),
@@ -138,7 +138,7 @@ impl LegRules {
             is_failure: message.code().is_some_and(|code| code >= 300),
             ..scope
         };
-        let original = Original::new(message);
+        let original = OriginalMessage::new(message);
         let old = original.draft();
         let mut new = old.clone();
         let outcome = rules.apply(&scope, &mut new, &|variable| match variable {
@@ -176,8 +176,8 @@ fn rules_of(trunk: &Trunk, attempt: u32) -> Option<&Rules> {
     (!rules.is_empty()).then_some(rules)
 }
 
-fn note(core: &mut Core, trunk: &Trunk, attempt: u32, acted: impl IntoIterator<Item = Acted>) {
-    for Acted { rule, what } in acted {
+fn note(core: &mut Core, trunk: &Trunk, attempt: u32, acted: impl IntoIterator<Item = AppliedRule>) {
+    for AppliedRule { rule, what } in acted {
         core.note(Note::Rule { attempt, trunk: trunk.name.clone(), rule, what });
     }
 }
@@ -195,8 +195,8 @@ fn map(core: &mut Core, trunk: &Trunk, attempt: u32, response: &Message) -> Opti
 }
 
 /// Keeps the rules of a new leg if they apply to the whole call, and drops those of the legs that have ended.
-pub(crate) fn begin_leg(core: &mut Core, caller: &Caller, attempt: Option<&Try>) {
-    let Some(new) = LegRules::of(caller, attempt, WHOLE_CALL) else { return };
+pub(crate) fn begin_leg(core: &mut Core, caller: &Caller, attempt: Option<&CallAttempt>) {
+    let Some(new) = LegRules::of(caller, attempt, WHOLE_CALL_PHASES) else { return };
     let mut state = core.rules.take().unwrap_or_default();
     state.legs.retain(|known| core.uses_call_id(&known.leg.call_id));
     if state.legs.iter().all(|known| known.leg.call_id != new.leg.call_id) {
@@ -207,10 +207,10 @@ pub(crate) fn begin_leg(core: &mut Core, caller: &Caller, attempt: Option<&Try>)
 
 /// Keeps a header for the CDR. A later line replaces an earlier one of the same name.
 fn record(recorded: &mut Vec<RecordedHeader>, attempt: u32, header: &Header<'_>) {
-    let cut = |text: &str| text[..text.floor_char_boundary(LONGEST_RECORDED)].to_owned();
+    let cut = |text: &str| text[..text.floor_char_boundary(MAX_RECORDED_HEADER_BYTES)].to_owned();
     let name = cut(header.name).to_ascii_lowercase();
     recorded.retain(|known| known.attempt != attempt || known.name != name);
-    if recorded.iter().filter(|known| known.attempt == attempt).count() < MOST_RECORDED {
+    if recorded.iter().filter(|known| known.attempt == attempt).count() < MAX_RECORDED_HEADERS {
         recorded.push(RecordedHeader { attempt, name, value: cut(&header.value) });
     }
 }
@@ -220,12 +220,16 @@ fn record(recorded: &mut Vec<RecordedHeader>, attempt: u32, header: &Header<'_>)
 ///
 /// # Errors
 /// Fails if the result is too large. The original INVITE must not be used instead, because it has unwanted headers.
-pub(crate) fn received_invite(core: &mut Core, caller: &Caller, invite: &Message) -> Result<Option<Message>, TooLarge> {
+pub(crate) fn received_invite(
+    core: &mut Core,
+    caller: &Caller,
+    invite: &Message,
+) -> Result<Option<Message>, TooLargeError> {
     let phases = &[Phase::Invite, Phase::Received];
     let Some(leg) = LegRules::of(caller, None, phases) else { return Ok(None) };
     let scope = Scope { keeps_uri: caller.emergency, ..scope(phases) };
     let Some(bytes) = leg.rewrite(core, invite, scope) else { return Ok(None) };
-    Message::parse(bytes).map(|new| Some(new.from_source(caller.flow.remote))).map_err(|_| TooLarge)
+    Message::parse(bytes).map(|new| Some(new.from_source(caller.flow.remote))).map_err(|_| TooLargeError)
 }
 
 /// Begins the leg of a party that joins with Replaces, and returns its INVITE if the rules change it.
@@ -245,7 +249,7 @@ pub(crate) fn received_replacement(
 pub(crate) fn note_received_numbers(core: &mut Core, view: &routing::View, caller: &Caller) {
     let Some((trunk, rules)) = caller.source.trunk().and_then(|it| Some((it, rules_of(it, 0)?))) else { return };
     let called = translate::called_by_rule(view, caller.source.origin(), &caller.called_in);
-    let shown = rules.number(Number::Caller, &caller.caller_in);
+    let shown = rules.number(NumberField::Caller, &caller.caller_in);
     note(core, trunk, 0, called.into_iter().chain(shown).map(|(_, acted)| acted));
 }
 
@@ -253,7 +257,12 @@ pub(crate) fn note_received_numbers(core: &mut Core, view: &routing::View, calle
 ///
 /// # Errors
 /// Fails the attempt if the INVITE is too large to be checked.
-pub(crate) fn sent_invite(core: &mut Core, caller: &Caller, attempt: &mut Try, bytes: Bytes) -> Result<Bytes, Failure> {
+pub(crate) fn sent_invite(
+    core: &mut Core,
+    caller: &Caller,
+    attempt: &mut CallAttempt,
+    bytes: Bytes,
+) -> Result<Bytes, Failure> {
     let Some(trunk) = attempt.plan.target.trunk().filter(|it| rules_of(it, 1).is_some()) else { return Ok(bytes) };
     note(core, trunk, attempt.number.max(1), std::mem::take(&mut attempt.renumbered));
     begin_leg(core, caller, Some(attempt));
@@ -264,7 +273,11 @@ pub(crate) fn sent_invite(core: &mut Core, caller: &Caller, attempt: &mut Try, b
 }
 
 /// A number as an attempt's trunk gets it, with the rule that rewrote it.
-pub(crate) fn sent_number<'n>(attempt: &Try, which: Number, number: Cow<'n, str>) -> (Cow<'n, str>, Option<Acted>) {
+pub(crate) fn sent_number<'n>(
+    attempt: &CallAttempt,
+    which: NumberField,
+    number: Cow<'n, str>,
+) -> (Cow<'n, str>, Option<AppliedRule>) {
     match attempt.egress().and_then(|egress| egress.rules.number(which, &number)) {
         Some((new, acted)) => (new.into(), Some(acted)),
         None => (number, None),
@@ -272,14 +285,14 @@ pub(crate) fn sent_number<'n>(attempt: &Try, which: Number, number: Cow<'n, str>
 }
 
 /// Applies the egress rules to a response to an attempt's INVITE; `None` if it is unchanged.
-pub(crate) fn received_response(core: &mut Core, attempt: &Try, response: &Message) -> Option<Message> {
+pub(crate) fn received_response(core: &mut Core, attempt: &CallAttempt, response: &Message) -> Option<Message> {
     let phases = &[Phase::Responses, Phase::Received];
     let leg = LegRules::of(core.caller.as_ref()?, Some(attempt), phases)?;
     Message::parse(leg.rewrite(core, response, scope(phases))?).ok()
 }
 
 /// Maps the callee's failure response by the egress rules; `None` if no rule matches.
-pub(crate) fn received_failure(core: &mut Core, attempt: &Try, response: &Message) -> Option<Message> {
+pub(crate) fn received_failure(core: &mut Core, attempt: &CallAttempt, response: &Message) -> Option<Message> {
     Message::parse(map(core, attempt.plan.target.trunk()?, attempt.number.max(1), response)?.1).ok()
 }
 

@@ -1,7 +1,7 @@
 //! What differs in a call from or to an account of the kind `carrier`: failover and loop detection.
 
 use super::Core;
-use super::attempt::Try;
+use super::attempt::CallAttempt;
 use crate::context::Env;
 use crate::loops::LoopVerdict;
 use primitives::splitmix::mix;
@@ -32,9 +32,9 @@ impl Core {
     }
 
     /// Whether a failure is a wholesale vendor's own refusal. A trunk with its own `reroute` list has none.
-    pub(crate) fn is_vendor_refusal(&self, env: &Env<'_>, attempt: &Try, failure: Failure) -> bool {
+    pub(crate) fn is_vendor_refusal(&self, env: &Env<'_>, attempt: &CallAttempt, failure: Failure) -> bool {
         self.is_wholesale(env, &attempt.plan)
-            && attempt.egress().is_none_or(|it| it.reroute == Egress::REROUTE)
+            && attempt.egress().is_none_or(|it| it.reroute == Egress::DEFAULT_REROUTE_CODES)
             && failure.is_vendor_refusal(attempt.rang)
     }
 
@@ -61,7 +61,7 @@ impl Core {
     }
 
     /// Tells loop detection that `attempt` is about to be sent.
-    pub(crate) fn track_attempt(&self, env: &Env<'_>, attempt: &Try) {
+    pub(crate) fn track_attempt(&self, env: &Env<'_>, attempt: &CallAttempt) {
         if let Some(caller) = self.caller.as_ref().filter(|_| self.is_wholesale(env, &attempt.plan)) {
             let CustomerId(customer) = caller.source.origin().customer();
             let (numbers, trunk, is_suspected) =

@@ -2,10 +2,10 @@
 //! §13.2.2.4).
 
 use crate::context::Env;
-use crate::core::event::About;
-use crate::core::large;
+use crate::core::event::RequestRef;
+use crate::core::large_requests;
 use crate::core::sip_i;
-use crate::core::transactions::{Cancelling, Client, Purpose};
+use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
 use crate::core::{Core, trunk_rules};
 use crate::dialog::ack;
 use sip::{Message, Method, Name};
@@ -13,7 +13,7 @@ use sip::{Message, Method, Name};
 /// Abandons an INVITE. Sends CANCEL now, or once a provisional response allows it.
 pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
     let Some(entry) = core.tx.client(client) else { return };
-    entry.purpose = Purpose::Abandoned;
+    entry.purpose = RequestPurpose::Abandoned;
     let attempt = entry.attempt;
     // Release the channel at once if the peer has not responded at all.
     if entry.is_calling() {
@@ -27,20 +27,20 @@ pub(crate) fn give_up(core: &mut Core, env: &Env<'_>, client: u32, reason: Optio
 pub(crate) fn send_cancel(core: &mut Core, env: &Env<'_>, client: u32, reason: Option<&str>) {
     let id = core.number();
     let Some(entry) = core.tx.client(client) else { return };
-    if entry.cancelling == Cancelling::Sent {
+    if entry.cancelling == CancelState::Sent {
         return;
     }
-    entry.cancelling = Cancelling::Wanted;
+    entry.cancelling = CancelState::Wanted;
     entry.reason = reason.map(Box::from).or_else(|| entry.reason.take());
     let Some(bytes) = entry.cancel(env.now.mono) else { return };
-    entry.cancelling = Cancelling::Sent;
+    entry.cancelling = CancelState::Sent;
     let (to, side, branch, transports) = (entry.to, entry.side, entry.branch, entry.transports);
     let bytes = trunk_rules::sent(core, bytes);
     // A CANCEL takes the transport of its INVITE (RFC 3261 §9.1), which a node that has taken over does not know.
-    let (bytes, to) = if transports.is_tcp() { large::over_tcp(&bytes, to) } else { (bytes, to) };
-    let mut cancel = Client::new(env, id, Method::Cancel, side, to, bytes.clone());
+    let (bytes, to) = if transports.is_tcp() { large_requests::over_tcp(&bytes, to) } else { (bytes, to) };
+    let mut cancel = ClientTransaction::new(env, id, Method::Cancel, side, to, bytes.clone());
     cancel.branch = branch;
-    core.out.extend(transports.is_undecided().then(|| large::tcp_copy(cancel.outline, &bytes, to, 0)));
+    core.out.extend(transports.is_undecided().then(|| large_requests::tcp_copy(cancel.outline, &bytes, to, 0)));
     core.begin(cancel, bytes);
 }
 
@@ -54,14 +54,14 @@ pub(crate) fn of_duplicate(core: &mut Core, env: &Env<'_>, client: u32, response
     if code < 300 && (is_known || first.outline.is_within || (code >= 200 && first.won.is_some())) {
         return Some(client);
     }
-    let mut second = Client::new(env, id, Method::Invite, first.side, first.to, first.sent()?);
-    (second.branch, second.purpose, second.outline) = (first.branch, Purpose::Abandoned, first.outline);
+    let mut second = ClientTransaction::new(env, id, Method::Invite, first.side, first.to, first.sent()?);
+    (second.branch, second.purpose, second.outline) = (first.branch, RequestPurpose::Abandoned, first.outline);
     (second.transports, second.credentials) = (first.transports.of_duplicate(), first.credentials.clone());
     core.tx.clients.push(Box::new(second));
     Some(id)
 }
 
-pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: About, message: &Message) {
+pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, about: RequestRef, message: &Message) {
     let code = message.code().unwrap_or(0);
     if code < 200 {
         return send_cancel(core, env, about.client, None);
@@ -90,7 +90,7 @@ pub(crate) fn end_fork(core: &mut Core, env: &Env<'_>, client: u32, message: &Me
     let bye = leg.dialog.request(Method::Bye, core.via(env, &leg.flow, number), None, env.settings.max_forwards);
     let bye = trunk_rules::sent(core, bye.header(Name::Reason, "SIP;cause=487").finish());
     let bye = if is_sip_i { sip_i::request_for(schema::Isup::Generate, bye) } else { bye };
-    let mut teardown = Client::new(env, number, Method::Bye, side, leg.flow, bye.clone());
+    let mut teardown = ClientTransaction::new(env, number, Method::Bye, side, leg.flow, bye.clone());
     teardown.credentials = credentials;
     core.begin(teardown, bye);
 }

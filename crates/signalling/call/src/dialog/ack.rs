@@ -2,12 +2,12 @@
 
 use crate::context::Env;
 use crate::core::leg::Leg;
-use crate::core::transactions::Acked;
+use crate::core::transactions::SentAck;
 use crate::core::{Core, sip_i, trunk_rules};
 use crate::effect::{Effect, MediaSide};
 use bytes::Bytes;
 use sip::uri::Uri;
-use sip::{Method, Name, Outline, Sent};
+use sip::{Method, Name, Outline, SentRequest};
 
 /// Acknowledges the 2xx of an INVITE of ours, with the SDP answer to a late offer if there is one.
 pub(crate) fn acknowledge(core: &mut Core, env: &Env<'_>, client: u32, path: usize, sdp: &[u8]) {
@@ -24,21 +24,21 @@ pub(crate) fn acknowledge_on(core: &mut Core, env: &Env<'_>, client: u32, leg: &
 }
 
 /// Builds the ACK with the branch `number`. It repeats the INVITE's credentials (RFC 3261 §13.2.2.4).
-fn build(core: &Core, env: &Env<'_>, (client, number): (u32, u32), leg: &Leg, sdp: &[u8]) -> Option<Acked> {
+fn build(core: &Core, env: &Env<'_>, (client, number): (u32, u32), leg: &Leg, sdp: &[u8]) -> Option<SentAck> {
     let client = core.tx.clients.iter().find(|entry| entry.id == client)?;
-    let seq = client.request.as_ref().map_or(1, Sent::number);
+    let seq = client.request.as_ref().map_or(1, SentRequest::number);
     let mut ack = leg.dialog.ack(seq, core.via(env, &leg.flow, number), env.settings.max_forwards);
     let proves = client.credentials.as_ref().is_some_and(|credentials| credentials.is_given());
-    if let Some(invite) = client.request.as_ref().filter(|_| proves).and_then(Sent::message) {
+    if let Some(invite) = client.request.as_ref().filter(|_| proves).and_then(SentRequest::message) {
         ack.copy_ref(&invite, &[Name::Authorization, Name::ProxyAuthorization]);
     }
     let ack = ack.finish_with("application/sdp", sdp);
     let outline = Outline::request(Method::Ack, &ack).proving(proves);
-    Some(Acked { tag: leg.dialog.remote_tag().into(), ack, outline, to: leg.flow, repeated: 0 })
+    Some(SentAck { tag: leg.dialog.remote_tag().into(), ack, outline, to: leg.flow, repeated: 0 })
 }
 
-fn send(core: &mut Core, client: u32, acked: Option<Acked>) {
-    let acked = acked.map(|acked| Acked { ack: trunk_rules::sent(core, acked.ack), ..acked });
+fn send(core: &mut Core, client: u32, acked: Option<SentAck>) {
+    let acked = acked.map(|acked| SentAck { ack: trunk_rules::sent(core, acked.ack), ..acked });
     let (Some(client), Some(acked)) = (core.tx.client(client), acked) else { return };
     core.out.push_back(Effect::Send { bytes: acked.ack.clone(), to: acked.to, mark: 0, outline: acked.outline });
     client.won.get_or_insert_with(|| acked.tag.clone());

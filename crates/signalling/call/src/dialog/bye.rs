@@ -1,7 +1,7 @@
 //! Ending a dialog: sends BYE with its reason, and ends the requests still pending between the parties.
 
 use crate::context::Env;
-use crate::core::transactions::{Cancelling, Purpose, Server};
+use crate::core::transactions::{CancelState, RequestPurpose, ServerTransaction};
 use crate::core::{Core, Request};
 use crate::effect::MediaSide;
 use crate::message::body;
@@ -42,7 +42,7 @@ impl Core {
         };
         let (content_type, body) =
             passed.as_ref().map_or(("", Cow::Borrowed(&b""[..])), |(message, _)| body::dress(message, None));
-        let request = Request { content_type, ..Request::new(env, "BYE", Purpose::FireAndForget, &body) };
+        let request = Request { content_type, ..Request::new(env, "BYE", RequestPurpose::FireAndForget, &body) };
         self.request(env, side, request, |builder| {
             if let Some(reason) = reason {
                 builder.add(Name::Reason, reason);
@@ -63,7 +63,7 @@ impl Core {
             .as_ref()
             .filter(|_| self.setup.invite.is_some())
             .map_or(0, |pending| pending.server);
-        let status = |server: &Server| if server.method == Method::Invite { 487 } else { 481 };
+        let status = |server: &ServerTransaction| if server.method == Method::Invite { 487 } else { 481 };
         self.refuse_each(env, |_, server| (![setup, waiting].contains(&server.id)).then(|| status(server)));
     }
 
@@ -83,7 +83,7 @@ impl Core {
         let code = message.code().unwrap_or(0);
         let is_answer = (200..300).contains(&code);
         let Some(entry) = self.tx.client(client) else { return };
-        if code < 200 && entry.cancelling == Cancelling::Wanted {
+        if code < 200 && entry.cancelling == CancelState::Wanted {
             return crate::dialog::abandoned_invite::send_cancel(self, env, client, None);
         }
         if is_answer && entry.method == Method::Invite {

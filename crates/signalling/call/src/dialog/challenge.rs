@@ -4,20 +4,21 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::sip_i;
-use crate::core::transactions::Purpose;
-use crate::effect::{Effect, Point};
+use crate::core::transactions::RequestPurpose;
+use crate::effect::{CheckpointKind, Effect};
 use bytes::Bytes;
 use sip::{Builder, Message, Method, Name};
 
 /// The headers that are regenerated, rather than copied, in the resent request.
-const RENEWED: [Name; 6] =
+const REGENERATED_HEADERS: [Name; 6] =
     [Name::Via, Name::CSeq, Name::Authorization, Name::ProxyAuthorization, Name::ContentType, Name::ContentLength];
 
 /// Resends a challenged or refused request, and returns whether that was possible. The code waiting for the
 /// response does not see the challenge. `sent` is the original request.
 pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, challenge: &Message) -> bool {
     let Some(entry) = core.tx.client(client) else { return false };
-    let (flow, transports, is_fire_and_forget) = (entry.to, entry.transports, entry.purpose == Purpose::FireAndForget);
+    let (flow, transports, is_fire_and_forget) =
+        (entry.to, entry.transports, entry.purpose == RequestPurpose::FireAndForget);
     let code = challenge.code().unwrap_or(0);
     let is_challenged = matches!(code, 401 | 407) && entry.credentials.as_mut().is_some_and(|it| it.accept(challenge));
     // An INFO exists only for its body.
@@ -33,7 +34,7 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, client: u32, sent: Bytes, c
     let (branch, spare) = (core.number(), core.number());
     let mut again = Builder::request_as(method, former.uri());
     again.add(Name::Via, core.via(env, &flow, branch));
-    for field in former.fields().iter().filter(|field| !RENEWED.contains(&field.name)) {
+    for field in former.fields().iter().filter(|field| !REGENERATED_HEADERS.contains(&field.name)) {
         again.field_ref(&former, field);
     }
     again.add_cseq(seq, method);
@@ -60,7 +61,7 @@ fn next_seq(core: &mut Core, former: &Message, is_fire_and_forget: bool) -> u32 
     let reserved = dialog.ceiling();
     let seq = dialog.next_seq();
     if dialog.ceiling() != reserved && !is_fire_and_forget {
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     seq
 }

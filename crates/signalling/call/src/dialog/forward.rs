@@ -6,15 +6,15 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::event::{Event, Incoming};
+use crate::core::event::{Event, IncomingRequest};
 use crate::core::leg::Leg;
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request};
 use crate::dialog::glare::{glare, refuse_glare};
 use crate::dialog::{abandoned_invite, ack, digits, local, replaces, session_timers};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::asserted::asserted;
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
@@ -23,8 +23,8 @@ use sip::header::RAck;
 use sip::{Message, Method, Name};
 
 /// Forwards an in-dialog request to the opposite leg. If `refer_to` is given, it replaces the Refer-To of a REFER.
-pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer_to: Option<String>) {
-    let Incoming { server, side, path, ref message } = *incoming;
+pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &IncomingRequest, refer_to: Option<String>) {
+    let IncomingRequest { server, side, path, ref message } = *incoming;
     let method = message.method();
     if local::refuse_unknown(core, env, server, message, &capabilities::TRANSPARENT_OPTIONS) {
         return;
@@ -63,7 +63,7 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
     let as_invite = method == Method::Update && !callee.updates && !callee.dialog.is_early();
     let rack = (method == Method::Prack).then(|| rack_for(core, path, message)).flatten();
     let token = if as_invite { Method::Invite.token() } else { message.method_text() };
-    let request = Request::new(env, token, Purpose::Bridge { server }, &body);
+    let request = Request::new(env, token, RequestPurpose::Bridge { server }, &body);
     let hiding = TopologyHiding::new(core, env, message, side.other()).with_refer_to(refer_to);
     let required = local::required(core, message);
     let identity = identity_of_sender(core, env, incoming);
@@ -83,7 +83,7 @@ pub(crate) fn request(core: &mut Core, env: &Env<'_>, incoming: &Incoming, refer
 fn identity_of_sender(
     core: &Core,
     env: &Env<'_>,
-    Incoming { side, message, .. }: &Incoming,
+    IncomingRequest { side, message, .. }: &IncomingRequest,
 ) -> Option<ConnectedIdentity> {
     let leg = match message.to_tag() {
         None => &core.change.replacement.as_ref()?.leg,
@@ -157,16 +157,16 @@ pub(crate) fn response(core: &mut Core, env: &Env<'_>, client: u32, server: u32,
     }
 }
 
-fn has_open_offer(core: &Core, request: &Incoming) -> bool {
+fn has_open_offer(core: &Core, request: &IncomingRequest) -> bool {
     core.media.open_offer() == Some(request.side) && request.message.has_sdp()
 }
 
 /// Closes the offer of a request that has failed, if it has one. Returns whether it only refreshes the session.
-fn withdraw_offer(core: &mut Core, request: &Incoming) -> bool {
+fn withdraw_offer(core: &mut Core, request: &IncomingRequest) -> bool {
     let Some(offer) = request.message.sdp().filter(|_| has_open_offer(core, request)) else { return false };
     core.media.close_offer();
     // The offer has used up an SDP version.
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     matches!(request.message.method(), Method::Invite | Method::Update)
         && request.message.to_tag().is_some()
         && core.media.is_no_news(request.side, &offer)
@@ -191,11 +191,11 @@ fn offered(core: &mut Core, from: MediaSide, message: &Message) -> Result<Option
 }
 
 /// The request of transaction `server`, unless it has been answered or its dialog is gone.
-pub(crate) fn pending(core: &mut Core, server: u32) -> Option<Incoming> {
+pub(crate) fn pending(core: &mut Core, server: u32) -> Option<IncomingRequest> {
     let (side, message) = core.tx.server(server).and_then(|server| Some((server.side, server.request.clone()?)))?;
     // An INVITE with Replaces has no tag, and is for the first pair of legs.
     let is_its = |leg: &Leg| message.to_tag().is_none_or(|tag| leg.dialog.local_tag() == tag);
-    Some(Incoming { server, side, path: core.paths.iter().position(|path| is_its(path.leg(side)))?, message })
+    Some(IncomingRequest { server, side, path: core.paths.iter().position(|path| is_its(path.leg(side)))?, message })
 }
 
 /// Handles a forwarded request that got no response.
@@ -212,7 +212,8 @@ pub(crate) fn lost(core: &mut Core, env: &Env<'_>, server: u32) {
 /// the offer.
 pub(crate) fn late_answer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, message: &Message) {
     // A callee that has answered our own offer expects no SDP in the ACK, and learns the caller's choice afterwards.
-    let is_settled = core.has_made_offer() && core.tx.client(client).is_some_and(|it| it.purpose == Purpose::Setup);
+    let is_settled =
+        core.has_made_offer() && core.tx.client(client).is_some_and(|it| it.purpose == RequestPurpose::Setup);
     if is_settled {
         core.media.settle_own_offer();
         core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
@@ -243,8 +244,12 @@ pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, transaction: u32, sdp: &[u
 
 /// Forwards the CANCEL of a re-INVITE to the other leg, whose 487 is then forwarded back.
 pub(crate) fn cancel(core: &mut Core, env: &Env<'_>, server: u32, reason: Option<&str>) {
-    let client =
-        core.tx.clients.iter().find(|client| client.purpose == Purpose::Bridge { server }).map(|client| client.id);
+    let client = core
+        .tx
+        .clients
+        .iter()
+        .find(|client| client.purpose == RequestPurpose::Bridge { server })
+        .map(|client| client.id);
     if let Some(client) = client {
         abandoned_invite::send_cancel(core, env, client, reason);
     }

@@ -2,8 +2,8 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::{Event, Incoming};
-use crate::core::transactions::{Answer, Purpose};
+use crate::core::event::{Event, IncomingRequest};
+use crate::core::transactions::{RequestPurpose, UnackedAnswer};
 use crate::effect::MediaSide;
 use sip::{Message, Method, Name};
 use std::time::Duration;
@@ -14,7 +14,7 @@ pub(crate) fn glare(core: &Core, side: MediaSide, path: usize, message: &Message
     let mut reinvites = core.tx.clients.iter().filter(|client| client.is_reinviting());
     let invite_pending = reinvites.clone().next().is_some();
     // A session refresh re-INVITE of ours repeats our SDP.
-    let is_refreshing = reinvites.any(|client| matches!(client.purpose, Purpose::Refresh(_)));
+    let is_refreshing = reinvites.any(|client| matches!(client.purpose, RequestPurpose::Refresh(_)));
     let late_pending = core.tx.answers.iter().any(|answer| !answer.machine.is_over() && answer.late.is_some());
     let is_invite = message.method() == Method::Invite;
     if !is_invite && !message.has_sdp() {
@@ -50,7 +50,8 @@ pub(crate) fn refuse_glare(core: &mut Core, env: &Env<'_>, server: u32, code: u1
 fn comes_too_soon(core: &Core, side: MediaSide, message: &Message) -> bool {
     let asks = matches!(message.method(), Method::Invite | Method::Refer)
         || (message.method() == Method::Update && message.has_sdp());
-    let waits = |answer: &Answer| !answer.machine.is_over() && (answer.side == side.other() || answer.late.is_some());
+    let waits =
+        |answer: &UnackedAnswer| !answer.machine.is_over() && (answer.side == side.other() || answer.late.is_some());
     asks && core.tx.answers.iter().any(|answer| waits(answer))
 }
 
@@ -76,7 +77,7 @@ impl Core {
     }
 
     fn is_too_soon(&self, event: &Event) -> bool {
-        let Event::Request(Incoming { side, message, .. }) = event else { return false };
+        let Event::Request(IncomingRequest { side, message, .. }) = event else { return false };
         // An INVITE with Replaces waits until the dialog that it replaces is complete.
         let is_unfinished =
             || self.setup.invite.is_some() || self.tx.answers.iter().any(|answer| !answer.machine.is_over());

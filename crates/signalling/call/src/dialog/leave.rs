@@ -2,9 +2,9 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::dialog::ack;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::Method;
 use smallvec::SmallVec;
 
@@ -21,7 +21,7 @@ impl Core {
     pub(crate) fn forget_leg(&mut self, env: &Env<'_>, side: MediaSide) {
         for client in &mut self.tx.clients {
             if client.side == side && client.purpose.is_within() {
-                client.purpose = Purpose::FireAndForget;
+                client.purpose = RequestPurpose::FireAndForget;
             }
         }
         // The other leg's 2xx needs an ACK, although the SDP answer for it will not arrive.
@@ -59,6 +59,6 @@ impl Core {
         (leg.gone, leg.guest) = (true, party.map(Box::new));
         leg.timer = None;
         self.media.make_way(side);
-        self.out.push_back(Effect::Checkpoint(Point::C4));
+        self.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
 }

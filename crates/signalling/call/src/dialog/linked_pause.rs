@@ -4,9 +4,9 @@
 //! neither receive a report nor forge one.
 
 use crate::context::Env;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request};
-use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::input::LOCAL_FLOW;
 use crate::media::PauseReport;
 use primitives::clock::Instant;
@@ -14,8 +14,8 @@ use sip::{Flow, Message, Method};
 use std::time::Duration;
 
 /// The start of a report's body. One account per line follows.
-const HEADING: &str = "paused\n";
-const RETRY: Duration = Duration::from_secs(1);
+const REPORT_PREFIX: &str = "paused\n";
+const REPORT_RETRY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The state of the report to `side`, if that is a linked call and there has been a pause.
 fn report_to(core: &Core, side: MediaSide) -> Option<PauseReport> {
@@ -49,13 +49,16 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
         if requests.any(|client| client.is_needed() && client.is_calling()) || core.tx.unacknowledged(side).is_some() {
             continue;
         }
-        let body =
-            core.media.pauses_mut().towards(side).fold(HEADING.to_owned(), |body, name| body + name.as_str() + "\n");
-        let request = Request::new(env, "OPTIONS", Purpose::FireAndForget, body.as_bytes());
+        let body = core
+            .media
+            .pauses_mut()
+            .towards(side)
+            .fold(REPORT_PREFIX.to_owned(), |body, name| body + name.as_str() + "\n");
+        let request = Request::new(env, "OPTIONS", RequestPurpose::FireAndForget, body.as_bytes());
         if let Some(client) = core.request(env, side, Request { content_type: "text/plain", ..request }, |_| {}) {
             core.media.pauses_mut().reports[side.index()] = PauseReport::Sent(client);
             // A node that takes over must use a higher CSeq number.
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 }
@@ -63,7 +66,11 @@ pub(crate) fn update(core: &mut Core, env: &Env<'_>) {
 /// Notes a response, if it is the final one to a report.
 pub(crate) fn on_response(core: &mut Core, env: &Env<'_>, side: MediaSide, client: u32, code: u16) {
     if code >= 200 && report_to(core, side) == Some(PauseReport::Sent(client)) {
-        let report = if code < 300 { PauseReport::Confirmed } else { PauseReport::RetryAt(env.now.mono + RETRY) };
+        let report = if code < 300 {
+            PauseReport::Confirmed
+        } else {
+            PauseReport::RetryAt(env.now.mono + REPORT_RETRY_INTERVAL)
+        };
         core.media.pauses_mut().reports[side.index()] = report;
     }
 }
@@ -79,7 +86,7 @@ pub(crate) fn on_request(core: &mut Core, side: MediaSide, request: &Message, fl
     }
     let body = request.body();
     let text = std::str::from_utf8(&body).ok().filter(|_| request.method() == Method::Options);
-    let Some(accounts) = text.and_then(|text| text.strip_prefix(HEADING)) else { return false };
+    let Some(accounts) = text.and_then(|text| text.strip_prefix(REPORT_PREFIX)) else { return false };
     core.media.follow_pauses(&mut core.out, side, accounts.lines().map(str::to_owned).collect());
     true
 }

@@ -3,14 +3,14 @@
 
 use crate::capabilities::{SUPPORTED, TRANSPARENT_OPTIONS};
 use crate::context::Env;
-use crate::core::event::Incoming;
+use crate::core::event::IncomingRequest;
 use crate::core::party::ConnectedIdentity;
-use crate::core::pending::Accepted;
-use crate::core::transactions::Purpose;
+use crate::core::pending::ReplacesAnswer;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request, peer};
 use crate::dialog::session_timers::agree_session;
 use crate::dialog::{ack, digits, replaces};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::asserted::asserted;
 use crate::media::local_sdp;
 use crate::message::topology_hiding::TopologyHiding;
@@ -21,11 +21,11 @@ use sip::{Message, Method, Name};
 pub(super) const OWN_OFFER: u32 = 0;
 
 /// The Subject of a takeover re-INVITE to a linked call.
-pub(crate) const MOVE_SUBJECT: &str = "Takeover";
+pub(crate) const TAKEOVER_SUBJECT: &str = "Takeover";
 
 /// Answers a request locally. Returns `false` if it has to be forwarded.
-pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
-    let Incoming { server, side, ref message, .. } = *request;
+pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> bool {
+    let IncomingRequest { server, side, ref message, .. } = *request;
     match (message.method(), message.has_sdp()) {
         // RFC 3261 §11.2: a check that the dialog still exists.
         (Method::Options, _) => respond(core, env, request, None, None, None),
@@ -41,15 +41,15 @@ pub(crate) fn answer(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool
 
 /// Whether a re-INVITE only says that the linked call has moved. Our party may have audio but get no SIP, so it is not
 /// asked. A further linked call is, because the request also withdraws a report of silence.
-fn is_move_of_link(core: &Core, Incoming { side, message, .. }: &Incoming) -> bool {
+fn is_move_of_link(core: &Core, IncomingRequest { side, message, .. }: &IncomingRequest) -> bool {
     (core.is_linked(*side) && !core.is_linked(side.other()))
         && message.to_tag().is_some()
-        && message.get(Name::Subject) == Some(MOVE_SUBJECT)
+        && message.get(Name::Subject) == Some(TAKEOVER_SUBJECT)
         && message.sdp().is_some_and(|offer| core.media.is_repetition(*side, &offer))
 }
 
 /// Answers the PRACK of a reliable response of ours (RFC 3262 §5).
-fn answer_prack(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+fn answer_prack(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
     let (side, mut sdp) = (request.side, request.message.sdp());
     let is_answer =
         core.setup.invite.is_some() && core.has_made_offer() && core.media.open_offer() == Some(side.other());
@@ -63,7 +63,7 @@ fn answer_prack(core: &mut Core, env: &Env<'_>, request: &Incoming) {
 }
 
 /// Answers an INVITE without SDP, which the other party would reject, with an offer of that party's current session.
-pub(super) fn offer_for_peer(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+pub(super) fn offer_for_peer(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
     match core.media.offer_unasked(request.side.other()) {
         Ok(offer) => respond(core, env, request, None, Some(offer), Some(OWN_OFFER)),
         Err(error) => core.refuse_description(env, request.server, error),
@@ -72,22 +72,22 @@ pub(super) fn offer_for_peer(core: &mut Core, env: &Env<'_>, request: &Incoming)
 
 /// Handles a session refresh, which concerns only one leg (RFC 4028 §7.4). Only a connected identity in it is forwarded
 /// to the other leg.
-fn refresh(core: &mut Core, env: &Env<'_>, request: &Incoming) {
-    let Incoming { side, path, ref message, .. } = *request;
+fn refresh(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+    let IncomingRequest { side, path, ref message, .. } = *request;
     respond(core, env, request, None, None, None);
     let other = core.paths[path].leg(side.other());
     let names = message.get(Name::PAssertedIdentity).is_some() || message.get_other("Remote-Party-ID").is_some();
     if !names || !other.updates || other.gone {
         return;
     }
-    let request = Request { path, ..Request::new(env, "UPDATE", Purpose::Refresh(side.other()), b"") };
+    let request = Request { path, ..Request::new(env, "UPDATE", RequestPurpose::Refresh(side.other()), b"") };
     let hiding = TopologyHiding::new(core, env, message, side.other());
     core.request(env, side.other(), request, |builder| hiding.copy_all(builder, message));
 }
 
 /// Confirms the negotiated session to a re-INVITE or UPDATE that changes nothing for the other party. The session timer
 /// and the media path belong to one leg, so the other party need not accept it.
-pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
     let sdp = match request.message.sdp() {
         Some(body) => core.media.renew(&mut core.out, request.side, &body),
         None => core.media.last(request.side),
@@ -96,7 +96,7 @@ pub(crate) fn renew(core: &mut Core, env: &Env<'_>, request: &Incoming) {
 }
 
 /// Answers a request for a player or stream of ours. `offer` is its SDP as it was rewritten for that side.
-pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &Incoming, offer: Option<Bytes>) {
+pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &IncomingRequest, offer: Option<Bytes>) {
     let (own, method) = (request.side.other(), request.message.method());
     let (sdp, late) = match offer {
         Some(offer) => (core.media.answer_locally(&mut core.out, own, offer), None),
@@ -114,17 +114,17 @@ pub(crate) fn answer_for_player(core: &mut Core, env: &Env<'_>, request: &Incomi
 pub(crate) fn respond(
     core: &mut Core,
     env: &Env<'_>,
-    request: &Incoming,
+    request: &IncomingRequest,
     passed: Option<&Message>,
     sdp: Option<Bytes>,
     late: Option<u32>,
 ) {
-    let Incoming { server, side, path, ref message } = *request;
+    let IncomingRequest { server, side, path, ref message } = *request;
     let code = passed.map_or(200, |passed| relayed_status(passed.method(), passed.code().unwrap_or(0)));
     let phrase = passed.filter(|passed| passed.code() == Some(code)).map_or(&b""[..], Message::reason_phrase);
     let is_new = code < 300 && message.to_tag().is_none();
     if let Some(pending) = core.change.replacement.as_mut().filter(|pending| is_new && pending.server == server) {
-        pending.accepted = Some(Accepted { request: request.clone(), passed: passed.cloned(), sdp, late });
+        pending.accepted = Some(ReplacesAnswer { request: request.clone(), passed: passed.cloned(), sdp, late });
         return;
     }
     let tag = if is_new { core.paths[path].leg(side).dialog.local_tag() } else { "" }.to_owned();
@@ -157,7 +157,7 @@ pub(crate) fn respond(
     let bytes = core.finish_response(env, reply, side, passed, sdp);
     if refreshes {
         ack::accept(core, env, server, code, bytes, late);
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     } else {
         core.respond(env, server, code, bytes);
     }

@@ -3,9 +3,9 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::{Event, Incoming};
+use crate::core::event::{Event, IncomingRequest};
 use crate::core::pending::{PortCheck, TransferReinvite};
-use crate::effect::{MediaSide, Port};
+use crate::effect::{MediaSide, PortRequest};
 use crate::media::{Ports, place};
 use bytes::Bytes;
 use sip::Method;
@@ -23,7 +23,7 @@ impl Core {
         let heard = self.host_of(side).unwrap_or(peers[side.index()]);
         peers[side.index()] = env.locals.media_peer(heard, place(heard, Some(&offer)));
         let ports = self.media.wanted(offer.media_count(), peers);
-        if env.locals.routes.is_none() && ports.iter().flatten().all(Port::fits) {
+        if env.locals.routes.is_none() && ports.iter().flatten().all(PortRequest::fits) {
             return Some(event);
         }
         self.resources.anchor(&mut self.out, ports);
@@ -90,7 +90,7 @@ impl Core {
 
     /// The SDP offer in an event, and the side that made it.
     fn offer_of(&mut self, event: &Event) -> Option<(MediaSide, Bytes)> {
-        if let Event::Request(Incoming { side, message, .. }) = event {
+        if let Event::Request(IncomingRequest { side, message, .. }) = event {
             let may_offer = matches!(message.method(), Method::Invite | Method::Update | Method::Prack);
             // SDP that arrives while an offer is open either answers it or is rejected, except in a pickup.
             let is_free = self.media.open_offer().is_none() || message.to_tag().is_none();

@@ -5,20 +5,20 @@
 
 use crate::context::Env;
 use crate::core::encryption::link_of;
-use crate::core::event::{Event, Incoming};
+use crate::core::event::{Event, IncomingRequest};
 use crate::core::leg::Leg;
 use crate::core::pending::Replacement;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, response_flow, trunk_rules};
 use crate::dialog::glare;
-use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
 use crate::identity::authentication::{self, AuthOutcome};
 use crate::identity::source::Source;
 use schema::Srtp;
 use sip::addr::NameAddr;
 use sip::header::Replaces;
-use sip::{Flow, Message, Method, Name, Sent};
+use sip::{Flow, Message, Method, Name, SentRequest};
 use std::sync::Arc;
 
 /// Whether `message` is an INVITE whose Replaces header refers to this call.
@@ -89,21 +89,26 @@ pub(crate) fn admit(
     (side, source): (MediaSide, Option<Source>),
     message: Arc<Message>,
     flow: &Flow,
-) -> Option<Incoming> {
+) -> Option<IncomingRequest> {
     let leg = Leg::of_guest(&message, &core.tag(side), response_flow(flow, &message), source, env.locals)?;
     let server = core.serve(env, side, flow, &message);
     core.change.replacement =
         Some(Box::new(Replacement { server, side, leg, former: None, recording: None, accepted: None }));
     // After our 100 the sender no longer retransmits, so the standby must have the request first.
-    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() { Point::C1 } else { Point::C0 }));
-    Some(Incoming { server, side, path: 0, message })
+    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() {
+        CheckpointKind::Provisional
+    } else {
+        CheckpointKind::Inviting
+    }));
+    Some(IncomingRequest { server, side, path: 0, message })
 }
 
 /// The side and the called account of the unanswered INVITE that `replaces` names. Only that account may pick it up.
 fn ringing(core: &Core, replaces: &Replaces<'_>) -> Option<(MediaSide, Arc<str>)> {
     let is_named = |invite: Message| (invite.call_id(), invite.from_tag()) == (replaces.call_id, Some(replaces.to_tag));
-    let mut invites = core.tx.clients.iter().filter(|client| client.purpose == Purpose::Setup && client.is_needed());
-    let client = invites.find(|client| client.request.as_ref().and_then(Sent::message).is_some_and(is_named))?;
+    let mut invites =
+        core.tx.clients.iter().filter(|client| client.purpose == RequestPurpose::Setup && client.is_needed());
+    let client = invites.find(|client| client.request.as_ref().and_then(SentRequest::message).is_some_and(is_named))?;
     Some((client.side, Source::at(core.resources.acquired_target(client.attempt)?).account()))
 }
 
@@ -157,15 +162,16 @@ pub(crate) const TRANSCODED_PARAMETER: &str = ";transcoded";
 
 /// Applies the settings of the sender of `request`, an INVITE with Replaces that is about to be forwarded. Returns
 /// `false` if the call cannot meet them.
-pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &Incoming) -> bool {
-    let Incoming { server, side, message: ref request, .. } = *request;
+pub(crate) fn pair(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> bool {
+    let IncomingRequest { server, side, message: ref request, .. } = *request;
     let Some(flow) = core.tx.server(server).map(|server| server.to) else { return false };
     let Some(mut pending) = core.change.replacement.take_if(|pending| pending.server == server) else { return false };
     pending.former = Some(core.media.clone());
     let offer = request.sdp().and_then(|body| core.media.read(body).ok());
     let guest = core.guest(side, pending.leg.guest.as_deref().cloned(), link_of(env, offer.as_deref(), &flow));
     // A linked call widens its own offer after a rejection.
-    let guest = crate::core::pairing::Newcomer { offer: offer.as_deref().filter(|_| guest.source.is_some()), ..guest };
+    let guest =
+        crate::core::pairing::PairingParty { offer: offer.as_deref().filter(|_| guest.source.is_some()), ..guest };
     let is_transcoded = flow.is_between_calls()
         && request.get(sip::Name::From).is_some_and(|from| from.ends_with(TRANSCODED_PARAMETER));
     let is_forbidden = is_transcoded && !core.may_transcode(env, [core.party(side.other()).as_ref(), None]);

@@ -2,22 +2,22 @@
 
 use crate::context::Env;
 use crate::core::leg::Leg;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request};
 use crate::dialog::glare;
 use crate::effect::{MediaSide, SIDES};
 use primitives::clock::Instant;
 use sip::header::Refresher;
-use sip::session_timer::{Expiry, Policy, SessionTimer};
+use sip::session_timer::{Policy, SessionTimer, SessionTimerAction};
 use sip::{Builder, Message, Name};
 use std::time::Duration;
 
 /// The limit on consecutive unanswered refreshes. Signalling to a party may be blocked for a minute while its media
 /// still flows.
-const MOST_UNANSWERED: u8 = 3;
+const MAX_UNANSWERED_REFRESHES: u8 = 3;
 
 /// The minimum delay before retrying a failed refresh. For a long session the delay is a tenth of the interval.
-const PAUSE: Duration = Duration::from_secs(10);
+const MIN_REFRESH_RETRY_DELAY: Duration = Duration::from_secs(10);
 
 /// When the next session timer is due.
 pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
@@ -40,8 +40,8 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
         let leg = core.paths.first_mut()?.leg_mut(side);
         let Some(timer) = leg.timer.as_mut() else { continue };
         match timer.handle_timeout(env.now.mono) {
-            Expiry::Expired if timer.we_refresh() && leg.unanswered > 0 => return Some(side),
-            Expiry::Expired => {
+            SessionTimerAction::Expired if timer.we_refresh() && leg.unanswered > 0 => return Some(side),
+            SessionTimerAction::Expired => {
                 // The peer may have forgotten its refresh, or in a short session ours may still be pending. Either way
                 // the call ends with the full interval at the latest (RFC 4028 §10).
                 let is_asked = timer.we_refresh();
@@ -52,8 +52,8 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) -> Option<MediaSide> {
                     refresh(core, env, side);
                 }
             }
-            Expiry::Refresh => refresh(core, env, side),
-            Expiry::Nothing => {}
+            SessionTimerAction::Refresh => refresh(core, env, side),
+            SessionTimerAction::Nothing => {}
         }
     }
     None
@@ -72,7 +72,7 @@ fn refresh(core: &mut Core, env: &Env<'_>, side: MediaSide) {
         return;
     }
     let body = body.filter(|_| !updates).unwrap_or_default();
-    let request = Request::new(env, if updates { "UPDATE" } else { "INVITE" }, Purpose::Refresh(side), &body);
+    let request = Request::new(env, if updates { "UPDATE" } else { "INVITE" }, RequestPurpose::Refresh(side), &body);
     core.request(env, side, Request { claims_refresh: true, ..request }, |_| {});
 }
 
@@ -102,7 +102,7 @@ pub(crate) fn refused(core: &mut Core, env: &Env<'_>, side: MediaSide, message: 
     let wait = match code {
         _ if longer.is_some() || has_no_update => Duration::ZERO,
         491 => back_off,
-        _ => PAUSE.max(Duration::from_secs(u64::from(timer.seconds() / 10))),
+        _ => MIN_REFRESH_RETRY_DELAY.max(Duration::from_secs(u64::from(timer.seconds() / 10))),
     };
     let seconds = longer.map_or(timer.seconds(), |policy| policy.seconds);
     let mut timer = SessionTimer::new(env.now.mono, seconds, true);
@@ -117,9 +117,9 @@ pub(crate) fn unanswered(core: &mut Core, env: &Env<'_>, side: MediaSide) -> boo
     leg.updates = false;
     leg.unanswered += 1;
     if let Some(timer) = leg.timer.as_mut() {
-        timer.retry_after(env.now.mono, PAUSE);
+        timer.retry_after(env.now.mono, MIN_REFRESH_RETRY_DELAY);
     }
-    leg.unanswered < MOST_UNANSWERED
+    leg.unanswered < MAX_UNANSWERED_REFRESHES
 }
 
 /// Negotiates the session timer for our 2xx to `request`, writes it into `reply` and starts it (RFC 4028 §9). `own` is

@@ -18,7 +18,7 @@ pub enum Direction {
 
 /// An event for metrics. Labels are trunk names only, never phone numbers or Call-IDs.
 #[derive(Clone, PartialEq, Debug)]
-pub enum Event {
+pub enum MetricEvent {
     /// A call was offered by, or an attempt was sent to, a trunk (or `user` for phones).
     Attempt {
         /// The trunk's name.
@@ -132,13 +132,13 @@ pub enum Event {
         /// The party's address.
         remote: SocketAddr,
         /// The party's response.
-        outcome: Moved,
+        outcome: TakeoverResponse,
     },
 }
 
 /// A party's response to a takeover re-INVITE. The node uses it to pace further takeovers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-pub enum Moved {
+pub enum TakeoverResponse {
     /// The party accepted.
     Answered,
     /// The party responded with 503.

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 /// What a recording session asks of the driver.
 #[derive(Clone, Debug)]
-pub enum Request {
+pub enum SiprecRequest {
     /// Resolve the recorder's gateways. Answered by [`crate::input::SiprecReply::Located`].
     Locate {
         /// The recorder's trunk.
@@ -28,20 +28,20 @@ pub enum Request {
         /// The recorder's SIP address.
         host: IpAddr,
         /// Where the audio of legs A and B goes; `None` stops a stream.
-        targets: [Option<Target>; 2],
+        targets: [Option<SiprecTarget>; 2],
     },
     /// Stop both streams and release their ports.
     Close,
     /// Count and log that a session has started or failed.
     Report {
         /// Why the session failed; `None` if it has started.
-        failure: Option<Failure>,
+        failure: Option<SiprecFailure>,
     },
 }
 
 /// The destination and format of one stream.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Target {
+pub struct SiprecTarget {
     /// The RTP destination.
     pub rtp: SocketAddr,
     /// The RTCP destination.
@@ -54,7 +54,7 @@ pub struct Target {
 
 /// Why a recording session could not be established, or has ended before its call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Failure {
+pub enum SiprecFailure {
     /// The recorder has no gateway that could be sent the request.
     Unreachable,
     /// The recorder did not respond in time.
@@ -67,7 +67,7 @@ pub enum Failure {
     Ended,
 }
 
-impl Failure {
+impl SiprecFailure {
     /// The `result` label in metrics.
     #[must_use]
     pub const fn label(self) -> &'static str {

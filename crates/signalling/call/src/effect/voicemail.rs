@@ -7,32 +7,32 @@ use std::fmt;
 
 /// A request to a mailbox.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Request {
+pub struct VoicemailRequest {
     /// The side of the call that the mailbox is on.
     pub side: MediaSide,
     /// The mailbox's user.
     pub user: String,
-    /// That of [`Reply::Opened`], or 0 before it. The request fails if the name now belongs to another mailbox.
+    /// That of [`VoicemailReply::Opened`], or 0 before it. The request fails if the name now belongs to another mailbox.
     pub since: u64,
     /// What to do.
-    pub action: Action,
+    pub action: VoicemailAction,
 }
 
-/// See [`Request`]. Each is answered within seconds, except [`Action::Record`], and may get [`Reply::Failed`].
+/// See [`VoicemailRequest`]. Each is answered within seconds, except [`VoicemailAction::Record`], and may get [`VoicemailReply::Failed`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Action {
-    /// Answered by [`Reply::Opened`].
+pub enum VoicemailAction {
+    /// Answered by [`VoicemailReply::Opened`].
     Open,
-    /// Fetch the audio with this ID. Answered by [`Reply::Audio`].
+    /// Fetch the audio with this ID. Answered by [`VoicemailReply::Audio`].
     Load(String),
-    /// Record the other side's voice. [`Reply::Done`] follows a long silence, or the time limit.
-    /// [`Reply::Nothing`] if other callers have filled the mailbox.
-    Record(Take),
-    /// Stop the recording with this ID, and deliver it. [`Reply::Nothing`] if it is empty or must wait.
+    /// Record the other side's voice. [`VoicemailReply::Done`] follows a long silence, or the time limit.
+    /// [`VoicemailReply::Nothing`] if other callers have filled the mailbox.
+    Record(VoicemailRecording),
+    /// Stop the recording with this ID, and deliver it. [`VoicemailReply::Nothing`] if it is empty or must wait.
     Save(String),
-    /// Answered by [`Reply::Done`], [`Reply::Nothing`] if the PIN is wrong, or [`Reply::Locked`].
+    /// Answered by [`VoicemailReply::Done`], [`VoicemailReply::Nothing`] if the PIN is wrong, or [`VoicemailReply::Locked`].
     Verify(Pin),
-    /// Find the next message. Answered by [`Reply::Found`] or [`Reply::Nothing`].
+    /// Find the next message. Answered by [`VoicemailReply::Found`] or [`VoicemailReply::Nothing`].
     Find {
         /// Among the heard messages rather than the new ones.
         is_heard: bool,
@@ -57,7 +57,7 @@ impl fmt::Debug for Pin {
 
 /// One recording. It is the same on every node that continues it.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Take {
+pub struct VoicemailRecording {
     /// The call's ID, a dot and a number.
     pub id: String,
     /// When it began.
@@ -66,13 +66,13 @@ pub struct Take {
     pub caller: String,
     /// It is the owner's greeting.
     pub is_greeting: bool,
-    /// That of [`Reply::Opened`].
+    /// That of [`VoicemailReply::Opened`].
     pub deletions: u64,
 }
 
-/// The result of a [`Request`].
+/// The result of a [`VoicemailRequest`].
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Reply {
+pub enum VoicemailReply {
     /// The state of the mailbox.
     Opened {
         /// The revision of the tables that created it.

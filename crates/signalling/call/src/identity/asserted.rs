@@ -46,7 +46,7 @@ impl<'a> CallerDetails<'a> {
             asserted.len() > 1 && asserted.iter().filter_map(NameAddr::parsed_uri).any(|it| it.scheme == Scheme::Tel);
         let uris = asserted.iter().copied().chain(invite.from()).filter_map(|address| address.parsed_uri());
         let category =
-            uris.map(|uri| parameters(&uri, &CATEGORIES)).find(|found| !found.is_empty()).unwrap_or_default();
+            uris.map(|uri| parameters(&uri, &CATEGORY_PARAMETERS)).find(|found| !found.is_empty()).unwrap_or_default();
         let parameters = Uri::parse(invite.uri()).map(|uri| parameters(&uri, &NUMBER_PARAMETERS)).unwrap_or_default();
         Self { from, asserted: named.unwrap_or(known), category, has_tel, parameters, ..Self::default() }
     }
@@ -136,7 +136,7 @@ pub(crate) fn assert_identity(builder: &mut Builder, reader: &Notation, address:
 const NUMBER_PARAMETERS: [&str; 7] = ["npdi", "rn", "rn-context", "cic", "cic-context", "tgrp", "trunk-context"];
 
 /// The parameter names that gateways use for the ISUP calling party's category.
-const CATEGORIES: [&str; 3] = ["cpc", "oli", "isup-oli"];
+const CATEGORY_PARAMETERS: [&str; 3] = ["cpc", "oli", "isup-oli"];
 
 /// The `known` parameters of a URI's number, each with its `;`. Some peers put them after the host.
 pub(crate) fn parameters(uri: &Uri<'_>, known: &[&str]) -> String {
@@ -283,7 +283,7 @@ mod tests {
     }
 
     #[test]
-    fn who_leaves_out_the_number_and_is_called_anonymous_hides() {
+    fn anonymous_name_without_a_number_requests_privacy() {
         let hides = |from: &str| {
             let text = format!("INVITE sip:b@h SIP/2.0\r\nFrom: {from};tag=1\r\n\r\n");
             wants_privacy(&Message::parse(Bytes::from(text)).expect("valid"))
@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_known_of_the_called_number_goes_on() {
+    fn called_number_parameters_are_forwarded() {
         let parameters = |uri| CallerDetails::of(&invite(uri, "x: y")).parameters;
         assert_eq!(parameters("sip:+1202;npdi;rn=+1201;isub=1@h;user=phone"), ";npdi;rn=+1201");
         assert_eq!(parameters("sip:+1202@h;user=phone;npdi;rn=+1201"), ";npdi;rn=+1201");
@@ -315,7 +315,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_lose_their_host_and_the_way_to_it() {
+    fn rewritten_addresses_lose_their_host_and_routing_parameters() {
         let usual = Notation::default();
         let moved =
             |text: &str| at_host(&NameAddr::parse(text)?, &AddressRewrite { host: "us", from: usual, to: usual });

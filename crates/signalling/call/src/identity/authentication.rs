@@ -11,10 +11,10 @@ use crate::context::{Context, Env};
 use crate::identity::numbers::{account_called, dialled, is_own, presented};
 use crate::identity::rejected;
 use crate::identity::source::Source;
-use crate::note::By;
+use crate::note::IdentificationMethod;
 use primitives::clock::Now;
-use protection::auth::Exchange;
-use protection::rejections::Reason;
+use protection::auth::DigestExchange;
+use protection::rejections::RejectionReason;
 use routing::view::AuthDomain;
 use routing::{Origin, View};
 use schema::Trunk;
@@ -29,7 +29,7 @@ use trunk::translate;
 #[derive(Clone, Debug)]
 pub(crate) enum AuthOutcome {
     /// The sender is authenticated. Holds its trunk or SIP user, and how it was identified.
-    Known(Source, By),
+    Known(Source, IdentificationMethod),
     /// A digest challenge is required, with this WWW-Authenticate value.
     Challenge(String),
     /// The INVITE is rejected with this status, for example for a malformed digest or a missing tech prefix.
@@ -44,7 +44,7 @@ pub(crate) enum AuthOutcome {
 /// requires.
 pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> AuthOutcome {
     if let Some(origin) = env.settings.test_calls.origin(invite, flow) {
-        return AuthOutcome::Known(Source::Trunk(origin), By::Address);
+        return AuthOutcome::Known(Source::Trunk(origin), IdentificationMethod::Address);
     }
     let trunks = without_other_accounts(env.view, invite, by_connection(env, invite, flow));
     let trunks = yield_to_phone(env, invite, flow, without_unverified(env, invite, flow, trunks));
@@ -61,9 +61,9 @@ pub(crate) fn identify_source(env: &Env<'_>, invite: &Message, flow: &Flow) -> A
     let by_prefix = trunks.iter().filter(fits).filter(|trunk| is_open(trunk)).max_by_key(belongs);
     if let Some(trunk) = of_emergency_call(env, invite, &dialled, &trunks, by_prefix).or(by_prefix) {
         let by = match needs_certificate(trunk) {
-            true => By::Certificate,
-            false if trunks.len() > 1 => By::TechPrefix,
-            false => By::Address,
+            true => IdentificationMethod::Certificate,
+            false if trunks.len() > 1 => IdentificationMethod::TechPrefix,
+            false => IdentificationMethod::Address,
         };
         return AuthOutcome::Known(Source::Trunk(trunk.clone()), by);
     }
@@ -149,7 +149,7 @@ fn of_emergency_call<'t>(
 /// Updates the list of rejected sources. `claim` is the sender's user name, and the trunks with its address.
 fn record(
     env: &Env<'_>,
-    exchange: &Exchange<'_>,
+    exchange: &DigestExchange<'_>,
     claim: (&str, &[Arc<Trunk>]),
     verdict: &AuthOutcome,
     has_digest: bool,
@@ -162,13 +162,13 @@ fn record(
     let reason = match verdict {
         AuthOutcome::Known(..) => return,
         AuthOutcome::Challenge(_) => {
-            return rejections.challenge(env.now, exchange.call_id_hash(), described(Reason::NoCredentials));
+            return rejections.challenge(env.now, exchange.call_id_hash(), described(RejectionReason::NoCredentials));
         }
-        AuthOutcome::Stranger => Reason::UnknownSource,
-        AuthOutcome::Wrong => Reason::WrongPassword,
-        AuthOutcome::Refused(403) if has_digest => Reason::WrongAddress,
-        AuthOutcome::Refused(403) => Reason::WrongPrefix,
-        AuthOutcome::Refused(_) => Reason::UnknownUser,
+        AuthOutcome::Stranger => RejectionReason::UnknownSource,
+        AuthOutcome::Wrong => RejectionReason::WrongPassword,
+        AuthOutcome::Refused(403) if has_digest => RejectionReason::WrongAddress,
+        AuthOutcome::Refused(403) => RejectionReason::WrongPrefix,
+        AuthOutcome::Refused(_) => RejectionReason::UnknownUser,
     };
     rejections.reject(env.now, described(reason));
 }
@@ -314,7 +314,7 @@ fn has_certificate(trunk: &Trunk, proven: &[Box<str>]) -> bool {
 
 /// Builds the first digest challenge for an INVITE. Its algorithm comes from the user name in From, if known, or else
 /// from the trunks with this address. A sender that turns out to need a stronger algorithm is challenged again.
-fn asked(env: &Env<'_>, exchange: &Exchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> AuthOutcome {
+fn asked(env: &Env<'_>, exchange: &DigestExchange<'_>, trunks: &[Arc<Trunk>], domain: AuthDomain<'_>) -> AuthOutcome {
     let from = &*domain.qualify(from_user(exchange.request));
     let by_address = || trunks.iter().filter_map(|trunk| trunk.ingress.as_ref()).map(|ingress| ingress.digest).max();
     let algorithm = env.view.digest_of(from).or_else(by_address).unwrap_or_default();
@@ -340,7 +340,7 @@ fn claims_known_name(env: &Env<'_>, invite: &Message, domain: AuthDomain<'_>) ->
 #[must_use]
 pub fn secret_of<'u>(
     user: &'u schema::User,
-    exchange: &Exchange<'_>,
+    exchange: &DigestExchange<'_>,
     credentials: &Credentials<'_>,
 ) -> &'u sip::digest::Ha1 {
     exchange.find_secret(credentials, user.devices.iter().map(|device| &device.ha1)).unwrap_or(&user.ha1)
@@ -348,7 +348,7 @@ pub fn secret_of<'u>(
 
 fn by_digest(
     env: &Env<'_>,
-    exchange: &Exchange<'_>,
+    exchange: &DigestExchange<'_>,
     flow: &Flow,
     credentials: &Credentials<'_>,
     domain: AuthDomain<'_>,
@@ -373,7 +373,7 @@ fn by_digest(
         {
             AuthOutcome::Refused(403)
         }
-        (Verdict::Valid { .. }, Some(source)) => AuthOutcome::Known(source, By::Digest),
+        (Verdict::Valid { .. }, Some(source)) => AuthOutcome::Known(source, IdentificationMethod::Digest),
     }
 }
 

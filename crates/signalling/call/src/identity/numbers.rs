@@ -10,8 +10,8 @@ use sip::addr::NameAddr;
 use sip::uri::Uri;
 use smallvec::SmallVec;
 use trunk::Identity;
-use trunk::caller::{Names, Presented};
-use trunk::translate::{self, Unread};
+use trunk::caller::{DisplayNamePolicy, IncomingIdentity};
+use trunk::translate::{self, DiallingError};
 
 /// The target of the Request-URI: a number, a name or an emergency service.
 pub(crate) fn dialled(invite: &Message) -> Option<String> {
@@ -61,8 +61,8 @@ pub(crate) fn notation(env: &Env<'_>, party: &Source) -> Notation {
 /// The called number in the switch's normalised form.
 ///
 /// # Errors
-/// Returns [`Unread`] if the number matches none of the caller's dialling rules.
-pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<String, Unread> {
+/// Returns [`DiallingError`] if the number matches none of the caller's dialling rules.
+pub(crate) fn called(env: &Env<'_>, source: &Source, dialled: &str) -> Result<String, DiallingError> {
     translate::called(env.view, source.origin(), dialled).map(|read| read.number)
 }
 
@@ -75,7 +75,7 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
     let is_account = source.trunk().and_then(|trunk| trunk.ingress.as_ref()?.username.as_deref()) == Some(&*from);
     let is_anonymous = || invite.from().is_some_and(|from| from.display_text().eq_ignore_ascii_case("anonymous"));
     let privacy = wants_privacy(invite) || is_account && is_anonymous();
-    let presented = Presented { from: &from, asserted: asserted.as_deref(), privacy, notation };
+    let presented = IncomingIdentity { from: &from, asserted: asserted.as_deref(), privacy, notation };
     let identity = trunk::caller::of_origin(env.view, source.origin(), &presented);
     // Some carriers leave out the number and give the reason in the display name.
     let reason = || Some(invite.from()?.display_text().to_lowercase()).filter(|it| trunk::caller::is_unavailable(it));
@@ -84,7 +84,7 @@ pub(crate) fn identity(env: &Env<'_>, source: &Source, invite: &Message) -> (Str
 
 /// The number that the caller ID policy presents for the received caller ID `from`, once the INVITE is gone.
 pub(crate) fn shown_again(env: &Env<'_>, source: &Source, from: &str) -> Option<String> {
-    let presented = Presented { from, asserted: None, privacy: false, notation: notation(env, source) };
+    let presented = IncomingIdentity { from, asserted: None, privacy: false, notation: notation(env, source) };
     trunk::caller::of_origin(env.view, source.origin(), &presented).from
 }
 
@@ -109,7 +109,11 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
         .trunk()
         .is_some_and(|trunk| trunk.ingress.as_ref().is_none_or(|ingress| ingress.caller_policy == CallerPolicy::Pass));
     if believed {
-        return Some(Identity { asserted: Some(number.to_owned()), names: Names::All, ..Identity::default() });
+        return Some(Identity {
+            asserted: Some(number.to_owned()),
+            names: DisplayNamePolicy::All,
+            ..Identity::default()
+        });
     }
     let shown = translate::shown(number, &notation(env, source));
     let is_owned = shown
@@ -117,7 +121,11 @@ pub(crate) fn claimed(env: &Env<'_>, source: &Source, number: &str) -> Option<Id
         .and_then(|number| number.parse().ok())
         .is_some_and(|number| env.view.owns(&source.account(), number));
     let is_line = matches!(source, Source::User(user) if *user.login() == *number);
-    (is_owned || is_line).then(|| Identity { asserted: shown, names: Names::WithoutNumbers, ..Identity::default() })
+    (is_owned || is_line).then(|| Identity {
+        asserted: shown,
+        names: DisplayNamePolicy::WithoutNumbers,
+        ..Identity::default()
+    })
 }
 
 /// Whether a number belongs to the caller's account, or is a DID that leads to the caller.

@@ -1,37 +1,40 @@
 //! Describes a request that failed authentication, for the list of rejected sources.
 
 use crate::identity::source::Source;
-use protection::auth::Exchange;
-use protection::rejections::{self, Customer, Reason};
+use protection::auth::DigestExchange;
+use protection::rejections::{self, Customer, RejectionReason};
 use routing::View;
 use schema::{E164, Trunk};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 /// Records a request whose credentials for the user `name` were wrong.
-pub fn record_wrong_credentials(view: &View, exchange: &Exchange<'_>, name: &str) {
-    exchange.monitor.rejections.reject(exchange.now, describe(view, exchange, (name, &[]), Reason::WrongPassword));
+pub fn record_wrong_credentials(view: &View, exchange: &DigestExchange<'_>, name: &str) {
+    exchange
+        .monitor
+        .rejections
+        .reject(exchange.now, describe(view, exchange, (name, &[]), RejectionReason::WrongPassword));
 }
 
 /// Describes a request that failed authentication. Its customer is that of the user `name` if that exists, or else the
 /// first of `trunks`, which have its address, or else the account whose DID is its caller ID.
 pub(super) fn describe(
     view: &View,
-    exchange: &Exchange<'_>,
+    exchange: &DigestExchange<'_>,
     (name, trunks): (&str, &[Arc<Trunk>]),
-    reason: Reason,
+    reason: RejectionReason,
 ) -> rejections::Rejection {
     let request = exchange.request;
     let trunk = view.trunk_by_username(name).cloned().map(Source::Trunk);
     let named = trunk.or_else(|| view.user(name).cloned().map(Source::User));
     let user = named.is_some().then(|| name.into());
     let sender = named.or_else(|| trunks.first().cloned().map(Source::Trunk));
-    let reason = if reason == Reason::WrongPassword && user.is_none() {
-        Reason::UnknownUser
+    let reason = if reason == RejectionReason::WrongPassword && user.is_none() {
+        RejectionReason::UnknownUser
     } else if exchange.failed_by_ban.load(Ordering::Relaxed) {
-        Reason::Banned
-    } else if reason == Reason::NoCredentials && sender.is_none() {
-        Reason::UnknownSource
+        RejectionReason::Banned
+    } else if reason == RejectionReason::NoCredentials && sender.is_none() {
+        RejectionReason::UnknownSource
     } else {
         reason
     };
@@ -42,7 +45,7 @@ pub(super) fn describe(
     };
     let customer = sender.map(|sender| sender.customer()).or_else(by_did).unwrap_or_default();
     let (address, method) = (exchange.peer.address.to_canonical(), request.method().token());
-    let source = rejections::Source { address, method, reason, user, customer };
+    let source = rejections::RejectionSource { address, method, reason, user, customer };
     rejections::Rejection { source, caller: caller.map(Into::into), request: exchange.request_hash() }
 }
 

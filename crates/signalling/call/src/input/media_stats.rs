@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 /// The time in which a side should have sent audio and none arrived, since the answer, takeover or last transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub struct Gaps {
+pub struct AudioGaps {
     /// The total of the gaps that have ended, in milliseconds.
     pub ended_ms: u32,
     /// The length of the current gap in milliseconds, or 0.
@@ -29,7 +29,7 @@ pub struct SideStats {
     pub jitter_ms: f32,
     /// Estimated listening quality apart from gaps, 1.0–4.5 (ITU-T G.107), 0 if unknown. See [`MediaStats::mos`].
     pub mos: f32,
-    /// The total of its [`Gaps`], in milliseconds.
+    /// The total of its [`AudioGaps`], in milliseconds.
     pub silent_ms: u32,
     /// For how long it sent only RTCP before a hold or the end. It may have been muted, so the MOS ignores this.
     pub muted_seconds: u16,

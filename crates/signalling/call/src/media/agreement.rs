@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 /// The negotiated parameters of one stream.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(crate) struct Term {
+pub(crate) struct StreamTerms {
     /// Whether leg A and leg B each send media.
     flows: [bool; 2],
     /// The names of the common codecs, sorted alphabetically.
@@ -24,7 +24,7 @@ pub(crate) struct Term {
 
 impl Media {
     /// The negotiated parameters of each stream; `None` for a rejected one.
-    pub(crate) fn terms(&self) -> Vec<Option<Term>> {
+    pub(crate) fn terms(&self) -> Vec<Option<StreamTerms>> {
         let (Some(offer), Some(answer)) = (self.received(self.offerer), self.received(self.offerer.other())) else {
             return Vec::new();
         };
@@ -46,7 +46,7 @@ impl Media {
                 flows.reverse();
                 places.reverse();
             }
-            Some(Term { flows, codecs, places })
+            Some(StreamTerms { flows, codecs, places })
         };
         (0..offer.media_count()).map(term).collect()
     }

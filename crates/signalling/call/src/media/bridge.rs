@@ -3,7 +3,7 @@
 //! These are a player per leg, the recordings with their pauses, a stream, and the other calls that have joined. The
 //! call times each playback itself, so its position is known for a checkpoint without asking the engine.
 
-use crate::effect::voicemail::Request;
+use crate::effect::voicemail::VoicemailRequest;
 use crate::effect::{Effect, EngineRequest, MediaSide, Playback, SIDES};
 use crate::id::CallId;
 use crate::stored::{StoredMailbox, StoredPauses, StoredRecording};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 /// The silence before and after an announcement, so that a phone that is still starting or already stopping its audio
 /// does not clip it.
-pub(crate) const MARGIN: Duration = Duration::from_millis(300);
+pub(crate) const ANNOUNCEMENT_PADDING: Duration = Duration::from_millis(300);
 
 /// Why a sound is played.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -32,7 +32,7 @@ pub(super) enum Cue {
 
 /// A sound that is playing, or about to.
 #[derive(Clone, Debug)]
-pub(super) struct Playing {
+pub(super) struct ActivePlayback {
     pub(super) cue: Cue,
     sound: Sound,
     repeats: bool,
@@ -41,10 +41,10 @@ pub(super) struct Playing {
     pub(super) is_sent: bool,
 }
 
-impl Playing {
+impl ActivePlayback {
     /// When the call must act on the end of the sound.
     pub(super) fn ends(&self) -> Option<Instant> {
-        let margin = if self.cue == Cue::Notice { Duration::ZERO } else { MARGIN };
+        let margin = if self.cue == Cue::Notice { Duration::ZERO } else { ANNOUNCEMENT_PADDING };
         (self.cue != Cue::Early && !self.repeats).then(|| self.started + self.sound.duration() + margin)
     }
 }
@@ -62,7 +62,7 @@ pub(crate) enum PauseReport {
 
 /// The pauses of a call that has had any.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Pauses {
+pub(crate) struct RecordingPauses {
     pub(super) stored: StoredPauses,
     /// For legs A and B.
     pub(crate) reports: [PauseReport; 2],
@@ -70,7 +70,7 @@ pub(crate) struct Pauses {
 
 /// Another call of the bridge: one that has joined this one, or that this one has joined.
 #[derive(Clone, Debug)]
-pub(crate) struct Member {
+pub(crate) struct BridgeMember {
     /// The IDs of this call and of the other.
     pub(crate) calls: [CallId; 2],
     /// The leg with which its audio is recorded.
@@ -84,7 +84,7 @@ pub(crate) struct Member {
     pub(super) sent: (BridgeReport, Instant),
 }
 
-impl Member {
+impl BridgeMember {
     pub(crate) fn new(calls: [CallId; 2], side: MediaSide, report: BridgeReport, now: Instant) -> Self {
         // No report of a member has a status, so the first one differs from this and is sent at once.
         let sent = (BridgeReport { status: 100, ..BridgeReport::default() }, now);
@@ -104,7 +104,7 @@ impl Member {
 pub(crate) struct MailboxSession {
     pub(crate) at: StoredMailbox,
     /// The request that this node is executing.
-    pub(crate) pending: Option<Request>,
+    pub(crate) pending: Option<VoicemailRequest>,
     /// The keys that were pressed meanwhile.
     pub(crate) typed: Vec<transcoder::Digit>,
     /// The message or greeting that the prompt [`Self::LOADED`] plays.
@@ -112,14 +112,14 @@ pub(crate) struct MailboxSession {
 }
 
 impl MailboxSession {
-    pub(crate) const LOADED: &str = "voicemail:";
+    pub(crate) const LOADED_SOUND_PROMPT: &str = "voicemail:";
 }
 
 /// The bridge of a call with services.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Bridge {
     /// What is played to legs A and B.
-    pub(super) playing: [Option<Box<Playing>>; 2],
+    pub(super) playing: [Option<Box<ActivePlayback>>; 2],
     /// The relay of this node has a session whose audio the engine can read.
     pub(super) has_audio: bool,
     /// A party uses a codec that the engine cannot decode.
@@ -142,8 +142,8 @@ pub(super) struct Bridge {
     /// This node's relay session has the recorder.
     pub(super) is_listening: bool,
     /// They are not part of `recording`, because a call without one passes them on between other calls.
-    pub(super) pauses: Option<Box<Pauses>>,
-    pub(super) members: Vec<Member>,
+    pub(super) pauses: Option<Box<RecordingPauses>>,
+    pub(super) members: Vec<BridgeMember>,
     /// A member has left since the relay was configured.
     pub(super) is_outdated: bool,
 }
@@ -167,7 +167,7 @@ impl Bridge {
     }
 
     pub(super) fn start(&mut self, (to, cue): (MediaSide, Cue), sound: Sound, repeats: bool, started: Instant) {
-        self.playing[to.index()] = Some(Box::new(Playing { cue, sound, repeats, started, is_sent: false }));
+        self.playing[to.index()] = Some(Box::new(ActivePlayback { cue, sound, repeats, started, is_sent: false }));
     }
 
     pub(super) fn send_if_due(&mut self, out: &mut VecDeque<Effect>, now: Instant) {

@@ -8,12 +8,12 @@ use sip::sdp::{Media as Stream, Recoding, Session, recoded};
 use transcoder::Codec;
 
 /// The bit of each codec, which checkpoints store. These have static payload types, so they fit into any SDP.
-const BITS: [(u8, Codec); 4] = [(1, Codec::Pcma), (2, Codec::Pcmu), (4, Codec::G722), (8, Codec::G729)];
+const CODEC_BITS: [(u8, Codec); 4] = [(1, Codec::Pcma), (2, Codec::Pcmu), (4, Codec::G722), (8, Codec::G729)];
 
 fn listed(sdp: &Session) -> u8 {
     let lists =
         |codec| sdp.live_audio().is_some_and(|(_, audio)| audio.payloads().any(|it| codec_of(&it) == Some(codec)));
-    BITS.into_iter().filter(|(_, codec)| lists(*codec)).map(|(bit, _)| bit).sum()
+    CODEC_BITS.into_iter().filter(|(_, codec)| lists(*codec)).map(|(bit, _)| bit).sum()
 }
 
 impl Media {
@@ -43,7 +43,7 @@ impl Media {
 
 fn widened(stream: Stream<'_>, missing: u8) -> Option<Recoding<'_>> {
     let mut payloads = Vec::from_iter(stream.payloads());
-    for (_, codec) in BITS.into_iter().filter(|(bit, _)| missing & bit != 0) {
+    for (_, codec) in CODEC_BITS.into_iter().filter(|(bit, _)| missing & bit != 0) {
         payloads.push(payload_of(codec));
     }
     payloads.sort_by_key(|payload| payload.is_auxiliary());

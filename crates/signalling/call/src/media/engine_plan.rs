@@ -3,8 +3,8 @@
 //! Nothing about the formats is stored separately, so a node that takes the call over derives the same plan.
 
 use crate::effect::{Effect, EngineRequest, MediaSide, Payload as RelayPayload, SIDES};
-use crate::media::bridge::{Bridge, Cue, Member};
-use crate::media::recoding::{USUAL_PTIME, is_live_audio, lists};
+use crate::media::bridge::{Bridge, BridgeMember, Cue};
+use crate::media::recoding::{DEFAULT_PTIME_MS, is_live_audio, lists};
 use crate::media::services::{Profile, Services, is_event, same_format};
 use crate::media::{Media, handshake, relay_config};
 use schema::Dtmf;
@@ -12,11 +12,13 @@ use sip::sdp::{Media as Stream, Payload, Protocol, Session};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::mem::discriminant;
-use transcoder::{Codec, Content, Digit, DigitMethod, Encoding, EventFormat, Format, Leg, Link, Plan, RoomLeg};
+use transcoder::{
+    BridgeLink, Codec, Digit, DigitMethod, Encoding, EnginePlan, EventFormat, Format, Leg, PayloadContent, RoomLeg,
+};
 
 /// The audio of a call with services.
-pub(super) struct Audio {
-    pub(super) plan: Plan,
+pub(super) struct AudioConfig {
+    pub(super) plan: EnginePlan,
     /// The codecs of legs A and B, such as `PCMA/opus`, if they differ.
     pub(super) transcoded: Option<String>,
     /// The party that the other has put on hold with music.
@@ -28,12 +30,12 @@ pub(super) struct Audio {
     needs_engine: bool,
 }
 
-impl Audio {
+impl AudioConfig {
     /// Whether a party prefers a codec that the engine cannot decode.
     pub(super) fn is_opaque(&self) -> bool {
         self.plan.legs.iter().filter_map(|leg| leg.formats.first()).any(|format| match format.content {
-            Content::Audio(codec) => !codec.is_available(),
-            Content::Events | Content::Auxiliary | Content::Opaque => true,
+            PayloadContent::Audio(codec) => !codec.is_available(),
+            PayloadContent::Events | PayloadContent::Auxiliary | PayloadContent::Opaque => true,
         })
     }
 
@@ -43,7 +45,7 @@ impl Audio {
             number: format.number,
             forward_as: format.forward_as.unwrap_or(format.number),
             clock_rate: format.clock_hz,
-            is_event: format.content == Content::Events,
+            is_event: format.content == PayloadContent::Events,
         };
         self.plan.legs[side.index()].formats.iter().map(payload).collect()
     }
@@ -51,8 +53,8 @@ impl Audio {
 
 impl Bridge {
     /// Follows a new SDP negotiation, which also ends any early media of ours.
-    pub(super) fn follow(&mut self, out: &mut VecDeque<Effect>, audio: Option<&Audio>) {
-        (self.has_audio, self.is_opaque) = (audio.is_some(), audio.is_some_and(Audio::is_opaque));
+    pub(super) fn follow(&mut self, out: &mut VecDeque<Effect>, audio: Option<&AudioConfig>) {
+        (self.has_audio, self.is_opaque) = (audio.is_some(), audio.is_some_and(AudioConfig::is_opaque));
         (self.held, self.receives) = audio.map_or((None, [true; 2]), |audio| (audio.held, audio.receives));
         self.stop(out, MediaSide::A, &[Cue::Early]);
         self.playing.iter_mut().flatten().for_each(|playing| playing.is_sent &= self.has_audio);
@@ -97,10 +99,10 @@ impl<'a> Negotiation<'a> {
         let mut formats: Vec<Format> = Vec::new();
         for payload in preferred.chain(self.sent.payloads()).chain(self.received.payloads()) {
             let content = match self.convertible(other, &payload) {
-                Some(codec) => Content::Audio(codec),
-                None if is_event(&payload) => Content::Events,
-                None if payload.is_auxiliary() => Content::Auxiliary,
-                None => Content::Opaque,
+                Some(codec) => PayloadContent::Audio(codec),
+                None if is_event(&payload) => PayloadContent::Events,
+                None if payload.is_auxiliary() => PayloadContent::Auxiliary,
+                None => PayloadContent::Opaque,
             };
             let same =
                 || other.accepted.iter().filter(|theirs| same_format(theirs, &payload)).map(|theirs| theirs.number);
@@ -115,7 +117,7 @@ impl<'a> Negotiation<'a> {
     fn encoding(&self, other: &Self) -> Option<Encoding> {
         let (payload, codec) =
             self.accepted.iter().find_map(|payload| Some((payload, self.convertible(other, payload)?)))?;
-        let requested = self.received.ptime().filter(|ms| *ms > 0).unwrap_or(USUAL_PTIME);
+        let requested = self.received.ptime().filter(|ms| *ms > 0).unwrap_or(DEFAULT_PTIME_MS);
         let ptime_ms = requested.min(self.received.maxptime().filter(|ms| *ms > 0).unwrap_or(u16::MAX));
         Some(Encoding { codec, number: payload.number, ptime_ms, max_bitrate: codec.max_bitrate(payload.fmtp) })
     }
@@ -139,7 +141,7 @@ impl<'a> Negotiation<'a> {
 
 impl Media {
     /// The audio between the parties with this SDP, leg A's first; `None` if there is none that the engine could read.
-    pub(super) fn audio(&self, services: &Services, received: [&Session; 2]) -> Option<Audio> {
+    pub(super) fn audio(&self, services: &Services, received: [&Session; 2]) -> Option<AudioConfig> {
         let live = |stream: usize| Some([received[0].media(stream)?, received[1].media(stream)?]);
         let mut streams = (0..self.ports.len()).filter_map(|stream| Some((stream, live(stream)?)));
         let (stream, [a, b]) = streams.find(|(_, both)| both.iter().all(is_live_audio))?;
@@ -169,7 +171,7 @@ impl Media {
             let is_held = listener.received.direction().receives() && !holder.received.direction().receives();
             is_held && holder.profile.hold.is_some() && listener.encoding(holder).is_some()
         };
-        let link = |it: &Member| Link {
+        let link = |it: &BridgeMember| BridgeLink {
             own_call: it.calls[0].to_bits(),
             call: it.calls[1].to_bits(),
             leg: it.side.index(),
@@ -189,7 +191,7 @@ impl Media {
             Some(RoomLeg { name: profile.room.clone()?, leg, is_muted: profile.is_room_muted || !receives[1 - leg] })
         });
         let is_echo = of_a.is_echo || of_b.is_echo;
-        let plan = Plan {
+        let plan = EnginePlan {
             stream,
             legs: [leg(0), leg(1)],
             is_passive,
@@ -201,11 +203,11 @@ impl Media {
             is_echo,
         };
         let sends = legs.map(|leg| leg.sent.direction().receives());
-        Some(Audio { plan, transcoded, held, receives, sends, needs_engine })
+        Some(AudioConfig { plan, transcoded, held, receives, sends, needs_engine })
     }
 
     /// The audio of the negotiated session.
-    pub(super) fn current_audio(&self, services: &Services) -> Option<Audio> {
+    pub(super) fn current_audio(&self, services: &Services) -> Option<AudioConfig> {
         self.audio(services, [&self.received(MediaSide::A)?, &self.received(MediaSide::B)?])
     }
 
@@ -223,7 +225,7 @@ impl Media {
     }
 
     /// Switches the engine on or off for this audio.
-    pub(super) fn configure_engine(out: &mut VecDeque<Effect>, audio: Option<&Audio>) {
+    pub(super) fn configure_engine(out: &mut VecDeque<Effect>, audio: Option<&AudioConfig>) {
         let plan = audio.filter(|audio| audio.needs_engine).map(|audio| audio.plan.clone());
         out.push_back(Effect::Engine(Box::new(EngineRequest::Configure(plan))));
     }
@@ -249,7 +251,7 @@ impl Media {
         let mut services = self.services.clone().unwrap_or_default();
         let is_first = !std::mem::replace(&mut services.profiles[from.index()].sends_info, true);
         let receives_events =
-            |audio: &Audio| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
+            |audio: &AudioConfig| matches!(audio.plan.legs[from.other().index()].digits, DigitMethod::Events(_));
         let audio = self.current_audio(&services).filter(|audio| !audio.plan.is_passive);
         let Some(audio) = audio.filter(|audio| !was_rejected || receives_events(audio)) else { return false };
         self.services = Some(services);

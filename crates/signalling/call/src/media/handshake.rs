@@ -4,14 +4,14 @@
 //! As with SDES, nothing is stored separately. Our fingerprint and ICE credentials are read from the last SDP sent on
 //! the leg.
 
-use crate::media::key_maker::KeyMaker;
-use dtls::{Credentials, Fingerprint, Terms};
+use crate::media::key_generator::KeyGenerator;
+use dtls::{Fingerprint, IceCredentials, SdpParameters};
 use sip::sdp::{Keying, Media as Stream, Protocol, Session};
 use smallvec::SmallVec;
 use std::net::SocketAddr;
 
 /// WebRTC-specific SDP attributes, which are of no use to other peers and would only enlarge their messages.
-pub(super) const OF_BROWSERS: &[&str] =
+pub(super) const WEBRTC_ATTRIBUTES: &[&str] =
     &["extmap", "mid", "msid", "rtcp-fb", "rtcp-mux", "rtcp-mux-only", "rtcp-rsize", "ssrc", "ssrc-group"];
 
 /// Whether a stream uses DTLS-SRTP.
@@ -71,25 +71,25 @@ pub(super) fn is_possible(stream: &Stream<'_>) -> bool {
 }
 
 /// Our certificate fingerprint and ICE credentials on a leg.
-struct Own {
+struct LocalDtlsParams {
     fingerprint: String,
-    ice: Option<Credentials>,
+    ice: Option<IceCredentials>,
 }
 
-impl Own {
+impl LocalDtlsParams {
     /// Reads our certificate fingerprint and ICE credentials from the SDP that we sent.
     fn of(sent: &Stream<'_>) -> Option<Self> {
         let value = |name| sent.attribute(name).map(str::to_owned);
-        let ice = value("ice-ufrag").zip(value("ice-pwd")).map(|(ufrag, password)| Credentials { ufrag, password });
+        let ice = value("ice-ufrag").zip(value("ice-pwd")).map(|(ufrag, password)| IceCredentials { ufrag, password });
         Some(Self { fingerprint: value("fingerprint")?, ice })
     }
 
     /// Creates our certificate fingerprint and new ICE credentials, for a new party or an ICE restart.
-    fn new(maker: &mut KeyMaker) -> Option<Self> {
+    fn new(maker: &mut KeyGenerator) -> Option<Self> {
         let fingerprint = maker.fingerprint()?.to_owned();
         let mut random = [0; 24];
         maker.fill(&mut random);
-        Some(Self { fingerprint, ice: Some(Credentials::from_random(random)) })
+        Some(Self { fingerprint, ice: Some(IceCredentials::from_random(random)) })
     }
 
     /// Builds the DTLS and ICE attributes for a stream at this address, starting with its `mid` and `rtcp-mux`.
@@ -97,7 +97,7 @@ impl Own {
         let mut attributes: SmallVec<[String; 4]> = mid.into_iter().chain(mux).collect();
         attributes.push(format!("fingerprint:{}", self.fingerprint));
         attributes.push(format!("setup:{setup}"));
-        if let Some(Credentials { ufrag, password }) = self.ice {
+        if let Some(IceCredentials { ufrag, password }) = self.ice {
             attributes.push(format!("ice-ufrag:{ufrag}"));
             attributes.push(format!("ice-pwd:{password}"));
             // A single host candidate, which every peer can reach (RFC 8445 §5.1.1.1, §5.1.2.1).
@@ -111,16 +111,16 @@ impl Own {
 /// The DTLS and ICE attributes for offering a stream. `sent` is the SDP last sent to the party; `has_keys` is set if a
 /// handshake has completed. `None` if this node has no certificate.
 pub(super) fn offer(
-    maker: &mut KeyMaker,
+    maker: &mut KeyGenerator,
     sent: Option<&Stream<'_>>,
     has_keys: bool,
     proto: &str,
     at: SocketAddr,
 ) -> Option<Keying> {
-    let mut own = sent.and_then(Own::of).or_else(|| Own::new(maker))?;
+    let mut own = sent.and_then(LocalDtlsParams::of).or_else(|| LocalDtlsParams::new(maker))?;
     if sent.is_some_and(|sent| sent.rtp_address() != Some(at)) {
         // A new address requires an ICE restart (RFC 5245 §9.1.1.1).
-        own.ice = own.ice.and(Own::new(maker)?.ice);
+        own.ice = own.ice.and(LocalDtlsParams::new(maker)?.ice);
     }
     if !has_keys {
         // Keys stay valid while the fingerprint is unchanged (RFC 8842 §6), even if it is another node's. A new
@@ -134,7 +134,7 @@ pub(super) fn offer(
 /// The DTLS and ICE attributes for answering an offer. `sent` and `received` are the SDP last sent to and received from the
 /// party; `has_keys` is set if a handshake has completed.
 pub(super) fn answer(
-    maker: &mut KeyMaker,
+    maker: &mut KeyGenerator,
     [sent, received]: [Option<&Stream<'_>>; 2],
     has_keys: bool,
     offer: &Stream<'_>,
@@ -145,11 +145,11 @@ pub(super) fn answer(
     let is_certified = received.is_some_and(|received| received.fingerprints() == offer.fingerprints());
     let is_reached =
         received.is_some_and(|received| received.attribute_of_any("ice-ufrag") == offer.attribute_of_any("ice-ufrag"));
-    let before = sent.filter(|sent| is_shaken(sent) && is_certified).and_then(Own::of);
+    let before = sent.filter(|sent| is_shaken(sent) && is_certified).and_then(LocalDtlsParams::of);
     let mut own = match before {
         Some(own) if is_reached => own,
-        Some(Own { fingerprint, .. }) => Own { fingerprint, ..Own::new(maker)? },
-        None => Own::new(maker)?,
+        Some(LocalDtlsParams { fingerprint, .. }) => LocalDtlsParams { fingerprint, ..LocalDtlsParams::new(maker)? },
+        None => LocalDtlsParams::new(maker)?,
     };
     if !has_keys {
         // See [`offer`].
@@ -173,7 +173,7 @@ pub(super) fn answer(
 }
 
 /// The DTLS and ICE parameters negotiated by a leg's local and remote SDP.
-pub(super) fn terms(sent: &Stream<'_>, received: &Stream<'_>) -> Option<Terms> {
+pub(super) fn terms(sent: &Stream<'_>, received: &Stream<'_>) -> Option<SdpParameters> {
     if !is_shaken(sent) || !is_possible(received) || sent.is_rejected() || received.is_rejected() {
         return None;
     }
@@ -182,8 +182,8 @@ pub(super) fn terms(sent: &Stream<'_>, received: &Stream<'_>) -> Option<Terms> {
         (Some("passive"), _) => false,
         (_, theirs) => theirs == Some("passive"),
     };
-    let ice = Own::of(sent)?.ice.filter(|_| sends_checks(received));
-    Some(Terms { active, theirs: fingerprints(received), ice })
+    let ice = LocalDtlsParams::of(sent)?.ice.filter(|_| sends_checks(received));
+    Some(SdpParameters { active, theirs: fingerprints(received), ice })
 }
 
 /// The session-level attribute `ice-lite`, if the streams use ICE.

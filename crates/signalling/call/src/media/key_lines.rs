@@ -5,14 +5,14 @@ use sip::sdp::{Crypto, Keying, Media as Stream};
 use srtp::Keys;
 
 /// An `a=crypto` line that can be used.
-pub(super) struct Line {
+pub(super) struct CryptoLine {
     pub(super) tag: u32,
     pub(super) keys: Keys,
     /// The key has a master key identifier (MKI), which each packet then carries.
     is_named: bool,
 }
 
-impl Line {
+impl CryptoLine {
     /// Creates a line for our own key.
     pub(super) const fn new(tag: u32, keys: Keys) -> Self {
         Self { tag, keys, is_named: false }
@@ -20,12 +20,12 @@ impl Line {
 }
 
 /// The usable `a=crypto` lines of a stream, in order.
-pub(super) fn lines<'a>(stream: &Stream<'a>) -> impl Iterator<Item = Line> + use<'a> {
+pub(super) fn lines<'a>(stream: &Stream<'a>) -> impl Iterator<Item = CryptoLine> + use<'a> {
     stream.cryptos().filter(Crypto::is_plain).filter_map(|crypto| {
         let suite = crypto.suite.parse().ok()?;
         let key = crypto.keys().next()?;
         let is_named = key.split('|').skip(1).any(|part| part.contains(':'));
-        Some(Line { tag: crypto.tag, keys: Keys::from_sdes(suite, key).ok()?, is_named })
+        Some(CryptoLine { tag: crypto.tag, keys: Keys::from_sdes(suite, key).ok()?, is_named })
     })
 }
 
@@ -36,10 +36,10 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
     if ours.is_rejected() || theirs.is_rejected() {
         return None;
     }
-    let (ours, mut theirs): (Vec<Line>, Vec<Line>) = (lines(ours).collect(), lines(theirs).collect());
+    let (ours, mut theirs): (Vec<CryptoLine>, Vec<CryptoLine>) = (lines(ours).collect(), lines(theirs).collect());
     theirs.sort_by_key(|line| line.is_named);
-    let pair = |their: &Line, by_tag: bool| {
-        let fits = |own: &&Line| own.keys.suite() == their.keys.suite() && (!by_tag || own.tag == their.tag);
+    let pair = |their: &CryptoLine, by_tag: bool| {
+        let fits = |own: &&CryptoLine| own.keys.suite() == their.keys.suite() && (!by_tag || own.tag == their.tag);
         ours.iter().find(fits).map(|own| [own.keys.clone(), their.keys.clone()])
     };
     theirs.iter().find_map(|their| pair(their, true)).or_else(|| theirs.iter().find_map(|their| pair(their, false)))
@@ -47,10 +47,11 @@ pub(super) fn agreed(ours: &Stream<'_>, theirs: &Stream<'_>) -> Option<[Keys; 2]
 
 /// Builds the protocol and `a=crypto` attributes that carry our key `lines` in an outgoing stream. `received` is the other
 /// party's stream, which is being rewritten.
-pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = Line>, received: &Stream<'_>) -> Keying {
-    let attribute = |line: Line| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
+pub(super) fn keying(proto: &str, lines: impl IntoIterator<Item = CryptoLine>, received: &Stream<'_>) -> Keying {
+    let attribute = |line: CryptoLine| format!("crypto:{} {} {}", line.tag, line.keys.suite(), line.keys.to_sdes());
     // The relay may send a stream under another SSRC than its sender announces.
-    let strips: &[&str] = if handshake::is_shaken(received) { handshake::OF_BROWSERS } else { &["ssrc", "ssrc-group"] };
+    let strips: &[&str] =
+        if handshake::is_shaken(received) { handshake::WEBRTC_ATTRIBUTES } else { &["ssrc", "ssrc-group"] };
     // A browser sends a key frame only on request, and needs one after each loss.
     let is_browsers_video = handshake::is_shaken(received) && received.is_video();
     let feedback = ["rtcp-fb:* nack pli", "rtcp-fb:* ccm fir"].into_iter().filter(|_| is_browsers_video);

@@ -8,22 +8,22 @@
 mod dtls_srtp;
 
 use crate::effect::{MediaSide, Protection};
-use crate::media::key_lines::{Line, agreed, keying, lines};
-use crate::media::key_maker::KeyMaker;
+use crate::media::key_generator::KeyGenerator;
+use crate::media::key_lines::{CryptoLine, agreed, keying, lines};
 use crate::media::{Media, compact, handshake};
 use bytes::Bytes;
-use dtls::{Fingerprint, Terms};
+use dtls::{Fingerprint, SdpParameters};
 use schema::Srtp;
 use serde::{Deserialize, Serialize};
 use sip::sdp::{Error, Keying, Media as Stream, Protocol, Session, without_keys};
 use smallvec::SmallVec;
-use srtp::{Keys, Progress, Suite};
+use srtp::{IndexSnapshot, Keys, Suite};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 /// The SRTP crypto suites offered to a new party, in order. Most peers pick the first that they support, so the
 /// universally supported one comes first. The last is only for old phones.
-const OFFERED: [Suite; 4] =
+const OFFERED_SUITES: [Suite; 4] =
     [Suite::AesCm128HmacSha1_80, Suite::AeadAes256Gcm, Suite::AeadAes128Gcm, Suite::AesCm128HmacSha1_32];
 
 /// The limit on re-INVITEs per call that offer this node's certificate fingerprint to a party that wants new DTLS keys.
@@ -32,18 +32,18 @@ const MAX_REOFFERS: u8 = 6;
 
 /// A call's encryption state, if SRTP may terminate on this node.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Security {
+pub(crate) struct MediaSecurity {
     /// The configured SRTP policy of each party.
     srtp_policies: [Srtp; 2],
-    maker: KeyMaker,
+    maker: KeyGenerator,
     /// For each side, whether the next offer to it needs a new SRTP key, because the relay lacks the last one's context.
     renews: [bool; 2],
     /// The latest SRTP packet indices that the relay reported for each side of each stream, from which a takeover
     /// continues.
-    reached: Vec<Reached>,
+    reached: Vec<SrtpIndices>,
     ways: [LinkSecurity; 2],
     /// The keys from completed DTLS handshakes.
-    shaken: Vec<Shaken>,
+    shaken: Vec<DtlsKeys>,
     /// How many times this node's certificate fingerprint was offered to a party that wanted a new DTLS handshake.
     #[serde(skip)]
     reoffers: u8,
@@ -74,7 +74,7 @@ pub(crate) struct LinkSecurity {
 
 /// The keys produced by a DTLS handshake.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Shaken {
+struct DtlsKeys {
     side: MediaSide,
     stream: usize,
     /// The party's certificate fingerprints at the time of the handshake. A change requires a new handshake.
@@ -84,18 +84,18 @@ struct Shaken {
 
 /// The SRTP packet indices that one side of one stream has reached, for sending and receiving.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Reached {
+struct SrtpIndices {
     side: MediaSide,
     stream: usize,
-    progress: Arc<[Progress; 2]>,
+    progress: Arc<[IndexSnapshot; 2]>,
 }
 
-type Streams = SmallVec<[Option<Keying>; 2]>;
+type StreamKeyings = SmallVec<[Option<Keying>; 2]>;
 
 /// The SRTP attributes to write into the streams of an outgoing SDP body.
 #[derive(Default)]
-pub(super) struct Keyed {
-    pub(super) streams: Streams,
+pub(super) struct SdpKeying {
+    pub(super) streams: StreamKeyings,
     /// Session-level attributes.
     pub(super) session: SmallVec<[String; 2]>,
     /// Bit mask of the streams to reject.
@@ -115,7 +115,7 @@ pub(super) struct DtlsPeer {
     pub(super) bundles: bool,
 }
 
-impl Keyed {
+impl SdpKeying {
     /// Returns an SDP body for forwarding as it is, except that its SDES keys are removed if `hides` is set.
     pub(super) fn pass(&self, body: &Bytes) -> Bytes {
         if self.hides { without_keys(body).into() } else { body.clone() }
@@ -132,13 +132,13 @@ impl Keyed {
 }
 
 /// The protocol and encryption of one side of one stream.
-pub(super) struct Protected {
+pub(super) struct StreamProtection {
     pub(super) protocol: Protocol,
     pub(super) protection: Protection,
-    pub(super) handshake: Option<Arc<Terms>>,
+    pub(super) handshake: Option<Arc<SdpParameters>>,
 }
 
-impl Protected {
+impl StreamProtection {
     const fn new(protocol: Protocol, protection: Protection) -> Self {
         Self { protocol, protection, handshake: None }
     }
@@ -160,7 +160,7 @@ pub(crate) fn is_certified(answer: &Session) -> bool {
     answer.medias().any(|stream| !stream.is_rejected() && !stream.fingerprints().is_empty())
 }
 
-impl Security {
+impl MediaSecurity {
     /// Keeps the DTLS keys and SRTP state of the remaining party when its peer is replaced.
     pub(super) fn inherit(&mut self, former: &Self, stays: MediaSide) {
         self.ways[stays.index()] = former.ways[stays.index()];
@@ -234,7 +234,7 @@ impl Security {
         [sent, received]: [Option<&Session>; 2],
         offer: &Session,
         ports: &[[SocketAddr; 2]],
-    ) -> Result<Keyed, Error> {
+    ) -> Result<SdpKeying, Error> {
         self.ways[to.other().index()].shakes |= is_shaken(offer);
         let refused = self.refused(to.other(), offer)?;
         if let Some(keyed) = self.offer_handshake(to, [sent, received], (offer, refused), ports) {
@@ -244,7 +244,7 @@ impl Security {
             let before = [sent, received].map(|session| session.and_then(|session| session.media(index)));
             stream.is_rtp().then(|| self.offer(to, before, &stream))
         };
-        Ok(Keyed { streams: offer.medias().enumerate().map(stream).collect(), refused, ..Keyed::default() })
+        Ok(SdpKeying { streams: offer.medias().enumerate().map(stream).collect(), refused, ..SdpKeying::default() })
     }
 
     /// The SRTP attributes for offering a stream to a party that does not use DTLS-SRTP.
@@ -253,7 +253,7 @@ impl Security {
         if let Some((sent, [ours, _])) = in_force {
             // Offer only the key in use: some peers treat additional keys as a new session.
             let keys = if self.renews[to.index()] { self.maker.draw(ours.suite()) } else { ours };
-            return keying(sent.proto(), [Line::new(1, keys)], stream);
+            return keying(sent.proto(), [CryptoLine::new(1, keys)], stream);
         }
         let feedback = if matches!(stream.proto(), "RTP/AVPF" | "RTP/SAVPF") { "F" } else { "" };
         let proto = match self.srtp_policy(to) {
@@ -262,11 +262,11 @@ impl Security {
             Srtp::Required => format!("RTP/SAVP{feedback}"),
         };
         // A regenerated offer keeps its keys, because the first one may still be answered.
-        let known: Vec<Line> = sent.iter().flat_map(lines).collect();
+        let known: Vec<CryptoLine> = sent.iter().flat_map(lines).collect();
         let key = |suite: Suite| known.iter().find(|line| line.keys.suite() == suite).map(|line| line.keys.clone());
         let maker = &mut self.maker;
-        let offered = OFFERED.into_iter().zip(1..);
-        let line = |(suite, tag)| Line::new(tag, key(suite).unwrap_or_else(|| maker.draw(suite)));
+        let offered = OFFERED_SUITES.into_iter().zip(1..);
+        let line = |(suite, tag)| CryptoLine::new(tag, key(suite).unwrap_or_else(|| maker.draw(suite)));
         keying(&proto, offered.map(line), stream)
     }
 
@@ -283,10 +283,10 @@ impl Security {
         let takes_keys = offer.protocol() == Protocol::Srtp || self.srtp_policy(from) != Srtp::Off;
         let before = sent.zip(received).and_then(|(sent, received)| agreed(&sent, &received));
         let suite = before.as_ref().map(|[ours, _]| ours.suite());
-        let mut offered: Vec<Line> = lines(offer).filter(|_| takes_keys).collect();
+        let mut offered: Vec<CryptoLine> = lines(offer).filter(|_| takes_keys).collect();
         let in_use = offered.iter().position(|line| Some(line.keys.suite()) == suite);
         // Teams lists the suite with the short authentication tag first, but expects the long one.
-        let is_long = |line: &Line| line.keys.suite() != Suite::AesCm128HmacSha1_32;
+        let is_long = |line: &CryptoLine| line.keys.suite() != Suite::AesCm128HmacSha1_32;
         let at = in_use.or_else(|| offered.iter().position(is_long)).unwrap_or(0);
         if at >= offered.len() {
             return keying(offer.proto(), [], answered);
@@ -297,7 +297,7 @@ impl Security {
             Some([ours, theirs]) if theirs == taken.keys => ours,
             Some(_) | None => self.maker.draw(taken.keys.suite()),
         };
-        keying(offer.proto(), [Line::new(taken.tag, keys)], answered)
+        keying(offer.proto(), [CryptoLine::new(taken.tag, keys)], answered)
     }
 
     /// Checks that a party's answer to our offer `sent` has the keys that it needs.
@@ -319,12 +319,12 @@ impl Security {
 impl Media {
     /// Sets both parties' SRTP policies and connections, and keeps any negotiated state. Without a `maker`, keys pass
     /// end to end.
-    pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2], maker: Option<KeyMaker>) {
+    pub(crate) fn secure(&mut self, srtp_policies: [Srtp; 2], ways: [LinkSecurity; 2], maker: Option<KeyGenerator>) {
         let has_video = self.webrtc_video();
         let (renews, reached, shaken) =
             self.security.take().map(|former| (former.renews, former.reached, former.shaken)).unwrap_or_default();
         self.security = maker.map(|maker| {
-            Box::new(Security {
+            Box::new(MediaSecurity {
                 srtp_policies,
                 maker,
                 renews,
@@ -369,7 +369,7 @@ impl Media {
     }
 
     /// Replaces the key generator after a takeover.
-    pub(crate) fn make_keys_by(&mut self, maker: KeyMaker) {
+    pub(crate) fn make_keys_by(&mut self, maker: KeyGenerator) {
         if let Some(security) = &mut self.security {
             security.maker = maker;
         }
@@ -406,7 +406,7 @@ impl Media {
         let terms = sent.zip(received).and_then(|(sent, received)| handshake::terms(&sent, &received));
         let (Some(security), Some(terms)) = (&mut self.security, terms) else { return false };
         security.shaken.retain(|shaken| shaken.side != side);
-        security.shaken.push(Shaken { side, stream, with: terms.theirs, keys });
+        security.shaken.push(DtlsKeys { side, stream, with: terms.theirs, keys });
         true
     }
 
@@ -423,16 +423,17 @@ impl Media {
 
     /// Stores the SRTP state that the relay reports for one side of a stream. Returns `false`, and stores nothing, if
     /// the call does not terminate SRTP.
-    pub(crate) fn note_progress(&mut self, side: MediaSide, stream: usize, progress: [Progress; 2]) -> bool {
+    pub(crate) fn note_progress(&mut self, side: MediaSide, stream: usize, progress: [IndexSnapshot; 2]) -> bool {
         let Some(security) = &mut self.security else { return false };
         security.reached.retain(|reached| (reached.side, reached.stream) != (side, stream));
-        security.reached.push(Reached { side, stream, progress: progress.into() });
+        security.reached.push(SrtpIndices { side, stream, progress: progress.into() });
         true
     }
 
     /// The last reported SRTP state of a side in `stream`, or in any stream if that is `None`.
-    pub(super) fn progress(&self, side: MediaSide, stream: Option<usize>) -> Option<Arc<[Progress; 2]>> {
-        let is_its = |reached: &&Reached| reached.side == side && stream.is_none_or(|stream| reached.stream == stream);
+    pub(super) fn progress(&self, side: MediaSide, stream: Option<usize>) -> Option<Arc<[IndexSnapshot; 2]>> {
+        let is_its =
+            |reached: &&SrtpIndices| reached.side == side && stream.is_none_or(|stream| reached.stream == stream);
         self.security.as_ref()?.reached.iter().rfind(is_its).map(|reached| reached.progress.clone())
     }
 
@@ -448,7 +449,7 @@ impl Media {
     }
 
     /// The SRTP attributes of an offer to a party.
-    pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<Keyed, Error> {
+    pub(super) fn key_offer(&mut self, to: MediaSide, offer: &Session) -> Result<SdpKeying, Error> {
         let ([sent, received], is_ours) = (self.in_force(to), self.is_secured());
         if let Some(security) = self.security.as_mut().filter(|_| is_ours) {
             return security.key_offer(to, [sent.as_ref(), received.as_ref()], offer, &self.ports);
@@ -460,13 +461,13 @@ impl Media {
     }
 
     /// The SRTP attributes for SDP whose keys pass end to end. Strips keys that unencrypted signalling would expose.
-    pub(super) fn passing(&self) -> Keyed {
+    pub(super) fn passing(&self) -> SdpKeying {
         let is_read = self.security.as_ref().is_some_and(|security| security.ways.iter().any(|way| way.is_read));
-        Keyed { hides: is_read && self.bypasses(), ..Keyed::default() }
+        SdpKeying { hides: is_read && self.bypasses(), ..SdpKeying::default() }
     }
 
     /// The SRTP attributes of our answer to `from`'s offer, derived from the other side's `answer`.
-    pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> Keyed {
+    pub(super) fn key_answer(&mut self, from: MediaSide, offer: &Session, answer: &Session) -> SdpKeying {
         let ([sent, received], is_ours) = (self.in_force(from), self.is_secured());
         let Some(security) = self.security.as_mut().filter(|_| is_ours) else { return self.passing() };
         if let Some(keyed) =
@@ -478,7 +479,10 @@ impl Media {
             let before = [&sent, &received].map(|session| session.as_ref().and_then(|session| session.media(index)));
             offered.is_rtp().then(|| security.answer(from, before, &offered, &answered))
         };
-        Keyed { streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(), ..Keyed::default() }
+        SdpKeying {
+            streams: offer.medias().zip(answer.medias()).enumerate().map(stream).collect(),
+            ..SdpKeying::default()
+        }
     }
 
     /// Checks that an answer from `from` has the keys that it needs.
@@ -499,19 +503,22 @@ impl Media {
         sent: Option<Stream<'_>>,
         received: Option<Stream<'_>>,
         protocol: Protocol,
-    ) -> Protected {
+    ) -> StreamProtection {
         let Some(security) = &self.security else {
             let protection = if protocol == Protocol::Srtp { Protection::Passed } else { Protection::Clear };
-            return Protected::new(protocol, protection);
+            return StreamProtection::new(protocol, protection);
         };
         let Some(received) = received.filter(Stream::is_rtp) else {
-            return Protected::new(protocol, Protection::Clear);
+            return StreamProtection::new(protocol, Protection::Clear);
         };
         if let Some(terms) = sent.and_then(|sent| handshake::terms(&sent, &received)) {
-            let is_its = |shaken: &&Shaken| shaken.side == side && shaken.with == terms.theirs;
+            let is_its = |shaken: &&DtlsKeys| shaken.side == side && shaken.with == terms.theirs;
             let keys = security.shaken.iter().find(is_its).map(|shaken| shaken.keys.clone());
             let protection = keys.map_or(Protection::Awaited, |[ours, theirs]| Protection::Keys { ours, theirs });
-            return Protected { handshake: Some(Arc::new(terms)), ..Protected::new(Protocol::Rtp, protection) };
+            return StreamProtection {
+                handshake: Some(Arc::new(terms)),
+                ..StreamProtection::new(Protocol::Rtp, protection)
+            };
         }
         let protection = match sent.and_then(|sent| agreed(&sent, &received)) {
             Some([ours, theirs]) => Protection::Keys { ours, theirs },
@@ -520,7 +527,7 @@ impl Media {
             }
             None => Protection::Clear,
         };
-        Protected::new(Protocol::Rtp, protection)
+        StreamProtection::new(Protocol::Rtp, protection)
     }
 
     /// Whether the media of `offer` is certain to be unencrypted, so that it may be relayed before side `to` answers.

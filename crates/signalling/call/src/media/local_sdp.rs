@@ -13,12 +13,12 @@ use std::collections::VecDeque;
 use std::fmt::Write as _;
 use transcoder::Codec;
 
-const SESSION: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
+const SESSION_LINES: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.0\r\ns=-\r\nc=IN IP4 192.0.2.0\r\nt=0 0\r\n";
 
 /// Accepts the first audio stream that has a codec the engine supports. Fails if there is none.
 pub(crate) fn answer(offer: Bytes) -> Result<Bytes, Error> {
     let offer = Session::from_bytes(offer)?;
-    let (mut body, mut has_audio) = (SESSION.to_owned(), false);
+    let (mut body, mut has_audio) = (SESSION_LINES.to_owned(), false);
     for stream in offer.medias() {
         let codec = stream.payloads().find(|payload| convertible(payload).is_some());
         if let Some(codec) = codec.filter(|_| is_live_audio(&stream) && !has_audio) {
@@ -80,7 +80,7 @@ impl Media {
 
 fn offer_of(codecs: impl Iterator<Item = Codec>) -> Bytes {
     let codecs = codecs.map(payload_of);
-    let mut body = SESSION.to_owned();
+    let mut body = SESSION_LINES.to_owned();
     write_stream(
         &mut body,
         "audio",

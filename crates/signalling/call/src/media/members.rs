@@ -2,10 +2,10 @@
 //!
 //! Each report has the sender's whole state and is repeated, so neither a lost one nor a takeover needs any recovery.
 
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::id::CallId;
-use crate::media::bridge::Member;
-use crate::media::{KeyMaker, Media, key_lines};
+use crate::media::bridge::BridgeMember;
+use crate::media::{KeyGenerator, Media, key_lines};
 use primitives::clock::Instant;
 use proto::BridgeReport;
 use schema::Srtp;
@@ -17,11 +17,11 @@ use std::time::Duration;
 pub(crate) const ANY_PARTY: &str = "*";
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// A member that is silent for this long is lost. It covers a takeover.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const MEMBER_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The state of a call, as far as it concerns its bridge.
 #[derive(Clone, Copy)]
-pub(crate) struct OwnState {
+pub(crate) struct BridgeCallState {
     /// The relay may be reconfigured.
     pub(crate) is_stable: bool,
     /// A party is an emergency service.
@@ -37,22 +37,22 @@ pub(crate) fn dismissal(to: CallId, (status, reason): (u16, &str), successors: V
 }
 
 impl Media {
-    pub(crate) fn members(&self) -> &[Member] {
+    pub(crate) fn members(&self) -> &[BridgeMember] {
         self.services.as_ref().map_or(&[], |services| &services.bridge.members)
     }
 
-    pub(crate) fn add_member(&mut self, member: Member) {
+    pub(crate) fn add_member(&mut self, member: BridgeMember) {
         self.services.get_or_insert_default().bridge.members.push(member);
     }
 
     /// This media with a further member; `None` if the engine could not read and write the audio of both parties.
-    pub(crate) fn with_member(mut self, member: Member, maker: Option<KeyMaker>) -> Option<Self> {
+    pub(crate) fn with_member(mut self, member: BridgeMember, maker: Option<KeyGenerator>) -> Option<Self> {
         self.add_member(member);
         self.decrypted(maker)
     }
 
     /// Adds a member to a call whose audio the engine already reads. It is mixed once the call is stable.
-    pub(crate) fn link_with(&mut self, member: Member) {
+    pub(crate) fn link_with(&mut self, member: BridgeMember) {
         self.add_member(member);
         self.services.get_or_insert_default().bridge.is_outdated = true;
     }
@@ -73,7 +73,7 @@ impl Media {
     }
 
     /// This media with any SRTP terminated here; `None` if the engine still could not decode the audio.
-    pub(super) fn decrypted(mut self, maker: Option<KeyMaker>) -> Option<Self> {
+    pub(super) fn decrypted(mut self, maker: Option<KeyGenerator>) -> Option<Self> {
         let (sent, received) = (self.sent(MediaSide::A)?, self.received(MediaSide::A)?);
         if self.security.is_none() && key_lines::agreed(&sent.live_audio()?.1, &received.live_audio()?.1).is_some() {
             // The keys have passed end to end. The relay continues with them, so the parties notice nothing.
@@ -92,25 +92,26 @@ impl Media {
     /// Stores the report of the call `from`; `None` if that is no member.
     pub(crate) fn note_report(&mut self, from: CallId, report: &BridgeReport, now: Instant) -> Option<()> {
         let member = self.services.as_mut()?.bridge.members.iter_mut().find(|member| member.calls[1] == from)?;
-        let Member { calls: [own, _], side, ref account, received: (ref last, since), .. } = *member;
+        let BridgeMember { calls: [own, _], side, ref account, received: (ref last, since), .. } = *member;
         let last = BridgeReport { account: account.clone(), ..last.clone() };
         // A successor may get our first report before it has learnt of us.
         if report.status != 481 || now >= since + 3 * REPORT_INTERVAL {
             member.received = (report.clone(), now);
         }
         for call in report.successors.iter().filter_map(|call| CallId::parse(call.as_bytes())) {
-            self.add_member(Member::new([own, call], side, last.clone(), now));
+            self.add_member(BridgeMember::new([own, call], side, last.clone(), now));
         }
         Some(())
     }
 
     /// Applies the members' reports, and sends ours.
-    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, own: OwnState) {
-        let OwnState { is_stable, is_sos, is_moving } = own;
+    pub(crate) fn update_members(&mut self, out: &mut VecDeque<Effect>, now: Instant, own: BridgeCallState) {
+        let BridgeCallState { is_stable, is_sos, is_moving } = own;
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
-        for _ in bridge.members.extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + TIMEOUT) {
+        for _ in bridge.members.extract_if(.., |it| it.received.0.status != 0 || now >= it.received.1 + MEMBER_TIMEOUT)
+        {
             bridge.is_outdated = true;
-            out.push_back(Effect::Checkpoint(Point::C4));
+            out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if is_stable && std::mem::take(&mut bridge.is_outdated) {
             self.move_to(out, self.ports.clone());
@@ -121,7 +122,7 @@ impl Media {
             let (paused, notice) = (bridge.paused_for(at), bridge.recording.as_ref().and_then(|it| it.notice.clone()));
             let is_emergency =
                 is_sos || (0..).zip(&bridge.members).any(|(of, it)| of != at && it.received.0.is_emergency);
-            let Member { calls, account, received, sent, .. } = &mut bridge.members[at];
+            let BridgeMember { calls, account, received, sent, .. } = &mut bridge.members[at];
             let (account, applied) = (account.clone(), received.0.paused.clone());
             let report =
                 BridgeReport { account, paused, applied, notice, is_emergency, is_moving, ..BridgeReport::default() };
@@ -144,9 +145,9 @@ impl Media {
 
     /// Links each account's members to its first. Different accounts part, because this call had their charges.
     pub(crate) fn leave_bridge(&self, out: &mut VecDeque<Effect>) {
-        for Member { calls: [_, to], account, is_listener, .. } in self.members() {
+        for BridgeMember { calls: [_, to], account, is_listener, .. } in self.members() {
             let stays_with =
-                |it: &&Member| it.calls[1] == *to || (it.account == *account && !it.is_listener && !is_listener);
+                |it: &&BridgeMember| it.calls[1] == *to || (it.account == *account && !it.is_listener && !is_listener);
             let group = Vec::from_iter(self.members().iter().filter(stays_with).map(|it| it.calls[1]));
             let successors = if group[0] == *to { &group[1..] } else { &group[..1] }.iter().map(CallId::to_string);
             out.push_back(dismissal(*to, (603, "joined call has ended"), successors.collect()));

@@ -1,18 +1,18 @@
 //! Which accounts have paused the recording of a conversation, in this call or in one that is linked to it.
 
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::Media;
-use crate::media::bridge::{Bridge, PauseReport, Pauses};
+use crate::media::bridge::{Bridge, PauseReport, RecordingPauses};
 use crate::stored::StoredPauses;
 use std::collections::{BTreeSet, VecDeque};
 
 /// Stands for every account, in a pause by the operator.
-const ALL: &str = "*";
+const ALL_ACCOUNTS: &str = "*";
 
-impl Pauses {
+impl RecordingPauses {
     /// Restores the pauses of a checkpoint. An older node stores only whether the whole recording `is_paused`.
     pub(super) fn restored(stored: Option<StoredPauses>, is_paused: bool) -> Option<Box<Self>> {
-        let for_all = || StoredPauses { own: vec![ALL.to_owned()], ..StoredPauses::default() };
+        let for_all = || StoredPauses { own: vec![ALL_ACCOUNTS.to_owned()], ..StoredPauses::default() };
         Some(Box::new(Self { stored: stored.or_else(|| is_paused.then(for_all))?, ..Self::default() }))
     }
 
@@ -25,7 +25,7 @@ impl Pauses {
     /// Whether the recording of an account is paused. One that belongs to no account follows every pause.
     pub(super) fn applies_to(&self, account: Option<&str>) -> bool {
         let mut all = self.towards(MediaSide::A).chain(&self.stored.behind_a);
-        all.any(|paused| paused == ALL || account.is_none_or(|account| account == paused))
+        all.any(|paused| paused == ALL_ACCOUNTS || account.is_none_or(|account| account == paused))
     }
 }
 
@@ -39,37 +39,37 @@ impl Bridge {
 }
 
 impl Media {
-    pub(crate) fn pauses(&self) -> Option<&Pauses> {
+    pub(crate) fn pauses(&self) -> Option<&RecordingPauses> {
         self.services.as_ref()?.bridge.pauses.as_deref()
     }
 
     /// The call's pauses, which are created if it has had none.
-    pub(crate) fn pauses_mut(&mut self) -> &mut Pauses {
+    pub(crate) fn pauses_mut(&mut self) -> &mut RecordingPauses {
         self.services.get_or_insert_default().bridge.pauses.get_or_insert_default()
     }
 
     /// Pauses or resumes a recording that has started, for one `account` or for all.
     pub(crate) fn pause_recording(&mut self, out: &mut VecDeque<Effect>, account: Option<&str>, is_paused: bool) {
         let Some(owners) = self.recording_state().map(|state| state.accounts) else { return };
-        let Pauses { stored: StoredPauses { own, .. }, reports } = self.pauses_mut();
+        let RecordingPauses { stored: StoredPauses { own, .. }, reports } = self.pauses_mut();
         match account {
             None => own.clear(),
             Some(account) if owners.iter().all(|owner| owner != account) => return,
             Some(account) => {
-                if !is_paused && own.iter().any(|paused| paused == ALL) {
+                if !is_paused && own.iter().any(|paused| paused == ALL_ACCOUNTS) {
                     *own = owners;
                 }
                 own.retain(|paused| paused != account);
             }
         }
-        own.extend(is_paused.then(|| account.unwrap_or(ALL).to_owned()));
+        own.extend(is_paused.then(|| account.unwrap_or(ALL_ACCOUNTS).to_owned()));
         *reports = [PauseReport::Due; 2];
         self.apply_pauses(out);
     }
 
     /// Sets the pauses of the calls behind `side`.
     pub(crate) fn follow_pauses(&mut self, out: &mut VecDeque<Effect>, side: MediaSide, accounts: Vec<String>) {
-        let Pauses { stored, reports } = self.pauses_mut();
+        let RecordingPauses { stored, reports } = self.pauses_mut();
         *(if side == MediaSide::A { &mut stored.behind_a } else { &mut stored.behind_b }) = accounts;
         reports[side.other().index()] = PauseReport::Due;
         self.apply_pauses(out);
@@ -89,6 +89,6 @@ impl Media {
             self.reconfigure_engine(out);
         }
         // Also if nothing has changed: a repeated request waits for this checkpoint.
-        out.push_back(Effect::Checkpoint(Point::C4));
+        out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
 }

@@ -1,8 +1,8 @@
 //! What the media engine plays to a party: announcements, ringback, music on hold and the low-balance warning.
 
 use crate::context::Env;
-use crate::effect::{Effect, MediaSide, Point, SIDES, StreamRequest};
-use crate::media::bridge::{Cue, MARGIN, MailboxSession};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES, StreamRequest};
+use crate::media::bridge::{ANNOUNCEMENT_PADDING, Cue, MailboxSession};
 use crate::media::leg::LegMedia;
 use crate::media::services::{Profile, Services};
 use crate::media::{Codecs, LinkSecurity, Media};
@@ -38,7 +38,7 @@ impl Media {
                 Some(Cue::Destination) => (speaker.announcement, has_ended) = (None, true),
                 Some(Cue::Notice) => {
                     bridge.recording.iter_mut().for_each(|recording| recording.notified |= 1 << to.index());
-                    out.push_back(Effect::Checkpoint(Point::C4));
+                    out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
                 }
                 other => has_ended |= other.is_some(),
             }
@@ -50,16 +50,20 @@ impl Media {
                 // A party that is joining has no audio until its offer is answered.
                 Some((cue, _)) if Some(cue) == playing || (cue == Cue::Notice && self.offer.is_some()) => {}
                 Some((cue, name)) => {
-                    let mailbox =
-                        services.bridge.mailboxes.get(to.other().index()).filter(|_| name == MailboxSession::LOADED);
+                    let mailbox = services
+                        .bridge
+                        .mailboxes
+                        .get(to.other().index())
+                        .filter(|_| name == MailboxSession::LOADED_SOUND_PROMPT);
                     let loaded = mailbox.and_then(|session| session.sound.clone());
                     // An announcement that was deleted during the call is over at once.
                     let sound = loaded.or_else(|| env.view.tables().sound(name)).unwrap_or_default();
                     let repeats = cue == Cue::Hold || (cue != Cue::Notice && services.profile(to.other()).repeats);
-                    let started = services.bridge.resumed.take_if(|_| cue != Cue::Notice).unwrap_or(now + MARGIN);
+                    let started =
+                        services.bridge.resumed.take_if(|_| cue != Cue::Notice).unwrap_or(now + ANNOUNCEMENT_PADDING);
                     services.bridge.stop(out, to, playing.as_slice());
                     services.bridge.start((to, cue), sound, repeats, started);
-                    out.push_back(Effect::Checkpoint(Point::C4));
+                    out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
                 }
             }
         }
@@ -148,7 +152,7 @@ impl Media {
             bridge.has_warned = true;
             bridge.start((to, Cue::Warning), sound, false, env.now.mono);
             self.reconfigure_engine(out);
-            out.push_back(Effect::Checkpoint(Point::C4));
+            out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 
@@ -222,7 +226,7 @@ impl Media {
         let bridge = &mut self.services.get_or_insert_default().bridge;
         bridge.has_audio = true;
         bridge.stop(out, MediaSide::A, &[Cue::Early]);
-        bridge.start((MediaSide::A, Cue::Early), sound, repeats, now + MARGIN);
+        bridge.start((MediaSide::A, Cue::Early), sound, repeats, now + ANNOUNCEMENT_PADDING);
         Some(answer)
     }
 }

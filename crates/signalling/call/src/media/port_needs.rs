@@ -1,8 +1,8 @@
 //! Determines the relay ports that an SDP body needs: one per stream and side, on an address that the party can reach.
 
-use crate::effect::{Port, Wanted};
+use crate::effect::{PortRequest, PortRequests};
 use crate::media::{MAX_STREAMS, Media};
-use primitives::ip::Realm;
+use primitives::ip::AddressScope;
 use sip::sdp::Session;
 use std::net::IpAddr;
 
@@ -13,8 +13,8 @@ impl Media {
     }
 
     /// The ports needed for `streams` streams between parties at these addresses.
-    pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> Wanted {
-        let port = |stream, side: usize| Port {
+    pub(crate) fn wanted(&self, streams: usize, peers: [IpAddr; 2]) -> PortRequests {
+        let port = |stream, side: usize| PortRequest {
             peer: peers[side],
             held: self.ports.iter().map(|sides| sides[side]).nth(stream),
         };
@@ -31,7 +31,7 @@ pub(crate) fn place(heard: IpAddr, received: Option<&Session>) -> IpAddr {
         .and_then(|received| received.medias().find_map(|media| media.rtp_address()))
         .map(|address| address.ip());
     let is_seen = |declared: &IpAddr| {
-        heard.is_unspecified() || declared.is_ipv4() != heard.is_ipv4() || !Realm::hides(*declared, heard)
+        heard.is_unspecified() || declared.is_ipv4() != heard.is_ipv4() || !AddressScope::hides(*declared, heard)
     };
     declared.filter(is_seen).unwrap_or(heard)
 }

@@ -4,7 +4,7 @@ use crate::effect::{Effect, MediaSide, SIDES};
 use crate::media::{Media, recoding};
 use bytes::Bytes;
 use schema::Preconditions;
-use sip::sdp::preconditions::{Status, are_in, replaced};
+use sip::sdp::preconditions::{PreconditionStatus, are_in, replaced};
 use sip::sdp::{Error, Session, resumed};
 use std::collections::VecDeque;
 
@@ -17,11 +17,11 @@ impl Media {
     /// `sdp` with the preconditions for the party on `to`, whose `offer` it may answer; `None` if it needs no change.
     pub(super) fn with_preconditions(&self, to: MediaSide, sdp: &Session, offer: Option<&Session>) -> Option<Session> {
         if self.preconditions.filter(|_| !self.bypasses())?[to.index()] == Preconditions::Off {
-            return replaced(sdp, Status::Omitted);
+            return replaced(sdp, PreconditionStatus::Omitted);
         }
         let received = self.received(to);
-        let status = offer.map(Status::Answer).or_else(|| received.as_ref().map(Status::Offer));
-        replaced(sdp, status.unwrap_or(Status::FirstOffer))
+        let status = offer.map(PreconditionStatus::Answer).or_else(|| received.as_ref().map(PreconditionStatus::Offer));
+        replaced(sdp, status.unwrap_or(PreconditionStatus::FirstOffer))
     }
 
     /// Continues with a party the preconditions that it uses, without the other party.

@@ -4,25 +4,25 @@
 //! shared codecs if there are any. The call is therefore transcoded only if it has to be.
 
 use crate::context::Env;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::services::{Services, codec_of, is_event, same_format};
 use crate::media::{Codecs, Media, handshake};
 use schema::Dtmf;
-use sip::sdp::{Media as Stream, NO_DIGITS, Payload, Recoding, Session, recoded};
+use sip::sdp::{Media as Stream, NO_TELEPHONE_EVENT, Payload, Recoding, Session, recoded};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use transcoder::Codec;
 
 /// The packet time of a party that does not request one, in milliseconds (RFC 3551 §4.2).
-pub(super) const USUAL_PTIME: u16 = 20;
+pub(super) const DEFAULT_PTIME_MS: u16 = 20;
 
 /// The last SDP sent to a party and received from it, as far as there is any.
-pub(super) struct History {
+pub(super) struct SdpHistory {
     pub(super) sent: Option<Session>,
     pub(super) received: Option<Session>,
 }
 
-impl History {
+impl SdpHistory {
     /// The formats of a stream in the sent and in the received SDP.
     fn formats(&self, stream: usize) -> [Vec<Payload<'_>>; 2] {
         let sent = self.sent.as_ref().and_then(|sent| handshake::section(sent, stream, Some(stream)));
@@ -111,7 +111,7 @@ pub(super) const fn events_at(clock: u32) -> Payload<'static> {
 
 /// The codec list that lets all formats of a recoded offer pass in their order, and applies `codecs` to other streams.
 pub(super) fn widened(codecs: &Codecs, offer: &Session) -> Codecs {
-    let others = codecs.as_deref()?.iter().filter(|name| ***name != *NO_DIGITS).cloned();
+    let others = codecs.as_deref()?.iter().filter(|name| ***name != *NO_TELEPHONE_EVENT).cloned();
     let audio = offer.live_audio().into_iter().flat_map(|(_, audio)| audio.payloads());
     Some(audio.map(|payload| Arc::from(payload.name)).chain(others).collect())
 }
@@ -173,7 +173,7 @@ impl Media {
         })?;
         self.allow_transcoding(env);
         self.exchange(out, side, &offer, others.body()).ok()?;
-        out.push_back(Effect::Checkpoint(Point::C4));
+        out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         (self.codec_of(side) == Some(codec)).then_some(())
     }
 
@@ -205,7 +205,7 @@ impl Services {
         to: MediaSide,
         offer: &Session,
         codecs: &Codecs,
-        [history, senders]: &[History; 2],
+        [history, senders]: &[SdpHistory; 2],
     ) -> Option<Session> {
         let choose = |stream: usize, source| {
             let ([_, mut listed], current) = (history.formats(stream), history.codec(stream));
@@ -282,7 +282,7 @@ impl Services {
         to: MediaSide,
         offer: &Session,
         answer: &Session,
-        history: &History,
+        history: &SdpHistory,
     ) -> Option<Session> {
         recode(answer, |stream, source| self.answered(to, &offer.media(stream)?, &source, history.codec(stream)))
     }
@@ -316,7 +316,7 @@ impl Services {
             // An answer repeats the framing and the modes of AMR (RFC 4867 §8.3.1).
             let fmtp = if let Codec::Amr(_) = codec { payload.fmtp } else { codec.fmtp() };
             let payloads = vec![Payload { number: payload.number, fmtp, ..payload_of(codec) }];
-            recoding = Recoding { payloads, ptime: Some(offer.ptime().unwrap_or(USUAL_PTIME)) };
+            recoding = Recoding { payloads, ptime: Some(offer.ptime().unwrap_or(DEFAULT_PTIME_MS)) };
         }
         let clock = recoding.payloads.iter().find(|payload| !payload.is_auxiliary())?.clock;
         // Events in the same format on both legs can be relayed without the engine.

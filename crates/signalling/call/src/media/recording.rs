@@ -3,7 +3,7 @@
 //! The settings are evaluated for each attempt until the call is answered. From then on the recording lasts until the
 //! call ends, including through transfers.
 
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::Media;
 use crate::media::bridge::{Bridge, Cue};
 use crate::stored::RecordingDestination as Destination;
@@ -12,7 +12,7 @@ use routing::Origin;
 use schema::{Name, Number};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
-use transcoder::Unpaused;
+use transcoder::UnpausedRecordings;
 
 /// The CDR reason of a call that was ended because its required recording failed.
 pub(crate) const NOT_RECORDED: &str = "recording failed";
@@ -106,13 +106,13 @@ impl Bridge {
 
     /// The recordings that continue while others are paused, or have stopped because their account has left. The empty
     /// name stands for a recording that belongs to no account.
-    pub(super) fn pause(&self) -> Option<Unpaused> {
+    pub(super) fn pause(&self) -> Option<UnpausedRecordings> {
         let all = &self.recording.as_ref()?.destinations;
         let is_paused = |account: Option<&str>| self.pauses.as_ref().is_some_and(|pauses| pauses.applies_to(account));
         let running = || all.iter().filter(|it| !is_paused(it.account.as_deref()) && !self.is_absent(it));
         let no_account = String::new();
         let stored = running().filter(|it| it.recorder.is_none());
-        (is_paused(None) || all.iter().any(|it| self.is_absent(it))).then(|| Unpaused {
+        (is_paused(None) || all.iter().any(|it| self.is_absent(it))).then(|| UnpausedRecordings {
             accounts: distinct(stored.map(|it| it.account.as_ref().unwrap_or(&no_account))),
             recorders: distinct(running().flat_map(|it| &it.recorder)),
         })
@@ -200,7 +200,7 @@ impl Media {
 
     pub(crate) fn recording_state(&self) -> Option<RecordingState> {
         self.recording().filter(|it| it.has_started).and(self.destinations().next())?;
-        let is_paused = self.services.as_ref()?.bridge.pause() == Some(Unpaused::default());
+        let is_paused = self.services.as_ref()?.bridge.pause() == Some(UnpausedRecordings::default());
         let accounts = distinct(self.destinations().flat_map(|it| &it.account));
         Some(RecordingState { is_paused, is_pending: false, accounts })
     }
@@ -212,7 +212,7 @@ impl Media {
             return false;
         };
         if !std::mem::replace(&mut recording.has_started, true) {
-            out.push_back(Effect::Checkpoint(Point::C4));
+            out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         if recording.is_stored && !std::mem::replace(&mut bridge.is_listening, true) {
             out.push_back(Effect::StartRecording { accounts: recording.accounts.clone() });

@@ -1,9 +1,11 @@
 //! Builds the relay configuration from offer and answer: each side's address, payload types and protocol.
 
-use crate::effect::{Effect, MediaSide, MediaUpdate, Payload, Protection, SIDES, Stage, Unknown};
-use crate::media::keying::Protected;
+use crate::effect::{Effect, MediaSide, MediaUpdate, NegotiationStage, Payload, Protection, SIDES, UnresolvedAddress};
+use crate::media::keying::StreamProtection;
 use crate::media::{Media, handshake};
-use sip::sdp::{self, Common, Media as Description, Negotiated, Protocol, Session, common_codec, negotiated};
+use sip::sdp::{
+    self, CommonCodec, Media as Description, NegotiatedStream, Protocol, Session, common_codec, negotiated,
+};
 use smallvec::SmallVec;
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -62,7 +64,7 @@ impl Media {
                         update.sends = update.receives && served.sends[side.index()];
                     }
                 }
-                let Protected { protocol, protection, handshake } = self.protect(side, sent, received, protocol);
+                let StreamProtection { protocol, protection, handshake } = self.protect(side, sent, received, protocol);
                 // DTLS keys follow the audio if it moves to another stream.
                 let progress = match handshake {
                     Some(_) => self.progress(side, None),
@@ -106,14 +108,19 @@ pub(super) fn protocol(offered: Option<Description<'_>>, answered: Option<Descri
 
 /// The relay configuration for one side of one stream, from its SDP and the negotiation. The calling code fills in the
 /// side and stream.
-fn side_of(received: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, offers: bool, mux: bool) -> MediaUpdate {
+fn side_of(
+    received: Option<Description<'_>>,
+    agreed: Option<&NegotiatedStream<'_>>,
+    offers: bool,
+    mux: bool,
+) -> MediaUpdate {
     let media = received.filter(|_| agreed.is_some());
     let flows = agreed.map_or((false, false), |agreed| (agreed.a_to_b, agreed.b_to_a));
     let (sends, receives) = if offers { flows } else { (flows.1, flows.0) };
     MediaUpdate {
         stream: 0,
         side: MediaSide::A,
-        stage: Stage::Agreed,
+        stage: NegotiationStage::Agreed,
         host: None,
         remote: media.and_then(|media| media.rtp_address()),
         unknown: media.as_ref().and_then(unknown),
@@ -132,9 +139,9 @@ fn side_of(received: Option<Description<'_>>, agreed: Option<&Negotiated<'_>>, o
 }
 
 /// The media host, if the SDP does not give its IP address.
-fn unknown(media: &Description<'_>) -> Option<Unknown> {
+fn unknown(media: &Description<'_>) -> Option<UnresolvedAddress> {
     let (host, port) = media.unknown_host()?;
-    Some(Unknown { host: host.map(Arc::from), port })
+    Some(UnresolvedAddress { host: host.map(Arc::from), port })
 }
 
 /// The relay configuration for a side whose offer of this stream is not answered yet.
@@ -143,12 +150,12 @@ pub(super) fn offering(
     stream: usize,
     media: &Description<'_>,
     to_new: bool,
-    Protected { protocol, protection, handshake }: Protected,
+    StreamProtection { protocol, protection, handshake }: StreamProtection,
 ) -> MediaUpdate {
     MediaUpdate {
         stream,
         side,
-        stage: Stage::Offered { to_new },
+        stage: NegotiationStage::Offered { to_new },
         remote: media.rtp_address(),
         unknown: unknown(media),
         rtcp: media.rtcp_address(false),
@@ -162,7 +169,7 @@ pub(super) fn offering(
 
 /// The payload types that a side sends. It should use the numbers in the other side's SDP (RFC 3264 §5.1, §6.1), but
 /// some peers use their own.
-fn payloads(agreed: &[Common<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
+fn payloads(agreed: &[CommonCodec<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
     let sides = agreed.iter().map(|common| match offers {
         true => (common.answer, common.offer.number),
         false => (common.offer, common.answer.number),
@@ -182,7 +189,7 @@ fn payloads(agreed: &[Common<'_>], offers: bool) -> SmallVec<[Payload; 8]> {
 }
 
 /// A payload type of bundled video. Only the side's own number counts, because the other's may be that of its audio.
-const fn bundled_payload(common: &Common<'_>, offers: bool) -> Payload {
+const fn bundled_payload(common: &CommonCodec<'_>, offers: bool) -> Payload {
     let (own, theirs) = if offers { (&common.offer, &common.answer) } else { (&common.answer, &common.offer) };
     Payload { number: own.number, forward_as: theirs.number, clock_rate: theirs.clock, is_event: false }
 }

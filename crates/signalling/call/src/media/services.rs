@@ -4,14 +4,14 @@
 use crate::context::{Env, past};
 use crate::effect::{MediaSide, SIDES};
 use crate::id::CallId;
-use crate::media::bridge::{Bridge, Member, Pauses};
+use crate::media::bridge::{Bridge, BridgeMember, RecordingPauses};
 use crate::media::{Codecs, Media};
 pub(crate) use crate::stored::StoredProfile as Profile;
 use crate::stored::{StoredMember, StoredRecording, StoredServices};
 use primitives::clock::Instant;
 use routing::Origin;
 use schema::{Announcements, Dtmf, Trunk};
-use sip::sdp::{NO_DIGITS, Payload, codec_name};
+use sip::sdp::{NO_TELEPHONE_EVENT, Payload, codec_name};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -35,7 +35,8 @@ impl Profile {
         let is_menu =
             trunk.is_some_and(|trunk| trunk.menu().or(trunk.voicemail()).is_some() || trunk.is_queue_or_room());
         let is_echo = trunk.is_some_and(Trunk::is_echo);
-        let is_stream = is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE);
+        let is_stream =
+            is_echo || trunk.is_some_and(|trunk| trunk.stream().is_some() || *trunk.name == *Trunk::BRIDGE_NAME);
         let codecs = codecs_of(party).filter(|_| !is_emergency).unwrap_or_default();
         // The engine hands the call those digits that it would send in INFO.
         let dtmf = party.dtmf().or((is_menu || is_stream).then_some(Dtmf::Info));
@@ -90,7 +91,7 @@ impl Profile {
     /// Whether the party's codec list allows a format.
     pub(super) fn allows(&self, payload: &Payload<'_>) -> bool {
         let lists = |name: &str| self.codecs.iter().any(|codec| codec.eq_ignore_ascii_case(name));
-        self.codecs.is_empty() || if is_event(payload) { !lists(NO_DIGITS) } else { lists(payload.name) }
+        self.codecs.is_empty() || if is_event(payload) { !lists(NO_TELEPHONE_EVENT) } else { lists(payload.name) }
     }
 }
 
@@ -191,7 +192,7 @@ impl Services {
     /// Converts the services to their form in a checkpoint.
     pub(crate) fn stored(&self, now: Instant) -> StoredServices {
         let (bridge, is_paused) = (&self.bridge, self.bridge.pause().is_some());
-        let member = |Member { calls, side, account, received, is_listener, .. }: &Member| StoredMember {
+        let member = |BridgeMember { calls, side, account, received, is_listener, .. }: &BridgeMember| StoredMember {
             call: calls[1].to_string(),
             is_with_b: *side == MediaSide::B,
             is_listener: *is_listener,
@@ -222,12 +223,12 @@ impl Services {
                 is_moving: true,
                 ..Default::default()
             };
-            Some(Member::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
+            Some(BridgeMember::new([id, CallId::parse(call.as_bytes())?], SIDES[usize::from(is_with_b)], report, now))
         };
         let bridge = Bridge {
             resumed: stored.played_ms.map(|ms| past(now, Duration::from_millis(ms) + age)),
             has_warned: stored.has_warned,
-            pauses: Pauses::restored(stored.pauses, stored.recording.as_ref().is_some_and(|it| it.is_paused)),
+            pauses: RecordingPauses::restored(stored.pauses, stored.recording.as_ref().is_some_and(|it| it.is_paused)),
             recording: stored.recording.map(|recording| Box::new(recording.with_destinations())),
             members: stored.members.into_iter().filter_map(member).collect(),
             mailboxes: stored.mailboxes.into_iter().map(Into::into).collect(),

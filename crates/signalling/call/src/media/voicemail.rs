@@ -1,6 +1,6 @@
 //! Keeps the node's work for a mailbox in step with the party's position in it.
 
-use crate::effect::voicemail::{Action, Request};
+use crate::effect::voicemail::{VoicemailAction, VoicemailRequest};
 use crate::effect::{Effect, MediaSide};
 use crate::media::Media;
 use crate::media::bridge::MailboxSession;
@@ -21,7 +21,12 @@ impl Media {
     }
 
     /// Sends the request that the step of `side` needs, once per node. A recording that ends in any way is saved.
-    pub(crate) fn ask_mailbox(&mut self, out: &mut VecDeque<Effect>, side: MediaSide, wanted: Option<&Request>) {
+    pub(crate) fn ask_mailbox(
+        &mut self,
+        out: &mut VecDeque<Effect>,
+        side: MediaSide,
+        wanted: Option<&VoicemailRequest>,
+    ) {
         let Some(bridge) = self.services.as_mut().map(|services| &mut services.bridge) else { return };
         let Some(session) = bridge.mailboxes.get_mut(side.index()) else { return };
         if session.pending.as_ref() == wanted {
@@ -29,9 +34,9 @@ impl Media {
         }
         let wanted = wanted.filter(|_| bridge.has_audio);
         if let Some(previous) = std::mem::replace(&mut session.pending, wanted.cloned())
-            && let Action::Record(take) = &previous.action
+            && let VoicemailAction::Record(take) = &previous.action
         {
-            let save = Request { action: Action::Save(take.id.clone()), ..previous.clone() };
+            let save = VoicemailRequest { action: VoicemailAction::Save(take.id.clone()), ..previous.clone() };
             out.extend((wanted != Some(&save)).then(|| Effect::Voicemail(Box::new(save))));
         }
         out.extend(wanted.map(|request| Effect::Voicemail(Box::new(request.clone()))));

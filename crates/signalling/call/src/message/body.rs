@@ -37,7 +37,7 @@ pub(crate) fn finish(builder: Builder, message: &Message, sdp: Option<&Bytes>) -
     }
     // Adding or omitting SDP has replaced the whole body, but the ISUP still applies.
     let Ok(finished) = Message::parse(bytes.clone()) else { return bytes };
-    let mut body = isup::Body::of(&finished);
+    let mut body = isup::SplitBody::of(&finished);
     body.copy_from(message);
     body.finish(&[])
 }

@@ -4,7 +4,7 @@ use sip::Name;
 
 /// How a header is forwarded. Topology hiding and privacy depend on this.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Treatment {
+pub(crate) enum HeaderTreatment {
     /// The header is forwarded unchanged.
     Passes,
     /// The header is specific to one hop, dialog or network, so we regenerate or drop it.
@@ -28,33 +28,33 @@ pub(crate) enum Treatment {
 
 /// How to forward the headers for which the SIP parser has no `Name` variant. The P- headers are private to one
 /// operator's network (RFC 7315 §5).
-const OTHERS: [(&str, Treatment); 21] = [
-    ("Alert-Info", Treatment::Ringing),
-    ("Call-Info", Treatment::HostedUri),
-    ("Error-Info", Treatment::HostedUri),
-    ("Join", Treatment::Ours),
-    ("Organization", Treatment::Personal),
-    ("P-Access-Network-Info", Treatment::Ours),
-    ("P-Associated-URI", Treatment::Ours),
-    ("P-Called-Party-ID", Treatment::Ours),
-    ("P-Charge-Info", Treatment::People),
-    ("P-Charging-Function-Addresses", Treatment::Ours),
-    ("P-Charging-Vector", Treatment::Ours),
-    ("P-Profile-Key", Treatment::Ours),
-    ("P-Served-User", Treatment::Ours),
-    ("P-User-Database", Treatment::Ours),
-    ("P-Visited-Network-ID", Treatment::Ours),
-    ("Reply-To", Treatment::People),
-    ("Security-Client", Treatment::Ours),
-    ("Security-Server", Treatment::Ours),
-    ("Security-Verify", Treatment::Ours),
-    ("Service-Route", Treatment::Ours),
-    ("Target-Dialog", Treatment::Ours),
+const OTHER_HEADERS: [(&str, HeaderTreatment); 21] = [
+    ("Alert-Info", HeaderTreatment::Ringing),
+    ("Call-Info", HeaderTreatment::HostedUri),
+    ("Error-Info", HeaderTreatment::HostedUri),
+    ("Join", HeaderTreatment::Ours),
+    ("Organization", HeaderTreatment::Personal),
+    ("P-Access-Network-Info", HeaderTreatment::Ours),
+    ("P-Associated-URI", HeaderTreatment::Ours),
+    ("P-Called-Party-ID", HeaderTreatment::Ours),
+    ("P-Charge-Info", HeaderTreatment::People),
+    ("P-Charging-Function-Addresses", HeaderTreatment::Ours),
+    ("P-Charging-Vector", HeaderTreatment::Ours),
+    ("P-Profile-Key", HeaderTreatment::Ours),
+    ("P-Served-User", HeaderTreatment::Ours),
+    ("P-User-Database", HeaderTreatment::Ours),
+    ("P-Visited-Network-ID", HeaderTreatment::Ours),
+    ("Reply-To", HeaderTreatment::People),
+    ("Security-Client", HeaderTreatment::Ours),
+    ("Security-Server", HeaderTreatment::Ours),
+    ("Security-Verify", HeaderTreatment::Ours),
+    ("Service-Route", HeaderTreatment::Ours),
+    ("Target-Dialog", HeaderTreatment::Ours),
 ];
 
 /// The headers that pass between a carrier and another party: those that calls need, and that do not name the sender.
 /// Single letters are compact forms.
-const TRANSIT: [&str; 34] = [
+const TRANSIT_HEADERS: [&str; 34] = [
     "Accept",
     "Alert-Info",
     "Allow-Events",
@@ -93,20 +93,24 @@ const TRANSIT: [&str; 34] = [
 
 /// Whether the header with this name passes in a call with a carrier.
 pub(crate) fn is_transit(text: &[u8]) -> bool {
-    TRANSIT.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(text))
+    TRANSIT_HEADERS.iter().any(|known| known.as_bytes().eq_ignore_ascii_case(text))
 }
 
 /// Classifies a header. `text` is its name as received.
 #[allow(clippy::wildcard_enum_match_arm, reason = "headers pass unless they are listed")]
-pub(crate) fn treatment(name: Name, text: &[u8]) -> Treatment {
+pub(crate) fn treatment(name: Name, text: &[u8]) -> HeaderTreatment {
     let known = |other: &str| other.as_bytes().eq_ignore_ascii_case(text);
     match name {
-        Name::Other => OTHERS.iter().find(|(other, _)| known(other)).map_or(Treatment::Passes, |(_, it)| *it),
-        Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy => Treatment::Identity,
-        Name::Diversion | Name::HistoryInfo => Treatment::Forwarders,
-        Name::ReferredBy => Treatment::People,
-        Name::Subject => Treatment::Personal,
-        Name::Identity => Treatment::Signature,
+        Name::Other => {
+            OTHER_HEADERS.iter().find(|(other, _)| known(other)).map_or(HeaderTreatment::Passes, |(_, it)| *it)
+        }
+        Name::PAssertedIdentity | Name::PPreferredIdentity | Name::RemotePartyId | Name::Privacy => {
+            HeaderTreatment::Identity
+        }
+        Name::Diversion | Name::HistoryInfo => HeaderTreatment::Forwarders,
+        Name::ReferredBy => HeaderTreatment::People,
+        Name::Subject => HeaderTreatment::Personal,
+        Name::Identity => HeaderTreatment::Signature,
         Name::Via
         | Name::From
         | Name::To
@@ -138,7 +142,7 @@ pub(crate) fn treatment(name: Name, text: &[u8]) -> Treatment {
         | Name::Server
         | Name::UserAgent
         | Name::Timestamp
-        | Name::Warning => Treatment::Ours,
-        _ => Treatment::Passes,
+        | Name::Warning => HeaderTreatment::Ours,
+        _ => HeaderTreatment::Passes,
     }
 }

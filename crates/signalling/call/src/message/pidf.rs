@@ -10,22 +10,22 @@ use sip::{Builder, Message};
 /// The header that refers to a location.
 const GEOLOCATION: &str = "Geolocation";
 /// The header that allows routing by the location.
-const ROUTING: &str = "Geolocation-Routing";
+const GEOLOCATION_ROUTING: &str = "Geolocation-Routing";
 /// The headers that go with a location.
-pub(crate) const HEADERS: [&str; 2] = [GEOLOCATION, ROUTING];
+pub(crate) const LOCATION_HEADERS: [&str; 2] = [GEOLOCATION, GEOLOCATION_ROUTING];
 
 /// An INVITE's body with a location in it.
-pub(crate) struct Attached {
+pub(crate) struct LocationBody {
     pub(crate) content_type: String,
     pub(crate) body: Vec<u8>,
     content_id: String,
 }
 
-impl Attached {
+impl LocationBody {
     /// Adds the headers that refer to the location and allow routing by it (RFC 6442 §4.1, §4.2).
     pub(crate) fn add_headers(&self, builder: &mut Builder) {
         builder.add_as(GEOLOCATION, format_args!("<cid:{}>", self.content_id));
-        builder.add_as(ROUTING, "yes");
+        builder.add_as(GEOLOCATION_ROUTING, "yes");
     }
 }
 
@@ -59,14 +59,14 @@ pub(crate) fn civic_address(location: &Location) -> String {
 
 /// Adds a location to a body, given with its content type. `civic` is from [`civic_address`], and `id` is a random
 /// token.
-pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> Attached {
+pub(crate) fn attach(civic: &str, id: &str, now: Wall, (content_type, body): (&str, &[u8])) -> LocationBody {
     let content_id = format!("{id}@location.invalid");
     let mut parts = BodyPart::new(content_type, [], Bytes::copy_from_slice(body)).split();
     let bracketed = format!("<{content_id}>");
     let headers = [("Content-ID", &*bracketed), ("Content-Disposition", "by-reference;handling=optional")];
     parts.push(BodyPart::new("application/pidf+xml", headers, document(civic, &content_id, now).into()));
     let (content_type, body) = join(MIXED, &parts);
-    Attached { content_type, body, content_id }
+    LocationBody { content_type, body, content_id }
 }
 
 /// Adds our own `offer` to the body of an INVITE that has a location but no SDP; `None` for any other INVITE. Returns the

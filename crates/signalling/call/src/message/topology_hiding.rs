@@ -10,7 +10,7 @@ use crate::identity::asserted::{AddressRewrite, assert_identity, asserted, at_ho
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::message::body;
-use crate::message::headers::{Treatment, treatment};
+use crate::message::headers::{HeaderTreatment, treatment};
 use bytes::Bytes;
 use schema::{Notation, Trunk};
 use sip::addr::NameAddr;
@@ -26,7 +26,7 @@ use std::borrow::Cow;
 const IDENTIFYING_DIGITS: usize = 8;
 
 /// The URI in place of a forwarding party that withholds its number.
-const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
+const ANONYMOUS_URI: &str = "sip:anonymous@anonymous.invalid";
 
 /// The rules for forwarding one message's headers.
 pub(crate) struct TopologyHiding<'a> {
@@ -165,19 +165,24 @@ impl<'a> TopologyHiding<'a> {
             let passes = match treatment(field.name, name) {
                 // One carrier is overloaded, not this switch. A peer that got Retry-After from us would stop sending
                 // all calls (RFC 3261 §16.7, step 6).
-                Treatment::Passes if field.name == Name::RetryAfter && matches!(message.code(), Some(500..600)) => {
+                HeaderTreatment::Passes
+                    if field.name == Name::RetryAfter && matches!(message.code(), Some(500..600)) =>
+                {
                     false
                 }
                 // It refers to a body part or a location server by a name that often contains the caller's host.
-                Treatment::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
-                Treatment::Passes => !self.reveals(value),
-                Treatment::Personal => !self.hidden,
-                Treatment::Signature => self.is_signed,
-                Treatment::Ours | Treatment::Identity => false,
-                Treatment::HostedUri if self.is_emergency => true,
-                Treatment::People | Treatment::HostedUri if self.hidden => false,
-                Treatment::Forwarders if self.converts_history => false,
-                rewritten @ (Treatment::Forwarders | Treatment::People | Treatment::HostedUri | Treatment::Ringing) => {
+                HeaderTreatment::Passes if self.is_emergency && name.eq_ignore_ascii_case(b"Geolocation") => true,
+                HeaderTreatment::Passes => !self.reveals(value),
+                HeaderTreatment::Personal => !self.hidden,
+                HeaderTreatment::Signature => self.is_signed,
+                HeaderTreatment::Ours | HeaderTreatment::Identity => false,
+                HeaderTreatment::HostedUri if self.is_emergency => true,
+                HeaderTreatment::People | HeaderTreatment::HostedUri if self.hidden => false,
+                HeaderTreatment::Forwarders if self.converts_history => false,
+                rewritten @ (HeaderTreatment::Forwarders
+                | HeaderTreatment::People
+                | HeaderTreatment::HostedUri
+                | HeaderTreatment::Ringing) => {
                     let is_withheld = field.name == Name::HistoryInfo && history::hides_history(message);
                     self.rewrite(builder, name, value, rewritten, is_withheld);
                     false
@@ -216,18 +221,18 @@ impl<'a> TopologyHiding<'a> {
     pub(crate) fn copy_history(&self, builder: &mut Builder, message: &Message) {
         let is_withheld = history::hides_history(message);
         for line in message.lines(Name::HistoryInfo) {
-            self.rewrite(builder, b"History-Info", line.as_bytes(), Treatment::Forwarders, is_withheld);
+            self.rewrite(builder, b"History-Info", line.as_bytes(), HeaderTreatment::Forwarders, is_withheld);
         }
     }
 
     /// A forwarding as the receiver may see it, with a SIP URI; `None` if the sender may not claim its number.
     pub(crate) fn diversion(&self, diversion: Diversion) -> Option<Diversion> {
         if (diversion.is_private && !self.trusted) || self.reveals(diversion.address.as_bytes()) {
-            return Some(Diversion { address: format!("<{ANONYMOUS}>"), is_private: true, ..diversion });
+            return Some(Diversion { address: format!("<{ANONYMOUS_URI}>"), is_private: true, ..diversion });
         }
         let of_tel = diversion.address.strip_prefix("<tel:");
         let of_tel = of_tel.map(|number| format!("<sip:{}@{}>", number.trim_end_matches('>'), self.host));
-        let address = self.person(of_tel.as_ref().unwrap_or(&diversion.address), Treatment::Forwarders, false)?;
+        let address = self.person(of_tel.as_ref().unwrap_or(&diversion.address), HeaderTreatment::Forwarders, false)?;
         Some(Diversion { address, ..diversion })
     }
 
@@ -243,7 +248,7 @@ impl<'a> TopologyHiding<'a> {
             Some(608) => text.eq_ignore_ascii_case(b"Call-Info"),
             _ => false,
         };
-        treatment(name, text) != Treatment::Ours
+        treatment(name, text) != HeaderTreatment::Ours
             && !is_redress
             && !is_transit(text)
             && !allowed.into_iter().flatten().any(|it| it.as_bytes().eq_ignore_ascii_case(text))
@@ -256,13 +261,14 @@ impl<'a> TopologyHiding<'a> {
 
     /// Writes a header's values with their hosts replaced. Unparsable values are dropped, because they might contain a
     /// host. `is_withheld` makes every forwarding party private.
-    fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: Treatment, is_withheld: bool) {
+    fn rewrite(&self, builder: &mut Builder, name: &[u8], value: &[u8], how: HeaderTreatment, is_withheld: bool) {
         let (Ok(name), Ok(value)) = (std::str::from_utf8(name), std::str::from_utf8(value)) else { return };
         let values = split_outside_quotes(value, b',').map(str::trim).filter(|value| !self.reveals(value.as_bytes()));
-        let values = values.filter_map(|value| match matches!(how, Treatment::HostedUri | Treatment::Ringing) {
-            true => place(value, &self.address_rewrite(), how == Treatment::Ringing),
-            false => self.person(value, how, is_withheld),
-        });
+        let values =
+            values.filter_map(|value| match matches!(how, HeaderTreatment::HostedUri | HeaderTreatment::Ringing) {
+                true => place(value, &self.address_rewrite(), how == HeaderTreatment::Ringing),
+                false => self.person(value, how, is_withheld),
+            });
         let values: Vec<String> = values.collect();
         if !values.is_empty() {
             builder.add_as(name, values.join(", "));
@@ -273,9 +279,9 @@ impl<'a> TopologyHiding<'a> {
         AddressRewrite { host: &self.host, from: self.notations[0], to: self.notations[1] }
     }
 
-    fn person(&self, value: &str, how: Treatment, is_withheld: bool) -> Option<String> {
+    fn person(&self, value: &str, how: HeaderTreatment, is_withheld: bool) -> Option<String> {
         let address = NameAddr::parse(value)?;
-        if how != Treatment::Forwarders {
+        if how != HeaderTreatment::Forwarders {
             return at_host(&address, &self.address_rewrite());
         }
         let (uri, is_marked) = (address.parsed_uri()?, is_private(&address));
@@ -284,7 +290,7 @@ impl<'a> TopologyHiding<'a> {
         if (!self.trusted && (is_withheld || is_marked)) || (needs_mark && uri.scheme == Scheme::Tel) {
             // Keep the order, length and causes of the list (RFC 7044 §10.1).
             let cause = uri.params.get("cause").map(|cause| [";cause=", cause].concat()).unwrap_or_default();
-            return Some(format!("<{ANONYMOUS}{cause}>{}", address.params.as_str()));
+            return Some(format!("<{ANONYMOUS_URI}{cause}>{}", address.params.as_str()));
         }
         numbers::claimed(&self.env, self.sender.as_ref()?, &uri.number().unwrap_or_default())?;
         let separator = if uri.headers.is_empty() { "?" } else { "&" };
@@ -319,7 +325,7 @@ fn place(value: &str, to: &AddressRewrite<'_>, rings: bool) -> Option<String> {
 /// be distinctive.
 fn identifying_digits(number: &str) -> Option<String> {
     let digits: String = number.chars().filter(char::is_ascii_digit).collect();
-    (digits.len() >= trunk::translate::MIN_INTERNATIONAL)
+    (digits.len() >= trunk::translate::MIN_INTERNATIONAL_DIGITS)
         .then(|| digits[digits.len().saturating_sub(IDENTIFYING_DIGITS)..].to_owned())
 }
 

@@ -4,14 +4,14 @@ use crate::error::Error;
 pub use crate::stored::{DealTerms, StoredCharge};
 use crate::stored::{StoredBasis, Terms};
 use primitives::clock::Wall;
-use rating::{Basis, Charge, Deal, Role, Tariff};
+use rating::{Charge, ChargeRole, LegRating, RatingBasis, Tariff};
 use schema::qualifier::Label;
 use schema::{Jurisdiction, Prefix, Round, Rounding, ShortCalls};
 
 impl StoredCharge {
-    /// Converts for storage the charges of a `Deal` that its fixed-order (postcard) encoding leaves out.
+    /// Converts for storage the charges of a `LegRating` that its fixed-order (postcard) encoding leaves out.
     #[must_use]
-    pub fn of(deal: &Deal) -> Vec<Self> {
+    pub fn of(deal: &LegRating) -> Vec<Self> {
         let stored = |charge: &Charge| Self {
             role: charge.role.name().to_owned(),
             account: charge.account.to_string(),
@@ -32,7 +32,7 @@ impl StoredCharge {
     pub fn read(stored: &[Self]) -> Result<Box<[Charge]>, Error> {
         let charge = |stored: &Self| {
             Ok(Charge {
-                role: Role::named(&stored.role).ok_or(postcard::Error::DeserializeBadEnum)?,
+                role: ChargeRole::named(&stored.role).ok_or(postcard::Error::DeserializeBadEnum)?,
                 account: stored.account.as_str().into(),
                 number: stored.number.as_str().into(),
                 deck: stored.deck.as_str().into(),
@@ -80,7 +80,7 @@ impl Terms {
 
 impl StoredBasis {
     fn of(tariff: &Tariff) -> Option<Self> {
-        let Basis { deck, digits, is_short_code, caller, at, jurisdiction, bundle, conversion } = tariff.basis?;
+        let RatingBasis { deck, digits, is_short_code, caller, at, jurisdiction, bundle, conversion } = tariff.basis?;
         let (bundle, bundle_minutes) = bundle.map_or(("", 0), |(name, minutes)| (name.as_str(), minutes));
         let (currency, exchange_rate) =
             conversion.map(|(to, rate)| (to.to_string(), rate.to_string())).unwrap_or_default();
@@ -98,8 +98,8 @@ impl StoredBasis {
         })
     }
 
-    fn read(&self) -> Option<Basis> {
-        Some(Basis {
+    fn read(&self) -> Option<RatingBasis> {
+        Some(RatingBasis {
             deck: Label::of(&self.deck),
             digits: Prefix::of_word(self.packed_digits)?,
             is_short_code: self.is_short_code,
@@ -117,15 +117,15 @@ impl StoredBasis {
 
 /// Adds to a decoded tariff what its fixed-order encoding leaves out.
 fn complete(tariff: Tariff, terms: Option<&Terms>, basis: Option<&StoredBasis>) -> postcard::Result<Tariff> {
-    const CORRUPT: postcard::Error = postcard::Error::DeserializeBadEncoding;
-    let tariff = Tariff { basis: basis.map(|basis| basis.read().ok_or(CORRUPT)).transpose()?, ..tariff };
-    terms.map_or(Ok(tariff), |terms| terms.add_to(tariff).ok_or(CORRUPT))
+    const CORRUPT_ERROR: postcard::Error = postcard::Error::DeserializeBadEncoding;
+    let tariff = Tariff { basis: basis.map(|basis| basis.read().ok_or(CORRUPT_ERROR)).transpose()?, ..tariff };
+    terms.map_or(Ok(tariff), |terms| terms.add_to(tariff).ok_or(CORRUPT_ERROR))
 }
 
 impl DealTerms {
     /// `None` if all these fields have their defaults.
     #[must_use]
-    pub fn of(deal: &Deal) -> Option<Box<Self>> {
+    pub fn of(deal: &LegRating) -> Option<Box<Self>> {
         let (sold, bought) = (deal.sold.as_ref(), deal.bought.as_ref());
         let terms = Self {
             sold: sold.and_then(Terms::of),
@@ -140,7 +140,7 @@ impl DealTerms {
     ///
     /// # Errors
     /// [`Error::Malformed`] if either is corrupt.
-    pub fn restore(deal: &mut Deal, terms: Option<&Self>, charges: &[StoredCharge]) -> Result<(), Error> {
+    pub fn restore(deal: &mut LegRating, terms: Option<&Self>, charges: &[StoredCharge]) -> Result<(), Error> {
         deal.other_charges = StoredCharge::read(charges)?;
         if let Some(Self { sold, bought, sold_basis, bought_basis }) = terms {
             deal.sold = deal.sold.map(|tariff| complete(tariff, sold.as_ref(), sold_basis.as_ref())).transpose()?;

@@ -2,20 +2,20 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
-use crate::core::leg::{GUEST, Leg};
+use crate::core::attempt::CallAttempt;
+use crate::core::leg::{Leg, REPLACES_ATTEMPT};
 use crate::core::party::Party;
-use crate::effect::{Direction, Effect, Event as Count, MediaSide};
+use crate::effect::{Direction, Effect, MediaSide, MetricEvent as Count};
 use crate::hop::LOCAL_FLOW;
-use crate::record::{CallDirection, EndedBy, Record, Row};
+use crate::record::{CallDirection, CdrOperation, CdrRow, EndedBy};
 use crate::records::audio_presence::AudioWatch;
-use crate::records::charging::{self, Callee, Ending};
+use crate::records::charging::{self, Callee, EndCause};
 use primitives::clock::{Instant, Now};
 use std::sync::Arc;
 
 /// The state of an answered call: its open CDR rows, and its answer and end times.
 #[derive(Clone, Debug)]
-pub(crate) struct Connected {
+pub(crate) struct ConnectedCall {
     /// The most recently opened CDR row, which becomes the call's final row.
     pub(crate) callee: Callee,
     /// The side of the call that `callee` describes.
@@ -52,7 +52,7 @@ pub(crate) struct LinkedSilence {
     pub(crate) expires: Option<Instant>,
 }
 
-impl Connected {
+impl ConnectedCall {
     pub(crate) fn audio_watch(&self) -> Option<&AudioWatch> {
         self.early_end.as_ref()?.audio.as_ref()
     }
@@ -72,7 +72,7 @@ impl Connected {
 
     /// Whether the party on `side` stands for the other calls of a bridge.
     pub(crate) fn is_bridge(&self, side: MediaSide) -> bool {
-        self.callee_of(side).is_some_and(|row| *row.trunk == *schema::Trunk::BRIDGE)
+        self.callee_of(side).is_some_and(|row| *row.trunk == *schema::Trunk::BRIDGE_NAME)
     }
 
     /// The account of the party on `side`; empty if it has none. After a takeover, only the CDR row has a local party's.
@@ -113,7 +113,7 @@ impl Connected {
 
     /// Starts the CDR row, the charges and the duration limit of an answered attempt. Unless this is the first answer,
     /// `former` is the call so far.
-    pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &Try, former: Option<&Self>) -> Self {
+    pub(crate) fn open(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, former: Option<&Self>) -> Self {
         let former = former.map(|former| (former, attempt.side()));
         let mut call = Self::new(Callee::of(attempt), env.now.mono, env.now.mono + env.settings.max_call);
         // After a pickup, the row names the user that answered.
@@ -127,7 +127,7 @@ impl Connected {
         former.iter().for_each(|(former, _)| former.record_wait(core, env));
         if let Some((old, then)) = leaving {
             let reason = if attempt.plan.calls_agent() { crate::record::AGENT_ANSWERED } else { "transferred" };
-            core.close_row(&then, old, &Ending::new(200, 16, EndedBy::Callee, reason));
+            core.close_row(&then, old, &EndCause::new(200, 16, EndedBy::Callee, reason));
             call.callee.begin_to_pay(core, env);
         }
         if let Some((former, side)) = former {
@@ -153,11 +153,12 @@ impl Connected {
     /// Returns whether it did.
     pub(crate) fn end_inbound_charge(&mut self, core: &mut Core, env: &Env<'_>) -> bool {
         let is_internal = |row: &Callee| core.media.members().iter().all(|it| it.account == *row.account);
-        let is_over =
-            |row: &&Callee| *self.callee.trunk == *schema::Trunk::BRIDGE && is_inbound_sale(row) && is_internal(row);
+        let is_over = |row: &&Callee| {
+            *self.callee.trunk == *schema::Trunk::BRIDGE_NAME && is_inbound_sale(row) && is_internal(row)
+        };
         let Some(row) = self.other.as_deref().filter(is_over) else { return false };
         let stays = self.side.other();
-        core.close_row(env, row, &Ending::new(200, 16, EndedBy::Caller, "bye"));
+        core.close_row(env, row, &EndCause::new(200, 16, EndedBy::Caller, "bye"));
         core.count_end(env, &core.paths[0].leg(stays).clone(), stays, self);
         self.other = None;
         true
@@ -165,12 +166,18 @@ impl Connected {
 
     /// Opens the call's CDR rows on this node.
     pub(crate) fn open_rows(&self, core: &mut Core, env: &Env<'_>) {
-        self.write_rows(core, env, "", Record::Open);
+        self.write_rows(core, env, "", CdrOperation::Open);
     }
 
     /// Writes the call's open CDR rows as of `env.now`.
-    pub(crate) fn write_rows(&self, core: &mut Core, env: &Env<'_>, reason: &str, record: fn(Box<Row>) -> Record) {
-        let ending = Ending::new(200, 16, EndedBy::Switch, reason);
+    pub(crate) fn write_rows(
+        &self,
+        core: &mut Core,
+        env: &Env<'_>,
+        reason: &str,
+        record: fn(Box<CdrRow>) -> CdrOperation,
+    ) {
+        let ending = EndCause::new(200, 16, EndedBy::Switch, reason);
         for (callee, is_final) in self.other.iter().map(|other| (&**other, false)).chain([(&self.callee, true)]) {
             let row = core.caller.as_ref().map(|caller| charging::row(core, env, caller, callee, &ending, is_final));
             core.out.extend(row.map(|row| Effect::Record(record(Box::new(row)))));
@@ -215,7 +222,7 @@ fn is_inbound_sale(row: &Callee) -> bool {
 
 impl Core {
     /// Emits the metrics event for the end of an answered leg.
-    pub(crate) fn count_end(&mut self, env: &Env<'_>, leg: &Leg, side: MediaSide, call: &Connected) {
+    pub(crate) fn count_end(&mut self, env: &Env<'_>, leg: &Leg, side: MediaSide, call: &ConnectedCall) {
         let Some((trunk, direction, callee)) = self.counted(leg, side, call) else { return };
         let since = env.now.mono.since(call.answered);
         let duration = callee.map_or(Some(since), |callee| callee.duration(env.now.mono)).unwrap_or_default();
@@ -228,9 +235,9 @@ impl Core {
         &self,
         leg: &Leg,
         side: MediaSide,
-        call: &'a Connected,
+        call: &'a ConnectedCall,
     ) -> Option<(Arc<str>, Direction, Option<&'a Callee>)> {
-        if leg.attempt == GUEST {
+        if leg.attempt == REPLACES_ATTEMPT {
             return None;
         }
         if let Some(callee) = call.callee_of(side) {
@@ -242,7 +249,10 @@ impl Core {
 }
 
 /// The active legs of an answered call, with their metrics labels.
-pub(crate) fn answered_legs(core: &Core, call: &Connected) -> impl Iterator<Item = (MediaSide, Arc<str>, Direction)> {
+pub(crate) fn answered_legs(
+    core: &Core,
+    call: &ConnectedCall,
+) -> impl Iterator<Item = (MediaSide, Arc<str>, Direction)> {
     let sides = [MediaSide::A, MediaSide::B].into_iter();
     let legs = sides.filter_map(move |side| Some((side, core.paths.first()?.leg(side)))).filter(|(_, leg)| !leg.gone);
     legs.filter_map(move |(side, leg)| {

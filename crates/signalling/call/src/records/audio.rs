@@ -2,34 +2,34 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::audio_log::{Judgement, is_serious, millis};
-use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point, SIDES};
-use crate::input::{Gaps, MediaStats, SideStats};
+use crate::core::audio_log::{AudioAssessment, is_serious, millis};
+use crate::effect::{CheckpointKind, Direction, Effect, MediaSide, MetricEvent as Count, SIDES};
+use crate::input::{AudioGaps, MediaStats, SideStats};
 use crate::note::Note;
-use crate::record::{AudioLeg, AudioRecord, CallDirection, Row};
-use crate::records::answered::Connected;
-use crate::records::diagnosis::{Evidence, Role};
+use crate::record::{AudioLeg, AudioRecord, CallDirection, CdrRow};
+use crate::records::answered::ConnectedCall;
+use crate::records::diagnosis::{AudioMeasurements, PeerRole};
 use primitives::clock::Instant;
 use routing::Origin;
 use schema::Trunk;
 use std::sync::Arc;
 
 /// An echo test that lasts this long without any RTP has failed, in milliseconds.
-const SHORTEST_ECHO_MS: u32 = 2_000;
+const MIN_ECHO_MS: u32 = 2_000;
 
 /// The parties of an answered call. Arrays are indexed by side.
 #[derive(Clone, Debug)]
-pub(crate) struct Parties {
+pub(crate) struct AudioParties {
     /// The side that the last CDR row calls the callee.
     callee: MediaSide,
     /// The side that has hung up during a transfer, and therefore sends nothing.
     left: Option<MediaSide>,
-    roles: [Role; 2],
+    roles: [PeerRole; 2],
     labels: [Option<(Arc<str>, Direction)>; 2],
 }
 
-impl Parties {
-    pub(crate) fn of(core: &Core, env: &Env<'_>, call: &Connected) -> Self {
+impl AudioParties {
+    pub(crate) fn of(core: &Core, env: &Env<'_>, call: &ConnectedCall) -> Self {
         let label = |side| {
             let (trunk, direction, _) = core.counted(core.paths.first()?.leg(side), side, call)?;
             Some((trunk, direction))
@@ -43,7 +43,7 @@ impl Parties {
     }
 
     /// Handles the relay's report of gaps. Each side is counted in the metrics once.
-    pub(crate) fn on_gaps(&self, core: &mut Core, now: Instant, mut gaps: [Gaps; 2], is_live: bool) {
+    pub(crate) fn on_gaps(&self, core: &mut Core, now: Instant, mut gaps: [AudioGaps; 2], is_live: bool) {
         let log = core.audio.get_or_insert_default();
         if let Some(side) = self.left {
             gaps[side.index()] = log.gaps[side.index()];
@@ -51,7 +51,7 @@ impl Parties {
         let (before, both) = (std::mem::replace(&mut log.gaps, gaps), gaps.into_iter().all(is_serious));
         log.reported = now;
         for side in SIDES {
-            let (at, Gaps { ended_ms, open_ms }) = (side.index(), gaps[side.index()]);
+            let (at, AudioGaps { ended_ms, open_ms }) = (side.index(), gaps[side.index()]);
             let gap_ms = if open_ms > 0 { open_ms } else { ended_ms.saturating_sub(before[at].ended_ms) };
             if is_live && (ended_ms, open_ms > 0) != (before[at].ended_ms, before[at].open_ms > 0) {
                 let is_caller = side == MediaSide::A;
@@ -66,14 +66,14 @@ impl Parties {
         }
         // When a node loses its network, all its calls fall silent at once. That must not cause a burst of checkpoints.
         let is_news = is_live && gaps.iter().any(|side| side.open_ms == 0);
-        core.out.extend(is_news.then_some(Effect::Checkpoint(Point::C4)));
+        core.out.extend(is_news.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
     }
 
     /// Adds the relay's final statistics to the call's final CDR row, and reports each leg's MOS for its trunk.
-    pub(crate) fn conclude(&self, core: &mut Core, row: &mut Row, mut stats: MediaStats) {
+    pub(crate) fn conclude(&self, core: &mut Core, row: &mut CdrRow, mut stats: MediaStats) {
         let log = core.audio.take().map(|log| *log).unwrap_or_default();
         // The relay lets a caller of the switch just listen, but the echo test exists to check the caller's audio.
-        if stats.a.packets == 0 && stats.monitored_ms >= SHORTEST_ECHO_MS && *row.egress_trunk == *Trunk::ECHO {
+        if stats.a.packets == 0 && stats.monitored_ms >= MIN_ECHO_MS && *row.egress_trunk == *Trunk::ECHO_NAME {
             stats.a.silent_ms = stats.monitored_ms;
         }
         for (side, leg) in SIDES.into_iter().zip([&mut stats.a, &mut stats.b]) {
@@ -85,7 +85,7 @@ impl Parties {
         stats.monitored_ms = stats.monitored_ms.max(u32::try_from(row.duration_ms).unwrap_or(u32::MAX));
         // A takeover interrupts nothing if the media bypasses the relay.
         let interrupted_ms = if stats.has_packets() { log.interrupted_ms } else { 0 };
-        let Judgement { mos, jitter_ms, loss_percent, record } = self.judge(core, &stats, interrupted_ms);
+        let AudioAssessment { mos, jitter_ms, loss_percent, record } = self.judge(core, &stats, interrupted_ms);
         (row.mos, row.jitter_ms, row.loss_percent, row.extension.audio) = (mos, jitter_ms, loss_percent, record);
         SIDES.into_iter().for_each(|side| self.count_mos(core, &stats, side));
     }
@@ -99,10 +99,10 @@ impl Parties {
         }
     }
 
-    fn judge(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Judgement {
+    fn judge(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> AudioAssessment {
         let lowest = SIDES.into_iter().map(|side| stats.mos(side)).filter(|mos| *mos > 0.0).reduce(f32::min);
         let loss = |leg: &SideStats| leg.lost as f32 * 100.0 / leg.packets.saturating_add(leg.lost).max(1) as f32;
-        Judgement {
+        AudioAssessment {
             mos: stats.lowered(lowest.unwrap_or(0.0), interrupted_ms),
             jitter_ms: stats.a.jitter_ms.max(stats.b.jitter_ms),
             loss_percent: loss(&stats.a).max(loss(&stats.b)),
@@ -114,9 +114,10 @@ impl Parties {
     fn diagnose(&self, core: &mut Core, stats: &MediaStats, interrupted_ms: u32) -> Option<Box<AudioRecord>> {
         let sides = [self.callee.other(), self.callee];
         let legs = sides.map(|side| (self.roles[side.index()], *stats.side(side)));
-        let evidence = Evidence { legs, duration_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms, interrupted_ms };
+        let evidence =
+            AudioMeasurements { legs, duration_ms: stats.monitored_ms, stalled_ms: stats.stalled_ms, interrupted_ms };
         let (fault, diagnosis) =
-            evidence.diagnosis().or_else(|| self.roles.contains(&Role::Local).then(Default::default))?;
+            evidence.diagnosis().or_else(|| self.roles.contains(&PeerRole::Local).then(Default::default))?;
         if !fault.is_empty() {
             core.note(Note::AudioFault { fault: fault.into(), diagnosis: diagnosis.as_str().into() });
             core.out.push_back(Effect::Event(Count::AudioFault { fault }));
@@ -127,7 +128,7 @@ impl Parties {
 }
 
 /// Judges the audio so far for the current CDR row, because a new party and row are about to replace those of `side`.
-pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide) {
+pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide) {
     core.out.push_back(Effect::Event(Count::Transferred { side }));
     let Some(log) = core.audio.take() else { return };
     if log.survives_crash {
@@ -138,25 +139,25 @@ pub(crate) fn start_anew(core: &mut Core, env: &Env<'_>, call: &Connected, side:
     // Gaps may have grown while the new party rang.
     (stats.a.silent_ms, stats.b.silent_ms) = (stats.a.silent_ms.max(gaps.a_ms), stats.b.silent_ms.max(gaps.b_ms));
     stats.monitored_ms = millis(call.callee.duration(env.now.mono).unwrap_or_default());
-    let parties = Parties::of(core, env, call);
+    let parties = AudioParties::of(core, env, call);
     parties.count_mos(core, &stats, side);
     let mut judgement = parties.judge(core, &stats, gaps.interrupted_ms);
     judgement.record.take_if(|record| record.fault.is_empty() && !stats.has_packets());
     former.retain(|(attempt, _)| call.other.as_ref().is_some_and(|other| other.attempt == *attempt));
-    former.extend((judgement != Judgement::default()).then_some((call.callee.attempt, judgement)));
+    former.extend((judgement != AudioAssessment::default()).then_some((call.callee.attempt, judgement)));
     if !former.is_empty() {
         core.audio.get_or_insert_default().former = former;
     }
 }
 
-fn role(core: &Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Role {
+fn role(core: &Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide) -> PeerRole {
     let row = call.callee_of(side);
     if row.is_some_and(|row| Trunk::names_local_party(&row.trunk)) || (side == MediaSide::A && core.is_placed()) {
-        return Role::Local;
+        return PeerRole::Local;
     }
     let is_link = core.paths.first().is_some_and(|path| path.leg(side).flow.is_between_calls());
-    let Some(party) = core.party(side).filter(|_| !is_link) else { return Role::Unknown };
-    let Some(trunk) = party.trunk() else { return Role::Customer };
+    let Some(party) = core.party(side).filter(|_| !is_link) else { return PeerRole::Unknown };
+    let Some(trunk) = party.trunk() else { return PeerRole::Customer };
     // A trunk may both buy and sell, so the direction of the call decides.
     let has_plan = trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some());
     let sells = trunk.egress.as_ref().is_some_and(|egress| egress.buy_deck.is_some());
@@ -164,11 +165,11 @@ fn role(core: &Core, env: &Env<'_>, call: &Connected, side: MediaSide) -> Role {
     let is_customer = match row {
         Some(_) if matches!(direction, CallDirection::Inbound | CallDirection::Internal) => true,
         Some(_) => has_plan && !sells && env.view.sell_deck_of(Origin::Trunk(trunk)).is_some(),
-        None if trunk.name.starts_with(Trunk::TEST) => return Role::Unknown,
+        None if trunk.name.starts_with(Trunk::TEST_PREFIX) => return PeerRole::Unknown,
         None if direction == CallDirection::Internal => true,
         None => has_plan && (!sells || direction == CallDirection::Outbound),
     };
-    if is_customer { Role::Customer } else { Role::Carrier }
+    if is_customer { PeerRole::Customer } else { PeerRole::Carrier }
 }
 
 fn stored(stats: &MediaStats, side: MediaSide) -> AudioLeg {

@@ -2,37 +2,37 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::requester::Payer;
-use crate::effect::{Direction, Effect, Event as Count, Point};
+use crate::effect::{CheckpointKind, Direction, Effect, MetricEvent as Count};
 use crate::identity::numbers;
 use crate::record::address;
-use crate::record::{CallDirection, Destination, EndedBy, Record, Row, StirRecord};
+use crate::record::{CallDirection, CdrOperation, CdrRow, Destination, EndedBy, StirRecord};
 use crate::records::incoming;
 use crate::records::meter::Meters;
 use primitives::clock::{Instant, Wall};
 use proto::AttemptStage;
-use rating::{Charge, Deal, Role};
+use rating::{Charge, ChargeRole, LegRating};
 use routing::{BillTo, Sale};
-use schema::{Breakout, MAX_CHAIN};
+use schema::{Breakout, MAX_FORWARD_CHAIN};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
 /// A leg with this many charges cannot be transferred again, so that its CDR cannot grow without limit.
-const MAX_CONTINUED: usize = 4 * MAX_CHAIN;
+const MAX_CONTINUED_CHARGES: usize = 4 * MAX_FORWARD_CHAIN;
 
 /// How a call or an attempt ended.
 #[derive(Clone, Debug)]
-pub(crate) struct Ending {
+pub(crate) struct EndCause {
     pub(crate) code: u16,
     pub(crate) q850: u16,
     pub(crate) by: EndedBy,
     pub(crate) reason: Arc<str>,
 }
 
-impl Ending {
+impl EndCause {
     pub(crate) fn new(code: u16, q850: u16, by: EndedBy, reason: &str) -> Self {
         Self { code, q850, by, reason: reason.into() }
     }
@@ -65,7 +65,7 @@ pub(crate) struct Callee {
     pub(crate) payer: Option<Box<Payer>>,
     /// The rates that apply to the leg, looked up when it is answered. A checkpoint stores them after the other fields.
     #[serde(skip)]
-    pub(crate) deal: Option<Arc<Deal>>,
+    pub(crate) deal: Option<Arc<LegRating>>,
     /// The leg's credit reservations from the paying accounts that have a credit limit.
     #[serde(skip)]
     pub(crate) meters: Meters,
@@ -88,7 +88,7 @@ pub(crate) struct Callee {
 
 impl Callee {
     /// Builds the callee's CDR fields from an attempt.
-    pub(crate) fn of(attempt: &Try) -> Self {
+    pub(crate) fn of(attempt: &CallAttempt) -> Self {
         // The PDD includes all earlier attempts.
         let pdd = attempt.ringing.map(|ringing| ringing.mono.since(attempt.since));
         Self {
@@ -114,7 +114,7 @@ impl Callee {
 
     /// Names the destination of a leg that was not answered, and therefore has no rates. Otherwise every destination
     /// would seem to answer all its calls. Without an `attempt`, the call was rejected before routing found one.
-    pub(crate) fn unanswered(self, core: &Core, env: &Env<'_>, attempt: Option<&Try>) -> Self {
+    pub(crate) fn unanswered(self, core: &Core, env: &Env<'_>, attempt: Option<&CallAttempt>) -> Self {
         let deal = match attempt {
             Some(attempt) => self.deal_of(core, env, attempt),
             None => core.caller.as_deref().and_then(|caller| dialled_deal(env, caller)).map(Arc::new),
@@ -125,7 +125,7 @@ impl Callee {
 
     /// Records the answer. Without earlier ringing, the PDD is the time until the answer. `replaced` is the leg
     /// that this one replaces. [`Self::begin_to_pay`] is then left until that leg has released its credit.
-    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &Try, replaced: Option<&Self>) {
+    pub(crate) fn answer(&mut self, core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, replaced: Option<&Self>) {
         self.answered = Some(env.now.wall);
         self.answered_mono = Some(env.now.mono);
         self.deal = self.deal_of(core, env, attempt);
@@ -148,7 +148,7 @@ impl Callee {
         let billed_ms = millis(old.duration(env.now.mono).unwrap_or_default());
         let others = old.deal.iter().flat_map(|deal| &deal.other_charges).cloned();
         // An outside party that leaves a bridge has not passed the call on.
-        let is_over = *self.trunk == *schema::Trunk::BRIDGE
+        let is_over = *self.trunk == *schema::Trunk::BRIDGE_NAME
             && old.destination.direction() != crate::record::CallDirection::Inbound;
         let continued = others.chain(old.sell_charge(core, env).filter(|_| !is_over));
         let mut charges: Vec<_> = continued.map(|old| Charge { tariff: old.tariff.after(billed_ms), ..old }).collect();
@@ -169,10 +169,10 @@ impl Callee {
     }
 
     pub(crate) fn has_most_charges(&self) -> bool {
-        self.deal.as_ref().is_some_and(|deal| deal.other_charges.len() >= MAX_CONTINUED)
+        self.deal.as_ref().is_some_and(|deal| deal.other_charges.len() >= MAX_CONTINUED_CHARGES)
     }
 
-    /// The charge in the leg's sell columns, with the number and the deck that its [`Deal`] does not store.
+    /// The charge in the leg's sell columns, with the number and the deck that its [`LegRating`] does not store.
     fn sell_charge(&self, core: &Core, env: &Env<'_>) -> Option<Charge> {
         let (deal, caller) = (self.deal.as_deref()?, core.caller.as_deref()?);
         let originator = self.payer.as_ref().map_or_else(|| caller.source.account(), |payer| payer.account.clone());
@@ -181,7 +181,7 @@ impl Callee {
         let menu = core.programs.iter().flat_map(|both| both.iter().flatten()).find(|it| it.attempt == self.attempt);
         let (number, deck) = match of_leg.or(menu.map(|menu| &menu.answered.payer)) {
             Some(party) => (party.number.clone(), party.deck.as_ref()),
-            None if role == Role::Caller && self.payer.is_none() => {
+            None if role == ChargeRole::Caller && self.payer.is_none() => {
                 let dialled = numbers::called(env, &caller.source, &caller.called_in);
                 let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck());
                 (dialled.map_or_else(|_| caller.called_in.clone(), Arc::from), deck)
@@ -195,7 +195,7 @@ impl Callee {
     }
 
     /// The rates in effect when the call began or, after a transfer, when this attempt began.
-    pub(super) fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Arc<Deal>> {
+    pub(super) fn deal_of(&self, core: &Core, env: &Env<'_>, attempt: &CallAttempt) -> Option<Arc<LegRating>> {
         let caller = core.caller.as_deref()?;
         let (payer, at) = match &self.payer {
             Some(payer) => (payer.account.clone(), attempt.started.wall),
@@ -210,14 +210,14 @@ impl Callee {
         }
         if caller.is_emergency_transfer(attempt.number) {
             let other_charges = Some(deal.other_charges).filter(|charges| !charges.is_empty())?;
-            deal = Deal { other_charges, ..Deal::default() };
+            deal = LegRating { other_charges, ..LegRating::default() };
         }
         Some(Arc::new(deal))
     }
 
     /// Looks up the rates for a call taken over from an older release, whose checkpoint has none. The result is that of
     /// [`Self::deal_of`], as far as the tables still have those rates. `called` is the called number.
-    pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<Deal>> {
+    pub(crate) fn deal_again(&self, env: &Env<'_>, caller: &Caller, called: &str) -> Option<Arc<LegRating>> {
         if self.payer.is_some() || self.answered.is_none() || caller.emergency {
             return None;
         }
@@ -244,16 +244,21 @@ fn is_same(old: &Charge, new: &Charge) -> bool {
 }
 
 /// Whether a charge is one of those in the chain `charged`.
-pub(crate) fn is_charged(charged: &BillTo, role: Role, account: &str, number: &str) -> bool {
+pub(crate) fn is_charged(charged: &BillTo, role: ChargeRole, account: &str, number: &str) -> bool {
     charged.chain().any(|party| party.role == role && *party.account == *account && *party.number == *number)
 }
 
 /// The caller's rate for the number that it dialled.
-fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<Deal> {
+fn dialled_deal(env: &Env<'_>, caller: &Caller) -> Option<LegRating> {
     let called = Some(&*caller.called).filter(|called| called.starts_with('+'))?;
     let deck = caller.source.trunk().and_then(|trunk| trunk.sell_deck()).cloned();
-    let bill_to =
-        BillTo { account: caller.source.account(), number: called.into(), role: Role::Caller, deck, previous: None };
+    let bill_to = BillTo {
+        account: caller.source.account(),
+        number: called.into(),
+        role: ChargeRole::Caller,
+        deck,
+        previous: None,
+    };
     let sale = sale_of(caller, &bill_to.account, called);
     env.view.deal(&Sale { bill_to: Some(&bill_to), ported: caller.ported(), ..sale })
 }
@@ -298,9 +303,9 @@ pub(crate) fn row(
     env: &Env<'_>,
     caller: &Caller,
     callee: &Callee,
-    ending: &Ending,
+    ending: &EndCause,
     is_final: bool,
-) -> Row {
+) -> CdrRow {
     let duration_ms = millis(callee.duration(env.now.mono).unwrap_or_default());
     // An open row has the time of writing as its end. A closing row adds the duration to the answer time, because
     // another node's clock, or an adjusted one, could put the end before the answer.
@@ -321,7 +326,7 @@ pub(crate) fn row(
         findings.get_or_insert_default().linked_calls = linked.to_vec();
     }
     let audio = core.audio.as_ref().and_then(|log| log.judgement_of(callee.attempt)).unwrap_or_default();
-    Row {
+    CdrRow {
         call: core.id,
         attempt: callee.attempt.max(1),
         is_final,
@@ -371,42 +376,46 @@ pub(crate) fn row(
     }
 }
 
-fn uncounted(attempt: &Try) -> Option<Effect> {
+fn uncounted(attempt: &CallAttempt) -> Option<Effect> {
     (!attempt.is_counted)
         .then(|| Effect::Event(Count::Attempt { trunk: attempt.metric(), direction: Direction::Egress }))
 }
 
 impl Core {
     /// Closes the CDR row of an attempt that is followed by another.
-    pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+    pub(crate) fn close_attempt(&mut self, env: &Env<'_>, attempt: &CallAttempt, ending: &EndCause) {
         // Checkpoint first, so that this row's attempt number is never reused.
-        self.out.push_back(Effect::Checkpoint(if attempt.requester.is_some() { Point::C4 } else { Point::C1 }));
+        self.out.push_back(Effect::Checkpoint(if attempt.requester.is_some() {
+            CheckpointKind::SessionChanged
+        } else {
+            CheckpointKind::Provisional
+        }));
         let callee = Callee::of(attempt).unanswered(self, env, Some(attempt));
         self.close_row(env, &callee, ending);
     }
 
     /// Like [`Self::close_attempt`], and counts the attempt as failed.
-    pub(crate) fn fail_attempt(&mut self, env: &Env<'_>, attempt: &Try, ending: &Ending) {
+    pub(crate) fn fail_attempt(&mut self, env: &Env<'_>, attempt: &CallAttempt, ending: &EndCause) {
         self.close_attempt(env, attempt, ending);
         self.count_failed_attempt(env, attempt, ending.code);
     }
 
     /// Closes a CDR row that is not the call's final one.
-    pub(crate) fn close_row(&mut self, env: &Env<'_>, callee: &Callee, ending: &Ending) {
+    pub(crate) fn close_row(&mut self, env: &Env<'_>, callee: &Callee, ending: &EndCause) {
         let Some(caller) = &self.caller else { return };
         let row = row(self, env, caller, callee, ending, false);
-        self.out.push_back(Effect::Record(Record::Close(Box::new(row))));
+        self.out.push_back(Effect::Record(CdrOperation::Close(Box::new(row))));
     }
 
     /// Counts an attempt in the metrics, unless it is already counted.
-    pub(crate) fn count_attempt(&mut self, attempt: &mut Try) {
+    pub(crate) fn count_attempt(&mut self, attempt: &mut CallAttempt) {
         self.out.extend(uncounted(attempt));
         attempt.is_counted = true;
     }
 
     /// Counts a failed attempt in the metrics. One that could not even be sent counts too; otherwise an unreachable
     /// carrier would look healthy.
-    pub(crate) fn count_failed_attempt(&mut self, env: &Env<'_>, attempt: &Try, code: u16) {
+    pub(crate) fn count_failed_attempt(&mut self, env: &Env<'_>, attempt: &CallAttempt, code: u16) {
         self.track_stage(env, attempt.number, AttemptStage::Completed);
         self.out.extend(uncounted(attempt));
         self.count_failure(attempt.metric(), Direction::Egress, code);

@@ -5,14 +5,14 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::LONGEST_EMERGENCY;
+use crate::core::attempt::MAX_EMERGENCY_DURATION;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservations};
 use crate::record::CallDirection;
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use crate::records::charging::{Callee, is_charged};
 use crate::records::meter::{Meter, Meters, Price};
-use ledger::credit::{Money, Terms};
+use ledger::credit::{CreditTerms, Money};
 use primitives::clock::{Instant, Now, Wall};
 use routing::Attempt;
 
@@ -43,7 +43,7 @@ impl Callee {
     }
 }
 
-impl Connected {
+impl ConnectedCall {
     /// The CDR rows of the legs whose INVITE we sent.
     pub(crate) fn callees(&self) -> impl Iterator<Item = &Callee> + Clone {
         std::iter::once(&self.callee).chain(self.other.as_deref())
@@ -79,7 +79,7 @@ impl Connected {
     /// a time, so that they apply again if the transfer fails.
     pub(crate) fn postpone_limits(&mut self, now: Instant) {
         let later = now + std::time::Duration::from_secs(1);
-        if now.since(self.answered) < LONGEST_EMERGENCY {
+        if now.since(self.answered) < MAX_EMERGENCY_DURATION {
             self.until = self.until.max(later);
         }
         self.callees_mut().flat_map(|callee| callee.meters.iter_mut()).for_each(|meter| meter.postpone(now, later));
@@ -135,7 +135,8 @@ pub(crate) fn wanted(core: &Core, env: &Env<'_>, payer: Option<&Caller>, plan: &
     let account = caller.source.account();
     let sale = plan.sale(&account, at);
     // Most accounts have no credit limit, so their rates are not looked up before the answer.
-    let is_limited = sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| Terms::may_hold(payer));
+    let is_limited =
+        sale.accounts().filter_map(|name| env.view.account(name)).any(|payer| CreditTerms::may_hold(payer));
     let mut deal = is_limited.then(|| env.view.binding_deal(&sale)).flatten();
     // The charges that continue from a menu are covered by the menu's reservation until this attempt is answered.
     if let Some((deal, onward)) = deal.as_mut().zip(core.change.transfer.as_ref().and_then(|it| core.program(it.by))) {

@@ -8,7 +8,7 @@ use crate::input::SideStats;
 /// The lowest loss that listeners notice, in percent.
 const LOSS_PERCENT: f32 = 2.0;
 /// Percentages of fewer packets than this, two seconds' worth, mean little.
-const FEWEST_PACKETS: u64 = 100;
+const MIN_PACKETS: u64 = 100;
 /// The mean jitter that common jitter buffers no longer absorb, in milliseconds.
 const JITTER_MS: f32 = 30.0;
 /// A round trip on one leg that exceeds the 150 ms one way of ITU-T G.114 clearly, in milliseconds.
@@ -18,7 +18,7 @@ const INTERRUPTION_MS: u32 = 1_000;
 
 /// Who is at the other end of a leg.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Role {
+pub(super) enum PeerRole {
     Customer,
     Carrier,
     /// The switch itself, such as a menu.
@@ -29,9 +29,9 @@ pub(super) enum Role {
 
 /// The measurements of one CDR row.
 #[derive(Clone, Copy)]
-pub(super) struct Evidence {
+pub(super) struct AudioMeasurements {
     /// The caller's leg and the callee's.
-    pub(super) legs: [(Role, SideStats); 2],
+    pub(super) legs: [(PeerRole, SideStats); 2],
     pub(super) duration_ms: u32,
     pub(super) stalled_ms: u32,
     pub(super) interrupted_ms: u32,
@@ -42,7 +42,7 @@ struct Impairment {
     text: String,
 }
 
-impl Evidence {
+impl AudioMeasurements {
     /// The value of `audio_fault` and the sentence; `None` if nothing was wrong.
     pub(super) fn diagnosis(&self) -> Option<(&'static str, String)> {
         match (self.fault(), self.doubts()) {
@@ -79,20 +79,20 @@ impl Evidence {
         let (role, text) = match legs {
             [None, None] => return None,
             [Some(caller), Some(callee)] if caller_ms.min(callee_ms) * 2.0 >= worst_ms => {
-                (Role::Unknown, format!("{}, and {}", caller.text, callee.text))
+                (PeerRole::Unknown, format!("{}, and {}", caller.text, callee.text))
             }
             [caller, _] if caller_ms >= callee_ms && caller.is_some() => (self.legs[0].0, caller?.text),
             [_, callee] => (self.legs[1].0, callee?.text),
         };
         Some(match role {
-            Role::Customer => ("customer", format!("The fault was in or towards the customer's network: {text}")),
-            Role::Carrier => ("carrier", format!("The fault was on the carrier's side: {text}")),
-            Role::Local | Role::Unknown => ("unknown", format!("The location of the fault is unknown: {text}")),
+            PeerRole::Customer => ("customer", format!("The fault was in or towards the customer's network: {text}")),
+            PeerRole::Carrier => ("carrier", format!("The fault was on the carrier's side: {text}")),
+            PeerRole::Local | PeerRole::Unknown => ("unknown", format!("The location of the fault is unknown: {text}")),
         })
     }
 
     fn of_switch(&self, are_legs_impaired: bool) -> Option<Impairment> {
-        let unsent = self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(FEWEST_PACKETS) as f32);
+        let unsent = self.legs.map(|(_, leg)| leg.unsent as f32 * 100.0 / leg.packets.max(MIN_PACKETS) as f32);
         let unsent = unsent[0].max(unsent[1]);
         let interruption = |ms: u32, what: &str| {
             (ms >= INTERRUPTION_MS || (ms > 0 && are_legs_impaired))
@@ -110,7 +110,7 @@ impl Evidence {
     fn of_leg(&self, index: usize, party: &str) -> Option<Impairment> {
         let SideStats { packets, lost, silent_ms, missed_percent: missed, jitter_ms, .. } = self.legs[index].1;
         let SideStats { downstream_loss_percent, round_trip_ms, .. } = self.legs[index].1;
-        let is_sample = packets + lost >= FEWEST_PACKETS;
+        let is_sample = packets + lost >= MIN_PACKETS;
         worst([
             (silent_ms > 0).then(|| Impairment {
                 cost_ms: silent_ms as f32,
@@ -146,16 +146,16 @@ mod tests {
     use super::*;
 
     /// The diagnosis of a one-minute call from a customer to a carrier.
-    fn diagnosis(impair: impl FnOnce(&mut Evidence)) -> Option<(&'static str, String)> {
+    fn diagnosis(impair: impl FnOnce(&mut AudioMeasurements)) -> Option<(&'static str, String)> {
         let clean = SideStats { packets: 3000, missed_percent: 0.5, jitter_ms: 4.0, ..SideStats::default() };
-        let legs = [(Role::Customer, clean), (Role::Carrier, clean)];
-        let mut evidence = Evidence { legs, duration_ms: 60_000, stalled_ms: 300, interrupted_ms: 0 };
+        let legs = [(PeerRole::Customer, clean), (PeerRole::Carrier, clean)];
+        let mut evidence = AudioMeasurements { legs, duration_ms: 60_000, stalled_ms: 300, interrupted_ms: 0 };
         impair(&mut evidence);
         evidence.diagnosis()
     }
 
     #[track_caller]
-    fn check(fault: &str, ending: &str, impair: impl FnOnce(&mut Evidence)) {
+    fn check(fault: &str, ending: &str, impair: impl FnOnce(&mut AudioMeasurements)) {
         let found = diagnosis(impair).expect("a fault");
         assert!(found.0 == fault && found.1.ends_with(ending), "{found:?}");
     }
@@ -183,7 +183,7 @@ mod tests {
 
     #[test]
     fn of_several_impairments_only_a_dominant_one_is_blamed() {
-        let both = |it: &mut Evidence| (it.legs[0].1.missed_percent, it.legs[1].1.missed_percent) = (5.0, 6.0);
+        let both = |it: &mut AudioMeasurements| (it.legs[0].1.missed_percent, it.legs[1].1.missed_percent) = (5.0, 6.0);
         check("unknown", "from the callee was lost or late.", both);
         check("tandem", "for 3.0 s.", |it| {
             both(it);
@@ -193,6 +193,6 @@ mod tests {
             both(it);
             (it.legs[1].1.silent_ms, it.interrupted_ms) = (40_000, 2500);
         });
-        check("unknown", "for 9 s.", |it| (it.legs[1].0, it.legs[1].1.silent_ms) = (Role::Unknown, 9000));
+        check("unknown", "for 9 s.", |it| (it.legs[1].0, it.legs[1].1.silent_ms) = (PeerRole::Unknown, 9000));
     }
 }

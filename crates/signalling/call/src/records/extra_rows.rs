@@ -2,13 +2,13 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Abandoned, Try};
-use crate::effect::{Effect, Point};
-use crate::record::{EndedBy, NOT_USED};
-use crate::records::answered::Connected;
-use crate::records::charging::{Callee, Ending, millis};
+use crate::core::attempt::{AbandonedAttempt, CallAttempt};
+use crate::effect::{CheckpointKind, Effect};
+use crate::record::{ANSWER_NOT_USED, EndedBy};
+use crate::records::answered::ConnectedCall;
+use crate::records::charging::{Callee, EndCause, millis};
 use primitives::clock::Now;
-use rating::Deal;
+use rating::LegRating;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -20,16 +20,16 @@ impl Core {
     }
 
     /// Records a 2xx to an INVITE that was already cancelled or timed out.
-    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, late: &Abandoned) {
+    pub(crate) fn record_late_answer(&mut self, env: &Env<'_>, late: &AbandonedAttempt) {
         self.record_released(env, self.priced(env, &late.attempt), late.holds_credit, "answered too late");
     }
 
     /// Records a 2xx that cannot become the call's leg. `holds_credit`: the attempt's credit has no other use.
-    pub(crate) fn record_unusable_answer(&mut self, env: &Env<'_>, attempt: &Try, holds_credit: bool) {
-        self.record_released(env, self.priced(env, attempt), holds_credit && attempt.has_late_payer(), NOT_USED);
+    pub(crate) fn record_unusable_answer(&mut self, env: &Env<'_>, attempt: &CallAttempt, holds_credit: bool) {
+        self.record_released(env, self.priced(env, attempt), holds_credit && attempt.has_late_payer(), ANSWER_NOT_USED);
     }
 
-    fn priced(&self, env: &Env<'_>, attempt: &Try) -> Callee {
+    fn priced(&self, env: &Env<'_>, attempt: &CallAttempt) -> Callee {
         let callee = Callee { answered: Some(env.now.wall), ..Callee::of(attempt) };
         Callee { deal: callee.deal_of(self, env, attempt), ..callee }
     }
@@ -39,8 +39,8 @@ impl Core {
     fn record_released(&mut self, env: &Env<'_>, callee: Callee, is_sold: bool, reason: &str) {
         let Some(deal) = callee.deal.as_deref().filter(|deal| deal.bought.is_some()) else { return };
         let deal = match is_sold {
-            true => Deal { other_charges: Box::default(), ..deal.clone() },
-            false => Deal { bought: deal.bought, ..Deal::default() },
+            true => LegRating { other_charges: Box::default(), ..deal.clone() },
+            false => LegRating { bought: deal.bought, ..LegRating::default() },
         };
         // Without a duration, no increment would be charged.
         let released = Env { now: env.now.after(Duration::from_millis(1)), ..*env };
@@ -51,16 +51,16 @@ impl Core {
         self.attempts += 1;
         (callee.attempt, callee.answered, callee.answered_mono) = (self.attempts, Some(since.wall), Some(since.mono));
         // A node that takes the call over must not reuse the row's number.
-        self.out.push_back(Effect::Checkpoint(Point::C4));
-        self.close_row(env, &callee, &Ending::new(200, 16, EndedBy::Switch, reason));
+        self.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
+        self.close_row(env, &callee, &EndCause::new(200, 16, EndedBy::Switch, reason));
     }
 }
 
-impl Connected {
+impl ConnectedCall {
     /// Records the 2xx of a further fork of a connected leg.
     pub(crate) fn record_fork(&self, core: &mut Core, env: &Env<'_>, attempt: u32) {
         let Some(callee) = self.callees().find(|callee| callee.attempt == attempt) else { return };
-        core.record_released(env, callee.clone(), false, NOT_USED);
+        core.record_released(env, callee.clone(), false, ANSWER_NOT_USED);
     }
 
     /// Charges the time since a carrier's BYE ended its row in a transfer, because the other party has stayed.
@@ -74,7 +74,7 @@ impl Connected {
         let Some(deal) = old.deal.as_deref().filter(|it| it.sold.is_some() || !it.other_charges.is_empty()) else {
             return;
         };
-        let mut deal = Deal { bought: None, exchange: Some(1.into()), ..deal.clone() };
+        let mut deal = LegRating { bought: None, exchange: Some(1.into()), ..deal.clone() };
         for tariff in deal.sold.iter_mut().chain(deal.other_charges.iter_mut().map(|charge| &mut charge.tariff)) {
             *tariff = tariff.after(millis(old.duration(left.mono).unwrap_or_default()));
         }

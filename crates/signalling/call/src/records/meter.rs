@@ -3,9 +3,9 @@
 use crate::context::Env;
 use crate::effect::Reservation;
 use ledger::bundle_book::{BundleBook, units};
-use ledger::credit::{Limits, Money, Terms, Want, daily_name};
+use ledger::credit::{CreditTerms, LimitScope, Money, ReservationRequest, daily_name};
 use primitives::clock::{Instant, Wall};
-use rating::{Deal, Tariff};
+use rating::{LegRating, Tariff};
 use rust_decimal::Decimal;
 use schema::Name;
 use smallvec::SmallVec;
@@ -13,21 +13,21 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 /// How many seconds of talk time each credit request covers, rounded up to whole billing increments.
-const STRETCH: u64 = 60;
+const RESERVATION_SECONDS: u64 = 60;
 /// How long before a reservation runs out more credit is requested. If half of the remaining time is later than that,
 /// the request waits until then. That rule covers small reservations, and retries after a request got nothing, because
 /// a payment may arrive meanwhile.
-const LEAD: Duration = Duration::from_secs(15);
+const RENEWAL_LEAD_TIME: Duration = Duration::from_secs(15);
 /// The payer is warned when this node's allocation of its credit lasts no more than this many seconds.
-const WARNING: u64 = 30;
+const WARNING_SECONDS: u64 = 30;
 /// The credit that a node keeps, as a multiple of what it grants: a call gets an eighth of low credit at a time.
 const SPARE_PER_GRANT: u64 = 7;
 /// The minimum interval between credit requests.
-const PAUSE: Duration = Duration::from_millis(200);
+const MIN_REQUEST_INTERVAL: Duration = Duration::from_millis(200);
 /// The timeout after which an unanswered credit request is repeated.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const CREDIT_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// A duration in seconds that no call reaches. Credit that lasts this long counts as unlimited.
-const LONGEST: u64 = 7 * 86_400;
+const UNLIMITED_SECONDS: u64 = 7 * 86_400;
 
 /// What one account pays for a call leg.
 #[derive(Clone, PartialEq, Debug)]
@@ -37,16 +37,17 @@ pub(crate) struct Price {
     tariffs: SmallVec<[(Tariff, Decimal); 1]>,
     /// The book of the bundle that covers the account's only tariff.
     bundle: Option<Name>,
-    limits: Limits,
+    limits: LimitScope,
 }
 
 impl Price {
     /// The price for each paying account, except those without a credit limit and those for which the call is free.
-    pub(crate) fn all<'a>(env: &'a Env<'_>, deal: &'a Deal, at: Wall) -> impl Iterator<Item = Self> {
+    pub(crate) fn all<'a>(env: &'a Env<'_>, deal: &'a LegRating, at: Wall) -> impl Iterator<Item = Self> {
         let view = env.view;
         deal.payers().filter_map(move |account| {
-            let payer = view.account(account).filter(|payer| Terms::may_hold(payer))?;
-            let priced = deal.tariffs_of(account).filter(|tariff| !tariff.highest_amount(LONGEST * 1000).is_zero());
+            let payer = view.account(account).filter(|payer| CreditTerms::may_hold(payer))?;
+            let priced =
+                deal.tariffs_of(account).filter(|tariff| !tariff.highest_amount(UNLIMITED_SECONDS * 1000).is_zero());
             let tariffs: SmallVec<[_; 1]> =
                 priced.map(|tariff| (*tariff, tariff.exchange_rate(view.tables(), account, at))).collect();
             let bundle = match tariffs.as_slice() {
@@ -54,15 +55,16 @@ impl Price {
                 [(only, _)] => BundleBook::of(payer, only, at).map(BundleBook::name),
                 _ => None,
             };
-            let limits = bundle.as_ref().and(payer.daily_spend_limit).map_or(Limits::Both, |_| Limits::Balance);
+            let limits = bundle.as_ref().and(payer.daily_spend_limit).map_or(LimitScope::Both, |_| LimitScope::Balance);
             Some(Self { account: account.clone(), tariffs, bundle, limits })
         })
     }
 
     /// Adds the full price for the daily limit, if this one is only for the bundle and the balance.
     pub(crate) fn with_daily(self) -> impl Iterator<Item = Self> {
-        let daily = || Self { account: daily_name(&self.account), bundle: None, limits: Limits::Daily, ..self.clone() };
-        let daily = (self.limits == Limits::Balance).then(daily);
+        let daily =
+            || Self { account: daily_name(&self.account), bundle: None, limits: LimitScope::Daily, ..self.clone() };
+        let daily = (self.limits == LimitScope::Balance).then(daily);
         std::iter::once(self).chain(daily)
     }
 
@@ -94,17 +96,25 @@ impl Price {
     }
 
     /// The total credit to request after `seconds` of talk time: at least enough for one more second, and at most
-    /// enough for [`STRETCH`] more seconds. A bundle has covered the amount `included`.
+    /// enough for [`RESERVATION_SECONDS`] more seconds. A bundle has covered the amount `included`.
     fn wants(&self, seconds: u64, included: Money) -> Reservation {
         let least = self.cost(self.next_second(seconds)) - included;
-        let most = (self.cost(seconds + STRETCH) - included).max(least);
-        Reservation { account: self.account.clone(), amount: Want { least, most, limits: self.limits }, fallback: None }
+        let most = (self.cost(seconds + RESERVATION_SECONDS) - included).max(least);
+        Reservation {
+            account: self.account.clone(),
+            amount: ReservationRequest { least, most, limits: self.limits },
+            fallback: None,
+        }
     }
 
     /// Like [`Self::wants`] for the bundle, which has covered the first `included` seconds.
     fn wants_of_bundle(&self, seconds: u64, included: u64) -> Option<Reservation> {
         let (account, least) = (self.bundle.clone()?, self.billed(self.next_second(included)));
-        let amount = Want { least, most: self.billed(seconds + STRETCH).max(least), limits: Limits::Both };
+        let amount = ReservationRequest {
+            least,
+            most: self.billed(seconds + RESERVATION_SECONDS).max(least),
+            limits: LimitScope::Both,
+        };
         Some(Reservation { account, amount, fallback: None })
     }
 
@@ -217,16 +227,18 @@ impl Meter {
         if self.bundled == Money::ZERO {
             return 0;
         }
-        self.bundled.lasts(STRETCH, LONGEST, |seconds| self.price.billed(seconds)).unwrap_or(LONGEST)
+        self.bundled
+            .lasts(RESERVATION_SECONDS, UNLIMITED_SECONDS, |seconds| self.price.billed(seconds))
+            .unwrap_or(UNLIMITED_SECONDS)
     }
 
     /// The seconds of talk time that the bundle and `money` cover; `None` for unlimited.
     fn paid(&self, money: Money) -> Option<u64> {
         match self.included() {
-            0 => money.lasts(STRETCH, LONGEST, |seconds| self.price.cost(seconds)),
+            0 => money.lasts(RESERVATION_SECONDS, UNLIMITED_SECONDS, |seconds| self.price.cost(seconds)),
             included if money == Money::ZERO => Some(included),
             included => (money + self.price.charge(included))
-                .lasts(STRETCH, LONGEST, |seconds| self.price.cost(seconds))
+                .lasts(RESERVATION_SECONDS, UNLIMITED_SECONDS, |seconds| self.price.cost(seconds))
                 .map(|paid| paid.max(included)),
         }
     }
@@ -248,7 +260,7 @@ impl Meter {
     /// Continues from a checkpoint. `stored` returns a book's reservation and [`Self::talked`].
     pub(crate) fn resume(&mut self, now: Instant, answered: Instant, stored: impl Fn(&str) -> (Money, u64)) {
         (self.reserved, self.talked) = stored(self.account());
-        if self.price.limits == Limits::Daily && self.reserved == Money::ZERO {
+        if self.price.limits == LimitScope::Daily && self.reserved == Money::ZERO {
             // An older release reserved nothing, and a refusal must not end the leg at its answer.
             self.reserved = self.price.cost(now.since(answered).as_secs());
         }
@@ -260,7 +272,7 @@ impl Meter {
         self.until = self.paid(self.reserved).map(|seconds| answered + Duration::from_secs(seconds));
         self.ask_at = self.until.map(|until| {
             let left = until.since(now);
-            now + left.saturating_sub(LEAD).max(left / 2).max(PAUSE)
+            now + left.saturating_sub(RENEWAL_LEAD_TIME).max(left / 2).max(MIN_REQUEST_INTERVAL)
         });
     }
 
@@ -284,7 +296,7 @@ impl Meter {
     pub(crate) fn is_running_dry(&self, talked: u64, total: Money) -> bool {
         self.paid(total).is_some_and(|paid| {
             let granted = paid.saturating_sub(self.paid(self.reserved).unwrap_or(paid));
-            paid.saturating_sub(talked) + granted * SPARE_PER_GRANT <= WARNING
+            paid.saturating_sub(talked) + granted * SPARE_PER_GRANT <= WARNING_SECONDS
         })
     }
 
@@ -302,7 +314,7 @@ impl Meter {
     /// Returns the next reservation to request for a call that has lasted `talked` seconds, and schedules a repeat in
     /// case the request gets no response. The bundle is asked first, and then the account for what the bundle lacked.
     pub(crate) fn next(&mut self, now: Instant, talked: u64) -> Reservation {
-        self.ask_at = Some(now + TIMEOUT);
+        self.ask_at = Some(now + CREDIT_REQUEST_TIMEOUT);
         let (paid, included) = (self.paid(self.reserved).unwrap_or(talked).max(talked), self.included());
         let of_bundle = self.price.wants_of_bundle(paid, included).filter(|_| self.bundled >= self.asked_of_bundle);
         self.asked_of_bundle = of_bundle.as_ref().map_or(Money::ZERO, |wants| wants.amount.most);

@@ -4,15 +4,15 @@
 //! once the CANCEL is confirmed, each early dialog gets an ACK and a re-INVITE, which only an answered one accepts.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::FormerDialog;
 use crate::core::event::Event;
 use crate::core::leg::Leg;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{Core, trunk_rules};
 use crate::dialog::abandoned_invite;
 use crate::effect::MediaSide;
-use crate::setup::fork::{self, Answer};
+use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::offer;
 use primitives::clock::Instant;
 use sip::{Message, Method, Name, Outline};
@@ -26,27 +26,27 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(4);
 /// An attempt that is finding out whether its callee has answered already.
 #[derive(Clone, Debug)]
 pub(crate) struct Adoption {
-    pub(crate) attempt: Try,
+    pub(crate) attempt: CallAttempt,
     pub(crate) until: Instant,
     /// The dialogs that may be answered, with the transactions of their re-INVITEs.
     dialogs: Vec<(FormerDialog, Option<u32>)>,
 }
 
 /// The result of an event.
-pub(crate) enum Adopted {
+pub(crate) enum AdoptionResult {
     Pending(Box<Adoption>),
-    Yes(Answer),
+    Yes(AnsweredAttempt),
     /// The callee must be called again.
-    No(Box<Try>),
+    No(Box<CallAttempt>),
 }
 
 impl Adoption {
     /// Whether the previous node had early dialogs that have not been tried.
-    pub(crate) fn is_due(core: &Core, attempt: &Try) -> bool {
+    pub(crate) fn is_due(core: &Core, attempt: &CallAttempt) -> bool {
         core.caller.iter().flat_map(|caller| &caller.former_dialogs).any(|it| it.callee == *attempt.callee().name())
     }
 
-    pub(crate) fn begin(core: &mut Core, env: &Env<'_>, attempt: Try) -> Adopted {
+    pub(crate) fn begin(core: &mut Core, env: &Env<'_>, attempt: CallAttempt) -> AdoptionResult {
         let mut dialogs = Vec::new();
         if let Some(caller) = &mut core.caller {
             let mut all = std::mem::take(&mut caller.former_dialogs).into_vec();
@@ -63,7 +63,7 @@ impl Adoption {
     }
 
     /// Handles an awaited event or the timeout.
-    pub(crate) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> Adopted {
+    pub(crate) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> AdoptionResult {
         if let Event::Response { about, .. } | Event::Lost { about, .. } = &event
             && let Some(at) = self.dialogs.iter().position(|(_, client)| *client == Some(about.client))
         {
@@ -75,7 +75,7 @@ impl Adoption {
                     let (dialog, _) = self.dialogs.remove(at);
                     self.give_up(core, env);
                     let answer = connect(core, env, self.attempt.clone(), dialog, message);
-                    return answer.map_or_else(|| Adopted::No(Box::new(self.attempt)), Adopted::Yes);
+                    return answer.map_or_else(|| AdoptionResult::No(Box::new(self.attempt)), AdoptionResult::Yes);
                 }
                 Some((481, _)) => drop(self.dialogs.remove(at)),
                 Some(_) | None => end_early(core, env, self.dialogs.remove(at).0.leg),
@@ -84,13 +84,13 @@ impl Adoption {
         self.advance(core, env)
     }
 
-    fn advance(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> Adopted {
+    fn advance(mut self: Box<Self>, core: &mut Core, env: &Env<'_>) -> AdoptionResult {
         if self.dialogs.is_empty() || env.now.mono >= self.until {
             self.give_up(core, env);
-            return Adopted::No(Box::new(self.attempt));
+            return AdoptionResult::No(Box::new(self.attempt));
         }
         for (FormerDialog { leg, invite_seq, .. }, client) in self.dialogs.iter_mut().filter(|it| it.1.is_none()) {
-            let is_cancelling = |it: &Client| it.method == Method::Cancel && is_outstanding_on(it, leg);
+            let is_cancelling = |it: &ClientTransaction| it.method == Method::Cancel && is_outstanding_on(it, leg);
             if !core.tx.clients.iter().any(|it| is_cancelling(it))
                 && let Ok(offer) = offer::write(core, env, &mut self.attempt)
             {
@@ -98,7 +98,7 @@ impl Adoption {
                 self.until = env.now.mono + RESPONSE_TIMEOUT;
             }
         }
-        Adopted::Pending(self)
+        AdoptionResult::Pending(self)
     }
 
     /// Ends the dialogs that are left.
@@ -115,13 +115,19 @@ impl Adoption {
 }
 
 /// Whether `client` is a request with the Call-ID of `leg` that has no final response yet.
-fn is_outstanding_on(client: &Client, leg: &Leg) -> bool {
+fn is_outstanding_on(client: &ClientTransaction, leg: &Leg) -> bool {
     let sent = client.sent().and_then(|bytes| Message::parse(bytes).ok());
     client.is_needed() && sent.is_some_and(|it| it.call_id() == leg.dialog.call_id())
 }
 
 /// Sends the ACK and the re-INVITE, and returns the latter's transaction.
-fn reinvite(core: &mut Core, env: &Env<'_>, attempt: &Try, (leg, invite_seq): (&mut Leg, u32), offer: &[u8]) -> u32 {
+fn reinvite(
+    core: &mut Core,
+    env: &Env<'_>,
+    attempt: &CallAttempt,
+    (leg, invite_seq): (&mut Leg, u32),
+    offer: &[u8],
+) -> u32 {
     let (flow, forwards, [of_ack, number]) = (leg.flow, env.settings.max_forwards, [core.number(), core.number()]);
     let ack = leg.dialog.ack(invite_seq, core.via(env, &flow, of_ack), forwards).finish();
     let ack = trunk_rules::sent(core, ack);
@@ -130,8 +136,8 @@ fn reinvite(core: &mut Core, env: &Env<'_>, attempt: &Try, (leg, invite_seq): (&
     let mut invite = leg.dialog.request(Method::Invite, core.via(env, &flow, number), Some(&contact), forwards);
     Core::sign(env, &mut invite, Name::UserAgent);
     let invite = trunk_rules::sent(core, invite.finish_with("application/sdp", offer));
-    let mut client = Client::new(env, number, Method::Invite, MediaSide::B, flow, invite.clone());
-    (client.purpose, client.attempt, client.outline) = (Purpose::Setup, attempt.number, client.outline.within());
+    let mut client = ClientTransaction::new(env, number, Method::Invite, MediaSide::B, flow, invite.clone());
+    (client.purpose, client.attempt, client.outline) = (RequestPurpose::Setup, attempt.number, client.outline.within());
     client.credentials = core.credentials_for(leg);
     core.begin(client, invite);
     number
@@ -141,16 +147,16 @@ fn reinvite(core: &mut Core, env: &Env<'_>, attempt: &Try, (leg, invite_seq): (&
 fn connect(
     core: &mut Core,
     env: &Env<'_>,
-    mut attempt: Try,
+    mut attempt: CallAttempt,
     former: FormerDialog,
     message: Box<Message>,
-) -> Option<Answer> {
+) -> Option<AnsweredAttempt> {
     let FormerDialog { mut leg, caller_tag, .. } = former;
     // The previous node's INVITE has led to this dialog. If it stayed abandoned, the next takeover would cancel it
     // again, and a retransmission of its 2xx would be released with a BYE.
     core.tx
         .clients
-        .retain(|it| it.purpose != Purpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, &leg));
+        .retain(|it| it.purpose != RequestPurpose::Abandoned || it.outline.is_within || !is_outstanding_on(it, &leg));
     (attempt.call_id, attempt.tag) = (leg.dialog.call_id().into(), leg.dialog.local_tag().into());
     let caller = core.caller.as_mut()?;
     // After early media, the caller ignores the SDP of a 2xx in that dialog. So its ACK must not count as a move.
@@ -160,13 +166,13 @@ fn connect(
     fork::add_path(core, env, &attempt, leg)?;
     core.count_attempt(&mut attempt);
     let path = fork::confirm(core, env, &attempt, &message)?;
-    Some(Answer { attempt: Box::new(attempt), path, sdp: message.sdp(), message: Some(message) })
+    Some(AnsweredAttempt { attempt: Box::new(attempt), path, sdp: message.sdp(), message: Some(message) })
 }
 
 /// Sends BYE in an early dialog in addition to the CANCEL, in case the callee has answered.
 pub(crate) fn end_early(core: &mut Core, env: &Env<'_>, leg: Leg) {
     let credentials = core.credentials_for(&leg);
-    core.request_detached(env, (MediaSide::B, leg), (Method::Bye, Purpose::FireAndForget), credentials);
+    core.request_detached(env, (MediaSide::B, leg), (Method::Bye, RequestPurpose::FireAndForget), credentials);
 }
 
 /// Ends the early dialogs that no attempt has taken up, once the call is answered or has failed.

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::AttemptFlags;
 use crate::note::Note;
@@ -14,7 +14,7 @@ use trunk::Failure;
 
 impl Core {
     /// Takes the next attempt from the route.
-    pub(crate) fn begin_attempt(&mut self, env: &Env<'_>) -> Option<Try> {
+    pub(crate) fn begin_attempt(&mut self, env: &Env<'_>) -> Option<CallAttempt> {
         let (plan, has_others) = self.has_attempt_left(env).then(|| self.setup.route.as_mut()?.next())??;
         let flags = AttemptFlags { has_others, ..self.flags(env, &plan) };
         let (is_emergency_transfer, route) = (self.is_emergency_transfer(&plan), self.setup.route.as_mut()?);
@@ -34,7 +34,7 @@ impl Core {
         }
         let delivery = self.caller.as_deref().and_then(|caller| crate::core::forwarded::delivery(caller, &plan.target));
         self.out.extend(delivery.map(crate::effect::Effect::Delivered));
-        Some(Try { flags, requester, ..Try::new(number, plan, env.now, since) })
+        Some(CallAttempt { flags, requester, ..CallAttempt::new(number, plan, env.now, since) })
     }
 
     /// Whether [`Self::begin_attempt`] would begin one.
@@ -69,7 +69,7 @@ impl Core {
 
     /// Defers an attempt whose carrier is known to be unavailable. No INVITE was sent for it, and the other attempts
     /// are tried first.
-    pub(crate) fn put_off(&mut self, attempt: &Try) {
+    pub(crate) fn put_off(&mut self, attempt: &CallAttempt) {
         self.note(Note::PutOff { attempt: attempt.number });
         // Give the number to the next attempt, because a deferred attempt has no CDR row. That is not possible if a
         // late answer has used a higher number since.
@@ -98,7 +98,7 @@ impl Core {
 
     /// Returns whether the call fails over to another attempt after this failure, and drops the planned attempts that
     /// could only repeat the failure. `dialled` is the originally called number.
-    pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &Try, failure: Failure) -> bool {
+    pub(crate) fn reroute(&mut self, env: &Env<'_>, dialled: &str, attempt: &CallAttempt, failure: Failure) -> bool {
         if attempt.flags.is_emergency {
             emergency::plan_retry(self, attempt, failure);
             return self.has_attempt_left(env);

@@ -4,7 +4,7 @@
 
 use crate::context::Env;
 use crate::core::leg::Leg;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request};
 use crate::effect::MediaSide;
 use crate::setup::fork;
@@ -13,15 +13,15 @@ use sip::Method;
 use std::time::Duration;
 
 /// The delay before the caller is first probed, which gives the callee's phone time to ring again after the takeover.
-const FIRST: Duration = Duration::from_secs(1);
+const FIRST_PROBE_DELAY: Duration = Duration::from_secs(1);
 
 /// The interval between probes. A caller whose CANCEL is unanswered gives up after 32 s, and only then responds
 /// with 481. pjsip keeps a dialog for 32 s after each request in it, so more frequent probes would never get a 481.
-const EVERY: Duration = Duration::from_secs(35);
+const PROBE_INTERVAL: Duration = Duration::from_secs(35);
 
 /// How long to wait for the caller's ACK before probing whether it knows the call. The 2xx has been sent five times by
 /// then.
-const UNACKNOWLEDGED: Duration = Duration::from_secs(8);
+const ACK_PROBE_DELAY: Duration = Duration::from_secs(8);
 
 /// How long to wait for the caller's ACK before sending a re-INVITE instead. The 2xx has been sent twice by then.
 const ACK_GRACE: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl CallerProbe {
     /// Starts probing the caller after an INVITE was sent to the callee. `None` if the call was not taken over, because
     /// this node would then have received any CANCEL.
     pub(crate) fn begin(core: &Core, env: &Env<'_>) -> Option<Box<Self>> {
-        (core.takeover.count > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST), asked: 0 }))
+        (core.takeover.count > 0).then(|| Box::new(Self { at: Some(env.now.mono + FIRST_PROBE_DELAY), asked: 0 }))
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -52,13 +52,14 @@ impl CallerProbe {
         if self.at.is_none_or(|at| env.now.mono < at) {
             return;
         }
-        self.at = Some(env.now.mono + EVERY);
-        let is_out = core.tx.clients.iter().any(|client| client.purpose == Purpose::StillWaits && client.is_needed());
+        self.at = Some(env.now.mono + PROBE_INTERVAL);
+        let is_out =
+            core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::StillWaits && client.is_needed());
         // With several early dialogs, a phone may know only the last.
         let mut responded = (0..core.paths.len()).filter(|path| core.paths[*path].is_announced);
         let Some(path) = responded.next() else {
             // The callee is not ringing yet.
-            self.at = Some(env.now.mono + FIRST);
+            self.at = Some(env.now.mono + FIRST_PROBE_DELAY);
             return;
         };
         if responded.next().is_some() || is_out {
@@ -85,7 +86,7 @@ impl CallerProbe {
             while dialog.next_seq() <= leg.dialog.local_seq() {}
         }
         let credentials = core.credentials_for(&leg);
-        core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), credentials);
+        core.request_detached(env, (MediaSide::A, leg), (Method::Options, RequestPurpose::StillWaits), credentials);
         false
     }
 }
@@ -104,7 +105,7 @@ pub(crate) struct AckCheck {
 impl AckCheck {
     /// Starts waiting for the caller's ACK after the 2xx was sent. `None` if the call was not taken over.
     pub(crate) fn begin(core: &Core, env: &Env<'_>, is_late_offer: bool) -> Option<Self> {
-        let at = Some(env.now.mono + if is_late_offer { UNACKNOWLEDGED } else { ACK_GRACE });
+        let at = Some(env.now.mono + if is_late_offer { ACK_PROBE_DELAY } else { ACK_GRACE });
         (core.takeover.count > 0).then_some(Self { at, question: None, is_late_offer })
     }
 
@@ -130,7 +131,7 @@ impl AckCheck {
 
 /// Sends an OPTIONS probe to the party on `side`, in the dialog with index `path`.
 pub(crate) fn ask_in(core: &mut Core, env: &Env<'_>, side: MediaSide, path: usize) -> Option<u32> {
-    let request = Request { path, ..Request::new(env, "OPTIONS", Purpose::StillWaits, b"") };
+    let request = Request { path, ..Request::new(env, "OPTIONS", RequestPurpose::StillWaits, b"") };
     core.request(env, side, request, |_| {})
 }
 

@@ -6,30 +6,30 @@
 
 mod stage;
 
-pub(crate) use stage::Failed;
+pub(crate) use stage::FailedAttempt;
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
-use crate::core::encryption::Unfit;
+use crate::core::attempt::{CallAttempt, Route};
+use crate::core::encryption::MediaMismatch;
 use crate::core::event::Event;
 use crate::media::is_certified;
 use crate::record::EndedBy;
-use crate::records::charging::Ending;
+use crate::records::charging::EndCause;
 use crate::records::credit_control;
-use crate::setup::fork::Answer;
-use crate::setup::outgoing_invite::{ELSEWHERE, OutgoingInvite};
+use crate::setup::fork::AnsweredAttempt;
+use crate::setup::outgoing_invite::{COMPLETED_ELSEWHERE, OutgoingInvite};
 use crate::setup::{early_media, lookups};
 use primitives::clock::Instant;
-use routing::{Attempt, Missed, Target};
+use routing::{Attempt, MissedReason, Target};
 use sip::sdp::{Error, Session};
 use smallvec::SmallVec;
-use stage::{Failover, Stage, Turn};
+use stage::{AttemptProgress, DialStage, Failover};
 use trunk::Failure;
 
-/// The destinations that are being called. Never empty until a method returns a final [`Progress`].
+/// The destinations that are being called. Never empty until a method returns a final [`DialProgress`].
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Dialling {
+pub(crate) struct Dialler {
     destinations: SmallVec<[Destination; 1]>,
     /// All attempts of the ring-all group that is being called, with which a node that takes over begins again.
     pub(crate) group: Vec<Attempt>,
@@ -44,27 +44,27 @@ pub(crate) struct Dialling {
 struct Destination {
     /// The attempts that a group member has left. They stand in for [`Core::route`] while it handles an event.
     route: Option<Box<Route>>,
-    stage: Stage,
+    stage: DialStage,
 }
 
 /// The result of an event.
-pub(crate) enum Progress {
+pub(crate) enum DialProgress {
     /// The call goes on waiting.
     Pending,
     /// A provisional response with this status has arrived.
     Rings(u16),
     /// The other destinations have been cancelled.
-    Answered(Answer),
+    Answered(AnsweredAttempt),
     /// No attempt is left.
-    Failed(Box<Failed>),
+    Failed(Box<FailedAttempt>),
 }
 
-impl Dialling {
+impl Dialler {
     /// Begins the next attempt of the call's route, or its next ring-all group; `None` if nothing is left.
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<Self> {
         let mut dialling = Self { group: core.setup.route.as_mut()?.take_group(), ..Self::default() };
         if dialling.group.is_empty() {
-            let stage = Stage::begin(core.begin_attempt(env)?, core, env);
+            let stage = DialStage::begin(core.begin_attempt(env)?, core, env);
             dialling.destinations.push(Destination { route: None, stage });
         }
         for member in dialling.group.chunk_by(|one, next| one.member == next.member) {
@@ -79,7 +79,7 @@ impl Dialling {
     /// Resumes the attempt that was in progress on the call's previous node. Any channel that it held there is already
     /// acquired here. Hops that used that node's connections, and a SIP user's contacts, must be looked up again.
     /// Credit is reserved per node, so an attempt that needs any passes the gate again.
-    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> (Self, Progress) {
+    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, mut attempt: CallAttempt) -> (Self, DialProgress) {
         attempt.flags = core.flags(env, &attempt.plan);
         let is_acquired = matches!(core.resources.acquired_target(attempt.number), Some(Target::Trunk(_)))
             && credit_control::wanted(core, env, attempt.payer(), &attempt.plan).is_empty()
@@ -88,7 +88,7 @@ impl Dialling {
             stage::prepare(core, env, Box::new(attempt))
         } else {
             core.resources.release_egress(&mut core.out, attempt.number);
-            Turn::Pending(Stage::begin(attempt, core, env))
+            AttemptProgress::Pending(DialStage::begin(attempt, core, env))
         };
         let mut dialling = Self::default();
         let progress = dialling.follow(core, env, (0, None), turn);
@@ -96,13 +96,13 @@ impl Dialling {
     }
 
     /// The current attempt of each destination.
-    pub(crate) fn attempts(&self) -> impl Iterator<Item = &Try> {
+    pub(crate) fn attempts(&self) -> impl Iterator<Item = &CallAttempt> {
         self.destinations.iter().map(|destination| destination.stage.attempt())
     }
 
     /// The outstanding INVITE, unless a ring-all group is being called.
     pub(crate) fn outgoing(&self) -> Option<&OutgoingInvite> {
-        let [Destination { stage: Stage::Trying(outgoing), route: None, .. }] = &*self.destinations else {
+        let [Destination { stage: DialStage::Trying(outgoing), route: None, .. }] = &*self.destinations else {
             return None;
         };
         Some(outgoing)
@@ -118,7 +118,7 @@ impl Dialling {
     }
 
     /// Handles a timer, or an event for which [`Self::awaits`] is true.
-    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> Progress {
+    pub(crate) fn on_event(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> DialProgress {
         if let Event::Anchored(Some(ports)) = &event {
             match &mut core.change.transfer {
                 Some(transfer) if transfer.ports.is_none() && *ports == core.media.ports => {}
@@ -137,14 +137,16 @@ impl Dialling {
             if !matches!(event, Event::Timer | Event::Anchored(_)) {
                 return self.step(core, env, at, event);
             }
-            if let last @ (Progress::Failed(_) | Progress::Answered(_)) = self.step(core, env, at, event.clone()) {
+            if let last @ (DialProgress::Failed(_) | DialProgress::Answered(_)) =
+                self.step(core, env, at, event.clone())
+            {
                 return last;
             }
         }
-        Progress::Pending
+        DialProgress::Pending
     }
 
-    fn step(&mut self, core: &mut Core, env: &Env<'_>, at: usize, event: Event) -> Progress {
+    fn step(&mut self, core: &mut Core, env: &Env<'_>, at: usize, event: Event) -> DialProgress {
         let Destination { mut route, stage } = self.destinations.remove(at);
         let turn = on_route(core, &mut route, |core| stage.on_event(core, env, event));
         self.follow(core, env, (at, route), turn)
@@ -156,29 +158,29 @@ impl Dialling {
         core: &mut Core,
         env: &Env<'_>,
         (at, mut route): (usize, Option<Box<Route>>),
-        turn: Turn,
-    ) -> Progress {
+        turn: AttemptProgress,
+    ) -> DialProgress {
         let (stage, progress) = match turn {
-            Turn::Rings(stage, code) => {
+            AttemptProgress::Rings(stage, code) => {
                 let is_group_ringing =
                     core.setup.invite.is_some() && route.is_some() && stage.attempt().ringing.is_some();
                 if is_group_ringing && !std::mem::replace(&mut self.is_announced, true) {
                     early_media::alert(core, env);
                     early_media::ring(core, env);
                 }
-                (stage, Progress::Rings(code))
+                (stage, DialProgress::Rings(code))
             }
-            Turn::Pending(stage) => (stage, Progress::Pending),
-            Turn::Answered(answer) => return self.answered(core, env, route, answer),
-            Turn::Failed(failed) if route.is_none() => return self.failed(core, env, failed),
-            Turn::Failed(failed) => {
+            AttemptProgress::Pending(stage) => (stage, DialProgress::Pending),
+            AttemptProgress::Answered(answer) => return self.answered(core, env, route, answer),
+            AttemptProgress::Failed(failed) if route.is_none() => return self.failed(core, env, failed),
+            AttemptProgress::Failed(failed) => {
                 // The group's fallback may need the channel before a cancelled INVITE has ended.
                 core.resources.release_egress(&mut core.out, failed.attempt.number);
                 let next = on_route(core, &mut route, |core| {
                     if fail_over(core, env, &failed) { begin_member(core, env) } else { None }
                 });
                 let Some(stage) = next else { return self.member_failed(core, env, failed) };
-                (stage, Progress::Pending)
+                (stage, DialProgress::Pending)
             }
         };
         self.destinations.insert(at, Destination { route, stage });
@@ -186,22 +188,34 @@ impl Dialling {
     }
 
     /// Cancels the other destinations.
-    fn answered(&mut self, core: &mut Core, env: &Env<'_>, route: Option<Box<Route>>, answer: Answer) -> Progress {
+    fn answered(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        route: Option<Box<Route>>,
+        answer: AnsweredAttempt,
+    ) -> DialProgress {
         if let Some(own) = route {
-            self.give_up(core, env, Some(ELSEWHERE));
-            self.close(core, env, &Ending::new(487, 26, EndedBy::Switch, "answered elsewhere"));
+            self.give_up(core, env, Some(COMPLETED_ELSEWHERE));
+            self.close(core, env, &EndCause::new(487, 26, EndedBy::Switch, "answered elsewhere"));
             // They are needed if the answer turns out to be unusable.
             if let Some(rest) = &mut core.setup.route {
                 own.attempts.into_iter().rev().for_each(|attempt| rest.attempts.push_front(attempt));
             }
         }
         *self = Self::default();
-        Progress::Answered(answer)
+        DialProgress::Answered(answer)
     }
 
     /// Goes on dialling after an answer whose SDP has this `error`. Its dialog has been ended.
-    pub(crate) fn reject(&mut self, core: &mut Core, env: &Env<'_>, answer: Answer, error: Error) -> Progress {
-        let Answer { mut attempt, sdp, message, .. } = answer;
+    pub(crate) fn reject(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        answer: AnsweredAttempt,
+        error: Error,
+    ) -> DialProgress {
+        let AnsweredAttempt { mut attempt, sdp, message, .. } = answer;
         let sdp = sdp.and_then(|received| Session::from_bytes(received).ok());
         let wants_dtls =
             env.settings.fingerprint.is_some() && !attempt.shakes() && sdp.as_ref().is_some_and(is_certified);
@@ -216,19 +230,19 @@ impl Dialling {
             stage::prepare(core, env, attempt)
         } else {
             // Another carrier may support SRTP.
-            core.setup.unfit = Some(Unfit::Called);
-            stage::abort(core, *attempt, Failure::Unfit, Unfit::Called.reason(), Failover::ByCause)
+            core.setup.unfit = Some(MediaMismatch::Called);
+            stage::abort(core, *attempt, Failure::Unfit, MediaMismatch::Called.reason(), Failover::ByCause)
         };
         self.follow(core, env, (0, None), turn)
     }
 
     /// Handles a member that has no attempt left. With the last one, the group has failed.
-    fn member_failed(&mut self, core: &mut Core, env: &Env<'_>, mut failed: Box<Failed>) -> Progress {
+    fn member_failed(&mut self, core: &mut Core, env: &Env<'_>, mut failed: Box<FailedAttempt>) -> DialProgress {
         let outcomes = self.failure.into_iter().chain([(failed.failure, failed.attempt.rang)]);
         self.failure = outcomes.min_by_key(|(failure, rang)| rank(*failure, *rang));
         let Some(outcome) = self.failure.filter(|_| self.destinations.is_empty()) else {
             core.fail_attempt(env, &failed.attempt, &failed.ending);
-            return Progress::Pending;
+            return DialProgress::Pending;
         };
         (failed.failure, failed.attempt.rang) = outcome;
         (failed.message, failed.failover) = (None, Failover::ByCause);
@@ -236,23 +250,23 @@ impl Dialling {
     }
 
     /// Calls what is left of the route, once nothing else is ringing.
-    fn failed(&mut self, core: &mut Core, env: &Env<'_>, mut failed: Box<Failed>) -> Progress {
+    fn failed(&mut self, core: &mut Core, env: &Env<'_>, mut failed: Box<FailedAttempt>) -> DialProgress {
         if fail_over(core, env, &failed) {
             *self = Self::begin(core, env).expect("the route has an attempt left");
             core.forget_paths(env);
             core.keep_refusal(failed.failure, failed.message.as_deref());
-            return Progress::Pending;
+            return DialProgress::Pending;
         }
         if failed.failover == Failover::ByCause
             && let Some((failure, message)) = core.take_refusal(failed.failure)
         {
             (failed.failure, failed.message) = (failure, Some(message));
         }
-        Progress::Failed(failed)
+        DialProgress::Failed(failed)
     }
 
     /// Closes the CDR rows of the current attempts.
-    pub(crate) fn close(&self, core: &mut Core, env: &Env<'_>, ending: &Ending) {
+    pub(crate) fn close(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause) {
         self.attempts().for_each(|attempt| core.fail_attempt(env, attempt, ending));
     }
 
@@ -260,27 +274,27 @@ impl Dialling {
     pub(crate) fn give_up(&self, core: &mut Core, env: &Env<'_>, reason: Option<&str>) {
         for destination in &self.destinations {
             match &destination.stage {
-                Stage::Inquiring { .. } => {}
-                Stage::Acquiring { attempt, .. } => core.resources.forget_acquiring(attempt.number),
-                Stage::Anchoring { attempt, .. } => core.resources.release_egress(&mut core.out, attempt.number),
-                Stage::Adopting(adoption) => {
+                DialStage::Inquiring { .. } => {}
+                DialStage::Acquiring { attempt, .. } => core.resources.forget_acquiring(attempt.number),
+                DialStage::Anchoring { attempt, .. } => core.resources.release_egress(&mut core.out, attempt.number),
+                DialStage::Adopting(adoption) => {
                     adoption.give_up(core, env);
                     core.resources.release_egress(&mut core.out, adoption.attempt.number);
                 }
-                Stage::Trying(outgoing) => outgoing.give_up(core, env, reason),
+                DialStage::Trying(outgoing) => outgoing.give_up(core, env, reason),
             }
         }
     }
 }
 
 /// Advances the route past a failed attempt. If another one is left, closes the CDR row and returns `true`.
-fn fail_over(core: &mut Core, env: &Env<'_>, failed: &Failed) -> bool {
+fn fail_over(core: &mut Core, env: &Env<'_>, failed: &FailedAttempt) -> bool {
     let (attempt, requester) = (&failed.attempt, failed.attempt.payer().or(core.caller.as_deref()));
     let dialled = requester.map(|caller| caller.called.clone()).unwrap_or_default();
     match failed.failover {
         Failover::Deferred => core.put_off(attempt),
         Failover::Redirected(code) if core.has_attempt_left(env) => {
-            core.close_attempt(env, attempt, &Ending::new(code, 0, EndedBy::Callee, "redirected"));
+            core.close_attempt(env, attempt, &EndCause::new(code, 0, EndedBy::Callee, "redirected"));
         }
         Failover::ByCause if core.reroute(env, &dialled, attempt, failed.failure) && core.has_attempt_left(env) => {
             core.fail_attempt(env, attempt, &failed.ending);
@@ -290,8 +304,8 @@ fn fail_over(core: &mut Core, env: &Env<'_>, failed: &Failed) -> bool {
     true
 }
 
-fn begin_member(core: &mut Core, env: &Env<'_>) -> Option<Stage> {
-    Some(Stage::begin(Try { is_parallel: true, ..core.begin_attempt(env)? }, core, env))
+fn begin_member(core: &mut Core, env: &Env<'_>) -> Option<DialStage> {
+    Some(DialStage::begin(CallAttempt { is_parallel: true, ..core.begin_attempt(env)? }, core, env))
 }
 
 /// Runs `step` with a member's `own` route, if there is one, in place of the call's.
@@ -308,9 +322,9 @@ fn on_route<T>(core: &mut Core, own: &mut Option<Box<Route>>, step: impl FnOnce(
 /// How well a member's failure describes that of its whole group; lower is better.
 fn rank(failure: Failure, rang: bool) -> u8 {
     match failure.missed(rang) {
-        Some(Missed::NoAnswer) => 0,
-        Some(Missed::Busy) => 1,
-        Some(Missed::Unreachable) => 2,
+        Some(MissedReason::NoAnswer) => 0,
+        Some(MissedReason::Busy) => 1,
+        Some(MissedReason::Unreachable) => 2,
         None => 3,
     }
 }

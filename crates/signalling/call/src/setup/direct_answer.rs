@@ -6,7 +6,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::reroute::way_back;
-use crate::core::transactions::Answer;
+use crate::core::transactions::UnackedAnswer;
 use crate::dialog::ack;
 use crate::effect::MediaSide;
 use crate::setup::final_response;
@@ -16,7 +16,7 @@ use sip::{Flow, Message, Name};
 use std::time::Duration;
 
 /// How long the 2xx goes only through the forwarding node. It has been sent twice by then.
-const DELAY: Duration = Duration::from_secs(1);
+const DIRECT_ANSWER_DELAY: Duration = Duration::from_secs(1);
 
 /// The direct copy of a 2xx.
 #[derive(Clone, Copy, Debug)]
@@ -36,7 +36,7 @@ impl DirectAnswer {
             return None;
         }
         let flow = leg.direct_flow(&locals, core.is_certified(MediaSide::A))?;
-        Some(Self { at: Some(env.now.mono + DELAY), flow })
+        Some(Self { at: Some(env.now.mono + DIRECT_ANSWER_DELAY), flow })
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
@@ -60,7 +60,7 @@ impl DirectAnswer {
         let bytes = final_response::with_contact(&response, &contact, response.sdp().as_ref());
         let to = Flow { local: self.flow.local, ..way_back(env, Flow { edge: 0, ..first.to }, &response) };
         let machine = AnswerRetransmit::new(env.now.mono, bytes.clone(), response.cseq()?.number, &env.settings.timers);
-        let copy = Answer { to, machine, ..*first };
+        let copy = UnackedAnswer { to, machine, ..*first };
         core.send(copy.outline, bytes, to, 0);
         core.tx.answers.push(Box::new(copy));
         Some(())

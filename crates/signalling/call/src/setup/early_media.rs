@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::{Core, reliability};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::codecs_of;
 use prompts::Sound;
 
@@ -16,13 +16,13 @@ pub(crate) fn alert(core: &mut Core, env: &Env<'_>) {
 fn send(core: &mut Core, env: &Env<'_>, code: u16, sdp: &[u8]) {
     let (own_tag, has_offer) = (core.tag(MediaSide::A), reliability::has_offer(core));
     let Some(caller) = &mut core.caller else { return };
-    let is_reliable = caller.required.contains(&reliability::OPTION);
+    let is_reliable = caller.required.contains(&reliability::OPTION_100REL);
     if is_reliable && !has_offer {
         return;
     }
     let tag = if is_reliable || !sdp.is_empty() { own_tag } else { caller.tag.clone() };
     caller.remember(std::iter::once(&*tag));
-    core.out.push_back(Effect::Checkpoint(Point::C1));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
     reliability::send(core, env, (code, b""), (&tag, is_reliable), |reply| reply.finish_with("application/sdp", sdp));
 }
 

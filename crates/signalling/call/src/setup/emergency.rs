@@ -6,12 +6,12 @@ mod default_did;
 use crate::callbacks::EmergencyCaller;
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, MediaSide};
 use crate::identity::numbers::{self, is_own};
 use crate::identity::source::Source;
-use crate::message::pidf::{self, Attached};
+use crate::message::pidf::{self, LocationBody};
 use crate::note::Note;
 use crate::record::{EmergencyRole, Findings};
 use routing::{Plan, View};
@@ -22,7 +22,7 @@ use std::time::Duration;
 use trunk::Failure;
 
 /// The CDR's address of a call whose INVITE has a location, which is passed on unread.
-const SUPPLIED: &str = "caller-supplied";
+const CALLER_SUPPLIED: &str = "caller-supplied";
 
 /// Where an emergency caller is, and how to call it back.
 struct CallerSite {
@@ -65,7 +65,7 @@ impl CallerSite {
         findings.set_emergency(if plan.is_test { EmergencyRole::Test } else { EmergencyRole::Call });
         findings.callback = self.number.map(|number| number.to_string());
         if is_supplied {
-            SUPPLIED.clone_into(&mut findings.address);
+            CALLER_SUPPLIED.clone_into(&mut findings.address);
         } else if let Some(location) = &self.location {
             (findings.address, findings.civic) = (location.to_string(), pidf::civic_address(location));
         }
@@ -157,7 +157,7 @@ pub(crate) fn present_callback(caller: &mut Caller) {
 }
 
 /// `caller` as an attempt presents it: with the callback number if a 3xx has made it an emergency call.
-pub(crate) fn presented<'c>(core: &Core, caller: &'c Caller, attempt: &Try) -> Cow<'c, Caller> {
+pub(crate) fn presented<'c>(core: &Core, caller: &'c Caller, attempt: &CallAttempt) -> Cow<'c, Caller> {
     let findings = core.caller.as_deref().unwrap_or(caller).findings.as_ref();
     let Some(findings) = findings.and_then(|findings| findings.of_transfer(attempt.number)) else {
         return Cow::Borrowed(caller);
@@ -168,33 +168,38 @@ pub(crate) fn presented<'c>(core: &Core, caller: &'c Caller, attempt: &Try) -> C
 }
 
 /// The details of an attempt of the call that `caller` placed.
-fn findings_of<'c>(caller: &'c Caller, attempt: &Try) -> Option<&'c Findings> {
+fn findings_of<'c>(caller: &'c Caller, attempt: &CallAttempt) -> Option<&'c Findings> {
     caller.findings.as_deref().map(|findings| findings.of_transfer(attempt.number).unwrap_or(findings))
 }
 
 /// Adds the location to the body of an attempt's INVITE, if there is one to add. `caller` is the call's original
 /// caller, and `content` is the body's type and bytes.
-pub(crate) fn attach(env: &Env<'_>, caller: &Caller, attempt: &Try, content: (&str, &[u8])) -> Option<Attached> {
+pub(crate) fn attach(
+    env: &Env<'_>,
+    caller: &Caller,
+    attempt: &CallAttempt,
+    content: (&str, &[u8]),
+) -> Option<LocationBody> {
     let findings = findings_of(caller, attempt).filter(|findings| !findings.civic.is_empty())?;
     let is_accepted = attempt.plan.target.trunk().is_some() && !omits_location(caller, attempt);
     is_accepted.then(|| pidf::attach(&findings.civic, &attempt.call_id, env.now.wall, content))
 }
 
 /// Whether the call has failed at an attempt's trunk with its location, so that the trunk now gets only the SDP.
-pub(crate) fn omits_location(caller: &Caller, attempt: &Try) -> bool {
+pub(crate) fn omits_location(caller: &Caller, attempt: &CallAttempt) -> bool {
     let (Some(findings), Some(trunk)) = (&caller.findings, attempt.plan.target.trunk()) else { return false };
     findings.without_location.iter().any(|name| **name == *trunk.name)
 }
 
 /// The caller's headers that an attempt leaves out, because it has our location or none.
-pub(crate) fn omitted_headers(caller: &Caller, attempt: &Try) -> &'static [&'static str] {
+pub(crate) fn omitted_headers(caller: &Caller, attempt: &CallAttempt) -> &'static [&'static str] {
     let has_ours = findings_of(caller, attempt).is_some_and(|findings| !findings.civic.is_empty());
-    if has_ours || omits_location(caller, attempt) { &pidf::HEADERS } else { &[] }
+    if has_ours || omits_location(caller, attempt) { &pidf::LOCATION_HEADERS } else { &[] }
 }
 
 /// Plans the repetition of a failed emergency attempt. Reaching the emergency service matters more than the address, so
 /// each trunk is tried without the location before the call fails.
-pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
+pub(crate) fn plan_retry(core: &mut Core, attempt: &CallAttempt, failure: Failure) {
     let (Some(route), Some(caller), false) = (&mut core.setup.route, &mut core.caller, attempt.hops.is_empty()) else {
         return;
     };
@@ -204,7 +209,7 @@ pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
     }
     let had_location = !omits_location(caller, attempt)
         && findings_of(caller, attempt)
-            .is_some_and(|findings| !findings.civic.is_empty() || findings.address == SUPPLIED);
+            .is_some_and(|findings| !findings.civic.is_empty() || findings.address == CALLER_SUPPLIED);
     let Some(trunk) = attempt.plan.target.trunk().filter(|_| had_location) else { return };
     caller.findings.get_or_insert_default().without_location.push(trunk.name.to_string());
     // These statuses point at the body or the location (RFC 6442 §4.3). After others, another trunk is more promising.
@@ -216,7 +221,7 @@ pub(crate) fn plan_retry(core: &mut Core, attempt: &Try, failure: Failure) {
 }
 
 /// Lets a callback ring the device that placed the emergency call before its user's other devices.
-pub(crate) fn prefer_calling_device(env: &Env<'_>, attempt: &mut Try) {
+pub(crate) fn prefer_calling_device(env: &Env<'_>, attempt: &mut CallAttempt) {
     let called = attempt.flags.is_callback.then(|| attempt.plan.called.parse().ok()).flatten();
     if let Some(device) =
         called.and_then(|did| env.settings.callbacks.device(env.now.mono, did, &attempt.callee().destination()))

@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::encryption::Unfit;
+use crate::core::encryption::MediaMismatch;
 use crate::dialog::ack;
 use crate::dialog::session_timers::agree_session;
 use crate::effect::MediaSide;
@@ -41,7 +41,8 @@ pub(crate) fn refuse_as(core: &mut Core, env: &Env<'_>, code: u16, phrase: &[u8]
 
 /// Adds a Warning header if the call is rejected for incompatible media or unparsable SDP.
 fn warn(core: &Core, env: &Env<'_>, reply: &mut Builder, code: u16) {
-    let explains = |unfit: &Unfit| code == 488 || matches!(unfit, Unfit::BadSdp(error) if error.status() == code);
+    let explains =
+        |unfit: &MediaMismatch| code == 488 || matches!(unfit, MediaMismatch::BadSdp(error) if error.status() == code);
     if let (Some(caller), Some(unfit)) = (&core.caller, core.setup.unfit.filter(explains)) {
         unfit.warn(env, reply, &caller.flow);
     }

@@ -8,10 +8,10 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::core::event::Incoming;
-use crate::core::leg::{Leg, Path};
+use crate::core::event::IncomingRequest;
+use crate::core::leg::{Leg, LegPair};
 use crate::dialog::glare::refuse_glare;
 use crate::effect::MediaSide;
 use crate::identity::asserted::escaped;
@@ -28,8 +28,8 @@ use sip::{Builder, Message, Method, Name};
 pub(crate) const MAX_PATHS: usize = 8;
 
 /// An attempt that has been answered. Its party has not been sent our ACK, or our 200, yet.
-pub(crate) struct Answer {
-    pub(crate) attempt: Box<Try>,
+pub(crate) struct AnsweredAttempt {
+    pub(crate) attempt: Box<CallAttempt>,
     /// The index of its confirmed dialog in [`Core::paths`].
     pub(crate) path: usize,
     pub(crate) sdp: Option<Bytes>,
@@ -37,16 +37,21 @@ pub(crate) struct Answer {
     pub(crate) message: Option<Box<Message>>,
 }
 
-impl Answer {
+impl AnsweredAttempt {
     /// The answer of a party that has had no INVITE from us.
-    pub(crate) fn of_leg(core: &mut Core, env: &Env<'_>, attempt: &Try, leg: Leg, sdp: Bytes) -> Option<Self> {
+    pub(crate) fn of_leg(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, leg: Leg, sdp: Bytes) -> Option<Self> {
         let path = add_path(core, env, attempt, leg)?;
         Some(Self { attempt: Box::new(attempt.clone()), path, sdp: Some(sdp), message: None })
     }
 
     /// The answer of a player or stream to `offer`; `None` if the engine has none of its codecs. Its leg has a dialog
     /// only because checkpoints and recording metadata identify every party by one.
-    pub(crate) fn of_local_party(core: &mut Core, env: &Env<'_>, attempt: &Try, offer: Option<Bytes>) -> Option<Self> {
+    pub(crate) fn of_local_party(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: &CallAttempt,
+        offer: Option<Bytes>,
+    ) -> Option<Self> {
         let sdp = offer.map_or_else(|| Ok(local_sdp::offer()), local_sdp::answer).ok()?;
         let uri = format!("sip:{}@{LOCAL_HOST}", escaped(&attempt.called_out));
         let names = Builder::request(Method::Invite, &uri)
@@ -62,14 +67,14 @@ impl Answer {
 
 /// Finds or creates the pair of legs (path) for a response's dialog, and returns its index. `None` if the response has
 /// no dialog, or the call has too many early dialogs.
-pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Option<usize> {
+pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) -> Option<usize> {
     let tag = message.to_tag().unwrap_or("");
     let is_2xx = message.code().is_some_and(|code| code >= 200);
     if tag.is_empty() && !is_2xx {
         return None;
     }
     let side = attempt.side();
-    let known = |path: &Path| path.invite == attempt.client && path.leg(side).dialog.remote_tag() == tag;
+    let known = |path: &LegPair| path.invite == attempt.client && path.leg(side).dialog.remote_tag() == tag;
     if let Some(at) = core.paths.iter().position(|path| known(path)) {
         return Some(at);
     }
@@ -81,7 +86,7 @@ pub(crate) fn path_of(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 }
 
 /// Pairs a leg of an attempt with one to the other party, and returns the pair's index.
-pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Leg) -> Option<usize> {
+pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, called: Leg) -> Option<usize> {
     let (side, called) = (attempt.side(), Leg { attempt: attempt.number, ..called });
     let other = if core.setup.invite.is_some() {
         callers_leg(core, env)?
@@ -90,13 +95,13 @@ pub(crate) fn add_path(core: &mut Core, env: &Env<'_>, attempt: &Try, called: Le
     };
     let legs = if side == MediaSide::B { [other, called] } else { [called, other] };
     let path =
-        Path { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false, rseq: 0 };
+        LegPair { legs, early: None, attempt: attempt.number, invite: attempt.client, is_announced: false, rseq: 0 };
     core.paths.push(Box::new(path));
     Some(core.paths.len() - 1)
 }
 
 /// Confirms the dialog of an attempt's 2xx and starts its session timer. Returns the index of its path.
-pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &Try, answer: &Message) -> Option<usize> {
+pub(crate) fn confirm(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, answer: &Message) -> Option<usize> {
     let client = core.tx.client(attempt.client)?;
     client.won = Some(answer.to_tag().unwrap_or("").into());
     let (side, flow) = (client.side, client.to);
@@ -138,7 +143,12 @@ fn accept(core: &mut Core, env: &Env<'_>, server: u32, request: &Message, sdp: &
 
 /// Answers the offer in an early UPDATE of a group member or transfer target (RFC 3311 §5.2). The other party has no
 /// session with it yet, so the offer replaces its early answer. Fails with the status that rejects the UPDATE.
-pub(super) fn update(core: &mut Core, env: &Env<'_>, attempt: &mut Try, request: &Incoming) -> Result<(), u16> {
+pub(super) fn update(
+    core: &mut Core,
+    env: &Env<'_>,
+    attempt: &mut CallAttempt,
+    request: &IncomingRequest,
+) -> Result<(), u16> {
     let standing = offer::standing(core, attempt).ok().flatten();
     let (standing, early) = standing.zip(core.paths[request.path].early.clone()).ok_or(491_u16)?;
     let offer = request.message.sdp().and_then(|sdp| Session::from_bytes(sdp).ok());
@@ -156,7 +166,7 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, attempt: &mut Try, request:
 }
 
 /// The SDP of a response in the dialog `path`, unless an [`update`] has superseded it (RFC 6337 §3.1.1).
-pub(super) fn sdp_of(path: &Path, attempt: &Try, response: &Message) -> Option<Bytes> {
+pub(super) fn sdp_of(path: &LegPair, attempt: &CallAttempt, response: &Message) -> Option<Bytes> {
     let updated = attempt.media.as_ref().and_then(|media| media.legs[attempt.side().index()].remote.clone());
     updated.filter(|sdp| path.early.as_ref() == Some(sdp)).or_else(|| response.sdp())
 }
@@ -190,13 +200,13 @@ pub(crate) fn reveal(core: &mut Core, path: usize) {
 }
 
 /// The tag of the caller's first early dialog, if the answer of `path` would use that instead of its own.
-pub(crate) fn reused_tag<'c>(core: &'c Core, path: &Path) -> Option<&'c std::sync::Arc<str>> {
+pub(crate) fn reused_tag<'c>(core: &'c Core, path: &LegPair) -> Option<&'c std::sync::Arc<str>> {
     let (invite, tag) = (core.setup.invite.as_ref()?, &core.caller.as_ref()?.tag);
     let is_known = path.is_announced || path.leg(MediaSide::A).dialog.local_tag() == &**tag;
     (!is_known && !core.paths.iter().any(|other| other.is_bound(invite))).then_some(tag)
 }
 
-impl Path {
+impl LegPair {
     /// Whether the caller's early dialog has carried SDP or requests, so that no other fork can reuse it.
     fn is_bound(&self, invite: &Message) -> bool {
         let (first, dialog) = (invite.cseq().map(|cseq| cseq.number), &self.leg(MediaSide::A).dialog);
@@ -207,7 +217,7 @@ impl Path {
 impl Core {
     /// Makes the offer in an attempt's current INVITE the one that the callee's answer is matched against. Parallel
     /// phones each have their own.
-    pub(crate) fn recall_offer(&mut self, env: &Env<'_>, attempt: &Try) {
+    pub(crate) fn recall_offer(&mut self, env: &Env<'_>, attempt: &CallAttempt) {
         attempt.secure_hop(env, &mut self.media, MediaSide::B);
         // A later negotiation takes precedence.
         if self.media.is_secured()
@@ -247,7 +257,7 @@ impl Core {
     /// Removes the early dialogs created by `invite`, the client transaction of one of several parallel INVITEs.
     pub(crate) fn forget_fork(&mut self, env: &Env<'_>, invite: u32) {
         let caller = self.setup.invite.clone();
-        let is_gone = |path: &Path| path.invite == invite;
+        let is_gone = |path: &LegPair| path.invite == invite;
         let mut gone = self.paths.iter().filter(|path| is_gone(path));
         let is_bound = caller.is_some_and(|caller| gone.any(|path| path.is_bound(&caller)));
         self.refuse_each(env, |core, server| {

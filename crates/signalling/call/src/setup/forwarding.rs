@@ -2,7 +2,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Try, diversion_reason};
+use crate::core::attempt::{CallAttempt, diversion_reason};
 use crate::core::caller::Caller;
 use crate::identity::asserted::{escaped, phone_mark};
 use crate::message::topology_hiding::TopologyHiding;
@@ -13,7 +13,14 @@ use trunk::translate;
 
 /// Writes the DIDs of ours that forwarded the call, at our `host`. For a trunk with `forwarding_headers`, the
 /// forwardings in the caller's INVITE are part of the list; for any other callee they pass with the other headers.
-pub(super) fn write(builder: &mut Builder, core: &Core, env: &Env<'_>, caller: &Caller, attempt: &Try, host: &str) {
+pub(super) fn write(
+    builder: &mut Builder,
+    core: &Core,
+    env: &Env<'_>,
+    caller: &Caller,
+    attempt: &CallAttempt,
+    host: &str,
+) {
     let own = own(core, env, caller, attempt, host);
     let Some(trunk) = attempt.plan.target.trunk().filter(|trunk| !trunk.forwarding_headers.is_empty()) else {
         return own.iter().for_each(|it| builder.add_pieces(Name::Diversion, &[&it.address, ";reason=", &it.reason]));
@@ -41,7 +48,7 @@ pub(super) fn write(builder: &mut Builder, core: &Core, env: &Env<'_>, caller: &
 }
 
 /// The forwardings by our own DIDs, most recent first.
-fn own(core: &Core, env: &Env<'_>, caller: &Caller, attempt: &Try, host: &str) -> Vec<Diversion> {
+fn own(core: &Core, env: &Env<'_>, caller: &Caller, attempt: &CallAttempt, host: &str) -> Vec<Diversion> {
     // The tables do not show the cause of the latest fallback if several causes lead to one destination.
     let mut missed = core.setup.route.as_ref().and_then(|route| route.missed);
     let mut own = Vec::new();

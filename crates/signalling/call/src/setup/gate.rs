@@ -5,7 +5,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::{Effect, Reservations};
 use crate::identity::numbers;
@@ -18,7 +18,7 @@ use sip::uri::unescape;
 
 impl Core {
     /// Counts an attempt for fraud control, and requests its trunk's channel and its payers' channels, CPS and credit.
-    pub(crate) fn reserve(&mut self, env: &Env<'_>, attempt: &Try) {
+    pub(crate) fn reserve(&mut self, env: &Env<'_>, attempt: &CallAttempt) {
         let (payer, bill_to) = (attempt.payer(), attempt.bill_to());
         let (plan, flags, attempt) = (&attempt.plan, attempt.flags, attempt.number);
         if let Some(caller) = payer.or(self.caller.as_deref()).filter(|_| !flags.is_emergency)

@@ -4,11 +4,11 @@
 //! (RFC 3262 §5). Only one early dialog at a time does this, because the relay has one session with the caller.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::pending::TransferReinvite;
 use crate::core::{Core, peer, reliability};
 use crate::effect::MediaSide;
-use crate::setup::fork::Answer;
+use crate::setup::fork::AnsweredAttempt;
 use bytes::Bytes;
 use sip::Message;
 use sip::sdp::{Session, resumed};
@@ -20,7 +20,7 @@ pub(super) fn dialog(core: &Core) -> Option<usize> {
 }
 
 /// Makes the offer for the caller from a provisional `response` in the dialog `path`, if it can have one now.
-pub(super) fn offer_early(core: &mut Core, attempt: &Try, path: usize, response: &Message) -> Option<Bytes> {
+pub(super) fn offer_early(core: &mut Core, attempt: &CallAttempt, path: usize, response: &Message) -> Option<Bytes> {
     let (caller, callee) = (core.caller.as_deref()?, attempt.plan.target.trunk());
     let is_wanted = peer::makes_offer(caller, callee) && reliability::is_wanted(caller);
     if !is_wanted || peer::forbids_early_media(caller, callee) || dialog(core).is_some() {
@@ -36,7 +36,7 @@ pub(super) fn offer_early(core: &mut Core, attempt: &Try, path: usize, response:
 
 /// Prepares the media for the callee's `answer`, whose dialog is the only one left. Returns whether the caller has
 /// answered an offer in that dialog, so that our 2xx must not make another.
-pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, answer: &Answer) -> bool {
+pub(crate) fn conclude(core: &mut Core, env: &Env<'_>, answer: &AnsweredAttempt) -> bool {
     let has_offered = core.setup.reliability.as_ref().is_some_and(|own| own.offered_in.is_some());
     if !has_offered || answer.message.is_none() || !core.has_made_offer() {
         return false;

@@ -2,31 +2,31 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::identity::numbers::originator;
-use crate::inquiry::Reply;
+use crate::inquiry::InquiryReply;
 use crate::note::Note;
 use crate::record::Findings;
 use crate::setup::gate;
 use lookup::{Answer, Failure, Outcome, Request};
-use rating::Role;
+use rating::ChargeRole;
 use routing::{Attempt, View};
 use schema::{E164, Gateway, Lookup, LookupCalls, LookupFallback, LookupResult, Name, Ported, Trunk};
 use sip::uri::split_host_port;
-use trunk::caller::Names;
+use trunk::caller::DisplayNamePolicy;
 
 /// The final response and CDR reason of a call that a lookup ends.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Rejected {
+pub(crate) struct LookupRejection {
     pub(crate) code: u16,
     pub(crate) q850: u16,
     pub(crate) reason: &'static str,
 }
 
-const BLOCKED: Rejected = Rejected { code: 603, q850: 21, reason: "blocked by a lookup" };
-const LRN_BLOCKED: Rejected = Rejected { code: 403, q850: 21, reason: "LRN not allowed" };
-const FAILED: Rejected = Rejected { code: 503, q850: 41, reason: "lookup failed" };
+const LOOKUP_BLOCKED: LookupRejection = LookupRejection { code: 603, q850: 21, reason: "blocked by a lookup" };
+const LRN_BLOCKED: LookupRejection = LookupRejection { code: 403, q850: 21, reason: "LRN not allowed" };
+const LOOKUP_FAILED: LookupRejection = LookupRejection { code: 503, q850: 41, reason: "lookup failed" };
 
 /// The first lookup that applies to the call, has not been made, and could provide a result that is still missing. A
 /// second lookup for the same result is thereby a backup of the first.
@@ -57,7 +57,7 @@ pub(crate) fn next(core: &Core, env: &Env<'_>, caller: &Caller) -> Option<Reques
 /// Like [`next`], for the outside number of a forwarded or transferred attempt, as if its account had dialled it.
 /// `payer` is the transferor.
 pub(crate) fn next_for(core: &Core, env: &Env<'_>, payer: Option<&Caller>, attempt: &Attempt) -> Option<Request> {
-    let is_redirected = attempt.bill_to.as_ref().is_some_and(|payer| payer.role == Role::Forwarder);
+    let is_redirected = attempt.bill_to.as_ref().is_some_and(|payer| payer.role == ChargeRole::Forwarder);
     let is_new = attempt.plan.is_some() && (payer.is_some() || is_redirected || attempt.forwarded_by.is_some());
     let (caller, lookups) = (payer.or(core.caller.as_deref())?, env.view.tables().lookups());
     if !is_new || lookups.is_empty() || core.is_emergency() || env.view.may_be_emergency(&attempt.called) {
@@ -114,8 +114,8 @@ pub(crate) fn conclude(
     core: &mut Core,
     env: &Env<'_>,
     request: &Request,
-    reply: Option<Reply>,
-) -> Result<(), Rejected> {
+    reply: Option<InquiryReply>,
+) -> Result<(), LookupRejection> {
     let Some(mut caller) = core.caller.take() else { return Ok(()) };
     let name = record(core, env, caller.findings.get_or_insert_default(), request, reply);
     let caller = core.caller.insert(caller);
@@ -126,9 +126,9 @@ pub(crate) fn conclude(
 pub(crate) fn conclude_for(
     core: &mut Core,
     env: &Env<'_>,
-    attempt: &mut Try,
-    (request, reply): (&Request, Option<Reply>),
-) -> Result<(), Rejected> {
+    attempt: &mut CallAttempt,
+    (request, reply): (&Request, Option<InquiryReply>),
+) -> Result<(), LookupRejection> {
     let mut known =
         core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan)).cloned().unwrap_or_default();
     let (was_dipped, verdict) = (known.is_dipped, record(core, env, &mut known, request, reply));
@@ -159,9 +159,10 @@ fn record(
     env: &Env<'_>,
     findings: &mut Findings,
     request: &Request,
-    reply: Option<Reply>,
-) -> Result<Option<String>, Rejected> {
-    let outcome = if let Some(Reply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
+    reply: Option<InquiryReply>,
+) -> Result<Option<String>, LookupRejection> {
+    let outcome =
+        if let Some(InquiryReply::Lookup(outcome)) = reply { outcome } else { Outcome::Failed(Failure::Timeout) };
     let (row, mut name) = (&request.lookup, outcome.name());
     let result = match outcome {
         Outcome::Answered(answer) | Outcome::Cached(answer) => with_trunks(env.view, row, answer),
@@ -178,7 +179,7 @@ fn record(
     let separator = if findings.lookups.is_empty() { "" } else { " " };
     findings.lookups.extend([separator, &row.name, "=", name]);
     match result {
-        Ok(answer) if answer.is_blocked => Err(BLOCKED),
+        Ok(answer) if answer.is_blocked => Err(LOOKUP_BLOCKED),
         Ok(answer) => {
             let lacks_lrn = env.view.active_number(request.called).is_none() && env.view.lrn(request.called).is_none();
             if row.provides(LookupResult::Lrn) && lacks_lrn && !findings.is_dipped && !answer.is_portability_unknown {
@@ -192,7 +193,7 @@ fn record(
             }
             Ok(answer.name)
         }
-        Err(_) if row.on_failure == LookupFallback::Reject => Err(FAILED),
+        Err(_) if row.on_failure == LookupFallback::Reject => Err(LOOKUP_FAILED),
         Err(_) => Ok(None),
     }
 }
@@ -245,8 +246,8 @@ pub(crate) fn set_name(caller: &mut Caller, name: Option<String>) {
 /// Lets a looked-up name be shown even if the caller's own name is not, because its caller ID was replaced.
 pub(crate) fn allow_name(caller: &mut Caller) {
     let has_name = caller.findings.as_ref().is_some_and(|findings| !findings.caller_name.is_empty());
-    if has_name && caller.identity.names == Names::None {
-        caller.identity.names = Names::WithoutNumbers;
+    if has_name && caller.identity.names == DisplayNamePolicy::None {
+        caller.identity.names = DisplayNamePolicy::WithoutNumbers;
     }
 }
 

@@ -4,12 +4,12 @@
 //! every user agent accepts an offer and many gateways refuse to make one.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
-use crate::core::encryption::Unfit;
-use crate::core::pairing::Newcomer;
-use crate::core::transactions::Purpose;
+use crate::core::attempt::CallAttempt;
+use crate::core::encryption::MediaMismatch;
+use crate::core::pairing::PairingParty;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, peer};
-use crate::effect::{Port, Wanted};
+use crate::effect::{PortRequest, PortRequests};
 use crate::identity::source::Source;
 use crate::input::Hop;
 use crate::media::{LinkSecurity, Media, Ports, place};
@@ -20,7 +20,7 @@ use std::sync::Arc;
 use trunk::Failure;
 
 /// Pairs an attempt whose hops are known. Returns the relay ports to request, unless the call has suitable ones.
-pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Option<Wanted> {
+pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Option<PortRequests> {
     let link = LinkSecurity { shakes: attempt.hops.iter().any(Hop::is_web), ..attempt.way(env) };
     attempt.media = None;
     let is_relayed = pair(core, env, attempt, core.guest(attempt.side(), Some(attempt.callee()), link))?;
@@ -30,7 +30,8 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Opti
         core.key_maker(env).into_iter().for_each(|maker| core.media.make_keys_by(maker));
     }
     // New ports would invalidate the offers to the other members of a group.
-    let are_offered = core.tx.clients.iter().any(|client| client.purpose == Purpose::Setup && client.is_needed());
+    let are_offered =
+        core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::Setup && client.is_needed());
     let hop = attempt.hops.front().filter(|_| is_relayed && !(attempt.is_parallel && are_offered))?;
     // An unparsable offer is rejected when it would be forwarded. A late offer will have at least one stream.
     let offer = standing(core, attempt).ok().flatten();
@@ -43,12 +44,12 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Opti
     peers[attempt.side().index()] = hop.media_peer(peers[0]);
     let ports = media.wanted(offer.map_or(1, |offer| offer.media_count()), peers);
     // Only the relay can tell whether a port is on the route to its party.
-    (core.resources.is_anchoring() || env.locals.routes.is_some() || !ports.iter().flatten().all(Port::fits))
+    (core.resources.is_anchoring() || env.locals.routes.is_some() || !ports.iter().flatten().all(PortRequest::fits))
         .then_some(ports)
 }
 
 /// Applies the settings of the party that takes an attempt. Returns whether its media goes through the relay.
-pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: Newcomer<'_>) -> Option<bool> {
+pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt, party: PairingParty<'_>) -> Option<bool> {
     let (seed, other) = (core.rng.next(), core.opposite(party.side));
     if attempt.requester.is_some() {
         attempt.media.insert(core.media.hand_over(party.side, seed)?).anchor(ports(core));
@@ -62,7 +63,7 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
     let preconditions = preconditions_of(core, attempt);
     let negotiates = attempt.requester.is_none() && preconditions.is_some_and(|it| it.contains(&Preconditions::Local));
     let needs_relay = !may_bypass || attempt.is_parallel || negotiates || makes_offer(core, attempt);
-    let party = Newcomer { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
+    let party = PairingParty { dids, needs_relay, is_emergency: attempt.flags.is_emergency, ..party };
     let (srtp, recording) = core.pair(env, &party, attempt.media.as_deref_mut());
     let has_only_answered = attempt
         .requester
@@ -81,7 +82,7 @@ pub(super) fn pair(core: &mut Core, env: &Env<'_>, attempt: &mut Try, party: New
 }
 
 /// How legs A and B use preconditions if an attempt is answered; `None` if they pass end to end.
-fn preconditions_of(core: &Core, attempt: &Try) -> Option<[Preconditions; 2]> {
+fn preconditions_of(core: &Core, attempt: &CallAttempt) -> Option<[Preconditions; 2]> {
     let (callee, stays) = (attempt.plan.target.trunk(), attempt.side().other());
     let mut legs = [callee.and_then(|trunk| trunk.preconditions).unwrap_or(Preconditions::Off); 2];
     if attempt.requester.is_some() {
@@ -101,7 +102,7 @@ fn allows_bypass(party: &Source) -> bool {
 }
 
 /// Whether an attempt's INVITE has an offer of ours in place of the caller's.
-pub(super) fn makes_offer(core: &Core, attempt: &Try) -> bool {
+pub(super) fn makes_offer(core: &Core, attempt: &CallAttempt) -> bool {
     core.setup.invite.is_some()
         && core.caller.as_ref().is_some_and(|it| peer::makes_offer(it, attempt.plan.target.trunk()))
 }
@@ -111,7 +112,7 @@ fn ports(core: &Core) -> Ports {
 }
 
 /// The offer of the party that an attempt will meet.
-pub(super) fn standing(core: &mut Core, attempt: &Try) -> Result<Option<Arc<Session>>, Error> {
+pub(super) fn standing(core: &mut Core, attempt: &CallAttempt) -> Result<Option<Arc<Session>>, Error> {
     match attempt.requester.as_ref().zip(attempt.media.as_ref()) {
         Some((requester, media)) => Ok(media.waiting(requester.side.other())),
         None => core.callers_offer(),
@@ -119,7 +120,7 @@ pub(super) fn standing(core: &mut Core, attempt: &Try) -> Result<Option<Arc<Sess
 }
 
 /// Writes the offer for an attempt's first hop, if the other party has made one or the hop needs one.
-pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<Option<Bytes>, Failure> {
+pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Result<Option<Bytes>, Failure> {
     let (standing, is_ours, side) = (standing(core, attempt), makes_offer(core, attempt), attempt.side());
     let mut own = attempt.media.take();
     own.iter_mut().for_each(|own| own.anchor(ports(core)));
@@ -146,16 +147,16 @@ pub(crate) fn write(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result
 }
 
 /// Whether an attempt's early media is kept from the other party.
-pub(crate) fn suppresses_early_media(core: &Core, attempt: &Try) -> bool {
+pub(crate) fn suppresses_early_media(core: &Core, attempt: &CallAttempt) -> bool {
     let caller = attempt.payer().or(core.caller.as_deref());
     caller.is_some_and(|caller| peer::suppresses_early_media(caller, attempt.plan.target.trunk()))
 }
 
 /// The failure for an offer that cannot be written. Another trunk may support its codecs.
-fn failure(media: &Media, error: Error) -> (Unfit, Failure) {
+fn failure(media: &Media, error: Error) -> (MediaMismatch, Failure) {
     match (error, media.lacks_budget()) {
-        (Error::NoCommonCodec, true) => (Unfit::NoBudget, Failure::Capacity),
-        (Error::NoCommonCodec, false) => (Unfit::BadSdp(error), Failure::Unfit),
-        _ => (Unfit::BadSdp(error), Failure::Response { code: error.status(), q850: None }),
+        (Error::NoCommonCodec, true) => (MediaMismatch::NoBudget, Failure::Capacity),
+        (Error::NoCommonCodec, false) => (MediaMismatch::BadSdp(error), Failure::Unfit),
+        _ => (MediaMismatch::BadSdp(error), Failure::Response { code: error.status(), q850: None }),
     }
 }

@@ -5,18 +5,18 @@
 //! 3261 §16.6). A trunk's gateways are called in sequence.
 
 use crate::context::Env;
-use crate::core::attempt::{Abandoned, Try};
-use crate::core::credentials::{Credentials, Headers};
-use crate::core::encryption::Unfit;
-use crate::core::event::Loss;
+use crate::core::attempt::{AbandonedAttempt, CallAttempt};
+use crate::core::credentials::{AuthHeaders, Credentials};
+use crate::core::encryption::MediaMismatch;
+use crate::core::event::NoResponseCause;
 use crate::core::resources::GrantedHops;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, trunk_rules};
 use crate::dialog::abandoned_invite;
-use crate::effect::{Effect, Outcome};
+use crate::effect::{Effect, GatewayOutcome};
 use crate::input::Hop;
-use crate::inquiry::Push;
-use crate::setup::redirect::{self, Followed};
+use crate::inquiry::PushRequest;
+use crate::setup::redirect::{self, RedirectOutcome};
 use crate::setup::write_invite;
 use primitives::clock::{Instant, Now};
 use routing::Target;
@@ -27,7 +27,7 @@ use std::time::Duration;
 use trunk::Failure;
 
 /// The CANCEL reason that keeps a SIP user's other phones from logging a missed call (RFC 3326).
-pub(crate) const ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
+pub(crate) const COMPLETED_ELSEWHERE: &str = "SIP;cause=200;text=\"Call completed elsewhere\"";
 
 /// The outstanding INVITEs of one attempt, with the hops not tried yet and the ringing timeouts.
 #[derive(Clone, Debug)]
@@ -42,14 +42,14 @@ pub(crate) struct OutgoingInvite {
     /// The absolute ringing deadline, which no response extends.
     latest: Instant,
     /// The most informative rejection so far.
-    refusal: Option<Refusal>,
+    refusal: Option<HopRefusal>,
 }
 
 /// One INVITE to one hop.
 #[derive(Clone, Debug)]
 struct Branch {
     /// A copy of the attempt with only this branch's hop.
-    attempt: Try,
+    attempt: CallAttempt,
     /// The deadline for the first provisional response or, after 100, for a further one.
     silent_until: Option<Instant>,
     /// The deadline for a response other than 100 Trying.
@@ -65,7 +65,7 @@ struct Branch {
 
 /// Why a hop did not take the call.
 #[derive(Clone, Debug)]
-struct Refusal {
+struct HopRefusal {
     failure: Failure,
     /// The response; `None` if there was none.
     message: Option<Box<Message>>,
@@ -93,12 +93,16 @@ pub(crate) enum AttemptAction {
 
 impl Branch {
     /// Creates the branch for an INVITE that was just sent, or that waits for an app to wake.
-    fn called(core: &mut Core, env: &Env<'_>, attempt: Try) -> Self {
+    fn called(core: &mut Core, env: &Env<'_>, attempt: CallAttempt) -> Self {
         if let Some(client) = core.tx.client(attempt.client) {
             client.credentials = attempt.login.clone().or_else(|| Credentials::of(attempt.plan.target.trunk()));
             client.roams = attempt.hops.front().is_some_and(|hop| hop.flow.is_some());
         }
-        let timeouts = if core.tx.client(attempt.client).is_some() { attempt.timeout(env) } else { [Push::TIMEOUT; 2] };
+        let timeouts = if core.tx.client(attempt.client).is_some() {
+            attempt.timeout(env)
+        } else {
+            [PushRequest::WAKE_TIMEOUT; 2]
+        };
         let [silence, progress] = timeouts.map(|timeout| env.now.mono + timeout);
         Self {
             attempt,
@@ -117,7 +121,7 @@ impl Branch {
         let is_refused =
             client.is_some_and(|it| it.transports.is_refused(env, &it.to, code, attempt.flags.is_emergency));
         if is_refused {
-            (attempt.stays_on_udp, attempt.login, attempt.credentials) = (true, None, Headers::new());
+            (attempt.stays_on_udp, attempt.login, attempt.credentials) = (true, None, AuthHeaders::new());
         }
         is_refused
     }
@@ -181,12 +185,12 @@ impl Branch {
     }
 }
 
-impl Try {
+impl CallAttempt {
     /// Switches the attempt to another hop and resets the per-hop state.
     fn turn_to(&mut self, hop: GrantedHops) {
         self.hops = hop;
         self.login = None;
-        self.credentials = Headers::new();
+        self.credentials = AuthHeaders::new();
         (self.raised, self.insists, self.offers_handshake, self.is_plain) = (false, false, false, false);
         (self.refuses_feedback, self.stays_on_udp) = (false, false);
     }
@@ -206,7 +210,7 @@ impl Try {
 
 impl OutgoingInvite {
     /// Starts tracking an attempt whose INVITE to the first hop was just sent.
-    pub(crate) fn new(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Self {
+    pub(crate) fn new(core: &mut Core, env: &Env<'_>, mut attempt: CallAttempt) -> Self {
         core.count_attempt(&mut attempt);
         let rest = attempt.hops.split_rest();
         let ring_until = env.now.mono + attempt.ring_time(env);
@@ -218,17 +222,17 @@ impl OutgoingInvite {
     }
 
     /// The attempt of the branch that responded last.
-    pub(crate) fn attempt(&self) -> &Try {
+    pub(crate) fn attempt(&self) -> &CallAttempt {
         &self.branches[self.current].attempt
     }
 
     /// The attempt of the branch whose INVITE is the transaction `client`.
-    pub(crate) fn attempt_of(&self, client: u32) -> Option<&Try> {
+    pub(crate) fn attempt_of(&self, client: u32) -> Option<&CallAttempt> {
         self.branches.iter().map(|branch| &branch.attempt).find(|attempt| attempt.client == client)
     }
 
     /// Returns the attempt of the branch that responded last, discarding the other branches.
-    pub(crate) fn into_attempt(mut self) -> Try {
+    pub(crate) fn into_attempt(mut self) -> CallAttempt {
         self.branches.swap_remove(self.current).attempt
     }
 
@@ -304,7 +308,7 @@ impl OutgoingInvite {
         let is_first = !branch.heard;
         if is_first && code > 100 && code != 503 {
             branch.heard = true;
-            report(core, &branch.attempt, Outcome::Alive);
+            report(core, &branch.attempt, GatewayOutcome::Alive);
         }
         // The hop rejects DTLS-SRTP too, so its earlier 480 was genuine.
         let absent = branch.absent.take_if(|_| matches!(code, 415 | 488 | 606));
@@ -316,7 +320,7 @@ impl OutgoingInvite {
                 AttemptAction::Rings
             }
             200..300 => {
-                self.leave_others(core, env, Some(ELSEWHERE));
+                self.leave_others(core, env, Some(COMPLETED_ELSEWHERE));
                 AttemptAction::Answered
             }
             300..=399 => self.on_redirection(core, env, message),
@@ -335,17 +339,17 @@ impl OutgoingInvite {
             }
             // Another carrier may support SRTP.
             415 | 488 | 606 if branch.attempt.srtp == Srtp::Required => {
-                core.setup.unfit = Some(Unfit::Called);
+                core.setup.unfit = Some(MediaMismatch::Called);
                 let message = Some(Box::new(message.clone()));
-                self.on_refusal(core, env, Refusal { failure: Failure::Unfit, message })
+                self.on_refusal(core, env, HopRefusal { failure: Failure::Unfit, message })
             }
             _ => {
                 if code == 503 {
-                    report(core, &branch.attempt, Outcome::Unavailable(message.retry_after()));
+                    report(core, &branch.attempt, GatewayOutcome::Unavailable(message.retry_after()));
                 }
                 // The gateway's health depends on what it really sent.
                 let mapped = trunk_rules::received_failure(core, &branch.attempt, message);
-                self.on_refusal(core, env, Refusal::of(mapped.as_ref().unwrap_or(message)))
+                self.on_refusal(core, env, HopRefusal::of(mapped.as_ref().unwrap_or(message)))
             }
         }
     }
@@ -364,34 +368,34 @@ impl OutgoingInvite {
     fn on_redirection(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> AttemptAction {
         match redirect::follow(core, env, self.attempt(), message) {
             // Call forwarding takes precedence over the SIP user's other ringing phones.
-            Followed::Yes => {
+            RedirectOutcome::Yes => {
                 self.leave_others(core, env, None);
                 core.resources.release_egress(&mut core.out, self.attempt().number);
                 AttemptAction::Redirected
             }
-            Followed::No => self.on_refusal(core, env, Refusal::of(message)),
+            RedirectOutcome::No => self.on_refusal(core, env, HopRefusal::of(message)),
             // The 3xx is not passed on: the caller would follow it to the number that was just refused.
-            Followed::Refused(failure) => {
-                let step = self.on_refusal(core, env, Refusal { failure, message: None });
+            RedirectOutcome::Refused(failure) => {
+                let step = self.on_refusal(core, env, HopRefusal { failure, message: None });
                 let is_over = matches!(step, AttemptAction::Failed(last, _) if last == failure);
                 if is_over { AttemptAction::Failed(failure, "redirect target not allowed") } else { step }
             }
-            Followed::InCircles => {
+            RedirectOutcome::Loop => {
                 // Exchange routing error: this carrier cannot complete the call, but another may.
                 let failure = Failure::Response { code: message.code().unwrap_or(302), q850: Some(25) };
-                self.on_refusal(core, env, Refusal { failure, message: Some(Box::new(message.clone())) })
+                self.on_refusal(core, env, HopRefusal { failure, message: Some(Box::new(message.clone())) })
             }
         }
     }
 
     /// Selects the branch of this INVITE as the current one, and returns its attempt.
-    pub(super) fn turn(&mut self, client: u32) -> Option<&mut Try> {
+    pub(super) fn turn(&mut self, client: u32) -> Option<&mut CallAttempt> {
         self.current = self.branches.iter().position(|branch| branch.attempt.client == client)?;
         Some(&mut self.branches[self.current].attempt)
     }
 
     /// Handles the failure of the current hop. Parallel or later hops may still take the call.
-    fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: Refusal) -> AttemptAction {
+    fn on_refusal(&mut self, core: &mut Core, env: &Env<'_>, refusal: HopRefusal) -> AttemptAction {
         let is_registered = self.attempt().is_registered();
         let is_final = refusal.failure.code() >= 600;
         if self.refusal.as_ref().is_none_or(|best| !is_registered || refusal.rank() <= best.rank()) {
@@ -405,7 +409,7 @@ impl OutgoingInvite {
         }
         // RFC 3261 §16.7 step 5: a 6xx ends all branches.
         self.leave_others(core, env, None);
-        let Some(Refusal { failure, message }) = &self.refusal else { return AttemptAction::Wait };
+        let Some(HopRefusal { failure, message }) = &self.refusal else { return AttemptAction::Wait };
         let attempt = &self.branches[self.current].attempt;
         // Another contact of the SIP user may be reachable, but busy and declined are the user's own responses.
         let is_personal = matches!(failure.code(), 486 | 487 | 600..=699);
@@ -424,7 +428,7 @@ impl OutgoingInvite {
         // An abandoned INVITE that may still be answered keeps the channel until it completes.
         let number = attempt.number;
         let client = core.tx.client(attempt.client);
-        if client.is_none_or(|client| client.purpose != Purpose::Abandoned || client.attempt != number) {
+        if client.is_none_or(|client| client.purpose != RequestPurpose::Abandoned || client.attempt != number) {
             core.resources.release_egress(&mut core.out, number);
         }
         match message {
@@ -447,14 +451,20 @@ impl OutgoingInvite {
     }
 
     /// Handles an INVITE that got no response.
-    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) -> AttemptAction {
+    pub(crate) fn on_lost(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        client: u32,
+        loss: NoResponseCause,
+    ) -> AttemptAction {
         if self.turn(client).is_none() {
             return AttemptAction::Wait;
         }
         let (outcome, failure) = match loss {
-            Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
-            Loss::Unreachable(None) => (Outcome::Unreachable, Failure::Transport),
-            Loss::Unreachable(Some(fault)) => (Outcome::Tls(fault), Failure::Tls(fault.reason())),
+            NoResponseCause::Timeout => (GatewayOutcome::Timeout, Failure::Timeout),
+            NoResponseCause::Unreachable(None) => (GatewayOutcome::Unreachable, Failure::Transport),
+            NoResponseCause::Unreachable(Some(fault)) => (GatewayOutcome::Tls(fault), Failure::Tls(fault.reason())),
         };
         report(core, self.attempt(), outcome);
         self.on_silence(core, env, failure)
@@ -464,7 +474,7 @@ impl OutgoingInvite {
     /// the switch nor a carrier is down.
     fn on_silence(&mut self, core: &mut Core, env: &Env<'_>, failure: Failure) -> AttemptAction {
         let failure = if self.attempt().is_registered() { Failure::Absent } else { failure };
-        self.on_refusal(core, env, Refusal { failure, message: None })
+        self.on_refusal(core, env, HopRefusal { failure, message: None })
     }
 
     /// Processes expired timers.
@@ -474,7 +484,11 @@ impl OutgoingInvite {
         if let Some(at) = self.branches.iter().position(is_silent) {
             self.current = at;
             // A gateway that has sent 100 Trying is alive, however slow this destination is.
-            report(core, self.attempt(), if self.branches[at].is_trying { Outcome::Alive } else { Outcome::Timeout });
+            report(
+                core,
+                self.attempt(),
+                if self.branches[at].is_trying { GatewayOutcome::Alive } else { GatewayOutcome::Timeout },
+            );
             // Keep the INVITE as abandoned, to handle a late answer. The attempt keeps its channel if another hop
             // remains.
             let goes_on = self.branches.len() > 1 || !self.rest.is_empty();
@@ -504,7 +518,7 @@ impl OutgoingInvite {
 
     /// Abandons all INVITEs, because another phone has picked the call up. The attempt keeps its channel.
     pub(crate) fn picked_up(&self, core: &mut Core, env: &Env<'_>) {
-        self.branches.iter().for_each(|branch| leave(core, env, &branch.attempt, true, Some(ELSEWHERE)));
+        self.branches.iter().for_each(|branch| leave(core, env, &branch.attempt, true, Some(COMPLETED_ELSEWHERE)));
     }
 
     /// Abandons all branches except the current one.
@@ -518,7 +532,7 @@ impl OutgoingInvite {
     }
 }
 
-impl Refusal {
+impl HopRefusal {
     fn of(message: &Message) -> Self {
         // A block holds at every gateway, whatever cause a network on the way has added.
         let q850 = message.q850().filter(|_| !super::blocking::is_blocked(message));
@@ -543,13 +557,13 @@ impl Refusal {
 
 /// Abandons the attempt's current INVITE. With `keeps_channel`, the attempt's egress channel is not released when that
 /// INVITE ends.
-fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, reason: Option<&str>) {
+fn leave(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, keeps_channel: bool, reason: Option<&str>) {
     if let Some(client) = core.tx.client(attempt.client) {
         if keeps_channel {
             client.attempt = 0;
         }
         if attempt.egress().is_some_and(|egress| egress.buy_deck.is_some()) {
-            client.abandoned = Some(Box::new(Abandoned { attempt: attempt.clone(), holds_credit: false }));
+            client.abandoned = Some(Box::new(AbandonedAttempt { attempt: attempt.clone(), holds_credit: false }));
         }
     } else if !keeps_channel {
         core.resources.release_egress(&mut core.out, attempt.number);
@@ -558,7 +572,7 @@ fn leave(core: &mut Core, env: &Env<'_>, attempt: &Try, keeps_channel: bool, rea
 }
 
 /// Reports a request's outcome for gateway health tracking.
-fn report(core: &mut Core, attempt: &Try, outcome: Outcome) {
+fn report(core: &mut Core, attempt: &CallAttempt, outcome: GatewayOutcome) {
     let gateway = attempt.hops.front().and_then(|hop| hop.gateway.clone());
     if let (Some(trunk), Some(gateway)) = (attempt.plan.target.trunk(), gateway) {
         core.out.push_back(Effect::Outcome { trunk: trunk.name.clone(), gateway, outcome });

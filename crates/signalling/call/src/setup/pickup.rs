@@ -3,33 +3,39 @@
 //! The attempt keeps its channel, its charges and its CDR row. The media follows the settings of the new party.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::encryption::link_of;
-use crate::core::event::Incoming;
-use crate::core::pairing::Newcomer;
+use crate::core::event::IncomingRequest;
+use crate::core::pairing::PairingParty;
 use crate::core::{Core, reliability};
-use crate::setup::fork::Answer;
+use crate::setup::fork::AnsweredAttempt;
 use crate::setup::offer;
 use sip::sdp::Session;
 
 /// Answers `attempt` with the sender of an authorised `request`. `None`, with the call unchanged, if the parties cannot
 /// exchange media.
-pub(super) fn answer(core: &mut Core, env: &Env<'_>, attempt: &Try, request: &Incoming) -> Option<Answer> {
+pub(super) fn answer(
+    core: &mut Core,
+    env: &Env<'_>,
+    attempt: &CallAttempt,
+    request: &IncomingRequest,
+) -> Option<AnsweredAttempt> {
     let (leg, flow) = (core.change.replacement.take()?.leg, core.tx.server(request.server)?.to);
     let mut sdp = request.message.sdp().filter(|_| core.resources.is_anchored())?;
     let own = Session::from_bytes(sdp.clone()).ok()?;
-    let mut attempt = Try { client: request.server, media: Some(Box::new(core.media.clone())), ..attempt.clone() };
+    let mut attempt =
+        CallAttempt { client: request.server, media: Some(Box::new(core.media.clone())), ..attempt.clone() };
     let party = core.guest(request.side, leg.guest.as_deref().cloned(), link_of(env, Some(&own), &flow));
     offer::pair(
         core,
         env,
         &mut attempt,
-        Newcomer { offer: Some(&own), needs_own_keys: reliability::has_offer(core), ..party },
+        PairingParty { offer: Some(&own), needs_own_keys: reliability::has_offer(core), ..party },
     )?;
     match offer::standing(core, &attempt).ok()? {
         Some(standing) => sdp = attempt.media.as_mut()?.cross(request.side, &own, standing).ok()?,
         // The caller gets the offer in our 200, and answers it in its ACK.
         None => drop(attempt.media.clone()?.offer(request.side, &sdp).ok()?),
     }
-    Answer::of_leg(core, env, &attempt, leg, sdp)
+    AnsweredAttempt::of_leg(core, env, &attempt, leg, sdp)
 }

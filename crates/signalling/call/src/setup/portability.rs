@@ -5,7 +5,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::effect::Effect;
 use crate::note::Note;
@@ -51,7 +51,7 @@ pub(crate) fn read_invite(core: &mut Core, env: &Env<'_>) {
 pub(crate) fn read_redirect(
     core: &mut Core,
     env: &Env<'_>,
-    attempt: &Try,
+    attempt: &CallAttempt,
     response: &Message,
     is_followed: bool,
 ) -> Result<(), Refusal> {
@@ -124,7 +124,7 @@ fn without_portability(parameters: &str) -> String {
 }
 
 /// Like [`add_parameters`], for a forwarded or transferred number.
-pub(crate) fn add_looked_up(core: &Core, attempt: &mut Try) {
+pub(crate) fn add_looked_up(core: &Core, attempt: &mut CallAttempt) {
     let known = core.setup.route.as_ref().and_then(|route| route.findings_of(&attempt.plan));
     if known.is_some_and(|known| known.is_dipped) && attempt.ported.is_empty() {
         attempt.ported = dipped(attempt.lrn().and(attempt.plan.ported), "").into();
@@ -135,7 +135,7 @@ pub(crate) fn add_looked_up(core: &Core, attempt: &mut Try) {
 /// written as the peer wants it.
 pub(crate) fn addressed<'a>(
     env: &Env<'_>,
-    attempt: &'a Try,
+    attempt: &'a CallAttempt,
     known: &'a str,
     porting: Porting,
 ) -> (Cow<'a, str>, Cow<'a, str>) {

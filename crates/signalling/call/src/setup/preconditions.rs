@@ -4,12 +4,12 @@
 //! 2xx waits instead.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
-use crate::core::event::Incoming;
+use crate::core::attempt::CallAttempt;
+use crate::core::event::IncomingRequest;
 use crate::core::pending::TransferReinvite;
 use crate::core::{Core, peer, reliability};
 use crate::dialog::local;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::setup::{fork, offer};
 use sip::sdp::preconditions::are_unmet;
 use sip::{Message, Method, Name};
@@ -19,7 +19,7 @@ use std::time::Duration;
 const MAX_WAIT: Duration = Duration::from_secs(4);
 
 /// Whether a request is an offer with which the caller may report its reservation to us.
-pub(crate) fn is_report(core: &Core, request: &Incoming) -> bool {
+pub(crate) fn is_report(core: &Core, request: &IncomingRequest) -> bool {
     core.media.has_local_preconditions(MediaSide::A)
         && core.media.is_agreed()
         && request.side == MediaSide::A
@@ -28,7 +28,7 @@ pub(crate) fn is_report(core: &Core, request: &Incoming) -> bool {
 }
 
 /// Answers such a request. If it also changes the session, the callee gets a re-INVITE once it has answered.
-pub(crate) fn answer_report(core: &mut Core, env: &Env<'_>, request: &Incoming) {
+pub(crate) fn answer_report(core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
     let early = core.paths.get(request.path).and_then(|path| path.early.clone());
     let Some((offer, early)) = request.message.sdp().zip(early) else {
         return fork::answer_locally(core, env, request.server, &request.message);
@@ -55,7 +55,7 @@ fn is_reserving(core: &Core) -> bool {
 
 /// Makes the callee's `answer` wait if the caller has not reserved its resources yet. The caller needs the SDP answer
 /// for that, and gets it in a 183 unless it has it already.
-pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &Try, answer: &Message) -> Option<()> {
+pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, answer: &Message) -> Option<()> {
     core.caller.as_deref().filter(|caller| reliability::is_wanted(caller))?;
     let first = core.callers_offer().ok()?.filter(|offer| are_unmet(offer))?;
     let path = fork::path_of(core, env, attempt, answer)?;
@@ -67,7 +67,7 @@ pub(crate) fn delay_answer(core: &mut Core, env: &Env<'_>, attempt: &Try, answer
         let path = &mut core.paths[path];
         (path.early, path.is_announced) = (Some(body), true);
         let tag = path.leg(MediaSide::A).dialog.local_tag().to_owned();
-        core.out.push_back(Effect::Checkpoint(Point::C1));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
         reliability::send(core, env, (183, b""), (&tag, true), |reply| {
             reply.header(Name::Require, peer::PRECONDITION).finish_with("application/sdp", &sdp)
         });

@@ -5,11 +5,11 @@
 //! A trunk can instead have it per leg ([`crate::core::reliability`]).
 
 use crate::context::Env;
-use crate::core::attempt::Try;
-use crate::core::reliability::{self, OPTION};
+use crate::core::attempt::CallAttempt;
+use crate::core::reliability::{self, OPTION_100REL};
 use crate::core::{Core, peer};
 use crate::dialog::replaces;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::message::body;
 use crate::message::topology_hiding::TopologyHiding;
 use crate::setup::{early_media, fork, late_offer, offer};
@@ -17,7 +17,7 @@ use bytes::Bytes;
 use sip::{Message, Name};
 
 /// Forwards the callee's provisional response (18x) to the caller, unless it comes from a group or a transfer.
-pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
+pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) {
     if attempt.media.is_some() || replaces::has_caller_left(core) {
         return absorb(core, env, attempt, message);
     }
@@ -29,9 +29,10 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
     let callee = attempt.plan.target.trunk();
     let (is_per_leg, suppresses) =
         (peer::is_prack_per_leg(caller, callee), peer::suppresses_early_media(caller, callee));
-    let came_reliably = path.is_some() && message.lists(Name::Require, OPTION) && message.get(Name::RSeq).is_some();
-    let is_passed = !is_per_leg && came_reliably && caller.options.contains(&OPTION);
-    let (is_wanted, is_required) = (reliability::is_wanted(caller), caller.required.contains(&OPTION));
+    let came_reliably =
+        path.is_some() && message.lists(Name::Require, OPTION_100REL) && message.get(Name::RSeq).is_some();
+    let is_passed = !is_per_leg && came_reliably && caller.options.contains(&OPTION_100REL);
+    let (is_wanted, is_required) = (reliability::is_wanted(caller), caller.required.contains(&OPTION_100REL));
     if let Some(path) = path.filter(|_| is_per_leg && came_reliably)
         && !reliability::acknowledge(core, env, (path, attempt.side()), message)
     {
@@ -54,7 +55,7 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
         }
         if is_unsendable || (sdp.is_none() && !is_passed && fork::is_covered(core, path)) {
             // As in `absorb`.
-            return core.out.extend((path >= known).then_some(Effect::Checkpoint(Point::C1)));
+            return core.out.extend((path >= known).then_some(Effect::Checkpoint(CheckpointKind::Provisional)));
         }
         core.paths[path].is_announced = true;
     } else if is_unsendable {
@@ -69,12 +70,12 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
     let omitted: &[&str] = if suppresses { &["P-Early-Media"] } else { &[] };
     let hiding = TopologyHiding::new(core, env, message, MediaSide::A).without(omitted);
     if path.is_some() || sdp.is_some() {
-        core.out.push_back(Effect::Checkpoint(Point::C1));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
     }
     reliability::send(core, env, (code, phrase), (&tag, is_own), |mut reply| {
         if is_passed {
             reply.copy_ref(message, &[Name::RSeq]);
-            reply.add(Name::Require, OPTION);
+            reply.add(Name::Require, OPTION_100REL);
         }
         if has_preconditions {
             reply.add(Name::Require, peer::PRECONDITION);
@@ -91,13 +92,15 @@ pub(crate) fn receive(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &M
 }
 
 /// Acknowledges a provisional response that is not forwarded, and keeps its SDP, which a 2xx need not repeat.
-fn absorb(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) {
+fn absorb(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) {
     let known = core.paths.len();
     let Some(path) = fork::path_of(core, env, attempt, message) else { return };
     // A node that takes the call over needs the dialog to find out whether this callee has answered.
-    core.out.extend((path >= known && core.setup.invite.is_some()).then_some(Effect::Checkpoint(Point::C1)));
+    core.out.extend(
+        (path >= known && core.setup.invite.is_some()).then_some(Effect::Checkpoint(CheckpointKind::Provisional)),
+    );
     let has_offer = reliability::has_offer(core) || offer::makes_offer(core, attempt);
-    let needs_prack = message.lists(Name::Require, OPTION) && has_offer;
+    let needs_prack = message.lists(Name::Require, OPTION_100REL) && has_offer;
     if (!needs_prack || reliability::acknowledge(core, env, (path, attempt.side()), message)) && message.has_sdp() {
         core.paths[path].early = fork::sdp_of(&core.paths[path], attempt, message);
     }

@@ -12,7 +12,7 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Signature, Try};
+use crate::core::attempt::{CallAttempt, Route, Signature};
 use crate::identity::numbers;
 use crate::identity::source::Source;
 use crate::setup::{emergency, gate, portability};
@@ -25,7 +25,7 @@ use sip::{Message, Name};
 use trunk::Failure;
 
 /// The most Contacts followed per response.
-const MOST: usize = 4;
+const MAX_CONTACTS: usize = 4;
 
 /// The failure for a customer's redirect to a number that it may not call: call rejected.
 const FORBIDDEN: Failure = Failure::Response { code: 403, q850: Some(21) };
@@ -35,7 +35,7 @@ const UNAVAILABLE: Failure = Failure::Response { code: 503, q850: Some(3) };
 
 /// The outcome of a 3xx.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Followed {
+pub(crate) enum RedirectOutcome {
     /// New attempts were inserted before the remaining ones.
     Yes,
     /// The 3xx is forwarded to the caller.
@@ -43,12 +43,12 @@ pub(crate) enum Followed {
     /// None of the targets is allowed, so the attempt fails with this status.
     Refused(Failure),
     /// The redirection is a loop.
-    InCircles,
+    Loop,
 }
 
 /// Decides whether a 3xx is followed with new attempts, forwarded to the caller or refused. Its targets are screened
 /// even if it is forwarded, as for a forwarded REFER.
-pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
+pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) -> RedirectOutcome {
     let (sender, is_emergency) = (attempt.callee(), attempt.flags.is_emergency);
     // The caller would dial the target of an emergency call as an ordinary number.
     let is_passed = !is_emergency && sender.trunk().is_some_and(|trunk| trunk.redirect != Redirect::Follow);
@@ -56,16 +56,20 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     // A carrier would place the new call in its own network, without a CDR of ours.
     let is_for_carrier = core.caller.as_ref().is_some_and(|caller| !caller.source.dials_through_us());
     let is_metered = (is_customer || attempt.plan.plan.is_none()) && is_for_carrier && gate::is_metered(env, &sender);
-    let followed =
-        if is_passed && !(is_metered && is_customer) { Followed::No } else { insert(core, env, attempt, message) };
+    let followed = if is_passed && !(is_metered && is_customer) {
+        RedirectOutcome::No
+    } else {
+        insert(core, env, attempt, message)
+    };
     if !is_passed && !is_customer {
-        match portability::read_redirect(core, env, attempt, message, followed == Followed::Yes) {
-            Err(refusal) if refusal.is_forbidden() => return Followed::Refused(FORBIDDEN),
-            Err(_) => return Followed::Refused(UNAVAILABLE),
+        match portability::read_redirect(core, env, attempt, message, followed == RedirectOutcome::Yes) {
+            Err(refusal) if refusal.is_forbidden() => return RedirectOutcome::Refused(FORBIDDEN),
+            Err(_) => return RedirectOutcome::Refused(UNAVAILABLE),
             Ok(()) => {}
         }
     }
-    let originator = attempt.payer().or(core.caller.as_deref()).filter(|_| followed == Followed::No && !is_emergency);
+    let originator =
+        attempt.payer().or(core.caller.as_deref()).filter(|_| followed == RedirectOutcome::No && !is_emergency);
     let Some(origin) = originator.map(|caller| caller.source.origin()) else { return followed };
     let is_refused = |dialled: String| {
         let refusal = match is_customer {
@@ -81,15 +85,17 @@ pub(crate) fn follow(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Me
     let readings = |uri: Uri<'_>| [numbers::target(env.view, sender.origin(), &uri), uri.number()];
     let mut targets = contacts.filter_map(|contact| contact.parsed_uri()).flat_map(readings).flatten();
     let failure = if is_customer { FORBIDDEN } else { UNAVAILABLE };
-    if targets.any(is_refused) { Followed::Refused(failure) } else { Followed::No }
+    if targets.any(is_refused) { RedirectOutcome::Refused(failure) } else { RedirectOutcome::No }
 }
 
 /// Inserts the attempts that a 3xx requests before the remaining ones.
-fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> Followed {
+fn insert(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, message: &Message) -> RedirectOutcome {
     let seed = core.rng.next();
-    let (Some(route), Some(caller)) = (core.setup.route.as_mut(), core.caller.as_ref()) else { return Followed::No };
+    let (Some(route), Some(caller)) = (core.setup.route.as_mut(), core.caller.as_ref()) else {
+        return RedirectOutcome::No;
+    };
     if route.redirects >= env.settings.max_redirects {
-        return Followed::No;
+        return RedirectOutcome::No;
     }
     let originator = attempt.payer().unwrap_or(caller).source.clone();
     let (redirected, is_emergency) = (&attempt.plan, attempt.flags.is_emergency);
@@ -112,7 +118,7 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
                     plan.attempts.iter().rev().for_each(|next| route.attempts.push_front(next.clone()));
                     route.redirects += 1;
                     emergency::prepare_redirect(core, env, &plan, &originator);
-                    return Followed::Yes;
+                    return RedirectOutcome::Yes;
                 }
                 Ok(plan) => found.extend(plan.attempts),
                 Err(refusal) if refusal.is_forbidden() => refused = Some(FORBIDDEN),
@@ -137,27 +143,27 @@ fn insert(core: &mut Core, env: &Env<'_>, attempt: &Try, message: &Message) -> F
         found.push(next.with_parameters_of(&ported(number, &uri)));
     }
     if found.is_empty() {
-        return refused.map_or(Followed::No, Followed::Refused);
+        return refused.map_or(RedirectOutcome::No, RedirectOutcome::Refused);
     }
     route.redirected.push(attempt.plan.clone());
     let is_news = |next: &Attempt| signed.iter().any(|number| **number == *number_of(&next.called));
     found.retain(|next| is_news(next) || !route.redirected.iter().any(|former| is_same(former, next)));
     if found.is_empty() {
-        return Followed::InCircles;
+        return RedirectOutcome::Loop;
     }
     // A target that another redirection already added keeps its position.
     found.retain(|next| !route.attempts.iter().any(|later| is_same(later, next)));
     route.redirects += 1;
     found.into_iter().rev().for_each(|next| route.attempts.push_front(next));
-    Followed::Yes
+    RedirectOutcome::Yes
 }
 
-/// The Contacts of a 3xx to follow: at most `MOST`, in descending order of `q` (RFC 3261 §8.1.3.4).
+/// The Contacts of a 3xx to follow: at most `MAX_CONTACTS`, in descending order of `q` (RFC 3261 §8.1.3.4).
 fn preferred(message: &Message) -> impl Iterator<Item = NameAddr<'_>> {
     let mut contacts: Vec<_> = message.values(Name::Contact).filter_map(NameAddr::parse).collect();
     let q = |contact: &NameAddr<'_>| contact.params.get("q").and_then(|q| q.parse().ok()).unwrap_or(1.0_f32);
     contacts.sort_by(|a, b| q(b).total_cmp(&q(a)));
-    contacts.into_iter().take(MOST)
+    contacts.into_iter().take(MAX_CONTACTS)
 }
 
 /// Appends a URI's number portability parameters to a number, in user part syntax.

@@ -6,10 +6,10 @@ mod signing;
 pub(crate) use signing::sign;
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::core::{Core, trunk_rules};
-use crate::effect::{Direction, Effect, Event as Count};
+use crate::effect::{Direction, Effect, MetricEvent as Count};
 use crate::identity::asserted::{CallerDetails, asserted, parameters};
 use crate::identity::numbers::{self, originator};
 use crate::identity::source::Source;
@@ -18,7 +18,7 @@ use crate::record::StirRecord;
 use jiff::fmt::rfc2822::DateTimeParser;
 use primitives::clock::Wall;
 use schema::{SignedCaller, Stir, Verification};
-use signed_numbers::{Received, canonical, digits};
+use signed_numbers::{ReceivedNumbers, canonical, digits};
 use sip::{Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,14 +26,14 @@ use stir::{Call, Chain, Failure, Passport, Passports};
 use trunk::translate;
 
 /// The most bytes of Identity headers in a CDR.
-const MAX_RECORDED: usize = 4096;
+const MAX_RECORDED_BYTES: usize = 4096;
 /// How long a call waits for the certificates of its signers.
 pub(crate) const CERTIFICATE_WAIT: Duration = Duration::from_secs(2);
 
 /// The values of `verstat` (3GPP TS 24.229 §7.2A.20).
-const PASSED: &str = "TN-Validation-Passed";
-const FAILED: &str = "TN-Validation-Failed";
-const UNVERIFIED: &str = "No-TN-Validation";
+const VERSTAT_PASSED: &str = "TN-Validation-Passed";
+const VERSTAT_FAILED: &str = "TN-Validation-Failed";
+const VERSTAT_UNVERIFIED: &str = "No-TN-Validation";
 
 fn policy(party: &Source) -> &Stir {
     party.trunk().map_or(Stir::DEFAULT, |trunk| trunk.stir())
@@ -64,7 +64,7 @@ fn record_of(shaken: &Passport<'_>, passports: &Passports<'_>, from: &str) -> St
 /// Appends an Identity header to the CDR's column, if it fits.
 fn record_header(record: &mut StirRecord, identity: &str) {
     let separator = if record.identity.is_empty() { "" } else { ", " };
-    if record.identity.len() + separator.len() + identity.len() <= MAX_RECORDED {
+    if record.identity.len() + separator.len() + identity.len() <= MAX_RECORDED_BYTES {
         record.identity.extend([separator, identity]);
     }
 }
@@ -75,7 +75,8 @@ fn verstat_in(env: &Env<'_>, source: &Source, invite: &Message) -> Option<String
     addresses.filter_map(|address| address.parsed_uri()).find_map(|uri| {
         let found = parameters(&uri, &["verstat"]);
         let (_, value) = found.split_once('=')?;
-        let level = [PASSED, FAILED, UNVERIFIED].iter().find_map(|known| value.strip_prefix(known))?;
+        let level =
+            [VERSTAT_PASSED, VERSTAT_FAILED, VERSTAT_UNVERIFIED].iter().find_map(|known| value.strip_prefix(known))?;
         let number = uri.number().and_then(|number| translate::shown(&number, &numbers::notation(env, source)));
         let is_callers = number.is_none() || number == originator(env, source, invite);
         (is_callers && matches!(level, "" | "-A" | "-B" | "-C")).then(|| value.to_owned())
@@ -87,7 +88,7 @@ fn with_passports<T>(core: &Core, env: &Env<'_>, with: impl FnOnce(&Passports<'_
     let (caller, invite) = (core.caller.as_deref()?, core.setup.invite.as_deref()?);
     let policy = Some(policy(&caller.source)).filter(|policy| policy.verify != Verification::Off)?;
     let from = originator(env, &caller.source, invite).unwrap_or_default();
-    let received = Received::of(core, env, caller);
+    let received = ReceivedNumbers::of(core, env, caller);
     let call = Call {
         caller: digits(&from),
         called: &received.called(),
@@ -148,9 +149,9 @@ pub(crate) fn verify(core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
     let result = valid.map(|record| caller.stir = Some(Box::new(record)));
     let policy = policy(&caller.source).verify;
     let (verstat, label, rejects) = match result {
-        Ok(()) => (PASSED, "passed", false),
-        Err(failure) if failure.is_unsigned() => (UNVERIFIED, "unsigned", policy == Verification::Require),
-        Err(_) => (FAILED, "failed", policy != Verification::Mark),
+        Ok(()) => (VERSTAT_PASSED, "passed", false),
+        Err(failure) if failure.is_unsigned() => (VERSTAT_UNVERIFIED, "unsigned", policy == Verification::Require),
+        Err(_) => (VERSTAT_FAILED, "failed", policy != Verification::Mark),
     };
     caller.stir.get_or_insert_default().verstat = verstat.into();
     report(core, None, label, result.map_or_else(|failure| format!("{verstat}: {failure}"), |()| verstat.into()));
@@ -159,20 +160,30 @@ pub(crate) fn verify(core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
 
 /// Sets the `verstat` parameters of an attempt's INVITE. A result goes only with the number that it is about, so not
 /// with one that the caller ID policy or a `caller` rule has put in its place.
-pub(crate) fn add_verstat(env: &Env<'_>, caller: &Caller, invite: &Message, attempt: &Try, to: &mut CallerDetails<'_>) {
+pub(crate) fn add_verstat(
+    env: &Env<'_>,
+    caller: &Caller,
+    invite: &Message,
+    attempt: &CallAttempt,
+    to: &mut CallerDetails<'_>,
+) {
     let Some(record) = caller.stir.as_deref().filter(|record| !record.verstat.is_empty()) else { return };
     let callee = attempt.callee();
     let (wanted, notation) = (policy(&callee), numbers::notation(env, &callee));
     let verified = originator(env, &caller.source, invite);
     let is_sent = verified.as_deref().is_none_or(|number| {
-        let (sent, _) = trunk_rules::sent_number(attempt, rules::Number::Caller, translate::caller(number, &notation));
+        let (sent, _) =
+            trunk_rules::sent_number(attempt, rules::NumberField::Caller, translate::caller(number, &notation));
         canonical(&sent, number, &notation).as_deref() == Some(number)
     });
     if !wanted.verstat || !is_sent {
         return;
     }
     let mut parameter = [";verstat=", &record.verstat].concat();
-    if wanted.verstat_attestation && record.verstat == PASSED && policy(&caller.source).verify != Verification::Off {
+    if wanted.verstat_attestation
+        && record.verstat == VERSTAT_PASSED
+        && policy(&caller.source).verify != Verification::Off
+    {
         parameter.extend(["-", record.attestation.as_str()]);
     }
     let is_asserted = verified == caller.identity.asserted;

@@ -3,11 +3,11 @@
 
 use crate::capabilities;
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
-use crate::core::large::Transports;
+use crate::core::large_requests::TransportHistory;
 use crate::core::requester::Requester;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::core::{Core, is_sips, peer, push_hex, reliability, sip_i, trunk_rules};
 use crate::identity::asserted::{
     AddressRewrite, CallerDetails, assert_identity, at_host, escaped, host_of, name_before, phone_mark,
@@ -20,7 +20,7 @@ use crate::note::Note;
 use crate::setup::{emergency, forwarding, gate, lookups, offer, portability, push, redirect, shaken};
 use bytes::Bytes;
 use routing::Target;
-use rules::Number;
+use rules::NumberField;
 use schema::{Egress, Identity, Notation, Preconditions, RequestUri, Trunk};
 use sip::addr::NameAddr;
 use sip::param::Params;
@@ -30,7 +30,7 @@ use std::borrow::Cow;
 use trunk::{Failure, translate};
 
 /// Prepares the numbers, dialog identifiers and session timer of an attempt.
-pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
+pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) {
     let requester = attempt.requester.clone();
     let Some(caller) = requester.as_ref().map(|it| &it.caller).or(core.caller.as_deref()) else { return };
     write_numbers(env, &emergency::presented(core, caller, attempt), attempt);
@@ -48,7 +48,7 @@ pub(crate) fn prepare(core: &mut Core, env: &Env<'_>, attempt: &mut Try) {
 }
 
 /// Formats an attempt's numbers in its target's notation.
-pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
+pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut CallAttempt) {
     let notation = notation_of(env, attempt);
     let prefix = match &attempt.plan.target {
         Target::Trunk(trunk) => trunk.egress.as_ref().map_or("", |egress| &*egress.tech_prefix),
@@ -59,30 +59,30 @@ pub(crate) fn write_numbers(env: &Env<'_>, caller: &Caller, attempt: &mut Try) {
         attempt.plan.called.split_at(attempt.plan.called.find(';').unwrap_or(attempt.plan.called.len()));
     let called_out = translate::egress(called, prefix, &notation, caller.emergency || attempt.flags.is_emergency);
     let shown = shown_to(caller, attempt).or(caller.identity.asserted.as_deref()).unwrap_or("");
-    let (called_out, called_rule) = trunk_rules::sent_number(attempt, Number::Called, called_out.into());
+    let (called_out, called_rule) = trunk_rules::sent_number(attempt, NumberField::Called, called_out.into());
     let (caller_out, caller_rule) =
-        trunk_rules::sent_number(attempt, Number::Caller, translate::caller(shown, &notation));
+        trunk_rules::sent_number(attempt, NumberField::Caller, translate::caller(shown, &notation));
     attempt.renumbered = called_rule.into_iter().chain(caller_rule).collect();
     (attempt.called_out, attempt.ported, attempt.caller_out) = (called_out.into(), ported.into(), caller_out.into());
 }
 
 /// A caller ID as an attempt's target gets it.
-fn written_caller<'n>(attempt: &Try, number: &'n str, notation: &Notation) -> Cow<'n, str> {
-    trunk_rules::sent_number(attempt, Number::Caller, translate::caller(number, notation)).0
+fn written_caller<'n>(attempt: &CallAttempt, number: &'n str, notation: &Notation) -> Cow<'n, str> {
+    trunk_rules::sent_number(attempt, NumberField::Caller, translate::caller(number, notation)).0
 }
 
 /// The number notation of an attempt's target.
-fn notation_of(env: &Env<'_>, attempt: &Try) -> Notation {
+fn notation_of(env: &Env<'_>, attempt: &CallAttempt) -> Notation {
     env.view.notation(attempt.plan.target.as_origin())
 }
 
 /// The caller ID to write in From.
-fn shown_to<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
+fn shown_to<'a>(caller: &'a Caller, attempt: &CallAttempt) -> Option<&'a str> {
     caller.identity.shown_to(caller.source.origin(), &attempt.plan)
 }
 
 /// Sends an attempt's INVITE to its first hop, unless that must be woken first.
-pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Result<(), Failure> {
+pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut CallAttempt) -> Result<(), Failure> {
     let offer = offer::write(core, env, attempt)?;
     if push::wake(core, env, attempt).is_some() {
         return Ok(());
@@ -101,21 +101,27 @@ pub(crate) fn invite(core: &mut Core, env: &Env<'_>, attempt: &mut Try) -> Resul
     } else {
         body::dress(&invite, offer.as_deref())
     };
-    forward(core, env, &invite, attempt, &Content { forwards, content_type, body: &body })
+    forward(core, env, &invite, attempt, &InviteContent { forwards, content_type, body: &body })
 }
 
 /// Sends the INVITE for a new leg of an answered call.
-fn originate(core: &mut Core, env: &Env<'_>, by: &Requester, attempt: &mut Try, body: &[u8]) -> Result<(), Failure> {
+fn originate(
+    core: &mut Core,
+    env: &Env<'_>,
+    by: &Requester,
+    attempt: &mut CallAttempt,
+    body: &[u8],
+) -> Result<(), Failure> {
     let (name, forwards) = (&*by.name, by.origin.as_ref().map_or(env.settings.max_forwards, |it| it.forwards as u8));
     let mut caller = Cow::Borrowed(&by.caller);
     // The policy has dropped the name with the number, which only colleagues get.
     if transferred_number(&caller, attempt).is_some() {
-        caller.to_mut().identity.names = trunk::caller::Names::All;
+        caller.to_mut().identity.names = trunk::caller::DisplayNamePolicy::All;
     }
     let details =
         CallerDetails { from: name, asserted: if by.caller.hidden { "" } else { name }, ..CallerDetails::default() };
     let (from, to) = (numbers::notation(env, &by.caller.source), notation_of(env, attempt));
-    let content = Content { forwards, content_type: "application/sdp", body };
+    let content = InviteContent { forwards, content_type: "application/sdp", body };
     send(core, env, &caller, &details, attempt, &content, |builder, host| {
         let referred_by = by.referred_by.as_deref().and_then(NameAddr::parse);
         if let Some(referred_by) = referred_by.and_then(|by| at_host(&by, &AddressRewrite { host, from, to })) {
@@ -129,8 +135,8 @@ pub(crate) fn forward(
     core: &mut Core,
     env: &Env<'_>,
     invite: &Message,
-    attempt: &mut Try,
-    content: &Content<'_>,
+    attempt: &mut CallAttempt,
+    content: &InviteContent<'_>,
 ) -> Result<(), Failure> {
     let Some(caller) = core.caller.take() else { return Err(Failure::Transport) };
     let name = lookups::display_name(&caller);
@@ -157,7 +163,7 @@ pub(crate) fn forward(
 }
 
 /// The parts of an outgoing INVITE that do not describe caller or callee: its Max-Forwards and body.
-pub(crate) struct Content<'a> {
+pub(crate) struct InviteContent<'a> {
     /// The Max-Forwards value.
     pub(crate) forwards: u8,
     pub(crate) content_type: &'a str,
@@ -174,8 +180,8 @@ pub(crate) fn send(
     env: &Env<'_>,
     caller: &Caller,
     details: &CallerDetails<'_>,
-    attempt: &mut Try,
-    content: &Content<'_>,
+    attempt: &mut CallAttempt,
+    content: &InviteContent<'_>,
     fill: impl FnOnce(&mut Builder, &str),
 ) -> Result<(), Failure> {
     let caller = &*emergency::presented(core, caller, attempt);
@@ -215,11 +221,18 @@ pub(crate) fn send(
 }
 
 /// Starts the transaction of an attempt's final INVITE, whose branch ends in `number`.
-fn transmit(core: &mut Core, env: &Env<'_>, attempt: &mut Try, (hop, flow): (Hop, Flow), number: u32, bytes: Bytes) {
-    let mut client = Client::new(env, number, Method::Invite, attempt.side(), flow, bytes.clone());
+fn transmit(
+    core: &mut Core,
+    env: &Env<'_>,
+    attempt: &mut CallAttempt,
+    (hop, flow): (Hop, Flow),
+    number: u32,
+    bytes: Bytes,
+) {
+    let mut client = ClientTransaction::new(env, number, Method::Invite, attempt.side(), flow, bytes.clone());
     let trunk = attempt.plan.target.as_origin().trunk().filter(|_| hop.flow.is_none());
-    client.transports = Transports::new(env, trunk, &flow, &bytes, attempt.stays_on_udp);
-    client.purpose = Purpose::Setup;
+    client.transports = TransportHistory::new(env, trunk, &flow, &bytes, attempt.stays_on_udp);
+    client.purpose = RequestPurpose::Setup;
     client.attempt = attempt.number;
     client.is_sip_i = attempt.has_isup && sip_i::mode(attempt.plan.target.trunk()) == schema::Isup::Generate;
     client.outline = client.outline.proving(!attempt.credentials.is_empty());
@@ -231,13 +244,13 @@ fn transmit(core: &mut Core, env: &Env<'_>, attempt: &mut Try, (hop, flow): (Hop
 /// Whose addresses a request has, and how its recipient wants them written.
 pub(crate) struct Addressing<'a> {
     caller: &'a Caller,
-    attempt: &'a Try,
+    attempt: &'a CallAttempt,
     pub(crate) host: Cow<'a, str>,
     pub(crate) notation: Notation,
 }
 
 impl<'a> Addressing<'a> {
-    pub(crate) fn new(env: &Env<'a>, caller: &'a Caller, attempt: &'a Try, flow: &Flow) -> Self {
+    pub(crate) fn new(env: &Env<'a>, caller: &'a Caller, attempt: &'a CallAttempt, flow: &Flow) -> Self {
         let host = home(env, flow, attempt.plan.target.as_origin().trunk());
         Self { caller, attempt, host, notation: notation_of(env, attempt) }
     }
@@ -291,14 +304,19 @@ pub(crate) fn write_from(builder: &mut Builder, to: &Addressing<'_>, display: &s
 }
 
 /// The display name and the user part that [`write_from`] shows to a SIP user; `None` if the caller is anonymous.
-pub(crate) fn shown_sender(env: &Env<'_>, caller: &Caller, attempt: &Try, display: &str) -> Option<(String, String)> {
+pub(crate) fn shown_sender(
+    env: &Env<'_>,
+    caller: &Caller,
+    attempt: &CallAttempt,
+    display: &str,
+) -> Option<(String, String)> {
     let notation = notation_of(env, attempt);
     let number = written_caller(attempt, shown_to(caller, attempt)?, &notation);
     Some((name_of(caller, display, &notation).into_owned(), escaped(&number).to_string()))
 }
 
 /// Writes To. A registered contact is addressed by its number at our host, not by its current address.
-pub(crate) fn write_to(builder: &mut Builder, attempt: &Try, host: &str, hop: &Hop) {
+pub(crate) fn write_to(builder: &mut Builder, attempt: &CallAttempt, host: &str, hop: &Hop) {
     let called = &attempt.called_out;
     if called.starts_with("urn:") {
         return builder.add_pieces(Name::To, &["<", called, ">"]);
@@ -314,7 +332,7 @@ fn name_of<'a>(caller: &Caller, display: &'a str, notation: &Notation) -> Cow<'a
 }
 
 /// The outside number of a transferred party, if the attempt goes to a colleague of the transferor.
-fn transferred_number<'a>(caller: &'a Caller, attempt: &Try) -> Option<&'a str> {
+fn transferred_number<'a>(caller: &'a Caller, attempt: &CallAttempt) -> Option<&'a str> {
     caller.identity.extension.as_deref().filter(|it| it.starts_with('+') && shown_to(caller, attempt) == Some(*it))
 }
 
@@ -339,17 +357,23 @@ pub(crate) fn write_identity(builder: &mut Builder, to: &Addressing<'_>, details
     }
 }
 
-fn write_capabilities(builder: &mut Builder, env: &Env<'_>, caller: &Caller, attempt: &Try, offers_prack: bool) {
+fn write_capabilities(
+    builder: &mut Builder,
+    env: &Env<'_>,
+    caller: &Caller,
+    attempt: &CallAttempt,
+    offers_prack: bool,
+) {
     let callee = attempt.plan.target.trunk();
     builder.add_pieces(Name::Allow, &[capabilities::allow(callee)]);
     // Preconditions depend on reliable responses from end to end (RFC 3312 §11).
     let is_per_leg = attempt.is_parallel || peer::is_prack_per_leg(caller, callee);
-    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION, peer::PRECONDITION].contains(option);
+    let passes = |option: &&&str| !is_per_leg || ![reliability::OPTION_100REL, peer::PRECONDITION].contains(option);
     let mut supported = String::from(capabilities::SUPPORTED);
     let own: &[&str] = match callee.and_then(|trunk| trunk.preconditions) {
         _ if !offers_prack => &[],
-        Some(Preconditions::Local) => &[reliability::OPTION, peer::PRECONDITION],
-        Some(Preconditions::Off) | None => &[reliability::OPTION],
+        Some(Preconditions::Local) => &[reliability::OPTION_100REL, peer::PRECONDITION],
+        Some(Preconditions::Off) | None => &[reliability::OPTION_100REL],
     };
     for option in caller.options.iter().filter(passes).chain(own) {
         supported.push_str(", ");

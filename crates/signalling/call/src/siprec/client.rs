@@ -4,13 +4,13 @@ use super::PROBE_INTERVAL;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::credentials::Credentials;
-use crate::core::event::Loss;
-use crate::core::large::Transports;
-use crate::core::siprec::{Awaited, Origin, Session};
-use crate::core::transactions::{Client, Purpose};
+use crate::core::event::NoResponseCause;
+use crate::core::large_requests::TransportHistory;
+use crate::core::siprec::{SdpOrigin, SiprecSession, SiprecWait};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::{abandoned_invite, ack};
-use crate::effect::siprec::{Failure, Request};
-use crate::effect::{Effect, MediaSide, Outcome, Point};
+use crate::effect::siprec::{SiprecFailure, SiprecRequest};
+use crate::effect::{CheckpointKind, Effect, GatewayOutcome, MediaSide};
 use crate::message::topology_hiding::home;
 use crate::setup::write_invite::flow_to;
 use bytes::Bytes;
@@ -21,25 +21,25 @@ use std::time::Duration;
 /// The methods that a recorder may send.
 pub(super) const ALLOW: &str = "INVITE, ACK, CANCEL, BYE, OPTIONS, UPDATE";
 /// The wait before a re-INVITE is repeated after 491: the least for the owner of the Call-ID (RFC 3261 §14.1).
-const GLARE_PAUSE: Duration = Duration::from_millis(2_100);
+const GLARE_RETRY_DELAY: Duration = Duration::from_millis(2_100);
 
-impl Session {
+impl SiprecSession {
     /// Our Contact, with the feature tag of a recording client (RFC 7866 §6.1.1).
     pub(super) fn contact(&self, core: &Core, env: &Env<'_>, flow: &Flow) -> String {
         core.contact_as(env, flow, false, Some(&self.trunk)) + ";+sip.src"
     }
 
     /// Sends the current SDP and metadata, in the dialog or to the next hop.
-    pub(super) fn invite(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+    pub(super) fn invite(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), SiprecFailure> {
         let number = core.number();
         let (mut invite, flow) = match self.within(core, env, Method::Invite, number) {
             Some(request) => request,
-            None => self.initial(core, env, number).ok_or(Failure::Unreachable)?,
+            None => self.initial(core, env, number).ok_or(SiprecFailure::Unreachable)?,
         };
         invite.add(Name::Contact, self.contact(core, env, &flow));
         invite.add(Name::Require, "siprec");
         invite.add(Name::Allow, ALLOW);
-        let sdp = self.streams.as_ref().ok_or(Failure::Media)?.offer(&mut self.origin, self.is_paused);
+        let sdp = self.streams.as_ref().ok_or(SiprecFailure::Media)?.offer(&mut self.origin, self.is_paused);
         let body = recording::body(&sdp, &self.participants.metadata(core.id));
         let bytes = invite.finish_with(recording::CONTENT_TYPE, body.as_bytes());
         self.is_outdated = false;
@@ -48,16 +48,16 @@ impl Session {
     }
 
     /// Checks that the recorder still has the session.
-    pub(super) fn probe(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Failure> {
+    pub(super) fn probe(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), SiprecFailure> {
         let number = core.number();
-        let (options, flow) = self.within(core, env, Method::Options, number).ok_or(Failure::Unreachable)?;
+        let (options, flow) = self.within(core, env, Method::Options, number).ok_or(SiprecFailure::Unreachable)?;
         self.begin(core, env, (Method::Options, number), flow, options.finish());
         Ok(())
     }
 
     /// Ends the pending request, the dialog and the streams.
     pub(super) fn hang_up(&mut self, core: &mut Core, env: &Env<'_>) {
-        if let Awaited::Response(client) = self.awaited
+        if let SiprecWait::Response(client) = self.awaited
             && let Some(pending) = core.tx.client(client).filter(|client| client.is_needed())
         {
             if pending.method == Method::Invite {
@@ -72,7 +72,7 @@ impl Session {
         }
         (self.leg, self.answer) = (None, None);
         if self.streams.take().is_some() {
-            self.ask(core, Request::Close);
+            self.ask(core, SiprecRequest::Close);
         }
     }
 
@@ -87,7 +87,7 @@ impl Session {
         invite.add(Name::CallId, format_args!("{:016x}{:016x}", core.rng.next(), core.rng.next()));
         invite.add_cseq(1, Method::Invite.token());
         Core::sign(env, &mut invite, Name::UserAgent);
-        self.origin = Origin { id: core.rng.next() as u32, version: 0 };
+        self.origin = SdpOrigin { id: core.rng.next() as u32, version: 0 };
         Some((invite, flow))
     }
 
@@ -99,27 +99,27 @@ impl Session {
         Core::sign(env, &mut request, Name::UserAgent);
         // A node that takes over must use higher CSeq numbers and SDP versions than this one.
         if method != Method::Bye && leg.dialog.ceiling() != reserved {
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
         Some((request, leg.flow))
     }
 
     fn begin(&mut self, core: &mut Core, env: &Env<'_>, (method, number): (Method, u32), to: Flow, bytes: Bytes) {
-        let mut client = Client::new(env, number, method, MediaSide::B, to, bytes.clone());
-        client.purpose = Purpose::Siprec;
-        client.transports = Transports::new(env, Some(&self.trunk), &to, &bytes, false);
+        let mut client = ClientTransaction::new(env, number, method, MediaSide::B, to, bytes.clone());
+        client.purpose = RequestPurpose::Siprec;
+        client.transports = TransportHistory::new(env, Some(&self.trunk), &to, &bytes, false);
         client.credentials = Credentials::of(Some(&self.trunk));
         // A node without a lease holds back in-dialog requests, and all that follows them. A probe changes nothing at
         // the recorder, so it must not block the call.
         client.outline.is_within = self.leg.is_some() && method != Method::Options;
         core.begin(client, bytes);
-        self.awaited = Awaited::Response(number);
+        self.awaited = SiprecWait::Response(number);
         self.wait(env, |egress| egress.timeout_seconds);
     }
 
     /// Sets the deadline of the pending request to one of the trunk's timeouts.
     fn wait(&mut self, env: &Env<'_>, timeout: fn(&Egress) -> u32) {
-        let seconds = self.trunk.egress.as_ref().map_or(Egress::TIMEOUT_SECONDS, timeout);
+        let seconds = self.trunk.egress.as_ref().map_or(Egress::DEFAULT_TIMEOUT_SECONDS, timeout);
         self.due = env.now.mono + Duration::from_secs(seconds.into());
     }
 
@@ -128,17 +128,17 @@ impl Session {
         if code < 200 {
             return self.wait(env, |egress| egress.progress_seconds);
         }
-        self.report_gateway(core, if code == 503 { Outcome::Unavailable(None) } else { Outcome::Alive });
-        self.awaited = Awaited::Time;
+        self.report_gateway(core, if code == 503 { GatewayOutcome::Unavailable(None) } else { GatewayOutcome::Alive });
+        self.awaited = SiprecWait::Time;
         self.due = if self.is_outdated { now } else { now + PROBE_INTERVAL };
         let result = match (response.method() == Method::Invite, code) {
             (true, 200..300) => self.on_accepted(core, env, client, response),
             (true, 491) if self.leg.is_some() => {
-                (self.is_outdated, self.due) = (true, now + GLARE_PAUSE);
+                (self.is_outdated, self.due) = (true, now + GLARE_RETRY_DELAY);
                 Ok(())
             }
             // Only these responses to a probe mean that the dialog is gone (RFC 3261 §12.2.1.2).
-            (true, _) | (false, 408 | 481) => Err(Failure::Rejected(code)),
+            (true, _) | (false, 408 | 481) => Err(SiprecFailure::Rejected(code)),
             (false, _) => {
                 self.failures = 0;
                 Ok(())
@@ -149,43 +149,51 @@ impl Session {
         }
     }
 
-    pub(super) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: Loss) {
+    pub(super) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, client: u32, loss: NoResponseCause) {
         // Retransmitting to a silent recorder would keep the call from being moved off a draining node.
         if let Some(silent) = core.tx.client(client).filter(|client| client.is_calling()) {
             silent.abandon();
         }
         let (outcome, failure) = match loss {
-            Loss::Timeout => (Outcome::Timeout, Failure::Timeout),
-            Loss::Unreachable(tls) => (tls.map_or(Outcome::Unreachable, Outcome::Tls), Failure::Unreachable),
+            NoResponseCause::Timeout => (GatewayOutcome::Timeout, SiprecFailure::Timeout),
+            NoResponseCause::Unreachable(tls) => {
+                (tls.map_or(GatewayOutcome::Unreachable, GatewayOutcome::Tls), SiprecFailure::Unreachable)
+            }
         };
         self.report_gateway(core, outcome);
         self.fail(core, env, failure);
     }
 
     /// Reports the outcome of an initial INVITE, so that other calls try a working gateway first.
-    fn report_gateway(&self, core: &mut Core, outcome: Outcome) {
+    fn report_gateway(&self, core: &mut Core, outcome: GatewayOutcome) {
         if let Some(gateway) = self.hops.front().and_then(|hop| hop.gateway.clone()) {
             core.out.push_back(Effect::Outcome { trunk: self.trunk.name.clone(), gateway, outcome });
         }
     }
 
     /// Acknowledges the 2xx to an INVITE, and applies its SDP answer.
-    fn on_accepted(&mut self, core: &mut Core, env: &Env<'_>, client: u32, response: &Message) -> Result<(), Failure> {
+    fn on_accepted(
+        &mut self,
+        core: &mut Core,
+        env: &Env<'_>,
+        client: u32,
+        response: &Message,
+    ) -> Result<(), SiprecFailure> {
         let is_new = self.leg.is_none();
         let leg = self.leg.take().or_else(|| core.called_leg(env, client, response));
-        let leg = self.leg.insert(leg.ok_or(Failure::Unreachable)?);
+        let leg = self.leg.insert(leg.ok_or(SiprecFailure::Unreachable)?);
         leg.refresh(response, env.locals);
         ack::acknowledge_on(core, env, client, leg);
-        let targets = self.accept(response).ok_or(Failure::Media)?;
+        let targets = self.accept(response).ok_or(SiprecFailure::Media)?;
         if core.media.is_recorder_required(&self.trunk.name) && targets.iter().any(Option::is_none) {
-            return Err(Failure::Media);
+            return Err(SiprecFailure::Media);
         }
         self.hops.clear();
         self.aim(core, &targets);
         if is_new {
-            self.ask(core, Request::Report { failure: None });
+            self.ask(core, SiprecRequest::Report { failure: None });
         }
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         Ok(())
     }
 }

@@ -16,7 +16,7 @@ use sip::recording::{self, Metadata};
 use sip::uri::Uri;
 
 /// The URI of a party whose identity is withheld (RFC 3323 §4.1.1.3).
-const ANONYMOUS: &str = "sip:anonymous@anonymous.invalid";
+const ANONYMOUS_URI: &str = "sip:anonymous@anonymous.invalid";
 
 impl Participants {
     /// Notes the parties that have joined the call, and returns whether there are any. A withheld caller is named only
@@ -45,7 +45,7 @@ impl Participants {
         self.all.push(Participant {
             tag: leg.dialog.local_tag().to_owned(),
             side,
-            aor: linked.unwrap_or_else(|| address.map_or(ANONYMOUS, |address| address.uri).to_owned()),
+            aor: linked.unwrap_or_else(|| address.map_or(ANONYMOUS_URI, |address| address.uri).to_owned()),
             name: address.map(|address| address.display_text()).unwrap_or_default(),
             joined_ms: now.0,
             left_ms: None,

@@ -3,14 +3,14 @@
 use super::client::ALLOW;
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::siprec::{Awaited, Session};
+use crate::core::siprec::{SiprecSession, SiprecWait};
 use crate::effect::MediaSide;
-use crate::effect::siprec::Failure;
+use crate::effect::siprec::SiprecFailure;
 use primitives::clock::Instant;
 use sip::{Flow, Message, Method, Name, recording};
 use std::sync::Arc;
 
-impl Session {
+impl SiprecSession {
     pub(super) fn on_request(&mut self, core: &mut Core, env: &Env<'_>, request: &Arc<Message>, flow: &Flow) {
         let (Some(leg), Some(cseq)) = (&mut self.leg, request.cseq()) else { return };
         let method = request.method();
@@ -36,7 +36,7 @@ impl Session {
             self.answer = core.tx.server(server).and_then(|sent| sent.await_ack(env, bytes, cseq.number, None));
         } else if code == 200 && method == Method::Bye {
             self.leg = None;
-            self.fail(core, env, Failure::Ended);
+            self.fail(core, env, SiprecFailure::Ended);
         }
     }
 
@@ -53,9 +53,11 @@ impl Session {
             return Ok(String::new());
         }
         let is_offering = match self.awaited {
-            Awaited::Response(client) => core.tx.client(client).is_some_and(|client| client.method == Method::Invite),
-            Awaited::Ports => true,
-            Awaited::Time | Awaited::Hops => false,
+            SiprecWait::Response(client) => {
+                core.tx.client(client).is_some_and(|client| client.method == Method::Invite)
+            }
+            SiprecWait::Ports => true,
+            SiprecWait::Time | SiprecWait::Hops => false,
         };
         let streams = self.streams.as_ref().filter(|_| !is_offering).ok_or(491_u16)?;
         if !request.has_sdp() {

@@ -4,7 +4,7 @@ use super::each_session;
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::leg::Leg;
-use crate::core::siprec::{Origin, Session, Sessions};
+use crate::core::siprec::{SdpOrigin, SiprecSession, SiprecSessions};
 pub(crate) use crate::stored::StoredSiprec;
 use sip::dialog::TAKEOVER_GAP;
 
@@ -14,12 +14,12 @@ impl StoredSiprec {
         Some(Box::new(Self { others: others.iter().map(Self::of).collect(), ..Self::of(first) }))
     }
 
-    pub(crate) fn restore_all(mut self, env: &Env<'_>) -> Sessions {
+    pub(crate) fn restore_all(mut self, env: &Env<'_>) -> SiprecSessions {
         let others = std::mem::take(&mut self.others);
         Some(Box::new([self].into_iter().chain(others).map(|stored| stored.restore(env)).collect()))
     }
 
-    fn of(session: &Session) -> Self {
+    fn of(session: &SiprecSession) -> Self {
         let encoded = |leg: &Leg| postcard::to_allocvec(&(&leg.dialog, leg.flow, leg.pinned)).ok();
         Self {
             recorder: session.trunk.name.to_string(),
@@ -31,11 +31,11 @@ impl StoredSiprec {
         }
     }
 
-    fn restore(self, env: &Env<'_>) -> Session {
-        Session {
+    fn restore(self, env: &Env<'_>) -> SiprecSession {
+        SiprecSession {
             leg: self.leg.and_then(|bytes| postcard::from_bytes(&bytes).ok()).map(Leg::of_dialog),
-            origin: Origin { id: self.sdp_id, version: self.sdp_version },
-            ..Session::new(env, &self.recorder, self.participants.unwrap_or_default())
+            origin: SdpOrigin { id: self.sdp_id, version: self.sdp_version },
+            ..SiprecSession::new(env, &self.recorder, self.participants.unwrap_or_default())
         }
     }
 }

@@ -3,8 +3,8 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::encryption::is_read;
-use crate::core::siprec::{Origin, Streams};
-use crate::effect::siprec::Target;
+use crate::core::siprec::{SdpOrigin, SiprecStreams};
+use crate::effect::siprec::SiprecTarget;
 use schema::{Srtp, Trunk};
 use sip::Transport;
 use sip::sdp::{Direction, Media, Session};
@@ -14,28 +14,28 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use transcoder::{Codec, Encoding};
 
 /// The codecs that are offered. The engine's tap is narrowband, so no other would sound better.
-const CODECS: [Codec; 2] = [Codec::Pcma, Codec::Pcmu];
+const OFFERED_CODECS: [Codec; 2] = [Codec::Pcma, Codec::Pcmu];
 /// The suite that every SDES peer supports (RFC 4568 §6.2.1).
-const SUITE: Suite = Suite::AesCm128HmacSha1_80;
+const SRTP_SUITE: Suite = Suite::AesCm128HmacSha1_80;
 const PTIME_MS: u16 = 20;
 
 /// A stream as the recorder's SDP accepts it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Accepted {
-    pub(super) target: Target,
+pub(super) struct AcceptedStream {
+    pub(super) target: SiprecTarget,
     /// `false` while the recorder has paused the stream.
     pub(super) receives: bool,
     crypto_tag: Option<u32>,
 }
 
-impl Streams {
+impl SiprecStreams {
     /// Chooses the codecs and keys for a recorder that is reached over `transport`. `None` if its trunk allows no G.711,
     /// or requires keys that cannot be sent.
     pub(super) fn new(core: &mut Core, env: &Env<'_>, trunk: &Trunk, transport: Transport) -> Option<Self> {
-        let listed = trunk.codecs.iter().filter_map(|name| find(&CODECS, name));
-        let codecs: Vec<Codec> = if trunk.codecs.is_empty() { CODECS.into() } else { listed.collect() };
+        let listed = trunk.codecs.iter().filter_map(|name| find(&OFFERED_CODECS, name));
+        let codecs: Vec<Codec> = if trunk.codecs.is_empty() { OFFERED_CODECS.into() } else { listed.collect() };
         let maker = if trunk.srtp == Srtp::Off || is_read(env, transport) { None } else { core.key_maker(env) };
-        let keys = maker.map(|mut maker| [maker.draw(SUITE), maker.draw(SUITE)]);
+        let keys = maker.map(|mut maker| [maker.draw(SRTP_SUITE), maker.draw(SRTP_SUITE)]);
         let (requires_srtp, ports) = (trunk.srtp == Srtp::Required, [(Ipv4Addr::UNSPECIFIED, 0).into(); 2]);
         (!codecs.is_empty() && (keys.is_some() || !requires_srtp)).then_some(Self {
             ports,
@@ -45,15 +45,20 @@ impl Streams {
         })
     }
 
-    pub(super) fn offer(&self, origin: &mut Origin, is_paused: bool) -> String {
+    pub(super) fn offer(&self, origin: &mut SdpOrigin, is_paused: bool) -> String {
         let formats = self.codecs.iter().filter_map(|codec| Some((codec.static_number()?, *codec)));
         let formats: Vec<_> = formats.collect();
         head(origin) + &self.section(0, &formats, Some(1), !is_paused) + &self.section(1, &formats, Some(1), !is_paused)
     }
 
-    pub(super) fn answer(&self, origin: &mut Origin, is_paused: bool, offered: &[Option<Accepted>; 2]) -> String {
+    pub(super) fn answer(
+        &self,
+        origin: &mut SdpOrigin,
+        is_paused: bool,
+        offered: &[Option<AcceptedStream>; 2],
+    ) -> String {
         let section = |index: usize| match offered[index] {
-            Some(Accepted { target: Target { encoding, .. }, receives, crypto_tag }) => {
+            Some(AcceptedStream { target: SiprecTarget { encoding, .. }, receives, crypto_tag }) => {
                 self.section(index, &[(encoding.number, encoding.codec)], crypto_tag, receives && !is_paused)
             }
             None => format!("m=audio 0 {} 0\r\nc=IN IP4 0.0.0.0\r\n", self.proto()),
@@ -75,7 +80,7 @@ impl Streams {
             let _ = write!(section, "a=rtpmap:{number} {}/{}\r\n", codec.name(), codec.clock_hz());
         }
         if let Some((tag, keys)) = crypto_tag.zip(self.keys.as_ref()) {
-            let _ = write!(section, "a=crypto:{tag} {SUITE} {}\r\n", keys[index].to_sdes());
+            let _ = write!(section, "a=crypto:{tag} {SRTP_SUITE} {}\r\n", keys[index].to_sdes());
         }
         let direction = Direction::of(sends, false).attribute();
         let _ = write!(section, "a=ptime:{PTIME_MS}\r\na={direction}\r\na=label:{}\r\n", index + 1);
@@ -84,25 +89,29 @@ impl Streams {
 
     /// Reads the recorder's offer or answer; `None` if it accepts neither stream. A recorder that names a host instead
     /// of an address is sent its media at `host`, its SIP address.
-    pub(super) fn accepted(&self, sdp: &Session, host: IpAddr) -> Option<[Option<Accepted>; 2]> {
+    pub(super) fn accepted(&self, sdp: &Session, host: IpAddr) -> Option<[Option<AcceptedStream>; 2]> {
         let streams = [0, 1].map(|index| self.accepted_stream(&sdp.media(index)?, host));
         (sdp.media_count() <= 2 && streams.iter().any(Option::is_some)).then_some(streams)
     }
 
-    fn accepted_stream(&self, stream: &Media<'_>, host: IpAddr) -> Option<Accepted> {
+    fn accepted_stream(&self, stream: &Media<'_>, host: IpAddr) -> Option<AcceptedStream> {
         let encoding = stream.payloads().find_map(|payload| {
             let codec = find(&self.codecs, payload.name)?;
             Some(Encoding { codec, number: payload.number, ptime_ms: PTIME_MS, max_bitrate: None })
         })?;
-        let crypto = stream.cryptos().find(|crypto| crypto.is_plain() && crypto.suite == SUITE.name());
+        let crypto = stream.cryptos().find(|crypto| crypto.is_plain() && crypto.suite == SRTP_SUITE.name());
         let crypto_tag = crypto.filter(|_| self.keys.is_some()).map(|crypto| crypto.tag);
         if stream.is_rejected() || !stream.is_audio() || (self.requires_srtp && crypto_tag.is_none()) {
             return None;
         }
         let rtp = stream.rtp_address().unwrap_or(SocketAddr::new(host, stream.port()));
         let rtcp = stream.rtcp_address(false).unwrap_or(SocketAddr::new(rtp.ip(), rtp.port().saturating_add(1)));
-        let target = Target { rtp, rtcp, encoding, is_encrypted: crypto_tag.is_some() };
-        Some(Accepted { target, receives: stream.direction().receives() && !rtp.ip().is_unspecified(), crypto_tag })
+        let target = SiprecTarget { rtp, rtcp, encoding, is_encrypted: crypto_tag.is_some() };
+        Some(AcceptedStream {
+            target,
+            receives: stream.direction().receives() && !rtp.ip().is_unspecified(),
+            crypto_tag,
+        })
     }
 }
 
@@ -113,7 +122,7 @@ fn find(codecs: &[Codec], name: &str) -> Option<Codec> {
 
 /// The session section, with the next version. The origin names no address, because it must not change in a takeover
 /// (RFC 3264 §8).
-fn head(origin: &mut Origin) -> String {
+fn head(origin: &mut SdpOrigin) -> String {
     origin.version = origin.version.saturating_add(1);
     format!("v=0\r\no=tandem {} {} IN IP4 0.0.0.0\r\ns=-\r\nt=0 0\r\n", origin.id, origin.version)
 }

@@ -7,18 +7,18 @@ use crate::bridge;
 use crate::context::Env;
 use crate::core::event::Event;
 use crate::core::{Core, forwarded};
-use crate::effect::{Delivery, Effect, Point};
-use crate::inquiry::{Inquiry, Reply};
-use crate::records::charging::Ending;
-use crate::setup::lookups::{self, Rejected};
+use crate::effect::{CallDelivery, CheckpointKind, Effect};
+use crate::inquiry::{Inquiry, InquiryReply};
+use crate::records::charging::EndCause;
+use crate::setup::lookups::{self, LookupRejection};
 use crate::setup::{final_response, portability, shaken};
-use crate::state::{Calling, Clearing, State};
+use crate::state::{CallingState, ClearingState, State};
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// A call that waits for one of those steps.
 #[derive(Clone, Debug)]
-pub(crate) struct Admitting {
+pub(crate) struct AdmittingState {
     /// When the caller started waiting.
     pub(crate) since: Instant,
     pub(crate) until: Instant,
@@ -26,14 +26,14 @@ pub(crate) struct Admitting {
     inquiry: Option<Box<(u32, Inquiry)>>,
 }
 
-impl Admitting {
+impl AdmittingState {
     /// Creates the state for a caller that has been waiting since `since`.
     pub(crate) fn new(env: &Env<'_>, since: Instant) -> Self {
         Self { since, until: env.now.mono + env.settings.max_wait, inquiry: None }
     }
 
     /// Asks the cluster to verify the original caller ID of a call that a PBX forwards.
-    pub(super) fn check_delivery(core: &mut Core, env: &Env<'_>, claim: Delivery) -> State {
+    pub(super) fn check_delivery(core: &mut Core, env: &Env<'_>, claim: CallDelivery) -> State {
         core.out.push_back(Effect::CheckDelivery(claim));
         State::Admitting(Self::new(env, env.now.mono))
     }
@@ -41,7 +41,7 @@ impl Admitting {
     /// Delays the routing of a call that may be a loop ([`crate::loops`]).
     fn hold(core: &mut Core, env: &Env<'_>, since: Instant) -> State {
         core.setup.held_steps += 1;
-        core.out.push_back(Effect::Checkpoint(Point::C1));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
         State::Admitting(Self { since, until: env.now.mono + crate::loops::HOLD_STEP, inquiry: None })
     }
 
@@ -61,11 +61,11 @@ impl Admitting {
         let has_joined = !core.media.members().is_empty();
         if !has_joined && bridge::header(core).is_some() {
             let Err((code, reason)) = bridge::request(core, env) else { return State::Admitting(self) };
-            return Clearing::refused(core, env, code, 21, reason);
+            return ClearingState::refused(core, env, code, 21, reason);
         }
         let Some(caller) = &core.caller else { return State::Over };
         if has_joined || caller.emergency || caller.is_callback() || env.view.may_be_emergency(&caller.called) {
-            return Calling::plan(core, env, Ok(()), self.since, Self::hold);
+            return CallingState::plan(core, env, Ok(()), self.since, Self::hold);
         }
         portability::read_invite(core, env);
         let missing = shaken::missing_certificates(core, env);
@@ -82,7 +82,7 @@ impl Admitting {
             Ok(()) => self.look_up(core, env),
             Err(failure) => {
                 final_response::refuse_as(core, env, failure.code(), failure.phrase().as_bytes(), 21);
-                Clearing::refused(core, env, failure.code(), 21, &failure.to_string())
+                ClearingState::refused(core, env, failure.code(), 21, &failure.to_string())
             }
         }
     }
@@ -92,24 +92,24 @@ impl Admitting {
     fn look_up(self, core: &mut Core, env: &Env<'_>) -> State {
         match core.caller.as_deref().and_then(|caller| lookups::next(core, env, caller)) {
             Some(request) => self.wait(core, env, request.timeout(), Inquiry::Lookup(request)),
-            None => Calling::plan(core, env, Ok(()), self.since, Self::hold),
+            None => CallingState::plan(core, env, Ok(()), self.since, Self::hold),
         }
     }
 
     fn wait(self, core: &mut Core, env: &Env<'_>, timeout: Duration, inquiry: Inquiry) -> State {
         let id = core.number();
         // After our 100 the caller no longer retransmits, so no other node would learn of the call.
-        core.out.push_back(Effect::Checkpoint(Point::C1));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
         core.out.push_back(Effect::Inquire { id, inquiry: Box::new(inquiry.clone()) });
         State::Admitting(Self { until: env.now.mono + timeout, inquiry: Some(Box::new((id, inquiry))), ..self })
     }
 
     /// Uses the reply to the inquiry, or its absence at the deadline.
-    fn conclude(self, core: &mut Core, env: &Env<'_>, reply: Option<Reply>) -> State {
+    fn conclude(self, core: &mut Core, env: &Env<'_>, reply: Option<InquiryReply>) -> State {
         let Some((_, Inquiry::Lookup(request))) = self.inquiry.as_deref() else { return self.verify(core, env) };
         match lookups::conclude(core, env, request, reply) {
             Ok(()) => self.look_up(core, env),
-            Err(Rejected { code, q850, reason }) => Clearing::refused(core, env, code, q850, reason),
+            Err(LookupRejection { code, q850, reason }) => ClearingState::refused(core, env, code, q850, reason),
         }
     }
 
@@ -123,20 +123,20 @@ impl Admitting {
                 Self::enter(core, env, self.since)
             }
             (Event::Admitted(Ok(())), None) => self.inquire(core, env),
-            (Event::Admitted(result), None) => Calling::plan(core, env, result, self.since, Self::hold),
+            (Event::Admitted(result), None) => CallingState::plan(core, env, result, self.since, Self::hold),
             (Event::Replied(id, reply), Some(awaited)) if id == awaited => self.conclude(core, env, Some(*reply)),
-            (Event::Replied(_, ref reply), None) if let Reply::Join(code, reason) = &**reply => match code {
+            (Event::Replied(_, ref reply), None) if let InquiryReply::Join(code, reason) = &**reply => match code {
                 0 if core.resources.is_waiting() => State::Admitting(self),
                 0 => self.inquire(core, env),
-                _ => Clearing::refused(core, env, *code, 21, reason),
+                _ => ClearingState::refused(core, env, *code, 21, reason),
             },
             (Event::Timer, Some(_)) if is_late => self.conclude(core, env, None),
             (Event::Timer, None) if is_late && core.setup.held_steps > 0 => {
-                Calling::plan(core, env, Ok(()), self.since, Self::hold)
+                CallingState::plan(core, env, Ok(()), self.since, Self::hold)
             }
-            (Event::Timer, None) if is_late => Clearing::refused(core, env, 503, 41, "trunk did not answer"),
-            (Event::Cancelled { .. }, _) => Clearing::ended_early(core, env, None, &Ending::cancelled()),
-            (Event::Hangup { reason }, _) => Clearing::refused(core, env, 503, 41, reason),
+            (Event::Timer, None) if is_late => ClearingState::refused(core, env, 503, 41, "trunk did not answer"),
+            (Event::Cancelled { .. }, _) => ClearingState::ended_early(core, env, None, &EndCause::cancelled()),
+            (Event::Hangup { reason }, _) => ClearingState::refused(core, env, 503, 41, reason),
             _ => State::Admitting(self),
         }
     }

@@ -5,12 +5,12 @@ use crate::context::Env;
 use crate::core::encryption::{link_of, srtp_policy_of};
 use crate::core::event::Event;
 use crate::core::{Core, reliability};
-use crate::effect::Port;
-use crate::media::{LinkSecurity, MARGIN, Profile, Services, place};
+use crate::effect::PortRequest;
+use crate::media::{ANNOUNCEMENT_PADDING, LinkSecurity, Profile, Services, place};
 use crate::record::NO_CREDIT;
-use crate::setup::dialling::Failed;
+use crate::setup::dialling::FailedAttempt;
 use crate::setup::{early_media, final_response};
-use crate::state::{Clearing, State};
+use crate::state::{ClearingState, State};
 use primitives::clock::Instant;
 use prompts::Sound;
 use routing::Refusal;
@@ -22,7 +22,7 @@ pub(super) enum Rejection {
     /// Routing found no attempt.
     Unrouted(Refusal),
     /// The last attempt failed.
-    Failed(Box<Failed>),
+    Failed(Box<FailedAttempt>),
 }
 
 impl Rejection {
@@ -30,23 +30,23 @@ impl Rejection {
     fn send(self, core: &mut Core, env: &Env<'_>) -> State {
         match self {
             Self::Unrouted(refusal) => {
-                Clearing::refused(core, env, refusal.sip_code(), u16::from(refusal.q850()), &refusal.to_string())
+                ClearingState::refused(core, env, refusal.sip_code(), u16::from(refusal.q850()), &refusal.to_string())
             }
-            Self::Failed(failed) => Clearing::failed(core, env, &failed),
+            Self::Failed(failed) => ClearingState::failed(core, env, &failed),
         }
     }
 }
 
 /// The state of a call whose rejection is being announced.
 #[derive(Clone, Debug)]
-pub(crate) struct Announcing {
+pub(crate) struct AnnouncingState {
     /// When the announcement is over, or the wait for relay ports times out.
     pub(super) until: Instant,
     rejection: Rejection,
     sound: Sound,
 }
 
-impl Announcing {
+impl AnnouncingState {
     /// Rejects a call, after an announcement if the caller's account has one.
     pub(super) fn enter(core: &mut Core, env: &Env<'_>, rejection: Rejection) -> State {
         let Some(sound) = sound_for(core, env, &rejection) else { return rejection.send(core, env) };
@@ -65,7 +65,7 @@ impl Announcing {
         let heard = caller.flow.remote.ip();
         let ports =
             core.media.wanted(offer.media_count(), [env.locals.media_peer(heard, place(heard, Some(&offer))); 2]);
-        if core.resources.is_anchored() || ports.iter().flatten().all(Port::fits) {
+        if core.resources.is_anchored() || ports.iter().flatten().all(PortRequest::fits) {
             return state.play(core, env);
         }
         core.resources.anchor(&mut core.out, ports);
@@ -76,7 +76,7 @@ impl Announcing {
         if early_media::play(core, env, self.sound.clone(), false).is_none() {
             return self.rejection.send(core, env);
         }
-        self.until = env.now.mono + self.sound.duration() + 2 * MARGIN;
+        self.until = env.now.mono + self.sound.duration() + 2 * ANNOUNCEMENT_PADDING;
         State::Announcing(self)
     }
 

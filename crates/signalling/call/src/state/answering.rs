@@ -5,41 +5,41 @@ use crate::core::Core;
 use crate::core::event::Event;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{ack, forward, replaces};
-use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
+use crate::effect::{CheckpointKind, Direction, Effect, MediaSide, MetricEvent as Count};
 use crate::record::EndedBy;
-use crate::records::answered::Connected;
-use crate::records::charging::Ending;
+use crate::records::answered::ConnectedCall;
+use crate::records::charging::EndCause;
 use crate::rejection::SetupResult;
 use crate::setup::caller_probe::AckCheck;
 use crate::setup::direct_answer::DirectAnswer;
-use crate::setup::fork::{self, Answer};
+use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::{final_response, late_offer};
-use crate::state::join::{Entrant, join};
-use crate::state::{Clearing, State};
+use crate::state::join::{JoiningParty, join};
+use crate::state::{ClearingState, State};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::sdp::Error;
 
 /// Waiting for the caller's ACK.
 #[derive(Clone, Debug)]
-pub(crate) struct Answering {
-    pub(crate) call: Box<Connected>,
+pub(crate) struct AnsweringState {
+    pub(crate) call: Box<ConnectedCall>,
     /// The number of egress channels held when the answer was checkpointed. If it has changed by the time of the ACK, a
     /// full checkpoint is needed.
     channels: usize,
-    fallbacks: Option<Box<Fallbacks>>,
+    fallbacks: Option<Box<LateAckFallbacks>>,
 }
 
 /// What is done if the ACK is late. Few calls need either.
 #[derive(Clone, Copy, Debug, Default)]
-struct Fallbacks {
+struct LateAckFallbacks {
     doubt: Option<AckCheck>,
     direct: Option<DirectAnswer>,
 }
 
-impl Answering {
+impl AnsweringState {
     /// Joins the party that has answered. If its SDP is unusable, it gets ACK and BYE.
-    pub(super) fn enter(core: &mut Core, env: &Env<'_>, answer: &mut Answer) -> Result<State, Error> {
+    pub(super) fn enter(core: &mut Core, env: &Env<'_>, answer: &mut AnsweredAttempt) -> Result<State, Error> {
         match answer.attempt.media.take() {
             Some(media) => core.media.resume(*media),
             None => core.recall_offer(env, &answer.attempt),
@@ -64,7 +64,8 @@ impl Answering {
         core.out.push_back(Effect::Event(Count::Answered { trunk, direction: Direction::Ingress }));
         core.out.push_back(Effect::Event(Count::SetupEnded { customer, result, rejected: None }));
         let invite = late.is_none().then_some(attempt.client);
-        let mut call = Box::new(join(core, env, Entrant { side: MediaSide::B, invite, attempt: Some(attempt) }, None));
+        let mut call =
+            Box::new(join(core, env, JoiningParty { side: MediaSide::B, invite, attempt: Some(attempt) }, None));
         core.tx.answered(attempt.client);
         let has_left = replaces::has_caller_left(core);
         final_response::answer(core, env, answer.message.as_deref(), sdp, late);
@@ -86,11 +87,11 @@ impl Answering {
         if core.is_placed() {
             core.forget_invite();
             core.paths[0].leg_mut(MediaSide::A).dialog.confirm_as_uas();
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
             return Ok(State::Connected(call));
         }
         let (doubt, direct) = (AckCheck::begin(core, env, late.is_some()), DirectAnswer::begin(core, env));
-        let fallbacks = (doubt.is_some() || direct.is_some()).then(|| Box::new(Fallbacks { doubt, direct }));
+        let fallbacks = (doubt.is_some() || direct.is_some()).then(|| Box::new(LateAckFallbacks { doubt, direct }));
         Ok(State::Answering(Self { call, channels: core.resources.acquired_targets().len(), fallbacks }))
     }
 
@@ -102,8 +103,8 @@ impl Answering {
 
     #[allow(clippy::wildcard_enum_match_arm, reason = "whatever else happens, happens as in a connected call")]
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let mut none = Fallbacks::default();
-        let Fallbacks { doubt, direct } = self.fallbacks.as_deref_mut().unwrap_or(&mut none);
+        let mut none = LateAckFallbacks::default();
+        let LateAckFallbacks { doubt, direct } = self.fallbacks.as_deref_mut().unwrap_or(&mut none);
         if let (Event::Timer, Some(direct)) = (&event, direct.as_mut()) {
             direct.on_timer(core, env);
         }
@@ -127,17 +128,17 @@ impl Answering {
                     || core.media.has_recording()
                     || core.media.has_local_party()
                     || core.resources.acquired_targets().len() != self.channels;
-                let mut point = if has_changed { Point::C4 } else { Point::C3 };
+                let mut point = if has_changed { CheckpointKind::SessionChanged } else { CheckpointKind::Acknowledged };
                 if let Some(client) = late {
                     forward::late_answer(core, env, MediaSide::A, client, &message);
-                    point = Point::C4;
+                    point = CheckpointKind::SessionChanged;
                 }
                 core.out.push_back(Effect::Checkpoint(point));
                 State::Connected(self.call)
             }
             Event::Unacknowledged { side: MediaSide::A } => {
-                let ending = Ending::new(200, 102, EndedBy::Switch, "no ack");
-                Clearing::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
+                let ending = EndCause::new(200, 102, EndedBy::Switch, "no ack");
+                ClearingState::release(core, env, &self.call, None, &ending, ByeReason::Unspecified)
             }
             Event::Response { about, message }
                 if doubt.is_some_and(|doubt| doubt.is_confirmed(about.client, message.code())) =>

@@ -3,31 +3,31 @@
 use crate::capabilities;
 use crate::context::Env;
 use crate::core::caller::{self, Caller};
-use crate::core::encryption::Unfit;
+use crate::core::encryption::MediaMismatch;
 use crate::core::event::Event;
-use crate::core::trunk_rules::{self, TooLarge};
+use crate::core::trunk_rules::{self, TooLargeError};
 use crate::core::{Core, forwarded, sip_i};
 use crate::dialog::{local, session_timers};
-use crate::effect::{Direction, Effect, Event as Count, MediaSide};
+use crate::effect::{Direction, Effect, MediaSide, MetricEvent as Count};
 use crate::identity::authentication::{self, AuthOutcome};
 use crate::identity::source::Source;
 use crate::media::is_keyed;
 use crate::note::Note;
 use crate::settings::UnknownSource;
 use crate::setup::shaken;
-use crate::state::{Admitting, Clearing, PagerMessage, State};
+use crate::state::{AdmittingState, ClearingState, PagerMessage, State};
 use schema::Srtp;
 use sip::{Flow, Message, Method, Name};
 use std::sync::Arc;
 
 /// The value of the `trunk` metrics label for calls from unauthenticated sources.
-const STRANGER: &str = "unknown";
+const UNKNOWN_TRUNK_LABEL: &str = "unknown";
 
 pub(super) fn on_event(core: &mut Core, env: &Env<'_>, event: Event) -> State {
     if let Event::Invite { message, flow } = event {
         return arrive(core, env, &message, &flow);
     }
-    if let Event::Hangup { .. } = event { Clearing::silent(core, env) } else { State::Arriving }
+    if let Event::Hangup { .. } = event { ClearingState::silent(core, env) } else { State::Arriving }
 }
 
 fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) -> State {
@@ -37,9 +37,9 @@ fn arrive(core: &mut Core, env: &Env<'_>, invite: &Arc<Message>, flow: &Flow) ->
             source
         }
         AuthOutcome::Stranger if env.settings.unknown_source == UnknownSource::Silent => {
-            core.count_failure(STRANGER.into(), Direction::Ingress, 0);
+            core.count_failure(UNKNOWN_TRUNK_LABEL.into(), Direction::Ingress, 0);
             core.note(Note::TurnedAway { code: 0 });
-            return Clearing::silent(core, env);
+            return ClearingState::silent(core, env);
         }
         AuthOutcome::Stranger | AuthOutcome::Wrong => return turn_away(core, env, invite, flow, 403, None),
         AuthOutcome::Refused(code) => return turn_away(core, env, invite, flow, code, None),
@@ -64,7 +64,7 @@ pub(super) fn begin(
 ) -> State {
     core.out.push_back(Effect::Event(Count::Attempt { trunk: source.metric(), direction: Direction::Ingress }));
     let Ok(invite) = &adopt(core, env, source, server, invite, flow) else {
-        return Clearing::refused(core, env, 513, 127, "too large for the trunk's rules");
+        return ClearingState::refused(core, env, 513, 127, "too large for the trunk's rules");
     };
     if let Some(caller) = &mut core.caller {
         crate::setup::emergency::recognise_callback(env, caller, invite);
@@ -74,8 +74,8 @@ pub(super) fn begin(
         return state;
     }
     match claim {
-        Some(claim) => Admitting::check_delivery(core, env, claim),
-        None => Admitting::enter(core, env, env.now.mono),
+        Some(claim) => AdmittingState::check_delivery(core, env, claim),
+        None => AdmittingState::enter(core, env, env.now.mono),
     }
 }
 
@@ -90,7 +90,7 @@ pub(crate) fn adopt(
     server: u32,
     invite: &Arc<Message>,
     flow: &Flow,
-) -> Result<Arc<Message>, TooLarge> {
+) -> Result<Arc<Message>, TooLargeError> {
     let tag = core.tag(MediaSide::A);
     let read = sip_i::received_invite(core, env, &source, invite);
     let is_too_large = read.is_err();
@@ -99,7 +99,7 @@ pub(crate) fn adopt(
     let mut caller = Caller::of_invite(env, source, server, invite, flow, tag);
     core.setup.invite = Some(Arc::clone(invite));
     let rewritten = trunk_rules::received_invite(core, &caller, invite).map(|new| new.map(Arc::new));
-    let rewritten = if is_too_large { Err(TooLarge) } else { rewritten };
+    let rewritten = if is_too_large { Err(TooLargeError) } else { rewritten };
     let rewritten = if caller.emergency { rewritten.or(Ok(None)) } else { rewritten };
     if let Ok(Some(invite)) = &rewritten {
         caller = Caller::of_invite(env, caller.source, server, invite, flow, caller.tag);
@@ -116,28 +116,28 @@ pub(crate) fn adopt(
 /// number. Returns the next state if it was rejected.
 fn refuse_unfit(core: &mut Core, env: &Env<'_>, server: u32, invite: &Message) -> Option<State> {
     if invite.max_forwards() == Some(0) {
-        return Some(Clearing::refused(core, env, 483, 25, "too many hops"));
+        return Some(ClearingState::refused(core, env, 483, 25, "too many hops"));
     }
     if local::refuse_unknown(core, env, server, invite, &capabilities::TRANSPARENT_OPTIONS) {
-        return Some(Clearing::refused(core, env, 420, 127, "extension not supported"));
+        return Some(ClearingState::refused(core, env, 420, 127, "extension not supported"));
     }
     if let Some(why) = core.caller.as_ref().and_then(|caller| caller::unread(env, caller))
         && crate::bridge::header(core).is_none()
     {
         // The reason text shows the PBX's administrator the expected number format.
         core.refuse_with(env, server, 404, |reply| reply.add(Name::Reason, format!("Q.850;cause=28;text=\"{why}\"")));
-        return Some(Clearing::refused(core, env, 404, 28, &why.to_string()));
+        return Some(ClearingState::refused(core, env, 404, 28, &why.to_string()));
     }
     if session_timers::refuse_too_short(core, env, server, invite) {
-        return Some(Clearing::refused(core, env, 422, 127, "session interval too small"));
+        return Some(ClearingState::refused(core, env, 422, 127, "session interval too small"));
     }
     if invite.contact().is_none() {
-        return Some(Clearing::refused(core, env, 400, 127, "no contact"));
+        return Some(ClearingState::refused(core, env, 400, 127, "no contact"));
     }
     if !core.is_placed() && lacks_keys(core, env) {
-        let unfit = Unfit::BadSdp(sip::sdp::Error::NoKeys);
+        let unfit = MediaMismatch::BadSdp(sip::sdp::Error::NoKeys);
         core.setup.unfit = Some(unfit);
-        return Some(Clearing::refused(core, env, 488, 65, unfit.reason()));
+        return Some(ClearingState::refused(core, env, 488, 65, unfit.reason()));
     }
     None
 }
@@ -159,7 +159,7 @@ fn turn_away(
     digest: Option<String>,
 ) -> State {
     if digest.is_none() {
-        core.count_failure(STRANGER.into(), Direction::Ingress, code);
+        core.count_failure(UNKNOWN_TRUNK_LABEL.into(), Direction::Ingress, code);
     }
     core.note(Note::TurnedAway { code });
     let server = core.serve(env, MediaSide::A, flow, invite);
@@ -167,5 +167,5 @@ fn turn_away(
         digest.into_iter().for_each(|challenge| reply.add(Name::WwwAuthenticate, challenge));
         Core::sign(env, reply, Name::Server);
     });
-    Clearing::silent(core, env)
+    ClearingState::silent(core, env)
 }

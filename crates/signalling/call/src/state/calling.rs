@@ -1,23 +1,23 @@
 //! The caller waits while its route is dialled: handles its early dialogs, its CANCEL and the dialler's result.
 
 use crate::context::Env;
-use crate::core::attempt::{Route, Try};
-use crate::core::event::{About, Event, Incoming};
-use crate::core::transactions::Purpose;
+use crate::core::attempt::{CallAttempt, Route};
+use crate::core::event::{Event, IncomingRequest, RequestRef};
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, reliability};
 use crate::dialog::{forward, replaces};
-use crate::effect::{Effect, MediaSide, Point};
-use crate::input::Refused;
+use crate::effect::{CheckpointKind, Effect, MediaSide};
+use crate::input::ChannelRefusal;
 use crate::loops::LoopVerdict;
 use crate::note::Note;
 use crate::record::EndedBy;
-use crate::records::charging::Ending;
+use crate::records::charging::EndCause;
 use crate::setup::caller_probe::CallerProbe;
-use crate::setup::dialling::{Dialling, Progress};
+use crate::setup::dialling::{DialProgress, Dialler};
 use crate::setup::{emergency, final_response, fork, gate, preconditions};
 use crate::state::announcing::Rejection;
-use crate::state::{Announcing, Answering, Clearing, State};
-use crate::transfer::{passing, refer};
+use crate::state::{AnnouncingState, AnsweringState, ClearingState, State};
+use crate::transfer::{pass_through, refer};
 use primitives::clock::Instant;
 use schema::Referral;
 use sip::Method;
@@ -25,16 +25,16 @@ use std::sync::Arc;
 
 /// The state of a call that has been routed and is waiting for an answer.
 #[derive(Clone, Debug)]
-pub(crate) struct Calling {
-    pub(crate) dialling: Dialling,
+pub(crate) struct CallingState {
+    pub(crate) dialling: Dialler,
     /// Periodically probes whether the caller is still waiting. Only set after a takeover.
     caller_probe: Option<Box<CallerProbe>>,
     /// The callee's 2xx, while it waits for the caller's PRACK or preconditions.
     held: Option<Box<Event>>,
 }
 
-impl Calling {
-    fn new(core: &Core, env: &Env<'_>, dialling: Dialling) -> Box<Self> {
+impl CallingState {
+    fn new(core: &Core, env: &Env<'_>, dialling: Dialler) -> Box<Self> {
         Box::new(Self { dialling, caller_probe: CallerProbe::begin(core, env), held: None })
     }
 
@@ -44,7 +44,7 @@ impl Calling {
     pub(crate) fn plan(
         core: &mut Core,
         env: &Env<'_>,
-        admitted: Result<(), Refused>,
+        admitted: Result<(), ChannelRefusal>,
         since: Instant,
         hold: fn(&mut Core, &Env<'_>, Instant) -> State,
     ) -> State {
@@ -54,18 +54,18 @@ impl Calling {
         if let Err(refused) = admitted
             && !planned.as_ref().is_ok_and(|plan| plan.emergency)
         {
-            let (q850, reason) = if refused == Refused::Rate {
+            let (q850, reason) = if refused == ChannelRefusal::Rate {
                 (42, "over the rate")
-            } else if refused == Refused::NoLeader {
+            } else if refused == ChannelRefusal::NoLeader {
                 (41, "the trunk's limits cannot be asked")
             } else {
                 (34, "no channel free")
             };
-            return Clearing::refused(core, env, 503, q850, reason);
+            return ClearingState::refused(core, env, 503, q850, reason);
         }
         match planned.as_mut().ok().and_then(|plan| core.check_loop(env, plan)) {
             Some(LoopVerdict::Hold) => return hold(core, env, since),
-            Some(LoopVerdict::Reject) => return Clearing::refused(core, env, 482, 25, "loop through a vendor"),
+            Some(LoopVerdict::Reject) => return ClearingState::refused(core, env, 482, 25, "loop through a vendor"),
             Some(LoopVerdict::Avoid(_)) | None => {}
         }
         let Some(caller) = &mut core.caller else { return State::Over };
@@ -80,21 +80,21 @@ impl Calling {
                     emergency::prepare(core, env, &plan);
                 }
                 core.setup.route = Some(Box::new(Route::new(plan.attempts, since)));
-                Self::begin(core, env).unwrap_or_else(|| Clearing::refused(core, env, 404, 3, "no route"))
+                Self::begin(core, env).unwrap_or_else(|| ClearingState::refused(core, env, 404, 3, "no route"))
             }
-            Err(refusal) => Announcing::enter(core, env, Rejection::Unrouted(refusal)),
+            Err(refusal) => AnnouncingState::enter(core, env, Rejection::Unrouted(refusal)),
         }
     }
 
     /// Begins to dial the call's route; `None` if it is empty.
     pub(crate) fn begin(core: &mut Core, env: &Env<'_>) -> Option<State> {
-        let dialling = Dialling::begin(core, env)?;
+        let dialling = Dialler::begin(core, env)?;
         Some(State::Calling(Self::new(core, env, dialling)))
     }
 
     /// Resumes the attempt that was in progress on the call's previous node.
-    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, attempt: Try) -> State {
-        let (dialling, progress) = Dialling::resume(core, env, attempt);
+    pub(crate) fn resume(core: &mut Core, env: &Env<'_>, attempt: CallAttempt) -> State {
+        let (dialling, progress) = Dialler::resume(core, env, attempt);
         Self::new(core, env, dialling).follow(core, env, progress)
     }
 
@@ -106,7 +106,8 @@ impl Calling {
     /// Handles an event. The answer is held back while a reliable response with SDP has no PRACK (RFC 3262 §3), or
     /// the caller has not met its preconditions.
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
-        let is_prack = matches!(&event, Event::Request(Incoming { message, .. }) if message.method() == Method::Prack);
+        let is_prack =
+            matches!(&event, Event::Request(IncomingRequest { message, .. }) if message.method() == Method::Prack);
         if core.media.has_local_preconditions(MediaSide::A)
             && let (None, Event::Response { about, message }) = (&self.held, &event)
             && matches!(message.code(), Some(200..300))
@@ -132,7 +133,9 @@ impl Calling {
                 answer
             }
             (Some(answer), Event::Timer) => answer,
-            (Some(answer), Event::Response { about, .. }) if is_awaited || about.purpose == Purpose::FireAndForget => {
+            (Some(answer), Event::Response { about, .. })
+                if is_awaited || about.purpose == RequestPurpose::FireAndForget =>
+            {
                 answer
             }
             // Any other event, such as a CANCEL, crossed the answer.
@@ -163,30 +166,37 @@ impl Calling {
                 return self.follow(core, env, progress);
             }
             Event::Cancelled { server, .. } if withdraw(core, env, Some(server)) => {}
-            Event::Cancelled { reason, .. } => return self.give_up(core, env, &Ending::cancelled(), reason.as_deref()),
+            Event::Cancelled { reason, .. } => {
+                return self.give_up(core, env, &EndCause::cancelled(), reason.as_deref());
+            }
             Event::Hangup { reason } => {
-                return self.give_up(core, env, &Ending::new(503, 41, EndedBy::Switch, reason), None);
+                return self.give_up(core, env, &EndCause::new(503, 41, EndedBy::Switch, reason), None);
             }
             // RFC 3261 §15.1.2: a BYE in the early dialog ends the call as CANCEL would.
-            Event::Request(Incoming { server, side: MediaSide::A, message, .. }) if message.method() == Method::Bye => {
+            Event::Request(IncomingRequest { server, side: MediaSide::A, message, .. })
+                if message.method() == Method::Bye =>
+            {
                 core.refuse(env, server, 200);
                 if !withdraw(core, env, None) {
-                    return self.give_up(core, env, &Ending::new(487, 16, EndedBy::Caller, "ended early"), None);
+                    return self.give_up(core, env, &EndCause::new(487, 16, EndedBy::Caller, "ended early"), None);
                 }
             }
             Event::Request(request) => self.on_request(core, env, &request),
-            Event::Response { about: About { purpose: Purpose::StillWaits, .. }, message } => {
+            Event::Response { about: RequestRef { purpose: RequestPurpose::StillWaits, .. }, message } => {
                 let code = message.code().unwrap_or(0);
                 if self.caller_probe.as_mut().is_some_and(|caller_probe| caller_probe.has_gone(core, env, code))
                     && !withdraw(core, env, None)
                 {
-                    return self.give_up(core, env, &Ending::cancelled(), None);
+                    return self.give_up(core, env, &EndCause::cancelled(), None);
                 }
             }
-            Event::Response { about: about @ About { purpose: Purpose::Bridge { server }, .. }, message } => {
+            Event::Response {
+                about: about @ RequestRef { purpose: RequestPurpose::Bridge { server }, .. },
+                message,
+            } => {
                 forward::response(core, env, about.client, server, &message);
             }
-            Event::Lost { about: About { purpose: Purpose::Bridge { server }, .. }, .. } => {
+            Event::Lost { about: RequestRef { purpose: RequestPurpose::Bridge { server }, .. }, .. } => {
                 forward::lost(core, env, server)
             }
             _ => {}
@@ -194,20 +204,22 @@ impl Calling {
         State::Calling(self)
     }
 
-    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: Progress) -> State {
+    fn follow(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, progress: DialProgress) -> State {
         match progress {
-            Progress::Pending | Progress::Rings(_) => State::Calling(self),
-            Progress::Failed(failed) => Announcing::enter(core, env, Rejection::Failed(failed)),
-            Progress::Answered(mut answer) => Answering::enter(core, env, &mut answer).unwrap_or_else(|error| {
-                let progress = self.dialling.reject(core, env, answer, error);
-                self.follow(core, env, progress)
-            }),
+            DialProgress::Pending | DialProgress::Rings(_) => State::Calling(self),
+            DialProgress::Failed(failed) => AnnouncingState::enter(core, env, Rejection::Failed(failed)),
+            DialProgress::Answered(mut answer) => {
+                AnsweringState::enter(core, env, &mut answer).unwrap_or_else(|error| {
+                    let progress = self.dialling.reject(core, env, answer, error);
+                    self.follow(core, env, progress)
+                })
+            }
         }
     }
 
     /// Handles a request in an early dialog.
-    fn on_request(&self, core: &mut Core, env: &Env<'_>, request: &Incoming) {
-        let Incoming { server, side, ref message, .. } = *request;
+    fn on_request(&self, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) {
+        let IncomingRequest { server, side, ref message, .. } = *request;
         if self.dialling.outgoing().is_none() || replaces::has_caller_left(core) || message.method() == Method::Bye {
             fork::answer_locally(core, env, server, message);
         } else if preconditions::is_report(core, request) {
@@ -216,26 +228,26 @@ impl Calling {
             forward::request(core, env, request, None);
         } else if refer::policy(core, side) == Referral::Refuse {
             core.refuse(env, server, 603);
-        } else if refer::policy(core, side) == Referral::Follow || !passing::pass(core, env, request) {
+        } else if refer::policy(core, side) == Referral::Follow || !pass_through::pass(core, env, request) {
             // We would have to perform the transfer ourselves, which requires an answered call.
             core.refuse(env, server, 491);
         }
     }
 
     /// Ends the call. Of several attempts, the first one gets the final CDR row.
-    fn give_up(&self, core: &mut Core, env: &Env<'_>, ending: &Ending, cancel_reason: Option<&str>) -> State {
+    fn give_up(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause, cancel_reason: Option<&str>) -> State {
         self.dialling.give_up(core, env, cancel_reason);
         let mut attempts = self.dialling.attempts();
         let first = attempts.next();
         attempts.for_each(|attempt| core.fail_attempt(env, attempt, ending));
-        Clearing::ended_early(core, env, first, ending)
+        ClearingState::ended_early(core, env, first, ending)
     }
 }
 
 /// Ends the INVITE of transaction `server`, or else the caller's, while another call waits to take the caller's place.
 /// Returns whether one of the two is left, so that the callee keeps ringing.
 fn withdraw(core: &mut Core, env: &Env<'_>, server: Option<u32>) -> bool {
-    core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(Point::C1)));
+    core.out.extend(replaces::is_waiting(core).then_some(Effect::Checkpoint(CheckpointKind::Provisional)));
     let has_caller = !replaces::has_caller_left(core);
     if let Some(pending) = core.change.replacement.take_if(|pending| Some(pending.server) == server) {
         core.deferred.held = None;

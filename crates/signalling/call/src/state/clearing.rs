@@ -3,16 +3,16 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
-use crate::core::event::{Event, Incoming};
+use crate::core::attempt::CallAttempt;
+use crate::core::event::{Event, IncomingRequest};
 use crate::dialog::bye::ByeReason;
-use crate::effect::{Direction, Effect, Event as Count, MediaSide, Point};
-use crate::record::{EndedBy, Record, Row};
-use crate::records::answered::Connected;
-use crate::records::audio::Parties;
-use crate::records::charging::{self, Callee, Ending};
+use crate::effect::{CheckpointKind, Direction, Effect, MediaSide, MetricEvent as Count};
+use crate::record::{CdrOperation, CdrRow, EndedBy};
+use crate::records::answered::ConnectedCall;
+use crate::records::audio::AudioParties;
+use crate::records::charging::{self, Callee, EndCause};
 use crate::rejection::{self, SetupResult};
-use crate::setup::dialling::Failed;
+use crate::setup::dialling::FailedAttempt;
 use crate::setup::final_response;
 use crate::state::State;
 use crate::transfer::{progress, transferor};
@@ -21,21 +21,21 @@ use sip::Method;
 use std::time::Duration;
 
 /// How long a finished call keeps answering retransmissions. A peer that misses a response sends four in this time.
-const LINGER: Duration = Duration::from_secs(9);
+const LINGER_TIME: Duration = Duration::from_secs(9);
 
 /// The same once a BYE was retransmitted: all of timer J (RFC 3261 §17.2.2). For every call, it would triple the memory
 /// of ended calls.
 const LINGER_AFTER_LOSS: Duration = Duration::from_secs(32);
 
 /// The overall timeout for clearing. It is longer than any chain of transactions.
-const TIMEOUT: Duration = Duration::from_secs(150);
+const CLEARING_TIMEOUT: Duration = Duration::from_secs(150);
 
 /// The final CDR row of an answered call, and its parties.
-type FinalRow = (Box<Row>, Box<Parties>);
+type FinalRow = (Box<CdrRow>, Box<AudioParties>);
 
 /// The state of an ended call that is waiting for its last transactions and media statistics.
 #[derive(Clone, Debug)]
-pub(crate) struct Clearing {
+pub(crate) struct ClearingState {
     /// The final CDR row, held until the media statistics arrive or until `figures_until`.
     row: Option<FinalRow>,
     figures_until: Instant,
@@ -44,7 +44,7 @@ pub(crate) struct Clearing {
     bye_waits: Option<ByeReason>,
 }
 
-impl Clearing {
+impl ClearingState {
     /// Starts clearing without sending a response or writing a CDR. Used for requests that never became a call, such as
     /// challenged INVITEs and those from unknown sources.
     pub(crate) fn silent(core: &mut Core, env: &Env<'_>) -> State {
@@ -53,12 +53,17 @@ impl Clearing {
 
     /// Rejects the call before any attempt.
     pub(super) fn refused(core: &mut Core, env: &Env<'_>, code: u16, q850: u16, reason: &str) -> State {
-        Self::ended_early(core, env, None, &Ending::new(code, q850, EndedBy::Switch, reason))
+        Self::ended_early(core, env, None, &EndCause::new(code, q850, EndedBy::Switch, reason))
     }
 
     /// Ends the call before the answer, responding to the caller with the status of `ending`.
-    pub(super) fn ended_early(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending) -> State {
-        let Ending { code, q850, by, .. } = *ending;
+    pub(super) fn ended_early(
+        core: &mut Core,
+        env: &Env<'_>,
+        attempt: Option<&CallAttempt>,
+        ending: &EndCause,
+    ) -> State {
+        let EndCause { code, q850, by, .. } = *ending;
         if by == EndedBy::Caller {
             core.end.is_ended_by_party = true;
             // The caller is gone, so checkpoint the end first: no other node may continue the call.
@@ -72,8 +77,8 @@ impl Clearing {
     }
 
     /// Ends the call after its last attempt failed.
-    pub(super) fn failed(core: &mut Core, env: &Env<'_>, failed: &Failed) -> State {
-        let Failed { attempt, ending, failure, message, .. } = failed;
+    pub(super) fn failed(core: &mut Core, env: &Env<'_>, failed: &FailedAttempt) -> State {
+        let FailedAttempt { attempt, ending, failure, message, .. } = failed;
         let reject = failure.reject();
         match message {
             // The customer would take these for its own lack of credit or rights, and not try another carrier.
@@ -91,13 +96,13 @@ impl Clearing {
     pub(crate) fn release(
         core: &mut Core,
         env: &Env<'_>,
-        call: &Connected,
+        call: &ConnectedCall,
         from: Option<MediaSide>,
-        ending: &Ending,
+        ending: &EndCause,
         why: ByeReason,
     ) -> State {
         let unacknowledged = core.tx.unacknowledged(MediaSide::A).is_some();
-        let parties = Box::new(Parties::of(core, env, call));
+        let parties = Box::new(AudioParties::of(core, env, call));
         core.end.is_ended_by_party = from.is_some();
         core.cancel_reinvites(env);
         core.change.reinvite = None;
@@ -123,15 +128,21 @@ impl Clearing {
         }
         call.record_wait(core, env);
         let [other, last] = last_rows(core, env, call, from, ending);
-        core.out.extend(other.map(|row| Effect::Record(Record::Close(row))));
+        core.out.extend(other.map(|row| Effect::Record(CdrOperation::Close(row))));
         Self::enter(core, env, last.map(|row| (row, parties)), bye_waits)
     }
 
     /// Stores the end time of an answered call early, before it is certain that this node may close its CDR. Used when
     /// a party's BYE is about to be answered, and when Tandem ends the call itself.
-    pub(crate) fn note_end(core: &mut Core, env: &Env<'_>, call: &Connected, from: Option<MediaSide>, ending: &Ending) {
+    pub(crate) fn note_end(
+        core: &mut Core,
+        env: &Env<'_>,
+        call: &ConnectedCall,
+        from: Option<MediaSide>,
+        ending: &EndCause,
+    ) {
         let rows = last_rows(core, env, call, from, ending);
-        core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(Record::End(row))));
+        core.out.extend(rows.into_iter().flatten().map(|row| Effect::Record(CdrOperation::End(row))));
     }
 
     fn enter(core: &mut Core, env: &Env<'_>, row: Option<FinalRow>, bye_waits: Option<ByeReason>) -> State {
@@ -151,14 +162,14 @@ impl Clearing {
 
     /// Until when the ended call stays to answer retransmissions, if it still has transactions.
     fn linger_until(&self, core: &Core) -> Instant {
-        self.ended_at + if core.end.has_repeated_bye { LINGER_AFTER_LOSS } else { LINGER }
+        self.ended_at + if core.end.has_repeated_bye { LINGER_AFTER_LOSS } else { LINGER_TIME }
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
         let figures = self.row.is_some().then_some(self.figures_until);
         // An unfinished transaction has its own timer.
         let linger = (!core.tx.is_needed() && !core.resources.is_waiting()).then_some(self.linger_until(core));
-        figures.into_iter().chain(linger).chain([self.ended_at + TIMEOUT]).min()
+        figures.into_iter().chain(linger).chain([self.ended_at + CLEARING_TIMEOUT]).min()
     }
 
     pub(super) fn on_event(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
@@ -176,7 +187,7 @@ impl Clearing {
                 self.send_waiting_bye(core, env);
             }
             Event::Unacknowledged { side: MediaSide::A } => self.send_waiting_bye(core, env),
-            Event::Request(Incoming { server, message, .. }) => {
+            Event::Request(IncomingRequest { server, message, .. }) => {
                 let code = if message.method() == Method::Bye { 200 } else { 481 };
                 core.refuse(env, server, code);
             }
@@ -203,7 +214,7 @@ impl Clearing {
     }
 
     /// The parties of the ended call, while its media statistics are awaited.
-    pub(crate) fn parties(&self) -> Option<&Parties> {
+    pub(crate) fn parties(&self) -> Option<&AudioParties> {
         self.row.as_ref().map(|(_, parties)| &**parties)
     }
 
@@ -231,7 +242,7 @@ impl Clearing {
             core.rest();
         }
         let lingers = !core.tx.is_empty() && env.now.mono < self.linger_until(core);
-        if (waits || lingers) && env.now.mono < self.ended_at + TIMEOUT {
+        if (waits || lingers) && env.now.mono < self.ended_at + CLEARING_TIMEOUT {
             return State::Clearing(self);
         }
         debug_assert!(core.resources.is_balanced(), "a call that is over holds nothing");
@@ -244,10 +255,10 @@ impl Clearing {
 fn last_rows(
     core: &Core,
     env: &Env<'_>,
-    call: &Connected,
+    call: &ConnectedCall,
     from: Option<MediaSide>,
-    ending: &Ending,
-) -> [Option<Box<Row>>; 2] {
+    ending: &EndCause,
+) -> [Option<Box<CdrRow>>; 2] {
     let row = |side: MediaSide, callee: &Callee, is_final| {
         // Each row describes a called leg, so the party on the other side counts as its caller.
         let by = match from {
@@ -255,7 +266,7 @@ fn last_rows(
             Some(_) => EndedBy::Caller,
             None => ending.by,
         };
-        let (caller, ending) = (core.caller.as_ref()?, Ending { by, ..ending.clone() });
+        let (caller, ending) = (core.caller.as_ref()?, EndCause { by, ..ending.clone() });
         Some(Box::new(charging::row(core, &call.end_of(side, env), caller, callee, &ending, is_final)))
     };
     let other = call.other.as_deref().and_then(|other| row(call.side.other(), other, false));
@@ -264,7 +275,7 @@ fn last_rows(
 
 /// Ends an unanswered call and writes its final CDR at once, without media statistics. `notified` is the status sent to the
 /// caller.
-fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Ending, notified: u16) {
+fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&CallAttempt>, ending: &EndCause, notified: u16) {
     crate::setup::adoption::end_remaining(core, env);
     let callee = attempt.map(Callee::of).unwrap_or_default().unanswered(core, env, attempt);
     if let Some(attempt) = attempt {
@@ -285,7 +296,7 @@ fn conclude(core: &mut Core, env: &Env<'_>, attempt: Option<&Try>, ending: &Endi
     }
 }
 
-fn write_final(core: &mut Core, row: Box<Row>) {
-    core.out.push_back(Effect::Checkpoint(Point::C6));
-    core.out.push_back(Effect::Record(Record::Close(row)));
+fn write_final(core: &mut Core, row: Box<CdrRow>) {
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::Ended));
+    core.out.push_back(Effect::Record(CdrOperation::Close(row)));
 }

@@ -2,18 +2,18 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::{About, Event, Incoming};
-use crate::core::transactions::Purpose;
+use crate::core::event::{Event, IncomingRequest, RequestRef};
+use crate::core::transactions::RequestPurpose;
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, replaces, session_timers};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::record::{ENDED_WHILE_DOWN, EndedBy};
-use crate::records::answered::Connected;
-use crate::records::charging::{Callee, Ending};
+use crate::records::answered::ConnectedCall;
+use crate::records::charging::{Callee, EndCause};
 use crate::setup::caller_probe;
-use crate::state::join::{Entrant, join};
-use crate::state::{Clearing, State, Transferring};
-use crate::transfer::{passing, refer, refused, reinvite, transferor};
+use crate::state::join::{JoiningParty, join};
+use crate::state::{ClearingState, State, TransferringState};
+use crate::transfer::{pass_through, refer, refused, reinvite, transferor};
 use primitives::clock::Instant;
 use schema::Referral;
 use sip::{Message, Method};
@@ -21,15 +21,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long after the answer an RTP timeout is ignored, because it may stem from silence during ringing.
-const RANG: Duration = Duration::from_secs(10);
+const RTP_TIMEOUT_GRACE: Duration = Duration::from_secs(10);
 /// How much longer than usual a BYE is retransmitted to a party that a partition may have cut off.
 const PARTITION_BYE_EXTENSION: Duration = Duration::from_secs(90);
 
-impl Connected {
+impl ConnectedCall {
     /// Whether the call was answered so recently that an RTP timeout may stem from the ringing phase and should be
     /// ignored. The relay reports the timeout again if it persists.
     pub(super) fn has_just_begun(&self, env: &Env<'_>) -> bool {
-        env.now.mono.since(self.answered) < RANG
+        env.now.mono.since(self.answered) < RTP_TIMEOUT_GRACE
     }
 
     pub(super) fn poll_timeout(&self, core: &Core) -> Option<Instant> {
@@ -56,7 +56,7 @@ impl Connected {
                 }
                 // A checkpoint has our 2xx to a party that sent Replaces until its ACK.
                 let has_changed = late.is_some() || core.paths[0].leg(side).guest.is_some();
-                core.out.extend(has_changed.then_some(Effect::Checkpoint(Point::C4)));
+                core.out.extend(has_changed.then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
                 State::Connected(self)
             }
             Event::Unacknowledged { .. } => self.end(core, env, 102, "no ack"),
@@ -94,20 +94,20 @@ impl Connected {
         mut self: Box<Self>,
         core: &mut Core,
         env: &Env<'_>,
-        about: About,
+        about: RequestRef,
         response: Option<&Message>,
     ) -> State {
         let code = response.map_or(408, |response| response.code().unwrap_or(0));
         match (about.purpose, response) {
-            (Purpose::Bridge { server }, None) => forward::lost(core, env, server),
-            (Purpose::Bridge { server }, Some(response)) => {
+            (RequestPurpose::Bridge { server }, None) => forward::lost(core, env, server),
+            (RequestPurpose::Bridge { server }, Some(response)) => {
                 forward::response(core, env, about.client, server, response);
                 // The other leg no longer knows the session, whatever response was forwarded.
                 if code == 481 && matches!(response.method(), Method::Invite | Method::Update) {
                     return self.end(core, env, 102, "dialog gone");
                 }
             }
-            (Purpose::Refresh(side), _) => match (code, response) {
+            (RequestPurpose::Refresh(side), _) => match (code, response) {
                 (0..200, _) => {}
                 (200..300, Some(response)) => reinvite::on_refreshed(core, env, side, about.client, response),
                 // RFC 4028 §10 would end the call at once, but a single response may have been lost.
@@ -116,19 +116,19 @@ impl Connected {
                 (481, _) => return self.end(core, env, 102, "dialog gone"),
                 (_, Some(response)) => session_timers::refused(core, env, side, response),
             },
-            (Purpose::AfterTransfer(side), Some(response)) => {
+            (RequestPurpose::AfterTransfer(side), Some(response)) => {
                 if let Err(reason) = reinvite::on_response(core, env, side, about.client, response) {
                     return self.end(core, env, 88, reason);
                 }
             }
-            (Purpose::AfterTransfer(_), None) if !reinvite::on_lost(core) => {
+            (RequestPurpose::AfterTransfer(_), None) if !reinvite::on_lost(core) => {
                 return self.end(core, env, 102, "party does not answer");
             }
-            (Purpose::Notify, _) => transferor::end(core, env),
-            (Purpose::AfterTakeover(_) | Purpose::MediaRestart, Some(response)) => {
+            (RequestPurpose::Notify, _) => transferor::end(core, env),
+            (RequestPurpose::AfterTakeover(_) | RequestPurpose::MediaRestart, Some(response)) => {
                 core.meet_stray(env, about.client, response)
             }
-            (Purpose::StillWaits, _)
+            (RequestPurpose::StillWaits, _)
                 if let Some(side) = self.audio_watch().and_then(|it| it.probed_side(about.client)) =>
             {
                 if code == 481 && core.media.company().next().is_none() {
@@ -137,7 +137,7 @@ impl Connected {
                 self.audio_watch_mut().on_response(env.now.mono, side, code);
             }
             // The probe of a silent listener. A proxy may respond for a party that is gone.
-            (Purpose::StillWaits, _) if let Some(since) = core.media.last_sign().filter(|_| code >= 200) => {
+            (RequestPurpose::StillWaits, _) if let Some(since) = core.media.last_sign().filter(|_| code >= 200) => {
                 if matches!(code, 404 | 408 | 410 | 480 | 481 | 502..=504) {
                     return self.ended_at(since).end(core, env, 102, "no media");
                 }
@@ -148,8 +148,8 @@ impl Connected {
         State::Connected(self)
     }
 
-    fn on_request(self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
-        let Incoming { server, side, ref message, .. } = *request;
+    fn on_request(self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> State {
+        let IncomingRequest { server, side, ref message, .. } = *request;
         let method = message.method();
         match (method, refer::policy(core, side)) {
             (Method::Bye, _) => return self.on_bye(core, env, request),
@@ -167,15 +167,15 @@ impl Connected {
             // Allow one transfer at a time.
             (Method::Refer, _) if core.change.transfer.is_some() => core.refuse(env, server, 491),
             (Method::Refer, Referral::Pass)
-                if !replaces::names_dialog(message) && passing::pass(core, env, request) => {}
-            (Method::Refer, _) => return Transferring::refer(self, core, env, request),
+                if !replaces::names_dialog(message) && pass_through::pass(core, env, request) => {}
+            (Method::Refer, _) => return TransferringState::refer(self, core, env, request),
             _ => forward::request(core, env, request, None),
         }
         State::Connected(self)
     }
 
-    fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
-        let Incoming { server, side, ref message, .. } = *request;
+    fn on_bye(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> State {
+        let IncomingRequest { server, side, ref message, .. } = *request;
         if crate::bridge::continue_without(core, &mut self, side) {
             core.refuse(env, server, 200);
             core.depart(env, side);
@@ -184,11 +184,11 @@ impl Connected {
         }
         let reason = if core.is_linked(side) && self.misses_linked_party(env) { ENDED_WHILE_DOWN } else { "bye" };
         // `release` determines `ended_by` for each row.
-        let ending = Ending::new(200, message.q850().unwrap_or(16), EndedBy::Switch, reason);
+        let ending = EndCause::new(200, message.q850().unwrap_or(16), EndedBy::Switch, reason);
         // Record the end before the 200, so that charging stops even if this node fails.
-        Clearing::note_end(core, env, &self, Some(side), &ending);
+        ClearingState::note_end(core, env, &self, Some(side), &ending);
         core.refuse(env, server, 200);
-        Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Passed(Arc::clone(message)))
+        ClearingState::release(core, env, &self, Some(side), &ending, ByeReason::Passed(Arc::clone(message)))
     }
 
     /// The status for rejecting a request from `side` while one party has hung up and its replacement is pending;
@@ -211,12 +211,12 @@ impl Connected {
         let Some(pending) = &core.change.replacement else { return State::Connected(self) };
         if pending.accepted.is_some() {
             let (party, leg) =
-                (Entrant { side: pending.side, invite: Some(pending.server), attempt: None }, pending.leg.clone());
+                (JoiningParty { side: pending.side, invite: Some(pending.server), attempt: None }, pending.leg.clone());
             *self = join(core, env, party, Some((&self, leg)));
         } else if replaces::pending_invite(core).is_none() {
             pending.former.iter().for_each(|former| core.media.revert(pending.side, former));
             core.change.replacement = None;
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
             return self.unless_left(core, env);
         }
         State::Connected(self)
@@ -226,8 +226,8 @@ impl Connected {
     pub(super) fn unless_left(self: Box<Self>, core: &mut Core, env: &Env<'_>) -> State {
         match self.left.filter(|(side, _)| !core.is_leaving(*side)) {
             Some((side, _)) => {
-                let ending = Ending::new(200, 16, EndedBy::Switch, "bye");
-                Clearing::release(core, env, &self, Some(side), &ending, ByeReason::Unspecified)
+                let ending = EndCause::new(200, 16, EndedBy::Switch, "bye");
+                ClearingState::release(core, env, &self, Some(side), &ending, ByeReason::Unspecified)
             }
             None => State::Connected(self),
         }
@@ -250,25 +250,25 @@ impl Connected {
 
     /// Ends the call from the switch. Both legs get a BYE, because a party that seems gone may still be there.
     pub(crate) fn end(self: Box<Self>, core: &mut Core, env: &Env<'_>, q850: u16, reason: &str) -> State {
-        let ending = Ending::new(200, q850, EndedBy::Switch, reason);
+        let ending = EndCause::new(200, q850, EndedBy::Switch, reason);
         // A node without a lease holds back the BYEs and all later effects, and may drop the call without them.
-        Clearing::note_end(core, env, &self, None, &ending);
+        ClearingState::note_end(core, env, &self, None, &ending);
         self.release(core, env, &ending, ByeReason::cause(q850))
     }
 
     /// Ends the call on the switch's initiative, for example at an operator's request. The BYEs carry `reason` as text,
     /// because neither party caused the end.
     fn cut_off(self: Box<Self>, core: &mut Core, env: &Env<'_>, reason: &str) -> State {
-        let ending = Ending::new(200, 16, EndedBy::Switch, reason);
+        let ending = EndCause::new(200, 16, EndedBy::Switch, reason);
         let why = ByeReason::Ours(format!("Q.850;cause=16;text=\"{reason}\"").into());
         if !core.end.has_run_dry {
-            Clearing::note_end(core, env, &self, None, &ending);
+            ClearingState::note_end(core, env, &self, None, &ending);
         }
         self.release(core, env, &ending, why)
     }
 
-    fn release(&self, core: &mut Core, env: &Env<'_>, ending: &Ending, why: ByeReason) -> State {
-        let state = Clearing::release(core, env, self, None, ending, why);
+    fn release(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause, why: ByeReason) -> State {
+        let state = ClearingState::release(core, env, self, None, ending, why);
         if self.audio_watch().is_some_and(|watch| watch.is_interrupted) {
             core.tx
                 .clients

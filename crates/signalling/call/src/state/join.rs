@@ -2,30 +2,35 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::leg::Leg;
 use crate::core::pending::{PortCheck, Transferor};
 use crate::dialog::bye::ByeReason;
 use crate::dialog::{forward, local};
-use crate::effect::{Effect, MediaSide, Point};
-use crate::records::answered::Connected;
+use crate::effect::{CheckpointKind, Effect, MediaSide};
+use crate::records::answered::ConnectedCall;
 use crate::records::audio;
 use crate::steps;
 use crate::transfer::progress;
 
 /// A party whose SDP the call's media has accepted.
-pub(super) struct Entrant<'a> {
+pub(super) struct JoiningParty<'a> {
     pub(super) side: MediaSide,
     /// The transaction of the INVITE to or from it; `None` while that must wait for the caller's SDP answer.
     pub(super) invite: Option<u32>,
     /// The attempt that it has answered. Without one it continues the CDR rows of the party that it replaces.
-    pub(super) attempt: Option<&'a Try>,
+    pub(super) attempt: Option<&'a CallAttempt>,
 }
 
 /// Puts `party` into the call, and returns the call's new CDR state. Unless this is the first answer, `into` is the
 /// call so far, with the leg that replaces one of its own.
-pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Option<(&Connected, Leg)>) -> Connected {
-    let Entrant { side, invite, attempt } = party;
+pub(super) fn join(
+    core: &mut Core,
+    env: &Env<'_>,
+    party: JoiningParty<'_>,
+    into: Option<(&ConnectedCall, Leg)>,
+) -> ConnectedCall {
+    let JoiningParty { side, invite, attempt } = party;
     let replacement = core.change.replacement.take_if(|pending| Some(pending.server) == invite);
     let (recording, accepted) = replacement.map_or((None, None), |pending| (pending.recording, pending.accepted));
     let (former, leg) = into.unzip();
@@ -38,10 +43,10 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Opt
         replace(core, env, former, side, leg);
         core.media.admit(&mut core.out, side, recording);
         // Checkpoint, so that after a takeover the parties match the CDR rows.
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
-    let call = attempt.map(|attempt| Connected::open(core, env, attempt, former)).or_else(|| former.cloned());
-    core.out.extend(sends_answer.then_some(Effect::Checkpoint(Point::C2)));
+    let call = attempt.map(|attempt| ConnectedCall::open(core, env, attempt, former)).or_else(|| former.cloned());
+    core.out.extend(sends_answer.then_some(Effect::Checkpoint(CheckpointKind::Answered)));
     core.setup.route = None;
     if env.locals.routes.is_some() {
         let checks_both = core.setup.invite.as_ref().is_some_and(|invite| !invite.has_sdp());
@@ -64,11 +69,11 @@ pub(super) fn join(core: &mut Core, env: &Env<'_>, party: Entrant<'_>, into: Opt
         Some(it) => local::respond(core, env, &it.request, it.passed.as_ref(), it.sdp, it.late),
         None => invite.into_iter().for_each(|invite| forward::confirm(core, env, invite, b"")),
     }
-    Connected { left: None, early_end: None, ..call.expect("a call begins with an attempt") }
+    ConnectedCall { left: None, early_end: None, ..call.expect("a call begins with an attempt") }
 }
 
 /// Ends the leg on `side` in favour of `leg`. A transferor is notified first, unless it suppressed the subscription.
-fn replace(core: &mut Core, env: &Env<'_>, call: &Connected, side: MediaSide, leg: Leg) {
+fn replace(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, side: MediaSide, leg: Leg) {
     core.drop_pending(env);
     let subscription = core.change.transfer.take_if(|it| it.by == side).and_then(|transfer| transfer.subscription);
     match subscription {

@@ -6,22 +6,22 @@
 use crate::capabilities;
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{CallAttempt, Route};
 use crate::core::caller::Caller;
 use crate::core::credentials::Credentials;
 use crate::core::event::Event;
-use crate::core::large::Transports;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::large_requests::TransportHistory;
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::local;
 use crate::effect::{Effect, MediaSide};
 use crate::identity::asserted::{CallerDetails, escaped};
 use crate::identity::source::Source;
-use crate::input::{Hop, Refused};
-use crate::inquiry::{Inquiry, Reply};
+use crate::input::{ChannelRefusal, Hop};
+use crate::inquiry::{Inquiry, InquiryReply};
 use crate::message::topology_hiding::TopologyHiding;
 use crate::setup::gate;
 use crate::setup::write_invite::{self, Addressing, flow_to, request_uri, write_from, write_numbers, write_to};
-use crate::state::{Clearing, State};
+use crate::state::{ClearingState, State};
 use ledger::credit::Calendar;
 use messaging::{Change, MAX_TEXT_BYTES, Outcome, Text, is_typing_indication, sms_segments};
 use primitives::clock::Instant;
@@ -32,18 +32,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// How long further gateways are tried. The sender gives up after 32 s (RFC 3261 §17.1.2.2).
-const FAILOVER: Duration = Duration::from_secs(20);
+const FAILOVER_WINDOW: Duration = Duration::from_secs(20);
 /// The most SMS segments of a text to a carrier.
 const MAX_SEGMENTS: u32 = 10;
 
 /// A final response for the sender. An empty reason phrase stands for the usual one.
-type Status = (u16, &'static str);
+type FinalStatus = (u16, &'static str);
 
-const UNAVAILABLE: Status = (480, "");
+const UNAVAILABLE: FinalStatus = (480, "");
 
 /// What a MESSAGE waits for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Stage {
+enum MessageStage {
     Charging,
     Sending,
     Storing,
@@ -54,8 +54,8 @@ enum Stage {
 pub(crate) struct PagerMessage {
     message: Arc<Message>,
     sender: Box<Caller>,
-    attempt: Try,
-    stage: Stage,
+    attempt: CallAttempt,
+    stage: MessageStage,
     /// The ID of the charge for a text to a carrier.
     charge: Option<u64>,
     /// The first rejection that another gateway or a later delivery would not change.
@@ -96,7 +96,7 @@ impl PagerMessage {
         let tag = core.tag(MediaSide::A);
         let sender = Box::new(Caller::of_invite(env, source, server, message, flow, tag));
         if local::refuse_unknown(core, env, server, message, &capabilities::TRANSPARENT_OPTIONS) {
-            return Clearing::silent(core, env);
+            return ClearingState::silent(core, env);
         }
         if message.max_forwards() == Some(0) {
             return answer(core, env, &sender, (483, ""));
@@ -111,7 +111,7 @@ impl PagerMessage {
             return answer(core, env, &sender, (404, "No Route For Texts"));
         };
         attempt.flags.is_emergency = is_emergency;
-        let (message, stage, until) = (message.clone(), Stage::Sending, env.now.mono);
+        let (message, stage, until) = (message.clone(), MessageStage::Sending, env.now.mono);
         let mut state = Box::new(Self { message, sender, attempt, stage, charge: None, refused: None, until });
         if is_emergency || !is_to_carrier(&state.attempt.plan) {
             state.reserve(core, env);
@@ -131,20 +131,20 @@ impl PagerMessage {
     }
 
     /// Returns the sender's response once it is known.
-    fn advance(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> Result<(), Status> {
+    fn advance(&mut self, core: &mut Core, env: &Env<'_>, event: Event) -> Result<(), FinalStatus> {
         match (event, self.stage) {
             (Event::Hangup { .. }, _) => return Err((503, "")),
-            (Event::Replied(_, reply), Stage::Charging | Stage::Storing) => {
+            (Event::Replied(_, reply), MessageStage::Charging | MessageStage::Storing) => {
                 return self.on_committed(
                     core,
                     env,
-                    if let Reply::Messaging(outcome) = *reply { outcome } else { None },
+                    if let InquiryReply::Messaging(outcome) = *reply { outcome } else { None },
                 );
             }
-            (_, Stage::Charging | Stage::Storing) if env.now.mono < self.until => return Ok(()),
-            (_, Stage::Charging | Stage::Storing) => return self.on_committed(core, env, None),
+            (_, MessageStage::Charging | MessageStage::Storing) if env.now.mono < self.until => return Ok(()),
+            (_, MessageStage::Charging | MessageStage::Storing) => return self.on_committed(core, env, None),
             (Event::EgressAcquired { result: Ok(hops), .. }, _) => self.attempt.hops = hops,
-            (Event::EgressAcquired { result: Err(Refused::Credit), .. }, _) => {
+            (Event::EgressAcquired { result: Err(ChannelRefusal::Credit), .. }, _) => {
                 return Err(status_of(Outcome::NoCredit));
             }
             (Event::Response { message, .. }, _) => match message.code().unwrap_or(0) {
@@ -161,11 +161,11 @@ impl PagerMessage {
     }
 
     /// Continues with the next gateway, the next trunk or the store.
-    fn try_next(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
+    fn try_next(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), FinalStatus> {
         // A retransmission could deliver the text a second time.
         core.tx.clients.iter_mut().filter(|client| client.is_needed()).for_each(|client| client.abandon());
         let is_refused = self.refused.is_some() && !self.attempt.flags.is_emergency;
-        if is_refused || env.now.mono.since(self.attempt.since) >= FAILOVER {
+        if is_refused || env.now.mono.since(self.attempt.since) >= FAILOVER_WINDOW {
             return Err(self.refused.map_or(UNAVAILABLE, |code| (code, "")));
         }
         let (forks, mut is_sent) = (!matches!(self.attempt.plan.target, Target::Trunk(_)), false);
@@ -189,10 +189,10 @@ impl PagerMessage {
         core.reserve(env, &self.attempt);
         write_numbers(env, &self.sender, &mut self.attempt);
         self.attempt.tag = core.tag(MediaSide::B);
-        self.enter(env, Stage::Sending);
+        self.enter(env, MessageStage::Sending);
     }
 
-    fn enter(&mut self, env: &Env<'_>, stage: Stage) {
+    fn enter(&mut self, env: &Env<'_>, stage: MessageStage) {
         (self.stage, self.until) = (stage, env.now.mono + env.settings.max_wait);
     }
 
@@ -200,7 +200,7 @@ impl PagerMessage {
         self.message.get(Name::ContentType).unwrap_or("text/plain")
     }
 
-    fn request_charge(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
+    fn request_charge(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), FinalStatus> {
         let account = env.view.account(&self.sender.source.account()).filter(|it| it.message_price.is_some());
         let (account, body) = (account.ok_or(status_of(Outcome::Unpriced))?, self.message.body());
         let kind = self.content_type().split(';').next().unwrap_or_default().trim().to_ascii_lowercase();
@@ -219,11 +219,11 @@ impl PagerMessage {
         let (id, day) = (core.rng.next(), Calendar::of(account.timezone.as_deref()).day(env.now.wall));
         commit(core, Change::Charge { account: account.name.clone(), id, day, segments });
         self.charge = Some(id);
-        self.enter(env, Stage::Charging);
+        self.enter(env, MessageStage::Charging);
         Ok(())
     }
 
-    fn store(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), Status> {
+    fn store(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), FinalStatus> {
         let (Target::User(user), message) = (&self.attempt.plan.target, &self.message) else { return Err(UNAVAILABLE) };
         if is_typing_indication(self.content_type(), &message.body()) {
             return Err(UNAVAILABLE);
@@ -248,15 +248,15 @@ impl PagerMessage {
             return Err(status_of(Outcome::TooLarge));
         }
         commit(core, Change::Store(Box::new(text)));
-        self.enter(env, Stage::Storing);
+        self.enter(env, MessageStage::Storing);
         Ok(())
     }
 
-    fn on_committed(&mut self, core: &mut Core, env: &Env<'_>, outcome: Option<Outcome>) -> Result<(), Status> {
-        let outcome = outcome.ok_or(if self.stage == Stage::Charging { (503, "") } else { UNAVAILABLE })?;
-        if (outcome, self.stage) != (Outcome::Done, Stage::Charging) {
+    fn on_committed(&mut self, core: &mut Core, env: &Env<'_>, outcome: Option<Outcome>) -> Result<(), FinalStatus> {
+        let outcome = outcome.ok_or(if self.stage == MessageStage::Charging { (503, "") } else { UNAVAILABLE })?;
+        if (outcome, self.stage) != (Outcome::Done, MessageStage::Charging) {
             self.charge = None;
-            let is_congested = (outcome, self.stage) == (Outcome::Full, Stage::Charging);
+            let is_congested = (outcome, self.stage) == (Outcome::Full, MessageStage::Charging);
             return Err(if is_congested { (503, "Too Many Pending Texts") } else { status_of(outcome) });
         }
         self.reserve(core, env);
@@ -280,10 +280,10 @@ impl PagerMessage {
         TopologyHiding::of_setup(env, &self.sender, &self.message, &to.host, &callee).copy(&mut builder, &self.message);
         Core::sign(env, &mut builder, Name::UserAgent);
         let bytes = builder.finish_with(self.content_type(), &self.message.body());
-        let mut client = Client::new(env, number, Method::Message, MediaSide::B, flow, bytes.clone());
+        let mut client = ClientTransaction::new(env, number, Method::Message, MediaSide::B, flow, bytes.clone());
         let trunk = callee.origin().trunk().filter(|_| hop.flow.is_none());
-        client.transports = Transports::new(env, trunk, &flow, &bytes, false);
-        client.purpose = Purpose::Setup;
+        client.transports = TransportHistory::new(env, trunk, &flow, &bytes, false);
+        client.purpose = RequestPurpose::Setup;
         client.credentials = Credentials::of(callee.trunk());
         core.begin(client, bytes);
         Some(())
@@ -295,7 +295,7 @@ fn commit(core: &mut Core, change: Change) {
     core.out.push_back(Effect::Inquire { id, inquiry: Box::new(Inquiry::Messaging(change)) });
 }
 
-const fn status_of(outcome: Outcome) -> Status {
+const fn status_of(outcome: Outcome) -> FinalStatus {
     match outcome {
         Outcome::Done => (202, "Accepted"),
         Outcome::NotFound => (404, ""),
@@ -308,7 +308,7 @@ const fn status_of(outcome: Outcome) -> Status {
 }
 
 /// Sends the final response to the sender of the MESSAGE. After that, only retransmissions are answered.
-fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, (code, phrase): Status) -> State {
+fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, (code, phrase): FinalStatus) -> State {
     if let Some(mut reply) = core.reply_as(sender.server, code, phrase.as_bytes(), "") {
         Core::sign(env, &mut reply, Name::Server);
         if code == 415 {
@@ -316,5 +316,5 @@ fn answer(core: &mut Core, env: &Env<'_>, sender: &Caller, (code, phrase): Statu
         }
         core.respond(env, sender.server, code, reply.finish());
     }
-    Clearing::silent(core, env)
+    ClearingState::silent(core, env)
 }

@@ -3,13 +3,13 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::effect::{Effect, Point};
+use crate::effect::{CheckpointKind, Effect};
 use crate::identity::asserted::escaped;
 use crate::identity::source::Source;
 use crate::input::{LOCAL_FLOW, LOCAL_HOST};
 use crate::media::local_sdp;
-use crate::note::{By, Note};
-use crate::state::{Clearing, State, arriving};
+use crate::note::{IdentificationMethod, Note};
+use crate::state::{ClearingState, State, arriving};
 use crate::steps::action;
 use proto::PlaceCallRequest;
 use sip::via::MAGIC_COOKIE;
@@ -22,10 +22,10 @@ pub(crate) fn place(core: &mut Core, env: &Env<'_>, request: PlaceCallRequest) -
     let invite = invite(core, env, &source, &request);
     let actions = core.actions.get_or_insert_default();
     let are_queued = request.actions.into_iter().all(|action| actions.add(action));
-    let Some(invite) = invite.filter(|_| are_queued) else { return Clearing::silent(core, env) };
-    core.note(Note::Recognised { from: source.party(), by: By::Api });
+    let Some(invite) = invite.filter(|_| are_queued) else { return ClearingState::silent(core, env) };
+    core.note(Note::Recognised { from: source.party(), by: IdentificationMethod::Api });
     // No caller would retransmit its request to another node.
-    core.out.push_back(Effect::Checkpoint(Point::C1));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
     arriving::begin(core, env, source, 0, &Arc::new(invite), &LOCAL_FLOW)
 }
 

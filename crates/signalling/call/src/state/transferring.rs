@@ -3,25 +3,25 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
-use crate::core::event::{Event, Incoming};
+use crate::core::attempt::CallAttempt;
+use crate::core::event::{Event, IncomingRequest};
 use crate::core::leg::Leg;
 use crate::core::pending::OfferedCodecs;
 use crate::core::pending::{Subscription, Transfer, TransferReinvite};
 use crate::dialog::{abandoned_invite, local};
-use crate::effect::Point;
-use crate::effect::{Effect, Event as Count};
+use crate::effect::CheckpointKind;
+use crate::effect::{Effect, MetricEvent as Count};
 use crate::media::Media;
 use crate::record::EndedBy;
-use crate::records::answered::Connected;
-use crate::records::charging::Ending;
-use crate::setup::dialling::{Dialling, Progress};
+use crate::records::answered::ConnectedCall;
+use crate::records::charging::EndCause;
+use crate::setup::dialling::{DialProgress, Dialler};
 use crate::state::State;
-use crate::state::join::{Entrant, join};
-use crate::steps::{self, Dialled, Outcome, Step, action};
-use crate::transfer::attended::{self, Link};
+use crate::state::join::{JoiningParty, join};
+use crate::steps::{self, DialTarget, ProgramStep, StepOutcome, action};
+use crate::transfer::attended::{self, PendingLink};
 use crate::transfer::codecs;
-use crate::transfer::onward::Onward;
+use crate::transfer::onward::OnwardTarget;
 use crate::transfer::refer;
 use crate::transfer::{blind, onward, progress, refused, reinvite};
 use bytes::Bytes;
@@ -35,8 +35,8 @@ use transcoder::Codec;
 
 /// A call whose transfer is in progress.
 #[derive(Clone, Debug)]
-pub(crate) struct Transferring {
-    pub(crate) call: Box<Connected>,
+pub(crate) struct TransferringState {
+    pub(crate) call: Box<ConnectedCall>,
     target: NewParty,
     /// When a transfer by API times out.
     until: Option<Instant>,
@@ -44,14 +44,14 @@ pub(crate) struct Transferring {
 
 #[derive(Clone, Debug)]
 enum NewParty {
-    Dialled(Box<Dialling>),
+    Dialled(Box<Dialler>),
     /// The party of the transferor's other call.
-    Linked(Link),
+    Linked(PendingLink),
 }
 
 impl NewParty {
     /// Begins the new leg of the call's transfer.
-    fn call(core: &mut Core, env: &Env<'_>, call: &Connected) -> Result<Self, Ending> {
+    fn call(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> Result<Self, EndCause> {
         let no_target = || refused::because(500, "no route");
         let by = core.change.transfer.as_ref().ok_or_else(no_target)?.by;
         core.media.received(by.other()).ok_or_else(|| refused::because(488, "incompatible media"))?;
@@ -60,33 +60,33 @@ impl NewParty {
             blind::plan(core, env, by, caller, referred_by).map_err(refused::by_gate)
         };
         let route = match steps::current(core, env, by) {
-            Some(Step::Join(refer)) => {
+            Some(ProgramStep::Join(refer)) => {
                 let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
                 return attended::link(core, env, by, &asked).map(Self::Linked).map_err(not_linked);
             }
-            Some(Step::Dial(Dialled::Referred(refer))) => {
+            Some(ProgramStep::Dial(DialTarget::Referred(refer))) => {
                 let asked = refer::read(core, env, by, &refer).map_err(refused::unreadable)?;
                 dial(core, &asked.number, asked.referred_by)?
             }
-            Some(Step::Dial(Dialled::Number(number))) => dial(core, &number, None)?,
-            Some(Step::Dial(Dialled::Destination(to))) => {
-                onward::plan(core, env, call, by, Onward::Destination(&to)).map_err(refused::by_gate)?
+            Some(ProgramStep::Dial(DialTarget::Number(number))) => dial(core, &number, None)?,
+            Some(ProgramStep::Dial(DialTarget::Destination(to))) => {
+                onward::plan(core, env, call, by, OnwardTarget::Destination(&to)).map_err(refused::by_gate)?
             }
-            Some(Step::Dial(Dialled::Agents(queue, agents))) => {
-                onward::plan(core, env, call, by, Onward::Agents(&queue, &agents)).map_err(refused::by_gate)?
+            Some(ProgramStep::Dial(DialTarget::Agents(queue, agents))) => {
+                onward::plan(core, env, call, by, OnwardTarget::Agents(&queue, &agents)).map_err(refused::by_gate)?
             }
             _ => crate::bridge::stand_in(core, env, call, by).ok_or_else(no_target)?,
         };
         core.setup.route = Some(Box::new(route));
         let is_repeated = core.change.transfer.as_ref().is_some_and(|transfer| transfer.codecs != OfferedCodecs::Known);
         core.out.extend((!is_repeated).then_some(Effect::Event(Count::Transferring)));
-        Dialling::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
+        Dialler::begin(core, env).map(Box::new).map(Self::Dialled).ok_or_else(|| refused::because(404, "no route"))
     }
 }
 
-impl Transferring {
+impl TransferringState {
     /// Handles a REFER that we follow ourselves: sends 202 and the first NOTIFY, or a rejection.
-    pub(super) fn refer(call: Box<Connected>, core: &mut Core, env: &Env<'_>, request: &Incoming) -> State {
+    pub(super) fn refer(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, request: &IncomingRequest) -> State {
         if local::refuse_unknown(core, env, request.server, &request.message, &["norefersub"]) {
             return State::Connected(call);
         }
@@ -105,7 +105,7 @@ impl Transferring {
     }
 
     /// Begins the transfer that a local party has chosen, or that a takeover has interrupted.
-    pub(crate) fn begin(call: Box<Connected>, core: &mut Core, env: &Env<'_>) -> State {
+    pub(crate) fn begin(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>) -> State {
         match NewParty::call(core, env, &call) {
             Ok(target) => {
                 let seconds = core.action().map(|(_, it)| it.ring_seconds).filter(|seconds| *seconds > 0);
@@ -117,7 +117,7 @@ impl Transferring {
     }
 
     /// The attempts that are being dialled.
-    pub(crate) fn attempts(&self) -> impl Iterator<Item = &Try> {
+    pub(crate) fn attempts(&self) -> impl Iterator<Item = &CallAttempt> {
         let dialling = if let NewParty::Dialled(dialling) = &self.target { Some(dialling) } else { None };
         dialling.into_iter().flat_map(|dialling| dialling.attempts())
     }
@@ -133,7 +133,7 @@ impl Transferring {
     pub(super) fn on_event(mut self, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         let is_due = |at: Instant| matches!(event, Event::Timer) && at <= env.now.mono;
         if self.until.take_if(|until| is_due(*until)).is_some() && self.attempts().all(|it| !it.flags.is_emergency) {
-            self.cancel(core, env, &Ending::new(480, 19, EndedBy::Switch, "no answer"));
+            self.cancel(core, env, &EndCause::new(480, 19, EndedBy::Switch, "no answer"));
             return fail(self.call, core, env, 480);
         }
         if matches!(event, Event::Timer) && action::overrides_dialling(core) {
@@ -149,12 +149,12 @@ impl Transferring {
             (NewParty::Linked(link), Event::Response { about, message }) if about.client == link.client => {
                 match message.code().unwrap_or(0) {
                     180 => {
-                        link.until = env.now.mono + env.settings.max_ring + attended::TIMEOUT;
-                        self.follow(core, env, Progress::Rings(180))
+                        link.until = env.now.mono + env.settings.max_ring + attended::REPLACES_TIMEOUT;
+                        self.follow(core, env, DialProgress::Rings(180))
                     }
                     0..200 => State::Transferring(Box::new(self)),
                     200..300 => {
-                        let party = Entrant { side: link.side, invite: Some(link.client), attempt: None };
+                        let party = JoiningParty { side: link.side, invite: Some(link.client), attempt: None };
                         let (leg, answer) = (attended::new_leg(core, env, link.client, message), message.sdp());
                         connect(core, env, &self.call, party, (leg, Some(link.media.clone()), answer), Some(message))
                             .unwrap_or_else(|_| refuse(self.call, core, env, &not_linked(488)))
@@ -170,7 +170,7 @@ impl Transferring {
                 abandoned_invite::give_up(core, env, link.client, None);
                 refuse(self.call, core, env, &not_linked(408))
             }
-            (_, Event::Request(Incoming { message, side, .. }))
+            (_, Event::Request(IncomingRequest { message, side, .. }))
                 if core.is_program_dialling()
                     && (message.to_tag().is_none()
                         || message.method() == Method::Refer && refer::policy(core, *side) != Referral::Refuse) =>
@@ -181,7 +181,7 @@ impl Transferring {
         }
     }
 
-    fn cancel(&self, core: &mut Core, env: &Env<'_>, ending: &Ending) {
+    fn cancel(&self, core: &mut Core, env: &Env<'_>, ending: &EndCause) {
         if let NewParty::Dialled(dialling) = &self.target {
             dialling.close(core, env, ending);
             dialling.give_up(core, env, None);
@@ -192,12 +192,12 @@ impl Transferring {
     }
 
     /// Cancels the dialling of a menu or queue, because its caller is changing. It dials again once the call is ready.
-    fn suspend(self, core: &mut Core, env: &Env<'_>) -> Box<Connected> {
-        self.cancel(core, env, &Ending::cancelled());
+    fn suspend(self, core: &mut Core, env: &Env<'_>) -> Box<ConnectedCall> {
+        self.cancel(core, env, &EndCause::cancelled());
         core.setup.route = None;
         core.change.transfer.take().into_iter().for_each(|transfer| progress::restore_relay(core, env, *transfer));
         reinvite::on_timer(core, env);
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         self.call
     }
 
@@ -230,7 +230,7 @@ impl Transferring {
             NewParty::Dialled(dialling) => {
                 // Write the new leg's CDR row before the final one, without reordering the SIP messages.
                 let end = core.out.split_off(before);
-                dialling.close(core, env, &Ending::cancelled());
+                dialling.close(core, env, &EndCause::cancelled());
                 core.out.extend(end);
                 dialling.give_up(core, env, None);
             }
@@ -239,24 +239,24 @@ impl Transferring {
         state
     }
 
-    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: Progress) -> State {
+    fn follow(mut self, core: &mut Core, env: &Env<'_>, progress: DialProgress) -> State {
         match (progress, &mut self.target) {
-            (Progress::Rings(code), _) => {
+            (DialProgress::Rings(code), _) => {
                 progress::report(core, env, code);
                 progress::play(core, env, self.attempts().next());
             }
-            (Progress::Answered(mut answer), NewParty::Dialled(dialling)) => {
+            (DialProgress::Answered(mut answer), NewParty::Dialled(dialling)) => {
                 let (path, side) = (core.paths.swap_remove(answer.path), answer.attempt.side());
                 let new =
                     (Some(path.leg(side).clone()), answer.attempt.media.take(), answer.sdp.clone().or(path.early));
-                let party = Entrant { side, invite: Some(answer.attempt.client), attempt: Some(&answer.attempt) };
+                let party = JoiningParty { side, invite: Some(answer.attempt.client), attempt: Some(&answer.attempt) };
                 let progress = match connect(core, env, &self.call, party, new, answer.message.as_deref()) {
                     Ok(state) => return state,
                     Err(error) => dialling.reject(core, env, answer, error),
                 };
                 return self.follow(core, env, progress);
             }
-            (Progress::Failed(failed), _) => {
+            (DialProgress::Failed(failed), _) => {
                 core.forget_paths(env);
                 core.resources.release_egress(&mut core.out, failed.attempt.number);
                 core.fail_attempt(env, &failed.attempt, &failed.ending);
@@ -267,14 +267,19 @@ impl Transferring {
                 }
                 return fail(self.call, core, env, failed.failure.reject().code);
             }
-            (Progress::Pending | Progress::Answered(_), _) => {}
+            (DialProgress::Pending | DialProgress::Answered(_), _) => {}
         }
         State::Transferring(Box::new(self))
     }
 }
 
-fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) -> Result<NewParty, Ending> {
-    let Incoming { server, side, ref message, .. } = *request;
+fn accept(
+    core: &mut Core,
+    env: &Env<'_>,
+    call: &ConnectedCall,
+    request: &IncomingRequest,
+) -> Result<NewParty, EndCause> {
+    let IncomingRequest { server, side, ref message, .. } = *request;
     let asked = refer::read(core, env, side, message).map_err(refused::unreadable)?;
     let id = message.cseq().map_or(0, |cseq| cseq.number);
     let subscription = asked.subscribes.then_some(Subscription { side, id, notified: 0 });
@@ -285,26 +290,28 @@ fn accept(core: &mut Core, env: &Env<'_>, call: &Connected, request: &Incoming) 
     Ok(target)
 }
 
-fn not_linked(code: u16) -> Ending {
+fn not_linked(code: u16) -> EndCause {
     refused::because(code, if code == 488 { "incompatible media" } else { "other call unavailable" })
 }
 
 /// Like [`fail`], for a transfer that has no attempt whose CDR row would give the reason.
-fn refuse(call: Box<Connected>, core: &mut Core, env: &Env<'_>, why: &Ending) -> State {
+fn refuse(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, why: &EndCause) -> State {
     let by = core.change.transfer.as_ref().map(|transfer| transfer.by).unwrap_or_default();
     match steps::current(core, env, by) {
-        Some(Step::Join(refer) | Step::Dial(Dialled::Referred(refer))) => {
+        Some(ProgramStep::Join(refer) | ProgramStep::Dial(DialTarget::Referred(refer))) => {
             refused::record_refer(core, env, by, &refer, why)
         }
-        Some(Step::Dial(Dialled::Number(number))) => refused::record(core, env, by, &number, why),
-        Some(Step::Dial(Dialled::Destination(to))) => refused::record_onward(core, env, (&call, by), &to, why),
+        Some(ProgramStep::Dial(DialTarget::Number(number))) => refused::record(core, env, by, &number, why),
+        Some(ProgramStep::Dial(DialTarget::Destination(to))) => {
+            refused::record_onward(core, env, (&call, by), &to, why)
+        }
         _ => {}
     }
     fail(call, core, env, why.code)
 }
 
 /// Ends a failed transfer and notifies the transferor. The call continues unless the transferor has hung up.
-fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
+fn fail(call: Box<ConnectedCall>, core: &mut Core, env: &Env<'_>, code: u16) -> State {
     core.setup.route = None;
     core.free_spare_ports();
     progress::report(core, env, code);
@@ -316,7 +323,7 @@ fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> Stat
         (transfer.refer, transfer.subscription, transfer.early) = (None, None, None);
     } else if let Some(transfer) = core.change.transfer.take().filter(|_| call.left.is_none()) {
         if !is_requested {
-            steps::finish(core, env, transfer.by, Outcome::Failed("onward leg failed"));
+            steps::finish(core, env, transfer.by, StepOutcome::Failed("onward leg failed"));
         }
         progress::restore_relay(core, env, *transfer);
     }
@@ -328,8 +335,8 @@ fn fail(call: Box<Connected>, core: &mut Core, env: &Env<'_>, code: u16) -> Stat
 fn connect(
     core: &mut Core,
     env: &Env<'_>,
-    call: &Connected,
-    party: Entrant<'_>,
+    call: &ConnectedCall,
+    party: JoiningParty<'_>,
     (leg, media, sdp): (Option<Leg>, Option<Box<Media>>, Option<Bytes>),
     response: Option<&Message>,
 ) -> Result<State, Error> {

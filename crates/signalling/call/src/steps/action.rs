@@ -1,30 +1,34 @@
 //! The actions that the API requests, as steps. An action is for one party, and takes precedence over the program of the
 //! other side. It is authorised when it starts, because an earlier action may have changed the parties.
 
-use super::{Dialled, Outcome, Step, begin};
+use super::{DialTarget, ProgramStep, StepOutcome, begin};
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::event::Event;
 use crate::core::pending::Transfer;
-use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::id::CallId;
-use crate::media::{ANY_PARTY, Member};
-use crate::records::answered::Connected;
+use crate::media::{ANY_PARTY, BridgeMember};
+use crate::records::answered::ConnectedCall;
 use crate::records::charging::Callee;
 use proto::{ActionKind, ActionState, BridgeReport, CallAction};
 use schema::Destination;
 use std::time::Duration;
 
 /// How long a placed call waits for its next action. Its client may have failed, and the call is being charged.
-const IDLE: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 /// The same after a failed action, such as the transfer that the call was placed for.
 const IDLE_AFTER_FAILURE: Duration = Duration::from_secs(5);
 /// How long another call may take to admit this one.
-const ADMISSION: Duration = Duration::from_secs(5);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Queues an action; `false` if the call has too many.
 pub(crate) fn add(core: &mut Core, action: CallAction) -> bool {
-    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() { Point::C1 } else { Point::C4 }));
+    core.out.push_back(Effect::Checkpoint(if core.setup.invite.is_some() {
+        CheckpointKind::Provisional
+    } else {
+        CheckpointKind::SessionChanged
+    }));
     core.actions.get_or_insert_default().add(action)
 }
 
@@ -37,19 +41,19 @@ pub(super) fn hand_over(core: &mut Core, side: MediaSide, to: &Destination) -> b
 }
 
 /// The step of the action that runs in place of `side`.
-pub(super) fn step(core: &Core, side: MediaSide) -> Option<Step> {
+pub(super) fn step(core: &Core, side: MediaSide) -> Option<ProgramStep> {
     let (_, action) = core.action().filter(|(own, _)| *own == side)?;
     let argument = action.argument.as_str();
     Some(match action.kind() {
-        ActionKind::Play => Step::Play(argument.into()),
+        ActionKind::Play => ProgramStep::Play(argument.into()),
         ActionKind::Collect if action.state() == ActionState::Running && !argument.is_empty() => {
-            Step::Collect(argument.into())
+            ProgramStep::Collect(argument.into())
         }
-        ActionKind::Collect => Step::Wait(Duration::from_secs(action.timeout_seconds.into())),
+        ActionKind::Collect => ProgramStep::Wait(Duration::from_secs(action.timeout_seconds.into())),
         ActionKind::Transfer if core.program(side).is_some() => {
-            Step::Dial(Dialled::Destination(destination(argument)?))
+            ProgramStep::Dial(DialTarget::Destination(destination(argument)?))
         }
-        ActionKind::Transfer => Step::Dial(Dialled::Number(dialled(argument)?.to_owned())),
+        ActionKind::Transfer => ProgramStep::Dial(DialTarget::Number(dialled(argument)?.to_owned())),
         ActionKind::Join | ActionKind::Listen | ActionKind::Hangup => return None,
     })
 }
@@ -74,12 +78,12 @@ pub(super) fn has_floor(core: &Core, side: MediaSide) -> bool {
 }
 
 /// Moves that action past a step's `outcome`.
-pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &Outcome) {
-    let has_prompted = matches!(step(core, side), Some(Step::Collect(_)));
+pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &StepOutcome) {
+    let has_prompted = matches!(step(core, side), Some(ProgramStep::Collect(_)));
     let Some(actions) = &mut core.actions else { return };
     actions.until = None;
     let Some(action) = actions.pending() else { return };
-    let continues = if let Outcome::Digit(key) = *outcome {
+    let continues = if let StepOutcome::Digit(key) = *outcome {
         action.digits.extend((key != '#').then_some(key));
         key != '#' && action.digits.len() < action.max_digits as usize
     } else {
@@ -87,7 +91,7 @@ pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &Ou
     };
     if continues {
         action.set_state(ActionState::Collecting);
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         begin(core, env, side, Ok(()));
     } else {
         end(core, Ok(()));
@@ -97,7 +101,7 @@ pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: &Ou
 
 fn end(core: &mut Core, result: Result<(), (u16, &str)>) {
     core.end_action(result);
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     core.report_actions();
 }
 
@@ -108,7 +112,7 @@ fn resume(core: &mut Core, env: &Env<'_>, side: MediaSide) {
 }
 
 /// Starts the next action of a call that is ready for a step, and ends a placed call that has nothing left to do.
-pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Option<Event> {
+pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> Option<Event> {
     core.actions.as_ref()?;
     core.report_actions();
     if core.action().is_some() {
@@ -129,7 +133,7 @@ pub(super) fn advance(core: &mut Core, env: &Env<'_>, call: &Connected) -> Optio
         return Some(Event::Timer);
     }
     let has_failed = actions.all.last().is_some_and(|last| last.state() == ActionState::Failed);
-    let wait = if has_failed { IDLE_AFTER_FAILURE } else { IDLE };
+    let wait = if has_failed { IDLE_AFTER_FAILURE } else { IDLE_TIMEOUT };
     actions.until = is_idle.then(|| actions.until.unwrap_or(env.now.mono + wait));
     let was_for_bridge = actions.all.last().is_some_and(|last| {
         matches!(last.kind(), ActionKind::Join | ActionKind::Listen) && last.state() == ActionState::Done
@@ -154,7 +158,7 @@ fn has_ready_party(core: &Core) -> bool {
 }
 
 /// Fails with the reason for the action's result.
-fn start(core: &mut Core, env: &Env<'_>, call: &Connected, action: &CallAction) -> Result<(), &'static str> {
+fn start(core: &mut Core, env: &Env<'_>, call: &ConnectedCall, action: &CallAction) -> Result<(), &'static str> {
     if (core.is_emergency() || core.has_emergency_service()) && !core.is_placed() {
         return Err("emergency call");
     }
@@ -181,14 +185,14 @@ fn start(core: &mut Core, env: &Env<'_>, call: &Connected, action: &CallAction) 
         action.is_for_caller = Some(side == MediaSide::B);
         action.set_state(ActionState::Running);
     }
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     begin(core, env, side, Ok(()));
     Ok(())
 }
 
 /// The side opposite the party that an action is for. An account acts only in place of its own party, which pays for a
 /// transfer, but it may also play to that party.
-fn acting_side(core: &Core, call: &Connected, action: &CallAction) -> Result<MediaSide, &'static str> {
+fn acting_side(core: &Core, call: &ConnectedCall, action: &CallAction) -> Result<MediaSide, &'static str> {
     let local = SIDES.into_iter().find(|side| core.paths[0].leg(*side).is_local());
     let is_own = SIDES.map(|side| action.account.as_deref() == Some(&*call.account_at(core, side)));
     let own = (is_own[0] != is_own[1]).then(|| SIDES[usize::from(is_own[1])]);
@@ -206,7 +210,7 @@ fn acting_side(core: &Core, call: &Connected, action: &CallAction) -> Result<Med
 /// Lets the switch play and take digits in place of `side`.
 fn take_floor(core: &mut Core, env: &Env<'_>, side: MediaSide) -> Result<(), &'static str> {
     if core.paths[0].leg(side).is_local() {
-        let is_free = matches!(super::current(core, env, side), Some(Step::Stream(_))) || core.is_placed();
+        let is_free = matches!(super::current(core, env, side), Some(ProgramStep::Stream(_))) || core.is_placed();
         return if is_free { Ok(()) } else { Err("party is using a service") };
     }
     if env.settings.engine_budget.is_spent() {
@@ -223,7 +227,7 @@ fn take_floor(core: &mut Core, env: &Env<'_>, side: MediaSide) -> Result<(), &'s
 fn check_transfer(
     core: &Core,
     env: &Env<'_>,
-    call: &Connected,
+    call: &ConnectedCall,
     side: MediaSide,
     action: &CallAction,
 ) -> Result<(), &'static str> {
@@ -276,7 +280,7 @@ fn await_admission(core: &mut Core, env: &Env<'_>) -> Option<Event> {
     let failure = match (other, *until) {
         (None, _) => (481, "no call to join"),
         (Some(other), None) => {
-            *until = Some(env.now.mono + ADMISSION);
+            *until = Some(env.now.mono + ADMISSION_TIMEOUT);
             core.out.push_back(Effect::Bridge(Box::new((other, request))));
             return None;
         }
@@ -294,7 +298,7 @@ pub(crate) fn on_admission(core: &mut Core, env: &Env<'_>, (from, report): &(Cal
         return false;
     }
     if report.status == 0 {
-        core.media.link_with(Member::new([core.id, *from], MediaSide::A, report.clone(), env.now.mono));
+        core.media.link_with(BridgeMember::new([core.id, *from], MediaSide::A, report.clone(), env.now.mono));
     }
     end(core, if report.status == 0 { Ok(()) } else { Err((report.status as u16, report.reason.as_str())) });
     true

@@ -3,7 +3,7 @@
 //! The menu's row is read from the tables at each step, so the call keeps only its position. The position within a prompt
 //! is the player's.
 
-use super::{Outcome, Step};
+use super::{ProgramStep, StepOutcome};
 use crate::context::Env;
 use crate::core::program::{Position, Program};
 use crate::stored::MenuPhase as Phase;
@@ -29,24 +29,25 @@ pub(super) fn count(program: &mut Program) -> Result<(), &'static str> {
 }
 
 /// The step at a position. What has been deleted from the tables is over at once.
-pub(super) fn step(env: &Env<'_>, at: &Position) -> Option<Step> {
-    let Some(menu) = env.view.tables().menus().get(&*at.menu) else { return Some(Step::Wait(Duration::ZERO)) };
-    let play = if at.errors > menu.retries || menu.options.is_empty() { Step::Play } else { Step::Collect };
+pub(super) fn step(env: &Env<'_>, at: &Position) -> Option<ProgramStep> {
+    let Some(menu) = env.view.tables().menus().get(&*at.menu) else { return Some(ProgramStep::Wait(Duration::ZERO)) };
+    let play =
+        if at.errors > menu.retries || menu.options.is_empty() { ProgramStep::Play } else { ProgramStep::Collect };
     match at.phase() {
         Phase::Prompt => Some(play(menu.prompt.clone())),
-        Phase::InvalidPrompt => Some(menu.invalid_prompt.clone().map_or(Step::Wait(Duration::ZERO), play)),
-        Phase::Waiting => Some(Step::Wait(Duration::from_secs(menu.timeout_seconds.into()))),
+        Phase::InvalidPrompt => Some(menu.invalid_prompt.clone().map_or(ProgramStep::Wait(Duration::ZERO), play)),
+        Phase::Waiting => Some(ProgramStep::Wait(Duration::from_secs(menu.timeout_seconds.into()))),
         Phase::Chosen | Phase::Failed => None,
     }
 }
 
 /// Moves to the position that follows a step's `outcome`. Fails with the reason for ending the call.
-pub(super) fn next(env: &Env<'_>, program: &mut Program, outcome: Outcome) -> Result<(), &'static str> {
-    let reason = if let Outcome::Failed(reason) = outcome { reason } else { NO_CHOICE };
+pub(super) fn next(env: &Env<'_>, program: &mut Program, outcome: StepOutcome) -> Result<(), &'static str> {
+    let reason = if let StepOutcome::Failed(reason) = outcome { reason } else { NO_CHOICE };
     let (menus, at) = (env.view.tables().menus(), program.menu.as_mut().ok_or(reason)?);
     let menu = menus.get(&*at.menu).ok_or(reason)?;
     let (phase, chosen) = match (outcome, at.phase()) {
-        (Outcome::Digit(key), _) => {
+        (StepOutcome::Digit(key), _) => {
             at.digits.push(key);
             let is_longer = |digits: &str| digits.len() > at.digits.len() && digits.starts_with(&at.digits);
             if menu.options.iter().any(|it| is_longer(&it.digits)) { (Phase::Waiting, None) } else { end_try(at, menu) }

@@ -2,15 +2,15 @@
 //!
 //! Whatever depends on other callers is decided by the `coordinator` crate, to which the call reports its position.
 
-use super::{Dialled, Outcome, Step, begin, menu};
+use super::{DialTarget, ProgramStep, StepOutcome, begin, menu};
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::party::Party;
-use crate::core::visit::Visit;
-use crate::effect::{Effect, MediaSide, Point, SIDES};
+use crate::core::visit::VenueVisit;
+use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
 use crate::record::{QUEUE_FULL, QUEUE_TIMEOUT};
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use crate::records::charging::Callee;
 use crate::stored::{StoredVisit, VisitPhase as Phase};
 use crate::transfer::onward;
@@ -22,24 +22,24 @@ use std::time::Duration;
 
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 /// How long a caller waits to be admitted to a room. It covers a change of coordinator.
-const ADMISSION: Duration = Duration::from_secs(15);
+const ADMISSION_TIMEOUT: Duration = Duration::from_secs(15);
 /// The silence that ends a PIN like `#`.
 const DIGIT_TIMEOUT: Duration = Duration::from_secs(6);
 const PIN_TRIES: u32 = 3;
-const DELETED: &str = "queue or room deleted";
+const VENUE_DELETED: &str = "queue or room deleted";
 
 /// A change of position, or the reason for ending the call.
-type Moved = Result<(), &'static str>;
+type TransitionResult = Result<(), &'static str>;
 
 fn queue<'v>(env: &Env<'v>, at: &StoredVisit) -> Option<&'v Arc<Queue>> {
-    env.view.tables().queues().get(at.venue.strip_prefix(Trunk::QUEUE)?)
+    env.view.tables().queues().get(at.venue.strip_prefix(Trunk::QUEUE_PREFIX)?)
 }
 
 fn room<'v>(env: &Env<'v>, at: &StoredVisit) -> Option<&'v Arc<Room>> {
-    env.view.tables().rooms().get(at.venue.strip_prefix(Trunk::ROOM)?)
+    env.view.tables().rooms().get(at.venue.strip_prefix(Trunk::ROOM_PREFIX)?)
 }
 
-fn visit_mut(core: &mut Core, side: MediaSide) -> Option<&mut Visit> {
+fn visit_mut(core: &mut Core, side: MediaSide) -> Option<&mut VenueVisit> {
     core.program_mut(side)?.visit.as_deref_mut()
 }
 
@@ -48,7 +48,7 @@ pub(super) fn music(queue: Option<&Arc<Queue>>) -> Name {
 }
 
 /// Starts the visit to the `venue` that has answered `attempt`.
-pub(super) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try, venue: &str) {
+pub(super) fn start(core: &mut Core, env: &Env<'_>, attempt: &CallAttempt, venue: &str) {
     let (side, mut program) = (attempt.side(), onward::program(core, env, attempt));
     let mut at = StoredVisit { venue: venue.to_owned(), ..StoredVisit::default() };
     if room(env, &at).is_some_and(|room| room.pin.is_some()) {
@@ -57,48 +57,50 @@ pub(super) fn start(core: &mut Core, env: &Env<'_>, attempt: &Try, venue: &str) 
     let entered = match &mut program {
         // Nobody could hang such a call up, and a room would hear itself.
         _ if visit_mut(core, side.other()).is_some() => Err("no caller left"),
-        Some(program) => menu::count(program).map(|()| program.visit = Some(Visit::new(at))),
-        None => Err(DELETED),
+        Some(program) => menu::count(program).map(|()| program.visit = Some(VenueVisit::new(at))),
+        None => Err(VENUE_DELETED),
     };
     core.set_program(side, program);
     begin(core, env, side, entered);
 }
 
 /// The step at a position.
-pub(super) fn step(env: &Env<'_>, at: &StoredVisit) -> Step {
+pub(super) fn step(env: &Env<'_>, at: &StoredVisit) -> ProgramStep {
     match (queue(env, at), at.phase()) {
-        (Some(queue), _) if !at.agents.is_empty() => Step::Dial(Dialled::Agents(Arc::clone(queue), at.agents.clone())),
-        (queue @ Some(_), _) | (queue, Phase::Waiting) => Step::Hold(music(queue)),
-        (None, Phase::Arriving) => Step::Wait(ADMISSION),
-        (None, Phase::Mixed) => Step::Mix,
-        (None, Phase::PinPrompt) if at.has_wrong_pin => Step::Collect("say:wrong-pin room-pin".into()),
-        (None, Phase::PinPrompt) => Step::Collect("say:room-pin".into()),
-        (None, Phase::PinDigits) => Step::Wait(DIGIT_TIMEOUT),
-        (None, Phase::Full | Phase::Locked) => Step::Play("say:room-unavailable".into()),
-        (None, Phase::WrongPin) => Step::Play("say:wrong-pin goodbye".into()),
+        (Some(queue), _) if !at.agents.is_empty() => {
+            ProgramStep::Dial(DialTarget::Agents(Arc::clone(queue), at.agents.clone()))
+        }
+        (queue @ Some(_), _) | (queue, Phase::Waiting) => ProgramStep::Hold(music(queue)),
+        (None, Phase::Arriving) => ProgramStep::Wait(ADMISSION_TIMEOUT),
+        (None, Phase::Mixed) => ProgramStep::Mix,
+        (None, Phase::PinPrompt) if at.has_wrong_pin => ProgramStep::Collect("say:wrong-pin room-pin".into()),
+        (None, Phase::PinPrompt) => ProgramStep::Collect("say:room-pin".into()),
+        (None, Phase::PinDigits) => ProgramStep::Wait(DIGIT_TIMEOUT),
+        (None, Phase::Full | Phase::Locked) => ProgramStep::Play("say:room-unavailable".into()),
+        (None, Phase::WrongPin) => ProgramStep::Play("say:wrong-pin goodbye".into()),
     }
 }
 
 /// Moves to the position that follows a step's `outcome`.
-pub(super) fn next(env: &Env<'_>, visit: &mut Visit, outcome: Outcome) -> Moved {
+pub(super) fn next(env: &Env<'_>, visit: &mut VenueVisit, outcome: StepOutcome) -> TransitionResult {
     let at = &mut visit.at;
     match (at.phase(), outcome) {
-        (Phase::PinPrompt | Phase::PinDigits, Outcome::Digit(key))
+        (Phase::PinPrompt | Phase::PinDigits, StepOutcome::Digit(key))
             if key != '#' && at.digits.len() <= Room::MAX_PIN_DIGITS =>
         {
             at.digits.push(key);
             at.set_phase(Phase::PinDigits);
         }
-        (Phase::PinPrompt, Outcome::Done) => at.set_phase(Phase::PinDigits),
+        (Phase::PinPrompt, StepOutcome::Done) => at.set_phase(Phase::PinDigits),
         (Phase::PinPrompt | Phase::PinDigits, _) if at.digits.is_empty() => retry_pin(at),
         // The caller learns the result only from the coordinator, which counts the guesses of all calls.
         (Phase::PinPrompt | Phase::PinDigits, _) => {
-            let (room, pin) = (room(env, at).ok_or(DELETED)?, std::mem::take(&mut at.digits));
+            let (room, pin) = (room(env, at).ok_or(VENUE_DELETED)?, std::mem::take(&mut at.digits));
             at.is_moderator = room.moderator_pin.as_deref() == Some(pin.as_str());
             at.has_wrong_pin = !at.is_moderator && room.pin.as_deref().is_some_and(|right| right != pin);
             at.set_phase(Phase::Arriving);
         }
-        (Phase::Arriving, Outcome::Done) => at.set_phase(Phase::Full),
+        (Phase::Arriving, StepOutcome::Done) => at.set_phase(Phase::Full),
         (Phase::Arriving | Phase::Mixed, _) => {}
         // No agent has answered.
         (Phase::Waiting, _) => (at.round, at.agents) = (at.round + 1, Vec::new()),
@@ -119,7 +121,9 @@ fn retry_pin(at: &mut StoredVisit) {
 pub(crate) fn on_verdict(core: &mut Core, env: &Env<'_>, verdict: VisitVerdict) {
     let is_meant = |side: &MediaSide| core.program(*side).is_some_and(|it| it.attempt == verdict.attempt);
     let Some(side) = SIDES.into_iter().find(is_meant) else { return };
-    let Some(Visit { at, due, .. }) = visit_mut(core, side).filter(|it| it.at.round == verdict.round) else { return };
+    let Some(VenueVisit { at, due, .. }) = visit_mut(core, side).filter(|it| it.at.round == verdict.round) else {
+        return;
+    };
     let before = at.clone();
     match (at.phase(), verdict.refusal()) {
         (_, VisitRefusal::Removed) => return begin(core, env, side, Err("removed from room")),
@@ -147,14 +151,14 @@ pub(crate) fn on_verdict(core: &mut Core, env: &Env<'_>, verdict: VisitVerdict) 
         true => confirm(core, side, "say:room-joined"),
         false => {
             begin(core, env, side, Ok(()));
-            core.out.push_back(Effect::Checkpoint(Point::C4));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         }
     }
 }
 
 /// Handles a key of a room's participant. A command is `*` and a digit.
 pub(super) fn on_key(core: &mut Core, side: MediaSide, key: char) {
-    let Some(Visit { at, due, action }) = visit_mut(core, side) else { return };
+    let Some(VenueVisit { at, due, action }) = visit_mut(core, side) else { return };
     let is_command = !std::mem::take(&mut at.digits).is_empty();
     match key {
         '*' => return at.digits.push(key),
@@ -177,19 +181,19 @@ const fn mute_prompt(is_muted: bool) -> &'static str {
 /// Announces a change to a participant, who remains in the mix.
 fn confirm(core: &mut Core, side: MediaSide, prompt: &str) {
     core.media.set_prompt(&mut core.out, side, Some(prompt.into()), false);
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
 }
 
 /// Sends the caller to the queue's `on_overflow`, or ends the call with `reason`.
 fn overflow(core: &mut Core, env: &Env<'_>, side: MediaSide, queue: &Queue, reason: &'static str) {
     core.end_visit(side, None);
     core.program_mut(side).into_iter().for_each(|program| program.next.clone_from(&queue.on_overflow));
-    core.out.extend(queue.on_overflow.is_some().then_some(Effect::Checkpoint(Point::C4)));
+    core.out.extend(queue.on_overflow.is_some().then_some(Effect::Checkpoint(CheckpointKind::SessionChanged)));
     begin(core, env, side, if queue.on_overflow.is_some() { Ok(()) } else { Err(reason) });
 }
 
 /// Sends the report if it is due. Returns `true` if the visit has ended instead.
-pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &Connected) -> bool {
+pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &ConnectedCall) -> bool {
     let (now, id, is_transferring) = (env.now.mono, core.id, core.change.transfer.is_some());
     let Some(side) = SIDES.into_iter().find(|side| visit_mut(core, *side).is_some()) else { return false };
     let Some(visit) = visit_mut(core, side).filter(|visit| visit.due <= now) else { return false };
@@ -202,7 +206,7 @@ pub(super) fn update(core: &mut Core, env: &Env<'_>, call: &Connected) -> bool {
     match (queue(env, &visit.at), room(env, &visit.at)) {
         (None, None) => {
             core.end_visit(side, None);
-            begin(core, env, side, Err(DELETED));
+            begin(core, env, side, Err(VENUE_DELETED));
             return true;
         }
         (Some(queue), _) if is_overdue(queue) && report.agents.is_empty() && !is_transferring => {

@@ -1,12 +1,12 @@
 //! A mailbox as steps: the greeting and the message for a caller, and the menus for its owner. None of them dials.
 
-use super::{Outcome, Step};
+use super::{ProgramStep, StepOutcome};
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::party::Party;
-use crate::effect::voicemail::{Action, Pin, Reply, Request, Take};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::voicemail::{Pin, VoicemailAction, VoicemailRecording, VoicemailReply, VoicemailRequest};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::media::MailboxSession;
 use crate::stored::{MailboxPhase as Phase, StoredMailbox as Position};
 use primitives::clock::Wall;
@@ -16,9 +16,9 @@ use transcoder::Digit;
 /// The timeouts or wrong PINs in a row that end the call.
 const MAX_ERRORS: u32 = 3;
 /// The most characters of a caller ID that are kept.
-const MAX_CALLER: usize = 32;
+const MAX_CALLER_ID_CHARS: usize = 32;
 /// The most keys that wait for a request.
-const MAX_TYPED: usize = 16;
+const MAX_TYPE_AHEAD: usize = 16;
 /// The seconds to press a key.
 const WAIT_SECONDS: usize = 5;
 
@@ -28,7 +28,7 @@ pub(super) fn is_on(core: &Core, side: MediaSide) -> bool {
 }
 
 /// Moves to the start of the mailbox that has answered `attempt`, if one has.
-pub(super) fn enter(core: &mut Core, attempt: &Try) {
+pub(super) fn enter(core: &mut Core, attempt: &CallAttempt) {
     let Some((user, caller)) = attempt.plan.target.voicemail().zip(core.caller.as_deref()) else { return };
     // Only the digest password replaces the PIN. A caller ID can be forged, and a transfer changes the party.
     let is_owner = attempt.requester.is_none()
@@ -36,8 +36,12 @@ pub(super) fn enter(core: &mut Core, attempt: &Try) {
         && caller.source.user_name().as_deref() == Some(user);
     let is_withheld = attempt.payer().unwrap_or(caller).hidden;
     let shown = attempt.caller_out.chars().filter(|sign| !is_withheld && !sign.is_control());
-    let at =
-        Position { user: user.to_owned(), is_owner, caller: shown.take(MAX_CALLER).collect(), ..Position::default() };
+    let at = Position {
+        user: user.to_owned(),
+        is_owner,
+        caller: shown.take(MAX_CALLER_ID_CHARS).collect(),
+        ..Position::default()
+    };
     core.media.mailbox_mut(attempt.side()).at = at;
 }
 
@@ -48,46 +52,54 @@ pub(crate) fn on_new_party(core: &mut Core, env: &Env<'_>, side: MediaSide) {
     let owner = env.view.user(&user).and_then(|row| row.account.as_deref());
     let party = Party::on(core, env, side);
     let number = party.shown_to(owner.unwrap_or_default()).unwrap_or_default();
-    let caller = number.chars().filter(|sign| !sign.is_control()).take(MAX_CALLER).collect();
+    let caller = number.chars().filter(|sign| !sign.is_control()).take(MAX_CALLER_ID_CHARS).collect();
     let session = core.media.mailbox_mut(side.other());
     (session.at, session.sound) = (Position { user, caller, ..Position::default() }, None);
     session.typed.clear();
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     super::begin(core, env, side.other(), Ok(()));
 }
 
 /// The step at a position.
-pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: MediaSide) -> Step {
-    let say = |words: &str| Step::Collect(format!("say:{words}").into());
+pub(super) fn step(MailboxSession { at, sound, .. }: &MailboxSession, side: MediaSide) -> ProgramStep {
+    let say = |words: &str| ProgramStep::Collect(format!("say:{words}").into());
     let wait = ["pause"; WAIT_SECONDS].join(" ");
-    let ask = |action| Step::Mailbox(at.request(side, action));
+    let ask = |action| ProgramStep::Mailbox(at.request(side, action));
     let (id, received) = (at.id.clone(), Wall(at.received_ms));
     match at.phase() {
         _ if !at.notice.is_empty() => say(&at.notice),
-        Phase::Opening => ask(Action::Open),
+        Phase::Opening => ask(VoicemailAction::Open),
         Phase::Full => say("mailbox-full pause pause"),
         Phase::Greeting if id.is_empty() => say("leave-message"),
-        Phase::Greeting | Phase::Playing if sound.is_some() => Step::Collect(MailboxSession::LOADED.into()),
-        Phase::Greeting | Phase::Playing => ask(Action::Load(id)),
+        Phase::Greeting | Phase::Playing if sound.is_some() => {
+            ProgramStep::Collect(MailboxSession::LOADED_SOUND_PROMPT.into())
+        }
+        Phase::Greeting | Phase::Playing => ask(VoicemailAction::Load(id)),
         Phase::Recording => {
             let caller = if at.is_owner { String::new() } else { at.caller.clone() };
-            ask(Action::Record(Take { id, received, caller, is_greeting: at.is_owner, deletions: at.deletions }))
+            ask(VoicemailAction::Record(VoicemailRecording {
+                id,
+                received,
+                caller,
+                is_greeting: at.is_owner,
+                deletions: at.deletions,
+            }))
         }
-        Phase::Saving => ask(Action::Save(id)),
+        Phase::Saving => ask(VoicemailAction::Save(id)),
         Phase::Pin if at.digits.is_empty() => say(&format!("enter-pin {wait}")),
         Phase::Pin => say(&wait),
-        Phase::Verifying => ask(Action::Verify(Pin(at.digits.clone()))),
+        Phase::Verifying => ask(VoicemailAction::Verify(Pin(at.digits.clone()))),
         Phase::Menu if at.new_messages == 1 => say(&format!("you-have 1 new-message mailbox-menu {wait}")),
         Phase::Menu => say(&format!("you-have {} new-messages mailbox-menu {wait}", at.new_messages.min(999))),
-        Phase::Finding => ask(Action::Find { is_heard: at.plays_heard, after: (received, id) }),
+        Phase::Finding => ask(VoicemailAction::Find { is_heard: at.plays_heard, after: (received, id) }),
         Phase::Options => say(&format!("message-menu {wait}")),
-        Phase::Deleting => ask(Action::Delete(id)),
+        Phase::Deleting => ask(VoicemailAction::Delete(id)),
         Phase::Goodbye => say("goodbye"),
     }
 }
 
 /// Handles the reply to a request, unless the call has moved on, and then the keys that have waited for it.
-pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (request, reply): (Request, Reply)) {
+pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (request, reply): (VoicemailRequest, VoicemailReply)) {
     if core.media.mailbox(request.side).is_none_or(|session| session.pending.as_ref() != Some(&request)) {
         return;
     }
@@ -95,39 +107,39 @@ pub(crate) fn on_reply(core: &mut Core, env: &Env<'_>, (request, reply): (Reques
     // A recording stays pending until it is saved.
     session.pending.take_if(|it| !is_recording(it));
     let typed = std::mem::take(&mut session.typed);
-    super::finish(core, env, request.side, Outcome::Mailbox(reply));
+    super::finish(core, env, request.side, StepOutcome::Mailbox(reply));
     typed.into_iter().for_each(|digit| super::on_digit(core, env, request.side, digit));
 }
 
 /// Handles a digit during a request. `#` ends a recording, and otherwise a party may type ahead.
-pub(super) fn on_early_digit(core: &mut Core, env: &Env<'_>, request: &Request, digit: Digit) {
+pub(super) fn on_early_digit(core: &mut Core, env: &Env<'_>, request: &VoicemailRequest, digit: Digit) {
     if !is_recording(request) {
         let typed = &mut core.media.mailbox_mut(request.side).typed;
         typed.push(digit);
-        typed.truncate(MAX_TYPED);
+        typed.truncate(MAX_TYPE_AHEAD);
     } else if digit.key() == Some('#') {
-        super::finish(core, env, request.side, Outcome::Done);
+        super::finish(core, env, request.side, StepOutcome::Done);
     }
 }
 
-const fn is_recording(request: &Request) -> bool {
-    matches!(request.action, Action::Record(_))
+const fn is_recording(request: &VoicemailRequest) -> bool {
+    matches!(request.action, VoicemailAction::Record(_))
 }
 
 /// What is played during a request. Recording starts before its tone, so that no first word is cut off.
-pub(super) fn tone(request: &Request) -> Option<Name> {
+pub(super) fn tone(request: &VoicemailRequest) -> Option<Name> {
     is_recording(request).then(|| "say:beep".into())
 }
 
 /// Moves to the position that follows a step's `outcome`. Fails with the reason for ending the call.
-pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Outcome) -> Result<(), &'static str> {
+pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: StepOutcome) -> Result<(), &'static str> {
     let MailboxSession { at, sound, .. } = core.media.mailbox_mut(side);
     let (had_notice, has_played) = (!std::mem::take(&mut at.notice).is_empty(), sound.take().is_some());
-    let key = if let Outcome::Digit(key) = outcome { Some(key) } else { None };
+    let key = if let StepOutcome::Digit(key) = outcome { Some(key) } else { None };
     let before = at.phase();
     let phase = match (outcome, key) {
-        (Outcome::Mailbox(reply), _) => {
-            *sound = if let Reply::Audio(audio) = &reply { Some(audio.clone()) } else { None };
+        (StepOutcome::Mailbox(reply), _) => {
+            *sound = if let VoicemailReply::Audio(audio) = &reply { Some(audio.clone()) } else { None };
             at.after_reply(reply)
         }
         _ if before == Phase::Goodbye && !had_notice => return Err("voicemail ended"),
@@ -137,7 +149,7 @@ pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Out
     };
     at.set_phase(phase);
     if has_played && before == Phase::Playing && !at.plays_heard {
-        core.out.push_back(Effect::Voicemail(at.request(side, Action::Mark(at.id.clone()))));
+        core.out.push_back(Effect::Voicemail(at.request(side, VoicemailAction::Mark(at.id.clone()))));
     }
     if phase == Phase::Recording {
         at.received_ms = env.now.wall.0;
@@ -147,8 +159,8 @@ pub(super) fn next(core: &mut Core, env: &Env<'_>, side: MediaSide, outcome: Out
 }
 
 impl Position {
-    fn request(&self, side: MediaSide, action: Action) -> Box<Request> {
-        Box::new(Request { side, user: self.user.clone(), since: self.since, action })
+    fn request(&self, side: MediaSide, action: VoicemailAction) -> Box<VoicemailRequest> {
+        Box::new(VoicemailRequest { side, user: self.user.clone(), since: self.since, action })
     }
 
     /// Speaks `words` before the phase `then`.
@@ -180,7 +192,7 @@ impl Position {
         }
         match (self.phase(), key) {
             (Phase::Greeting | Phase::Full, '*') => Phase::Pin,
-            (Phase::Pin, '0'..='9') if self.digits.len() <= Voicemail::MAX_PIN => {
+            (Phase::Pin, '0'..='9') if self.digits.len() <= Voicemail::MAX_PIN_DIGITS => {
                 self.digits.push(key);
                 Phase::Pin
             }
@@ -203,11 +215,11 @@ impl Position {
         }
     }
 
-    fn after_reply(&mut self, reply: Reply) -> Phase {
+    fn after_reply(&mut self, reply: VoicemailReply) -> Phase {
         self.digits.clear();
         let home = if self.is_owner { Phase::Opening } else { Phase::Goodbye };
         match (self.phase(), reply) {
-            (_, Reply::Opened { since, deletions, new_messages, is_full, greeting }) => {
+            (_, VoicemailReply::Opened { since, deletions, new_messages, is_full, greeting }) => {
                 (self.since, self.deletions, self.new_messages) = (since, deletions, new_messages);
                 self.id = greeting.unwrap_or_default();
                 match (self.is_owner, is_full) {
@@ -217,8 +229,8 @@ impl Position {
                     (false, false) => Phase::Greeting,
                 }
             }
-            (phase, Reply::Audio(_)) => phase,
-            (_, Reply::Found(received, id, caller)) => {
+            (phase, VoicemailReply::Audio(_)) => phase,
+            (_, VoicemailReply::Found(received, id, caller)) => {
                 (self.received_ms, self.id, self.caller) = (received.0, id, caller);
                 Phase::Playing
             }
@@ -227,21 +239,21 @@ impl Position {
                 self.id.clear();
                 Phase::Greeting
             }
-            (Phase::Recording, Reply::Done) => Phase::Saving,
-            (Phase::Recording, Reply::Nothing) => Phase::Full,
-            (Phase::Saving, Reply::Done) => self.say("saved", home),
+            (Phase::Recording, VoicemailReply::Done) => Phase::Saving,
+            (Phase::Recording, VoicemailReply::Nothing) => Phase::Full,
+            (Phase::Saving, VoicemailReply::Done) => self.say("saved", home),
             (Phase::Saving, _) => home,
-            (Phase::Verifying, Reply::Done) => {
+            (Phase::Verifying, VoicemailReply::Done) => {
                 (self.is_owner, self.errors) = (true, 0);
                 Phase::Opening
             }
-            (Phase::Verifying, Reply::Nothing) => {
+            (Phase::Verifying, VoicemailReply::Nothing) => {
                 let then = self.retry(Phase::Pin);
                 self.say("wrong-pin", then)
             }
-            (_, Reply::Locked) => self.say("mailbox-locked", Phase::Goodbye),
-            (Phase::Finding, Reply::Nothing) => self.say("no-more", Phase::Opening),
-            (Phase::Deleting, Reply::Done) => self.say("deleted", Phase::Finding),
+            (_, VoicemailReply::Locked) => self.say("mailbox-locked", Phase::Goodbye),
+            (Phase::Finding, VoicemailReply::Nothing) => self.say("no-more", Phase::Opening),
+            (Phase::Deleting, VoicemailReply::Done) => self.say("deleted", Phase::Finding),
             (Phase::Playing | Phase::Deleting, _) => self.say("unavailable", Phase::Options),
             _ => self.say("unavailable", Phase::Goodbye),
         }

@@ -1,29 +1,29 @@
 //! Creates checkpoints of a call, for the node that may have to take it over.
 
 use crate::core::Core;
-use crate::core::attempt::{Route, Try, diversion_reason};
+use crate::core::attempt::{CallAttempt, Route, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::effect::{MediaSide, SIDES};
 use crate::error::Error;
 use crate::input::Hop;
 use crate::note::Party;
 use crate::record::address;
 use crate::record::{DealTerms, StoredCharge};
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use crate::records::charging::{Callee, millis};
 use crate::records::meter::Meter;
 use crate::setup::fork;
 use crate::siprec::StoredSiprec;
 use crate::state::State;
 use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
+use crate::takeover::answered_call::TakeoverProgress;
 use crate::takeover::extension::{Extension, LegCharges, ReservedCredit, StoredGuest, StoredLegPayers};
 use crate::takeover::format::{
-    AnswerPart, AttemptPart, CallerPart, Established, LegPart, Out, Progress, RoutePart, Setup, Snapshot, TransferPart,
-    TryPart, VERSION,
+    AnswerSnapshot, CallAttemptSnapshot, CallerSnapshot, EstablishedSnapshot, FORMAT_VERSION, InviteSnapshot,
+    LegSnapshot, PhaseSnapshot, PlannedAttemptSnapshot, RouteSnapshot, SetupSnapshot, Snapshot, TransferSnapshot,
 };
-use crate::takeover::moving::Moving;
 use ledger::credit::Money;
 use postcard::ser_flavors::Flavor;
 use primitives::clock::{Instant, Now};
@@ -48,7 +48,7 @@ impl Checkpoint {
     /// [`Point::C3`]: crate::effect::Point::C3
     pub fn acknowledged(bytes: &[u8]) -> Result<Vec<u8>, Error> {
         let mut snapshot = Snapshot::read(bytes)?;
-        if let Progress::Established(held) = &mut snapshot.progress {
+        if let PhaseSnapshot::Established(held) = &mut snapshot.progress {
             held.answer = None;
         }
         Ok(Self(snapshot).encode())
@@ -78,7 +78,7 @@ impl Checkpoint {
     /// As [`crate::Call::restore`].
     pub fn unconfirmed(bytes: &[u8], written: Instant, alive: Instant) -> Result<Vec<u8>, Error> {
         let mut snapshot = Snapshot::read(bytes)?;
-        let Progress::Established(held) = &snapshot.progress else { return Ok(bytes.to_vec()) };
+        let PhaseSnapshot::Established(held) = &snapshot.progress else { return Ok(bytes.to_vec()) };
         let [.., in_all] = held.talked;
         snapshot.extension.confirmed_ms.get_or_insert(millis((alive + in_all).since(written)));
         Ok(Self(snapshot).encode())
@@ -88,23 +88,23 @@ impl Checkpoint {
 thread_local! {
     /// A reusable buffer for serialising checkpoints of unknown size. Reuse keeps it in the CPU cache and avoids
     /// reallocation.
-    static ROOM: RefCell<Vec<u8>> = RefCell::default();
+    static ENCODE_BUFFER: RefCell<Vec<u8>> = RefCell::default();
 }
 
 /// Serialises `value` into a vector without spare capacity.
 pub(crate) fn serialise(value: &impl serde::Serialize) -> Option<Vec<u8>> {
-    ROOM.with_borrow_mut(|room| {
+    ENCODE_BUFFER.with_borrow_mut(|room| {
         room.clear();
-        postcard::serialize_with_flavor(value, Writer(room)).ok()?;
+        postcard::serialize_with_flavor(value, CheckpointWriter(room)).ok()?;
         Some(room.as_slice().to_vec())
     })
 }
 
 /// Writes a serialised checkpoint into a reusable buffer. Optimised for a checkpoint's hundred or so numbers of one or
 /// two bytes.
-struct Writer<'a>(&'a mut Vec<u8>);
+struct CheckpointWriter<'a>(&'a mut Vec<u8>);
 
-impl Flavor for Writer<'_> {
+impl Flavor for CheckpointWriter<'_> {
     type Output = ();
 
     #[inline]
@@ -116,8 +116,8 @@ impl Flavor for Writer<'_> {
     #[inline]
     fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
         /// Up to this length, pushing bytes one by one is cheaper than `memcpy`.
-        const FEW: usize = 4;
-        if bytes.len() <= FEW {
+        const SHORT_COPY_BYTES: usize = 4;
+        if bytes.len() <= SHORT_COPY_BYTES {
             bytes.iter().for_each(|byte| self.0.push(*byte));
         } else {
             self.0.extend_from_slice(bytes);
@@ -132,28 +132,28 @@ impl Flavor for Writer<'_> {
 
 /// Creates the checkpoint of a call, including one that is still `moving` to this node. `None` if the call has no state
 /// to replicate yet, or is clearing.
-pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) -> Option<Checkpoint> {
+pub(crate) fn of(core: &Core, state: &State, moving: Option<&TakeoverProgress>, now: Now) -> Option<Checkpoint> {
     let caller = core.caller.as_deref()?;
     let progress = match state {
         State::Arriving | State::PagerMessage(_) | State::Clearing(_) | State::Over => return None,
         State::Admitting(_) | State::Calling(_) | State::Announcing(_) => {
-            Progress::Setup(Box::new(setup(core, state, now)?))
+            PhaseSnapshot::Setup(Box::new(setup(core, state, now)?))
         }
-        State::Answering(state) => Progress::Established(Box::new(held(core, &state.call, answer_out(core), now)?)),
-        State::Connected(_) | State::Transferring(_) => Progress::Established(
+        State::Answering(state) => PhaseSnapshot::Established(held(core, &state.call, answer_out(core), now)?.into()),
+        State::Connected(_) | State::Transferring(_) => PhaseSnapshot::Established(
             held(core, state.connected()?, moving.and_then(|it| answer_of(core, it)), now)?.into(),
         ),
     };
-    let media = if let Progress::Established(held) = &progress { Some(&held.media) } else { None };
+    let media = if let PhaseSnapshot::Established(held) = &progress { Some(&held.media) } else { None };
     let security = media.and_then(|media| media.security.clone());
     let services = media.unwrap_or(&core.media).services.as_ref().map(|it| Box::new(it.stored(now.mono)));
-    let callees = state.answered().into_iter().flat_map(Connected::callees);
-    let setup = if let Progress::Setup(setup) = &progress { Some(setup) } else { None };
+    let callees = state.answered().into_iter().flat_map(ConnectedCall::callees);
+    let setup = if let PhaseSnapshot::Setup(setup) = &progress { Some(setup) } else { None };
     let (attempt_payers, attempt_members) = setup.map(|setup| setup.details()).unwrap_or_default();
     let forwarding_users = setup.map(|setup| setup.forwarding_users()).unwrap_or_default();
     let (callee, other) = state.answered().map_or((None, None), |call| (Some(&call.callee), call.other.as_deref()));
     Some(Checkpoint(Snapshot {
-        version: VERSION,
+        version: FORMAT_VERSION,
         id: core.id,
         rng: core.rng.clone(),
         last_number: core.last_number,
@@ -206,13 +206,13 @@ pub(crate) fn of(core: &Core, state: &State, moving: Option<&Moving>, now: Now) 
 }
 
 /// The milliseconds from the answer to the last sign of both parties. `None` if the call is not in doubt.
-fn confirmed_ms(call: &Connected, moving: Option<&Moving>) -> Option<u64> {
+fn confirmed_ms(call: &ConnectedCall, moving: Option<&TakeoverProgress>) -> Option<u64> {
     let interrupted = || Some(call.audio_watch()?.interrupted_at()?.mono);
-    Some(millis(moving.and_then(Moving::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
+    Some(millis(moving.and_then(TakeoverProgress::unconfirmed_since).or_else(interrupted)?.since(call.answered)))
 }
 
-pub(crate) fn caller_part(core: &Core, caller: &Caller) -> CallerPart {
-    CallerPart {
+pub(crate) fn caller_part(core: &Core, caller: &Caller) -> CallerSnapshot {
+    CallerSnapshot {
         is_user: caller.source.trunk().is_none(),
         name: caller.source.name().clone(),
         flow: caller.flow,
@@ -257,47 +257,47 @@ fn leg_charges((index, callee): (u32, &Callee)) -> Option<LegCharges> {
 
 /// Collects the call's INVITEs to callees that have no final response yet, both current and abandoned, for a
 /// checkpoint.
-pub(crate) fn invites(core: &Core) -> Vec<Out> {
+pub(crate) fn invites(core: &Core) -> Vec<InviteSnapshot> {
     let out = core.tx.clients.iter().filter_map(|client| {
-        let given_up = client.purpose == Purpose::Abandoned;
-        let is_initial = given_up || client.purpose == Purpose::Setup;
+        let given_up = client.purpose == RequestPurpose::Abandoned;
+        let is_initial = given_up || client.purpose == RequestPurpose::Setup;
         let bytes = client.request.as_ref().filter(|_| is_initial && client.is_needed())?.bytes().clone();
         let (branch, flow, side, attempt) = (client.branch, client.to, client.side, client.attempt);
-        Some(Out { branch, given_up, bytes, flow, side, attempt })
+        Some(InviteSnapshot { branch, given_up, bytes, flow, side, attempt })
     });
     out.collect()
 }
 
 /// The unacknowledged 2xx to checkpoint during a takeover: the one that the call's previous node sent to the caller,
 /// whether or not this node has resent it yet. Outside a takeover, see [`answer_out`].
-fn answer_of(core: &Core, moving: &Moving) -> Option<AnswerPart> {
+fn answer_of(core: &Core, moving: &TakeoverProgress) -> Option<AnswerSnapshot> {
     let (invite, late) = moving.owed?;
     let bytes = answer_out(core).map(|answer| answer.bytes).or_else(|| moving.answers[0].clone())?;
-    Some(AnswerPart { bytes, invite, late })
+    Some(AnswerSnapshot { bytes, invite, late })
 }
 
 /// The 2xx sent to the caller, while it waits for its ACK.
-fn answer_out(core: &Core) -> Option<AnswerPart> {
+fn answer_out(core: &Core) -> Option<AnswerSnapshot> {
     let answer = core.tx.unacknowledged(MediaSide::A)?;
-    let callee = core.tx.clients.iter().find(|client| client.purpose == Purpose::Setup && client.won.is_some());
+    let callee = core.tx.clients.iter().find(|client| client.purpose == RequestPurpose::Setup && client.won.is_some());
     let invite = callee.and_then(|client| Some(client.request.as_ref()?.number())).unwrap_or(1);
-    Some(AnswerPart { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
+    Some(AnswerSnapshot { bytes: answer.machine.response()?.clone(), invite, late: answer.late.is_some() })
 }
 
-pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegPart {
+pub(crate) fn leg_part(leg: &Leg, now: Now) -> LegSnapshot {
     let Leg { flow, pinned, updates, attempt, gone, .. } = *leg;
     let timer = leg.timer.map(|timer| (timer.seconds(), timer.we_refresh(), now.mono.since(leg.timer_since)));
-    LegPart { dialog: leg.dialog.clone(), flow, pinned, updates, attempt, gone, timer }
+    LegSnapshot { dialog: leg.dialog.clone(), flow, pinned, updates, attempt, gone, timer }
 }
 
-fn held(core: &Core, call: &Connected, answer: Option<AnswerPart>, now: Now) -> Option<Established> {
+fn held(core: &Core, call: &ConnectedCall, answer: Option<AnswerSnapshot>, now: Now) -> Option<EstablishedSnapshot> {
     let path = core.paths.first()?;
     let talked = |callee: Option<&Callee>| callee.and_then(|callee| callee.duration(now.mono)).unwrap_or_default();
     let timeless = |callee: &Callee| Callee { answered_mono: None, ..callee.clone() };
     // A takeover moves the present parties, with their own settings, before it repeats a Replaces.
     let mut media = core.media.clone();
     core.change.replacement.iter().for_each(|it| it.former.iter().for_each(|former| media.revert(it.side, former)));
-    Some(Established {
+    Some(EstablishedSnapshot {
         legs: [leg_part(path.leg(MediaSide::A), now), leg_part(path.leg(MediaSide::B), now)],
         attempt: path.attempt,
         media,
@@ -310,12 +310,16 @@ fn held(core: &Core, call: &Connected, answer: Option<AnswerPart>, now: Now) -> 
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
         transferor: core.change.transferor.as_ref().map(|transferor| (transferor.side, leg_part(&transferor.leg, now))),
         reinvite: core.change.reinvite.map(|reinvite| reinvite.side),
-        transfer: core.change.transfer.as_ref().map(|transfer| TransferPart { subscription: transfer.subscription }),
+        transfer: core
+            .change
+            .transfer
+            .as_ref()
+            .map(|transfer| TransferSnapshot { subscription: transfer.subscription }),
         answer,
     })
 }
 
-pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
+pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<SetupSnapshot> {
     let dialling = if let State::Calling(state) = state { Some(&state.dialling) } else { None };
     let ringing = dialling.map_or(&[][..], |dialling| &dialling.group);
     let attempt = dialling.and_then(|dialling| dialling.attempts().next()).filter(|_| ringing.is_empty());
@@ -326,12 +330,12 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
     let paths = core.paths.iter().map(|path| {
         Box::from(fork::reused_tag(core, path).map_or(path.leg(MediaSide::A).dialog.local_tag(), |tag| tag))
     });
-    Some(Setup {
+    Some(SetupSnapshot {
         invite: core.setup.invite.as_ref()?.bytes().clone(),
         anchored: core.resources.is_anchored(),
         targets: core.resources.acquired_targets().iter().map(|(number, to)| (*number, Party::at(to))).collect(),
         attempt: attempt.map(|attempt| try_part(attempt, rest, now)),
-        route: core.setup.route.as_deref().map_or_else(RoutePart::default, |route| route_part(ringing, route)),
+        route: core.setup.route.as_deref().map_or_else(RouteSnapshot::default, |route| route_part(ringing, route)),
         early_tags: former.chain(paths).collect(),
         bound: core.paths.iter().any(|path| path.early.is_some() || reliable),
         early: core.paths.iter().map(|path| leg_part(path.leg(MediaSide::B), now)).collect(),
@@ -339,14 +343,14 @@ pub(super) fn setup(core: &Core, state: &State, now: Now) -> Option<Setup> {
 }
 
 /// The route, with the attempts of a `ringing` group put back at its front.
-fn route_part(ringing: &[Attempt], route: &Route) -> RoutePart {
+fn route_part(ringing: &[Attempt], route: &Route) -> RouteSnapshot {
     let attempts = ringing.iter().chain(&route.attempts).map(attempt_part).collect();
-    RoutePart { attempts, made: route.made, redirects: route.redirects }
+    RouteSnapshot { attempts, made: route.made, redirects: route.redirects }
 }
 
-fn try_part<'a>(attempt: &'a Try, rest: impl Iterator<Item = &'a Hop>, now: Now) -> TryPart {
+fn try_part<'a>(attempt: &'a CallAttempt, rest: impl Iterator<Item = &'a Hop>, now: Now) -> CallAttemptSnapshot {
     let since = |then: Now| (then.wall, now.mono.since(then.mono));
-    TryPart {
+    CallAttemptSnapshot {
         number: attempt.number,
         plan: attempt_part(&attempt.plan),
         hops: attempt.hops.iter().chain(rest).cloned().collect(),
@@ -355,8 +359,8 @@ fn try_part<'a>(attempt: &'a Try, rest: impl Iterator<Item = &'a Hop>, now: Now)
     }
 }
 
-fn attempt_part(attempt: &Attempt) -> AttemptPart {
-    AttemptPart {
+fn attempt_part(attempt: &Attempt) -> PlannedAttemptSnapshot {
+    PlannedAttemptSnapshot {
         target: Party::at(&attempt.target),
         called: attempt.called.clone(),
         plan: attempt.plan.clone(),

@@ -6,11 +6,11 @@ use crate::core::leg::Leg;
 use crate::core::pending::Transfer;
 use crate::core::program::Program;
 use crate::core::resources::LegPayers;
-use crate::core::visit::Visit;
+use crate::core::visit::VenueVisit;
 use crate::dialog::replaces;
 use crate::effect::{MediaSide, SIDES};
 use crate::identity::source::Source;
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 pub(crate) use crate::stored::{
     AttemptMember, AttemptPayer, CheckpointExtension as Extension, LegCharges, ReservedCredit, StoredGuest,
     StoredLegPayers,
@@ -19,8 +19,8 @@ use crate::stored::{StoredOnward, StoredTransfer, WaitingCall};
 use crate::takeover::ago;
 use bytes::Bytes;
 use primitives::clock::Now;
-use rating::Role;
-use routing::{Answered, BillTo};
+use rating::ChargeRole;
+use routing::{AnsweredLeg, BillTo};
 use schema::E164;
 use sip::Message;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl AttemptPayer {
             index,
             account: payer.account.to_string(),
             number: payer.number.to_string(),
-            is_caller: payer.role == Role::Caller,
+            is_caller: payer.role == ChargeRole::Caller,
             role: payer.role.name().to_owned(),
             deck: payer.deck.as_deref().map(str::to_owned),
         }
@@ -44,8 +44,8 @@ impl AttemptPayer {
         let earliest_first = payers.iter().rev().filter(|payer| payer.index == index);
         earliest_first.fold(None, |previous, payer| {
             let (account, number) = (payer.account.as_str().into(), payer.number.as_str().into());
-            let of_older_release = if payer.is_caller { Role::Caller } else { Role::Forwarder };
-            let role = Role::named(&payer.role).unwrap_or(of_older_release);
+            let of_older_release = if payer.is_caller { ChargeRole::Caller } else { ChargeRole::Forwarder };
+            let role = ChargeRole::named(&payer.role).unwrap_or(of_older_release);
             Some(Arc::new(BillTo { account, number, role, deck: payer.deck.as_deref().map(Arc::from), previous }))
         })
     }
@@ -84,7 +84,7 @@ impl StoredOnward {
         let (side, origin) = (SIDES[usize::from(!self.is_side_a)], self.origin?);
         let attempt = core.paths.first().map(|path| path.leg(side).attempt).filter(|it| *it == self.attempt)?;
         let payer = Arc::unwrap_or_clone(AttemptPayer::chain(&self.payers, 0)?);
-        let answered = Answered { number: E164::of_word(self.did)?, payer };
+        let answered = AnsweredLeg { number: E164::of_word(self.did)?, payer };
         let source = Source::named(env.view, &origin.source, origin.is_user);
         let next = self.next.and_then(|next| next.parse().ok());
         core.set_program(
@@ -96,7 +96,7 @@ impl StoredOnward {
                 answered,
                 next,
                 menu: self.menu,
-                visit: self.visit.map(Visit::new),
+                visit: self.visit.map(VenueVisit::new),
                 until: None,
             }),
         );
@@ -118,7 +118,7 @@ impl StoredLegPayers {
 
 /// A node that takes over resumes the transfer. An older node fails it instead.
 impl StoredTransfer {
-    pub(crate) fn of(core: &Core, call: &Connected, now: Now) -> Option<Box<Self>> {
+    pub(crate) fn of(core: &Core, call: &ConnectedCall, now: Now) -> Option<Box<Self>> {
         let Transfer { by, ref refer, rings, .. } = **core.change.transfer.as_ref()?;
         let refer = refer.as_ref().map(|it| it.bytes().to_vec()).or(core.has_transfer_action().then(Vec::new))?;
         let left_ms = call.left.map(|(_, at)| now.mono.since(at.mono).as_millis() as u64);
@@ -126,7 +126,7 @@ impl StoredTransfer {
     }
 
     /// The reverse of [`Self::of`], for a checkpoint that was `written` then.
-    pub(crate) fn restore(self, call: &mut Connected, written: Now) -> Option<Box<Transfer>> {
+    pub(crate) fn restore(self, call: &mut ConnectedCall, written: Now) -> Option<Box<Transfer>> {
         let (by, refer) = (SIDES[usize::from(self.is_by_b)], Message::parse(Bytes::from(self.refer)).ok());
         call.left = self.left_ms.map(|ms| (by, ago(written, Duration::from_millis(ms))));
         Some(Box::new(Transfer { rings: self.rings, ..*Transfer::new(by, refer.map(Arc::new), None) }))

@@ -10,7 +10,7 @@ use crate::effect::MediaSide;
 use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Hop;
-use crate::media::{Media, Security};
+use crate::media::{Media, MediaSecurity};
 use crate::note::Party;
 use crate::record::DealTerms;
 use crate::records::charging::Callee;
@@ -19,8 +19,8 @@ use crate::takeover::extension::{AttemptMember, AttemptPayer, Extension};
 use bytes::Bytes;
 use ledger::credit::Money;
 use primitives::clock::Wall;
-use rating::Deal;
-use routing::{BillTo, Member};
+use rating::LegRating;
+use routing::{BillTo, GroupMember};
 use schema::{E164, Prefix, Ring};
 use serde::{Deserialize, Serialize};
 use sip::Flow;
@@ -29,7 +29,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Version of the format.
-pub(crate) const VERSION: u16 = 3;
+pub(crate) const FORMAT_VERSION: u16 = 3;
 
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Snapshot {
@@ -39,24 +39,24 @@ pub(crate) struct Snapshot {
     pub(crate) last_number: u32,
     pub(crate) takeovers: u32,
     pub(crate) attempts: u32,
-    pub(crate) caller: CallerPart,
+    pub(crate) caller: CallerSnapshot,
     /// INVITEs without a final response: the current attempt's and abandoned ones.
-    pub(crate) invites: Vec<Out>,
-    pub(crate) progress: Progress,
+    pub(crate) invites: Vec<InviteSnapshot>,
+    pub(crate) progress: PhaseSnapshot,
     // The remaining fields were appended to version 3 one by one. A checkpoint of an older release ends before any of
     // them, which serde cannot tell from corruption, so `Snapshot::read` decodes them.
     /// The Identity headers (RFC 8224) obtained from signing services for the call's attempts.
     #[serde(skip_deserializing)]
     pub(crate) signatures: Vec<Signature>,
-    /// The pending re-INVITE ([`Established::reinvite`]) is optional: the call can continue without it.
+    /// The pending re-INVITE ([`EstablishedSnapshot::reinvite`]) is optional: the call can continue without it.
     #[serde(skip_deserializing)]
     pub(crate) is_reinvite_news: bool,
     /// Prices of an answered call, one entry per open CDR. Empty in a checkpoint of an older release.
     #[serde(skip_deserializing)]
-    pub(crate) deals: Vec<Option<Arc<Deal>>>,
+    pub(crate) deals: Vec<Option<Arc<LegRating>>>,
     /// SRTP state of an answered call; absent if keys pass end to end.
     #[serde(skip_deserializing)]
-    pub(crate) security: Option<Box<Security>>,
+    pub(crate) security: Option<Box<MediaSecurity>>,
     /// The credit reserved from the `payer` of each open CDR, in the order of `deals`; empty if none is reserved.
     #[serde(skip_deserializing)]
     pub(crate) reserved: Vec<Money>,
@@ -69,7 +69,7 @@ impl Snapshot {
     pub(crate) fn read(bytes: &[u8]) -> Result<Self, Error> {
         // The version comes first: a later format need not be readable beyond it.
         let (version, _) = postcard::take_from_bytes::<u16>(bytes)?;
-        if version != VERSION {
+        if version != FORMAT_VERSION {
             return Err(Error::Version(version));
         }
         let (fixed, mut tail) = Tail::after::<Self>(bytes)?;
@@ -92,7 +92,7 @@ impl Snapshot {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct CallerPart {
+pub(crate) struct CallerSnapshot {
     pub(crate) is_user: bool,
     pub(crate) name: Arc<str>,
     pub(crate) flow: Flow,
@@ -109,16 +109,16 @@ pub(crate) struct CallerPart {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) enum Progress {
+pub(crate) enum PhaseSnapshot {
     /// An unanswered call, with enough state to reject the caller, cancel the callee's INVITE and route the call again.
-    Setup(Box<Setup>),
+    Setup(Box<SetupSnapshot>),
     /// An answered call.
-    Established(Box<Established>),
+    Established(Box<EstablishedSnapshot>),
 }
 
 /// An outgoing INVITE without a final response, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Out {
+pub(crate) struct InviteSnapshot {
     /// The number at the end of the INVITE's Via branch.
     pub(crate) branch: u32,
     /// The INVITE was abandoned.
@@ -130,8 +130,8 @@ pub(crate) struct Out {
 }
 
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Established {
-    pub(crate) legs: [LegPart; 2],
+pub(crate) struct EstablishedSnapshot {
+    pub(crate) legs: [LegSnapshot; 2],
     pub(crate) attempt: u32,
     pub(crate) media: Media,
     pub(crate) anchored: bool,
@@ -147,17 +147,17 @@ pub(crate) struct Established {
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
     pub(crate) targets: Vec<(u32, Party)>,
     /// The transferor's leg, if it has not been ended yet.
-    pub(crate) transferor: Option<(MediaSide, LegPart)>,
+    pub(crate) transferor: Option<(MediaSide, LegSnapshot)>,
     /// The side that still needs a re-INVITE with its new peer's SDP.
     pub(crate) reinvite: Option<MediaSide>,
-    pub(crate) transfer: Option<TransferPart>,
+    pub(crate) transfer: Option<TransferSnapshot>,
     /// The 2xx to the caller that was not acknowledged yet.
-    pub(crate) answer: Option<AnswerPart>,
+    pub(crate) answer: Option<AnswerSnapshot>,
 }
 
 /// A 2xx that waits for its ACK.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AnswerPart {
+pub(crate) struct AnswerSnapshot {
     pub(crate) bytes: Bytes,
     /// The CSeq number of the INVITE to the callee, whose 2xx may be unacknowledged too.
     pub(crate) invite: u32,
@@ -167,12 +167,12 @@ pub(crate) struct AnswerPart {
 
 /// A transfer in progress: enough to roll it back.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct TransferPart {
+pub(crate) struct TransferSnapshot {
     pub(crate) subscription: Option<Subscription>,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct LegPart {
+pub(crate) struct LegSnapshot {
     pub(crate) dialog: Dialog,
     pub(crate) flow: Flow,
     pub(crate) pinned: bool,
@@ -185,24 +185,24 @@ pub(crate) struct LegPart {
 
 /// The state of an unanswered call, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct Setup {
+pub(crate) struct SetupSnapshot {
     /// The caller's INVITE, with its Via stack.
     pub(crate) invite: Bytes,
     pub(crate) anchored: bool,
     /// The trunks and SIP users on which the call holds egress channels, each with its attempt number.
     pub(crate) targets: Vec<(u32, Party)>,
     /// The current attempt; `None` while waiting for the ingress channel.
-    pub(crate) attempt: Option<TryPart>,
-    pub(crate) route: RoutePart,
+    pub(crate) attempt: Option<CallAttemptSnapshot>,
+    pub(crate) route: RouteSnapshot,
     /// Our tags of the early dialogs with the caller.
     pub(crate) early_tags: Vec<Box<str>>,
     /// The early dialogs with the caller carried SDP or reliable responses, so another node cannot continue them.
     pub(crate) bound: bool,
     /// The early dialogs with the callee that correspond to those with the caller.
-    pub(crate) early: Vec<LegPart>,
+    pub(crate) early: Vec<LegSnapshot>,
 }
 
-impl Setup {
+impl SetupSnapshot {
     /// Adds `age`, the age of the checkpoint, to the stored times since the attempt started and began ringing.
     pub(crate) fn grow_older(&mut self, age: Duration) {
         if let Some(attempt) = &mut self.attempt {
@@ -217,7 +217,7 @@ impl Setup {
         let (mut payers, mut members) = (Vec::new(), Vec::new());
         for (index, attempt) in (0..).zip(self.attempt.iter().map(|it| &it.plan).chain(&self.route.attempts)) {
             payers.extend(attempt.bill_to.iter().flat_map(|it| it.chain()).map(|payer| AttemptPayer::of(index, payer)));
-            if let Some(&Member { ref group, index: position, ring }) = attempt.member.as_deref() {
+            if let Some(&GroupMember { ref group, index: position, ring }) = attempt.member.as_deref() {
                 members.push(AttemptMember { index, group: group.to_string(), position, ring: ring.to_string() });
             }
         }
@@ -243,7 +243,7 @@ impl Setup {
             attempt.forwarding_user = user.map(|user| user.as_str().into());
             attempt.member = members.iter().find(|member| member.index == index).map(|member| {
                 let ring = Ring::of_word(&member.ring).unwrap_or_default();
-                Arc::new(Member { group: member.group.as_str().into(), index: member.position, ring })
+                Arc::new(GroupMember { group: member.group.as_str().into(), index: member.position, ring })
             });
         }
     }
@@ -256,17 +256,17 @@ impl Setup {
 
 /// The routes left to try, as stored in a checkpoint.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct RoutePart {
-    pub(crate) attempts: Vec<AttemptPart>,
+pub(crate) struct RouteSnapshot {
+    pub(crate) attempts: Vec<PlannedAttemptSnapshot>,
     pub(crate) made: u32,
     pub(crate) redirects: u32,
 }
 
 /// The current attempt, as stored in a checkpoint.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct TryPart {
+pub(crate) struct CallAttemptSnapshot {
     pub(crate) number: u32,
-    pub(crate) plan: AttemptPart,
+    pub(crate) plan: PlannedAttemptSnapshot,
     pub(crate) hops: Vec<Hop>,
     /// When the attempt started: the wall-clock time, and the monotonic time elapsed since.
     pub(crate) started: (Wall, Duration),
@@ -275,7 +275,7 @@ pub(crate) struct TryPart {
 
 /// A planned attempt, with its target by name.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub(crate) struct AttemptPart {
+pub(crate) struct PlannedAttemptSnapshot {
     pub(crate) target: Party,
     pub(crate) called: Arc<str>,
     pub(crate) plan: Option<Arc<str>>,
@@ -290,5 +290,5 @@ pub(crate) struct AttemptPart {
     pub(crate) bill_to: Option<Arc<BillTo>>,
     /// The member of a ring group. Stored in the extension block.
     #[serde(skip)]
-    pub(crate) member: Option<Arc<Member>>,
+    pub(crate) member: Option<Arc<GroupMember>>,
 }

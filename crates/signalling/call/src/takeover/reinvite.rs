@@ -5,11 +5,11 @@
 //! renegotiated.
 
 use crate::context::Env;
-use crate::core::event::Loss;
-use crate::core::transactions::Purpose;
+use crate::core::event::NoResponseCause;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request, trunk_rules};
 use crate::dialog::{abandoned_invite, ack, glare, local};
-use crate::effect::{Effect, Event as Count, MediaSide, Moved};
+use crate::effect::{Effect, MediaSide, MetricEvent as Count, TakeoverResponse};
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::session_timer::{Policy, SessionTimer};
@@ -23,23 +23,23 @@ const MAX_TRIES: u8 = 8;
 const MAX_UNREACHABLE: u8 = 3;
 
 /// The delay before a rejected takeover re-INVITE is retried, if the response has no Retry-After.
-const PAUSE: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// The longest Retry-After that is honoured.
-const LONGEST_PAUSE: Duration = Duration::from_secs(32);
+const MAX_RETRY_AFTER: Duration = Duration::from_secs(32);
 
 /// How long a party stays inactive if the other one does not respond to its pause.
-const LONGEST_INACTIVE: Duration = Duration::from_secs(2);
+const MAX_INACTIVE_TIME: Duration = Duration::from_secs(2);
 
 /// The time without a response after which a party is assumed to have had no audio since the takeover.
-const MISSING: Duration = Duration::from_secs(5);
+const PARTY_MISSING_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The state of the re-INVITE that moves one leg to the node that has taken the call over. By default none is needed.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct TakeoverReinvite {
     side: MediaSide,
-    kind: Kind,
-    pub(super) stage: Stage,
+    kind: ReinviteKind,
+    pub(super) stage: ReinviteStage,
     began: Instant,
     /// The party may have registered at another node while the takeover was postponed.
     was_postponed: bool,
@@ -59,7 +59,7 @@ pub(crate) struct TakeoverReinvite {
 
 /// What the re-INVITE asks of the party.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum Kind {
+enum ReinviteKind {
     #[default]
     Move,
     /// To stop its media with `a=inactive`. The session state and the relay do not change.
@@ -70,7 +70,7 @@ enum Kind {
     Undo,
 }
 
-impl Kind {
+impl ReinviteKind {
     /// Whether the party may have audio without this re-INVITE, as when its connection has ended with a drained node.
     const fn is_optional(self) -> bool {
         matches!(self, Self::Pause | Self::Undo)
@@ -78,7 +78,7 @@ impl Kind {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Stage {
+pub(super) enum ReinviteStage {
     /// The re-INVITE must wait until the other party has answered this party's SDP offer, or has moved.
     Waiting,
     /// The re-INVITE is due at this time.
@@ -92,7 +92,7 @@ pub(super) enum Stage {
 
 /// Why a leg has not moved.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum NotMoved {
+pub(crate) enum MoveFailure {
     /// The party no longer knows the dialog, so it has hung up.
     Gone,
     /// The party does not respond.
@@ -103,16 +103,16 @@ pub(crate) enum NotMoved {
 
 impl TakeoverReinvite {
     pub(crate) fn new(side: MediaSide, at: Instant) -> Self {
-        Self { side, stage: Stage::Due(at), began: at, ..Self::default() }
+        Self { side, stage: ReinviteStage::Due(at), began: at, ..Self::default() }
     }
 
     pub(super) fn pause(side: MediaSide, at: Instant) -> Self {
-        Self { kind: Kind::Pause, ..Self::new(side, at) }
+        Self { kind: ReinviteKind::Pause, ..Self::new(side, at) }
     }
 
     /// The re-INVITE that withdraws a report to a linked call. It waits for [`Self::end_silence`].
     pub(super) fn after_silence(side: MediaSide, now: Instant) -> Self {
-        Self { kind: Kind::Resume, stage: Stage::Waiting, has_old_answer: true, ..Self::new(side, now) }
+        Self { kind: ReinviteKind::Resume, stage: ReinviteStage::Waiting, has_old_answer: true, ..Self::new(side, now) }
     }
 
     /// Stops resending the previous owner's 200, because the party has accepted or sent a re-INVITE. A later 200, to a
@@ -125,28 +125,28 @@ impl TakeoverReinvite {
 
     /// Notes that the other party has moved.
     pub(super) fn end_silence(&mut self, now: Instant) {
-        if (self.kind, self.stage) == (Kind::Resume, Stage::Waiting) {
-            (self.stage, self.began) = (Stage::Due(now), now);
+        if (self.kind, self.stage) == (ReinviteKind::Resume, ReinviteStage::Waiting) {
+            (self.stage, self.began) = (ReinviteStage::Due(now), now);
         }
     }
 
     /// Whether the leg has moved, and at most waits for [`Self::end_silence`].
     pub(super) fn is_idle(&self) -> bool {
-        self.is_done() || (self.kind, self.stage) == (Kind::Resume, Stage::Waiting)
+        self.is_done() || (self.kind, self.stage) == (ReinviteKind::Resume, ReinviteStage::Waiting)
     }
 
     pub(super) fn is_pausing(&self) -> bool {
-        self.kind == Kind::Pause && !self.is_done()
+        self.kind == ReinviteKind::Pause && !self.is_done()
     }
 
     pub(super) fn is_paused(&self) -> bool {
-        self.kind == Kind::Resume && !self.is_done()
+        self.kind == ReinviteKind::Resume && !self.is_done()
     }
 
     /// Brings the end of the party's pause forward, if it has accepted one.
     pub(super) fn resume_by(&mut self, latest: Instant) {
-        if let (Kind::Resume, Stage::Due(at), 0) = (self.kind, self.stage, self.tries) {
-            self.stage = Stage::Due(at.min(latest));
+        if let (ReinviteKind::Resume, ReinviteStage::Due(at), 0) = (self.kind, self.stage, self.tries) {
+            self.stage = ReinviteStage::Due(at.min(latest));
         }
     }
 
@@ -155,27 +155,27 @@ impl TakeoverReinvite {
     }
 
     pub(crate) fn is_done(&self) -> bool {
-        self.stage == Stage::Done
+        self.stage == ReinviteStage::Done
     }
 
     /// Whether the party has left the re-INVITE unanswered for so long that it is assumed to have had no audio since
     /// the takeover.
     pub(crate) fn is_missing(&self, now: Instant) -> bool {
         !self.kind.is_optional()
-            && matches!(self.stage, Stage::Out { heard: false, .. })
-            && now.since(self.began) >= MISSING
+            && matches!(self.stage, ReinviteStage::Out { heard: false, .. })
+            && now.since(self.began) >= PARTY_MISSING_TIMEOUT
     }
 
     /// Whether a client transaction is the outstanding re-INVITE.
     pub(crate) fn awaits(&self, client: u32) -> bool {
-        matches!(self.stage, Stage::Out { client: out, .. } if out == client)
+        matches!(self.stage, ReinviteStage::Out { client: out, .. } if out == client)
     }
 
     pub(crate) const fn poll_timeout(&self) -> Option<Instant> {
         match self.stage {
-            Stage::Due(at) => Some(at),
-            Stage::Out { until, .. } => Some(until),
-            Stage::Waiting | Stage::Done => None,
+            ReinviteStage::Due(at) => Some(at),
+            ReinviteStage::Out { until, .. } => Some(until),
+            ReinviteStage::Waiting | ReinviteStage::Done => None,
         }
     }
 
@@ -183,24 +183,24 @@ impl TakeoverReinvite {
     /// ACK of the previous node's 200 has ignored ours and may have hung up, so it is re-invited.
     pub(crate) fn acknowledged(&mut self, core: &mut Core, now: Instant, has_read: bool) {
         match self.stage {
-            Stage::Due(_) if has_read => {
-                self.count(core, Moved::Answered);
-                self.stage = Stage::Done;
+            ReinviteStage::Due(_) if has_read => {
+                self.count(core, TakeoverResponse::Answered);
+                self.stage = ReinviteStage::Done;
             }
-            Stage::Due(_) => self.stage = Stage::Due(now),
-            Stage::Waiting | Stage::Out { .. } | Stage::Done => {}
+            ReinviteStage::Due(_) => self.stage = ReinviteStage::Due(now),
+            ReinviteStage::Waiting | ReinviteStage::Out { .. } | ReinviteStage::Done => {}
         }
     }
 
     /// Processes expired timers.
-    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), NotMoved> {
+    pub(crate) fn on_timer(&mut self, core: &mut Core, env: &Env<'_>) -> Result<(), MoveFailure> {
         match self.stage {
-            Stage::Due(at) if env.now.mono >= at => self.send(core, env),
-            Stage::Out { client, until, .. } if env.now.mono >= until => {
+            ReinviteStage::Due(at) if env.now.mono >= at => self.send(core, env),
+            ReinviteStage::Out { client, until, .. } if env.now.mono >= until => {
                 abandoned_invite::send_cancel(core, env, client, None);
-                return self.fail(core, env, NotMoved::Silent);
+                return self.fail(core, env, MoveFailure::Silent);
             }
-            Stage::Waiting | Stage::Due(_) | Stage::Out { .. } | Stage::Done => {}
+            ReinviteStage::Waiting | ReinviteStage::Due(_) | ReinviteStage::Out { .. } | ReinviteStage::Done => {}
         }
         Ok(())
     }
@@ -208,23 +208,27 @@ impl TakeoverReinvite {
     fn send(&mut self, core: &mut Core, env: &Env<'_>) {
         let is_absent = core.leg(self.side).is_none_or(|leg| leg.gone || leg.is_local());
         let body = match self.kind {
-            Kind::Move | Kind::Resume | Kind::Undo => core.media.repeat(self.side, !self.broad),
-            Kind::Pause => core.media.inactive_offer(self.side),
+            ReinviteKind::Move | ReinviteKind::Resume | ReinviteKind::Undo => core.media.repeat(self.side, !self.broad),
+            ReinviteKind::Pause => core.media.inactive_offer(self.side),
         };
         let Some(body) = body.filter(|_| !is_absent) else {
             // There is no remote party, or it was never sent SDP.
-            self.stage = Stage::Done;
+            self.stage = ReinviteStage::Done;
             return;
         };
         self.tries += 1;
         self.acknowledge_owed(core, env);
-        let purpose = if self.kind.is_optional() { Purpose::MediaRestart } else { Purpose::AfterTakeover(self.side) };
+        let purpose = if self.kind.is_optional() {
+            RequestPurpose::MediaRestart
+        } else {
+            RequestPurpose::AfterTakeover(self.side)
+        };
         let request = Request::new(env, "INVITE", purpose, &body);
         let min_se = self.interval.map_or(env.settings.min_se, |policy| policy.min_seconds);
         let is_linked = core.is_linked(self.side);
         let sent = core.request(env, self.side, Request { min_se, ..request }, |invite| {
             if is_linked {
-                invite.add(Name::Subject, local::MOVE_SUBJECT);
+                invite.add(Name::Subject, local::TAKEOVER_SUBJECT);
             }
         });
         if let Some(client) = sent.filter(|_| self.was_postponed) {
@@ -232,7 +236,7 @@ impl TakeoverReinvite {
         }
         let recovery = sent.and_then(|client| core.tx.client(client)?.recovery.as_deref());
         let until = recovery.map_or(env.now.mono + env.settings.timers.give_up(), |recovery| recovery.until);
-        self.stage = sent.map_or(Stage::Done, |client| Stage::Out { client, until, heard: false });
+        self.stage = sent.map_or(ReinviteStage::Done, |client| ReinviteStage::Out { client, until, heard: false });
     }
 
     fn acknowledge_owed(&self, core: &mut Core, env: &Env<'_>) {
@@ -246,41 +250,42 @@ impl TakeoverReinvite {
     }
 
     /// Handles a response to the outstanding re-INVITE.
-    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Result<(), NotMoved> {
-        let Stage::Out { client, heard, .. } = self.stage else { return Ok(()) };
+    pub(crate) fn on_response(&mut self, core: &mut Core, env: &Env<'_>, message: &Message) -> Result<(), MoveFailure> {
+        let ReinviteStage::Out { client, heard, .. } = self.stage else { return Ok(()) };
         let code = message.code().unwrap_or(0);
         if code == 503 {
-            self.count(core, Moved::Busy);
+            self.count(core, TakeoverResponse::Busy);
         }
         match code {
             // Extend the timeout only once, however many provisional responses follow.
             0..200 if heard => {}
             0..200 => {
-                self.stage = Stage::Out { client, until: env.now.mono + env.settings.timers.give_up(), heard: true }
+                self.stage =
+                    ReinviteStage::Out { client, until: env.now.mono + env.settings.timers.give_up(), heard: true }
             }
-            200..300 if self.kind == Kind::Pause => {
+            200..300 if self.kind == ReinviteKind::Pause => {
                 ack::acknowledge(core, env, client, 0, b"");
-                *self = Self { kind: Kind::Resume, ..Self::new(self.side, env.now.mono + LONGEST_INACTIVE) };
+                *self = Self { kind: ReinviteKind::Resume, ..Self::new(self.side, env.now.mono + MAX_INACTIVE_TIME) };
             }
-            408 if self.kind.is_optional() => return self.fail(core, env, NotMoved::Silent),
+            408 if self.kind.is_optional() => return self.fail(core, env, MoveFailure::Silent),
             // The session continues unchanged (RFC 3261 §14.1), and may only have been silent.
-            300.. if self.kind == Kind::Pause && code != 481 => self.stage = Stage::Done,
+            300.. if self.kind == ReinviteKind::Pause && code != 481 => self.stage = ReinviteStage::Done,
             200..300 => {
-                self.count(core, Moved::Answered);
+                self.count(core, TakeoverResponse::Answered);
                 self.confirm_old_answer(core);
                 crate::transfer::reinvite::on_refreshed(core, env, self.side, client, message);
-                self.stage = Stage::Done;
+                self.stage = ReinviteStage::Done;
             }
             422 if self.interval.is_none() && self.lengthen(core, env, message) => self.send(core, env),
             415 | 488 | 606 if !std::mem::replace(&mut self.broad, true) => self.send(core, env),
             491 | 500 | 503 if self.tries < MAX_TRIES => self.postpone(core, env, message, code),
-            _ if self.kind != Kind::Move && code != 481 && self.tries < MAX_TRIES => {
+            _ if self.kind != ReinviteKind::Move && code != 481 && self.tries < MAX_TRIES => {
                 self.postpone(core, env, message, code)
             }
-            503 if self.kind == Kind::Move => return Err(NotMoved::Refused),
+            503 if self.kind == ReinviteKind::Move => return Err(MoveFailure::Refused),
             _ if !matches!(code, 491 | 500) && self.turn_to_previous_node(core) => self.send(core, env),
-            408 | 481 => return self.fail(core, env, NotMoved::Gone),
-            _ => return self.fail(core, env, NotMoved::Refused),
+            408 | 481 => return self.fail(core, env, MoveFailure::Gone),
+            _ => return self.fail(core, env, MoveFailure::Refused),
         }
         Ok(())
     }
@@ -313,35 +318,41 @@ impl TakeoverReinvite {
             // Another node may have taken over before us and used higher CSeq numbers.
             core.paths[0].leg_mut(self.side).dialog.take_over(0);
         }
-        let asked = message.retry_after().map_or(PAUSE, |seconds| Duration::from_secs(seconds.into()));
-        let pause = asked.min(LONGEST_PAUSE) + Duration::from_millis(core.rng.next() % 475);
-        self.stage = Stage::Due(env.now.mono + if code == 491 { glare::back_off(core, self.side) } else { pause });
+        let asked = message.retry_after().map_or(RETRY_DELAY, |seconds| Duration::from_secs(seconds.into()));
+        let pause = asked.min(MAX_RETRY_AFTER) + Duration::from_millis(core.rng.next() % 475);
+        self.stage =
+            ReinviteStage::Due(env.now.mono + if code == 491 { glare::back_off(core, self.side) } else { pause });
     }
 
     /// Handles a re-INVITE that got no response.
-    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: Loss) -> Result<(), NotMoved> {
-        self.unreachable += u8::from(loss != Loss::Timeout);
-        if loss != Loss::Timeout && self.unreachable < MAX_UNREACHABLE {
-            self.stage = Stage::Due(env.now.mono + PAUSE);
+    pub(crate) fn on_lost(&mut self, core: &mut Core, env: &Env<'_>, loss: NoResponseCause) -> Result<(), MoveFailure> {
+        self.unreachable += u8::from(loss != NoResponseCause::Timeout);
+        if loss != NoResponseCause::Timeout && self.unreachable < MAX_UNREACHABLE {
+            self.stage = ReinviteStage::Due(env.now.mono + RETRY_DELAY);
             return Ok(());
         }
-        self.fail(core, env, NotMoved::Silent)
+        self.fail(core, env, MoveFailure::Silent)
     }
 
-    fn fail(&mut self, core: &mut Core, env: &Env<'_>, why: NotMoved) -> Result<(), NotMoved> {
+    fn fail(&mut self, core: &mut Core, env: &Env<'_>, why: MoveFailure) -> Result<(), MoveFailure> {
         match (self.kind, why) {
-            (Kind::Move | Kind::Resume, _) | (_, NotMoved::Gone) => {
-                self.count(core, if why == NotMoved::Silent { Moved::Silent } else { Moved::Gone });
+            (ReinviteKind::Move | ReinviteKind::Resume, _) | (_, MoveFailure::Gone) => {
+                self.count(
+                    core,
+                    if why == MoveFailure::Silent { TakeoverResponse::Silent } else { TakeoverResponse::Gone },
+                );
                 return Err(why);
             }
-            (Kind::Pause, _) => *self = Self { kind: Kind::Undo, ..Self::new(self.side, env.now.mono + PAUSE) },
-            (Kind::Undo, _) => self.stage = Stage::Done,
+            (ReinviteKind::Pause, _) => {
+                *self = Self { kind: ReinviteKind::Undo, ..Self::new(self.side, env.now.mono + RETRY_DELAY) }
+            }
+            (ReinviteKind::Undo, _) => self.stage = ReinviteStage::Done,
         }
         Ok(())
     }
 
-    fn count(&self, core: &mut Core, outcome: Moved) {
-        let remote = core.leg(self.side).filter(|_| self.kind == Kind::Move).map(|leg| leg.flow.remote);
+    fn count(&self, core: &mut Core, outcome: TakeoverResponse) {
+        let remote = core.leg(self.side).filter(|_| self.kind == ReinviteKind::Move).map(|leg| leg.flow.remote);
         core.out.extend(remote.map(|remote| Effect::Event(Count::Moved { remote, outcome })));
     }
 }

@@ -2,28 +2,28 @@
 //! attempt. The caller's transaction continues on this node, and its INVITE gets one final response.
 
 use crate::context::{Env, past};
-use crate::core::attempt::{Route, Try, diversion_reason};
+use crate::core::attempt::{CallAttempt, Route, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::caller::FormerDialog;
 use crate::core::event::Event;
 use crate::core::leg::Leg;
 use crate::core::reroute::{moved, way_back};
 use crate::core::resources::GrantedHops;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, reliability, response_flow};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::source::Source;
 use crate::record::{ENDED_WHILE_DOWN, EndedBy};
-use crate::records::charging::{Callee, Ending};
+use crate::records::charging::{Callee, EndCause};
 use crate::setup::adoption::end_early;
 use crate::setup::{emergency, lookups, write_invite};
-use crate::state::{Admitting, Calling, State};
-use crate::takeover::format::{AttemptPart, Out, Setup, TryPart};
+use crate::state::{AdmittingState, CallingState, State};
+use crate::takeover::format::{CallAttemptSnapshot, InviteSnapshot, PlannedAttemptSnapshot, SetupSnapshot};
 use crate::takeover::restore::{restore_leg, restore_target};
-use crate::takeover::undo::{Restored, Undone, recall, release_spare_egress};
+use crate::takeover::undo::{InterruptedOperations, RestoreLocation, recall, release_spare_egress};
 use primitives::clock::{Instant, Now, Wall};
-use rating::Role;
-use routing::{Attempt, AttemptDetails, BillTo, CallerId, Missed};
+use rating::ChargeRole;
+use routing::{Attempt, AttemptDetails, BillTo, CallerId, MissedReason};
 use schema::{Number, Ported};
 use sip::dialog::Dialog;
 use sip::{Builder, Message, Method, Transport};
@@ -31,15 +31,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Restarts the call's setup on this node.
-pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Option<Box<Undone>>) -> State {
+pub(crate) fn begin(
+    core: &mut Core,
+    env: &Env<'_>,
+    state: AdmittingState,
+    undone: Option<Box<InterruptedOperations>>,
+) -> State {
     let Some(undone) = undone else { return State::Admitting(state) };
     let Some((setup, signatures, more)) = undone.setup.map(|setup| *setup) else { return State::Admitting(state) };
     core.resources.forget_ports();
-    core.out.push_back(Effect::Checkpoint(Point::C1));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
     adopt_caller(core, env, &setup);
     if !undone.is_overdue {
         if let Some(waiting) = &more.waiting {
-            waiting.resume(core, env, Restored::Elsewhere);
+            waiting.resume(core, env, RestoreLocation::Elsewhere);
         }
         repeat_provisional(core, env, &setup);
         if undone.postponed.is_some() && setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some()) {
@@ -53,7 +58,7 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     release_spare_egress(core, if more.is_group_ringing { &[] } else { &undone.invites }, Some(current));
     for out in undone.invites {
         let keeps_channel = out.attempt == current;
-        recall(core, env, out, Restored::Elsewhere, keeps_channel);
+        recall(core, env, out, RestoreLocation::Elsewhere, keeps_channel);
     }
     abandoned.into_iter().for_each(|leg| end_early(core, env, leg));
     if undone.is_overdue {
@@ -64,20 +69,20 @@ pub(crate) fn begin(core: &mut Core, env: &Env<'_>, state: Admitting, undone: Op
     let attempts: Vec<_> = setup.route.attempts.iter().map(|part| restore_attempt(env, part, caller)).collect();
     let (made, redirects) = (setup.route.made, setup.route.redirects);
     if setup.attempt.is_none() && !more.is_group_ringing {
-        return Admitting::enter(core, env, state.since);
+        return AdmittingState::enter(core, env, state.since);
     }
     let since = state.since;
-    let is_stored = |missed: &Missed| more.missed.as_deref() == Some(diversion_reason(*missed));
-    let missed = [Missed::Busy, Missed::NoAnswer, Missed::Unreachable].into_iter().find(is_stored);
+    let is_stored = |missed: &MissedReason| more.missed.as_deref() == Some(diversion_reason(*missed));
+    let missed = [MissedReason::Busy, MissedReason::NoAnswer, MissedReason::Unreachable].into_iter().find(is_stored);
     core.setup.route = Some(Box::new(Route { made, redirects, signatures, missed, ..Route::new(attempts, since) }));
     match setup.attempt {
-        Some(part) => Calling::resume(core, env, restore_try(env, part, caller, since)),
-        None => Calling::begin(core, env).unwrap_or_else(|| Admitting::enter(core, env, state.since)),
+        Some(part) => CallingState::resume(core, env, restore_try(env, part, caller, since)),
+        None => CallingState::begin(core, env).unwrap_or_else(|| AdmittingState::enter(core, env, state.since)),
     }
 }
 
 /// Rebuilds the caller from its INVITE, with a flow to it from this node.
-fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
+fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot) {
     let (Some(former), Some(invite)) = (core.caller.take(), core.setup.invite.clone()) else { return };
     // A WebRTC client, or a phone over TLS, is unreachable until it reconnects.
     let is_met = match former.flow.transport {
@@ -109,7 +114,7 @@ fn adopt_caller(core: &mut Core, env: &Env<'_>, setup: &Setup) {
 
 /// Repeats the last provisional response from this node. A caller that requires reliable provisional responses gets
 /// only 100 until the next callee responds.
-fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
+fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot) {
     let Some(caller) = &core.caller else { return };
     let server = caller.server;
     let rang = setup.attempt.as_ref().is_some_and(|attempt| attempt.ringing.is_some());
@@ -121,7 +126,13 @@ fn repeat_provisional(core: &mut Core, env: &Env<'_>, setup: &Setup) {
 
 /// Writes a row for an INVITE to a carrier that has no known dialog. It may have been answered, which only the
 /// previous node can find out.
-fn record_unknown_leg(core: &mut Core, env: &Env<'_>, setup: &Setup, invites: &[Out], since: Instant) {
+fn record_unknown_leg(
+    core: &mut Core,
+    env: &Env<'_>,
+    setup: &SetupSnapshot,
+    invites: &[InviteSnapshot],
+    since: Instant,
+) {
     let Some(part) = setup.attempt.as_ref().filter(|_| setup.early.is_empty()) else { return };
     let current = invites.iter().find(|out| !out.given_up).and_then(|out| Message::parse(out.bytes.clone()).ok());
     let Some((invite, caller)) = current.zip(core.caller.as_deref()) else { return };
@@ -132,11 +143,11 @@ fn record_unknown_leg(core: &mut Core, env: &Env<'_>, setup: &Setup, invites: &[
     write_invite::write_numbers(env, caller, &mut attempt);
     core.attempts += 1;
     (attempt.number, attempt.call_id) = (core.attempts, invite.call_id().into());
-    core.close_row(env, &Callee::of(&attempt), &Ending::new(487, 16, EndedBy::Switch, "repeated after takeover"));
+    core.close_row(env, &Callee::of(&attempt), &EndCause::new(487, 16, EndedBy::Switch, "repeated after takeover"));
 }
 
 /// Keeps the previous node's early dialogs with callees for [`crate::setup::adoption`]. Returns those of abandoned INVITEs.
-fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &Setup, invites: &[Out]) -> Vec<Leg> {
+fn keep_early_dialogs(core: &mut Core, env: &Env<'_>, setup: &SetupSnapshot, invites: &[InviteSnapshot]) -> Vec<Leg> {
     let invites =
         Vec::from_iter(invites.iter().filter(|out| !out.given_up).flat_map(|out| Message::parse(out.bytes.clone())));
     let (mut kept, mut abandoned) = (Vec::new(), Vec::new());
@@ -164,20 +175,30 @@ fn probe_caller(core: &mut Core, env: &Env<'_>) -> Option<()> {
     let (caller, invite) =
         (core.caller.as_ref().filter(|it| it.has_dialog && it.server != 0)?, core.setup.invite.as_ref()?);
     let leg = Leg::new(Dialog::uas(invite, &caller.tag)?, caller.flow, caller.roams, invite, env.locals);
-    core.request_detached(env, (MediaSide::A, leg), (Method::Options, Purpose::StillWaits), None);
+    core.request_detached(env, (MediaSide::A, leg), (Method::Options, RequestPurpose::StillWaits), None);
     Some(())
 }
 
-fn restore_try(env: &Env<'_>, part: TryPart, caller: (CallerId, Option<Ported>), since: Instant) -> Try {
+fn restore_try(
+    env: &Env<'_>,
+    part: CallAttemptSnapshot,
+    caller: (CallerId, Option<Ported>),
+    since: Instant,
+) -> CallAttempt {
     let then = |(wall, ago): (Wall, Duration)| Now { mono: past(env.now.mono, ago), wall };
-    let mut attempt = Try::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
+    let mut attempt =
+        CallAttempt::new(part.number, restore_attempt(env, &part.plan, caller), then(part.started), since);
     attempt.hops = GrantedHops::unchecked(part.hops);
     attempt.ringing = part.ringing.map(then);
     attempt.rang = attempt.ringing.is_some();
     attempt
 }
 
-fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerId, Option<Ported>)) -> Attempt {
+fn restore_attempt(
+    env: &Env<'_>,
+    part: &PlannedAttemptSnapshot,
+    (caller, ported): (CallerId, Option<Ported>),
+) -> Attempt {
     let user = part.forwarding_user.as_ref().and_then(|name| env.view.user(name));
     let forwarded_by = part.forwarded_by.and_then(|number| match user {
         Some(user) => Some(Arc::new(Number::of_user(user, number))),
@@ -189,7 +210,7 @@ fn restore_attempt(env: &Env<'_>, part: &AttemptPart, (caller, ported): (CallerI
         Some(Arc::new(BillTo {
             account,
             number: part.called.clone(),
-            role: Role::Forwarder,
+            role: ChargeRole::Forwarder,
             deck: None,
             previous: None,
         }))

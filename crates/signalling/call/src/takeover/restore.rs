@@ -2,10 +2,10 @@
 
 use crate::context::{Env, past};
 use crate::core::Core;
-use crate::core::actions::Actions;
+use crate::core::actions::ActionQueue;
 use crate::core::audio_log::AudioLog;
 use crate::core::caller::Caller;
-use crate::core::leg::{Leg, Path};
+use crate::core::leg::{Leg, LegPair};
 use crate::core::pairing::{codecs_between, has_webrtc_video};
 use crate::core::pending::{TransferReinvite, Transferor};
 use crate::core::resources::Resources;
@@ -17,16 +17,16 @@ use crate::input::LOCAL_FLOW;
 use crate::media::{Media, Services};
 use crate::note::Party;
 use crate::record::address;
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use crate::records::charging::Callee;
-use crate::state::{Admitting, State};
+use crate::state::{AdmittingState, State};
 use crate::takeover::ago;
 use crate::takeover::extension::{Extension, LegCharges, StoredGuest, StoredLegPayers};
-use crate::takeover::format::{CallerPart, Established, LegPart, Progress, Snapshot};
-use crate::takeover::undo::Undone;
+use crate::takeover::format::{CallerSnapshot, EstablishedSnapshot, LegSnapshot, PhaseSnapshot, Snapshot};
+use crate::takeover::undo::InterruptedOperations;
 use ledger::credit::Money;
 use primitives::clock::Instant;
-use rating::Deal;
+use rating::LegRating;
 use routing::Target;
 use sip::Message;
 use sip::session_timer::SessionTimer;
@@ -35,14 +35,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Restores a call from a checkpoint that is `age` old, with the operations that it must roll back.
-pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (Core, State, Option<Box<Undone>>) {
+pub(crate) fn restore(
+    mut snapshot: Snapshot,
+    age: Duration,
+    env: &Env<'_>,
+) -> (Core, State, Option<Box<InterruptedOperations>>) {
     let mut core = Core::new(snapshot.id, 0);
     core.rng = snapshot.rng;
     core.last_number = snapshot.last_number;
     core.takeover.count = snapshot.takeovers;
     core.note_age(age);
     core.attempts = snapshot.attempts;
-    core.actions = snapshot.extension.actions.as_deref().map(Actions::restored);
+    core.actions = snapshot.extension.actions.as_deref().map(ActionQueue::restored);
     core.rules = RuleState::restored(env, &mut snapshot.extension);
     core.siprec = snapshot.extension.siprec.take().and_then(|stored| stored.restore_all(env));
     let has_channel = snapshot.caller.has_channel;
@@ -53,15 +57,15 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
     caller.did_owner = env.view.account(&snapshot.extension.did_account).cloned();
     let admitted = caller.source.trunk().filter(|_| has_channel).cloned();
     let (targets, anchored) = match &snapshot.progress {
-        Progress::Setup(setup) => (&setup.targets, setup.anchored),
-        Progress::Established(held) => (&held.targets, held.anchored),
+        PhaseSnapshot::Setup(setup) => (&setup.targets, setup.anchored),
+        PhaseSnapshot::Established(held) => (&held.targets, held.anchored),
     };
     let targets = targets.iter().map(|(attempt, target)| (*attempt, restore_target(target, env)));
     let payers = snapshot.extension.leg_payers.iter().filter_map(StoredLegPayers::restore).collect();
     core.resources = Resources::restored(admitted, targets, payers, anchored);
-    let mut undone = Undone { invites: snapshot.invites, ..Undone::default() };
+    let mut undone = InterruptedOperations { invites: snapshot.invites, ..InterruptedOperations::default() };
     let state = match snapshot.progress {
-        Progress::Setup(mut setup) => {
+        PhaseSnapshot::Setup(mut setup) => {
             setup.grow_older(age);
             core.media = Media::new([core.rng.next(), core.rng.next()]);
             restore_invite(&mut core, env, &mut caller, &setup.invite, snapshot.extension.isup_acm);
@@ -69,9 +73,9 @@ pub(crate) fn restore(mut snapshot: Snapshot, age: Duration, env: &Env<'_>) -> (
             undone.setup = Some(Box::new((*setup, snapshot.signatures, snapshot.extension.clone())));
             // Use the wall clock, which is comparable across nodes.
             let waited = Duration::from_millis(env.now.wall.0.saturating_sub(caller.started.0));
-            State::Admitting(Admitting::new(env, past(env.now.mono, waited)))
+            State::Admitting(AdmittingState::new(env, past(env.now.mono, waited)))
         }
-        Progress::Established(mut held) => {
+        PhaseSnapshot::Established(mut held) => {
             undone.transfer = held.transfer.take();
             restore_rows(&mut held, &mut snapshot.extension);
             (undone.answers[0], undone.owed) = held.answer.take().map(|it| (it.bytes, (it.invite, it.late))).unzip();
@@ -123,7 +127,7 @@ fn restore_invite(core: &mut Core, env: &Env<'_>, caller: &mut Caller, bytes: &b
     if caller.flow != LOCAL_FLOW {
         caller.server = core.serve(env, MediaSide::A, &caller.flow, &invite);
     }
-    core.isup = crate::core::sip_i::Status::restored(&invite, isup_acm);
+    core.isup = crate::core::sip_i::IsupState::restored(&invite, isup_acm);
     core.setup.invite = Some(invite);
 }
 
@@ -151,7 +155,7 @@ fn reserved(of_payers: &[Money], legs: &[LegCharges], leg: usize, account: &str)
 }
 
 /// Adds the fields of the open CDR rows that are in the extension block.
-fn restore_rows(held: &mut Established, extension: &mut Extension) {
+fn restore_rows(held: &mut EstablishedSnapshot, extension: &mut Extension) {
     held.callee.user = extension.callee_user.as_deref().map(Arc::from);
     held.callee.address = address::unpack(&extension.callee_address);
     held.other.iter_mut().for_each(|other| other.address = address::unpack(&extension.other_address));
@@ -164,7 +168,7 @@ fn restore_rows(held: &mut Established, extension: &mut Extension) {
 }
 
 /// Restores the rates that applied when the call began.
-fn restore_deals(held: &mut Established, deals: Vec<Option<Arc<Deal>>>, caller: &Caller, env: &Env<'_>) {
+fn restore_deals(held: &mut EstablishedSnapshot, deals: Vec<Option<Arc<LegRating>>>, caller: &Caller, env: &Env<'_>) {
     if deals.is_empty() {
         let called = numbers::called(env, &caller.source, &caller.called_in).unwrap_or_default();
         held.callee.deal = held.callee.deal_again(env, caller, &called);
@@ -174,10 +178,10 @@ fn restore_deals(held: &mut Established, deals: Vec<Option<Arc<Deal>>>, caller: 
     callees.zip(deals).for_each(|(callee, deal)| callee.deal = deal);
 }
 
-fn restore_held(core: &mut Core, env: &Env<'_>, held: Established, age: Duration) -> Connected {
+fn restore_held(core: &mut Core, env: &Env<'_>, held: EstablishedSnapshot, age: Duration) -> ConnectedCall {
     let now = env.now.mono;
     let legs = held.legs.map(|part| restore_leg(part, age, now));
-    let path = Path { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
+    let path = LegPair { legs, early: None, attempt: held.attempt, invite: 0, is_announced: true, rseq: 0 };
     core.paths = SmallVec::from_iter([Box::new(path)]);
     core.media = held.media;
     core.change.transferor = held.transferor.map(|(side, part)| {
@@ -188,13 +192,13 @@ fn restore_held(core: &mut Core, env: &Env<'_>, held: Established, age: Duration
     let since = |callee: Callee, talked| Callee { answered_mono: Some(past(now, talked)), ..callee };
     let [of_callee, of_other, in_all] = held.talked.map(|talked| talked + age);
     let until = now + held.left.saturating_sub(age);
-    let mut call = Connected::new(since(held.callee, of_callee), past(now, in_all), until);
+    let mut call = ConnectedCall::new(since(held.callee, of_callee), past(now, in_all), until);
     call.side = held.side;
     call.other = held.other.map(|other| Box::new(since(*other, of_other)));
     call
 }
 
-pub(crate) fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
+pub(crate) fn restore_caller(part: CallerSnapshot, env: &Env<'_>) -> Caller {
     Caller {
         source: Source::named(env.view, &part.name, part.is_user),
         server: 0,
@@ -223,8 +227,8 @@ pub(crate) fn restore_caller(part: CallerPart, env: &Env<'_>) -> Caller {
     }
 }
 
-pub(crate) fn restore_leg(part: LegPart, age: Duration, now: Instant) -> Leg {
-    let LegPart { dialog, flow, pinned, updates, attempt, gone, timer } = part;
+pub(crate) fn restore_leg(part: LegSnapshot, age: Duration, now: Instant) -> Leg {
+    let LegSnapshot { dialog, flow, pinned, updates, attempt, gone, timer } = part;
     let timer_since = timer.map_or(now, |(_, _, ran)| past(now, ran + age));
     // An older node may run a timer towards a local party.
     let timer = timer.filter(|_| flow != LOCAL_FLOW);

@@ -4,16 +4,16 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::attempt::Signature;
 use crate::core::event::Event;
-use crate::core::large::Transports;
+use crate::core::large_requests::TransportHistory;
 use crate::core::reroute::{moved, way_back};
-use crate::core::transactions::{Cancelling, Client, Purpose};
+use crate::core::transactions::{CancelState, ClientTransaction, RequestPurpose};
 use crate::dialog::{abandoned_invite, replaces};
 use crate::effect::SIDES;
 use crate::identity::source::Source;
 use crate::setup::final_response;
 use crate::stored::WaitingCall;
 use crate::takeover::extension::Extension;
-use crate::takeover::format::{Out, Setup, TransferPart};
+use crate::takeover::format::{InviteSnapshot, SetupSnapshot, TransferSnapshot};
 use crate::transfer::progress;
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -23,12 +23,12 @@ use std::sync::Arc;
 
 /// The operations that were in progress at the checkpoint, which a restored call must roll back or restart.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Undone {
-    pub(crate) invites: Vec<Out>,
+pub(crate) struct InterruptedOperations {
+    pub(crate) invites: Vec<InviteSnapshot>,
     /// The transfer that was in progress, if any.
-    pub(crate) transfer: Option<TransferPart>,
+    pub(crate) transfer: Option<TransferSnapshot>,
     /// The state of call setup, if the call was not answered yet.
-    pub(crate) setup: Option<Box<(Setup, Vec<Signature>, Extension)>>,
+    pub(crate) setup: Option<Box<(SetupSnapshot, Vec<Signature>, Extension)>>,
     /// Our 2xx to each side, if it waits for its ACK.
     pub(crate) answers: [Option<Bytes>; 2],
     /// Set if the 200 to the caller was unacknowledged at the checkpoint, so that we may still owe the callee an ACK.
@@ -44,10 +44,10 @@ pub(crate) struct Undone {
     pub(crate) postponed: Option<Instant>,
 }
 
-impl Undone {
+impl InterruptedOperations {
     /// Rolls back the operations that were in progress at the checkpoint, on the node that wrote the checkpoint or on
     /// another.
-    pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: Restored) {
+    pub(crate) fn take_back(self, core: &mut Core, env: &Env<'_>, place: RestoreLocation) {
         // A transfer that is dialled again needs the channels of its cancelled INVITEs.
         let is_resumed = core.change.transfer.is_some() || core.programs.is_some();
         release_spare_egress(
@@ -60,7 +60,7 @@ impl Undone {
             recall(core, env, out, place, false);
         }
         self.waiting.and_then(|waiting| waiting.resume(core, env, place));
-        let Some(TransferPart { subscription }) = self.transfer else { return };
+        let Some(TransferSnapshot { subscription }) = self.transfer else { return };
         core.free_spare_ports();
         match &mut core.change.transfer {
             Some(resumed) => resumed.subscription = subscription,
@@ -79,7 +79,7 @@ impl Undone {
 
 /// Where a restored call continues.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Restored {
+pub(crate) enum RestoreLocation {
     /// On the node that wrote the checkpoint.
     Here,
     /// On another node. Messages sent to the old node's address are lost.
@@ -87,7 +87,7 @@ pub(crate) enum Restored {
 }
 
 /// Releases channels that no leg, outstanding INVITE or current attempt needs.
-pub(crate) fn release_spare_egress(core: &mut Core, invites: &[Out], attempt: Option<u32>) {
+pub(crate) fn release_spare_egress(core: &mut Core, invites: &[InviteSnapshot], attempt: Option<u32>) {
     let legs = core.paths.iter().flat_map(|path| &path.legs).map(|leg| leg.attempt);
     let kept: SmallVec<[u32; 3]> = legs.chain(invites.iter().map(|out| out.attempt)).chain(attempt).collect();
     let spare = core.resources.acquired_targets().iter().map(|(attempt, _)| *attempt);
@@ -100,22 +100,22 @@ pub(crate) fn release_spare_egress(core: &mut Core, invites: &[Out], attempt: Op
 /// Restores an outstanding INVITE to a callee as abandoned, in order to cancel it. On the same node, retransmitting the
 /// INVITE elicits the last response, after which CANCEL, or ACK and BYE, can be sent. On another node that response
 /// would go to the old node, so CANCEL is sent at once. With `keeps_channel`, its end does not release its channel.
-pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored, keeps_channel: bool) {
+pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: InviteSnapshot, place: RestoreLocation, keeps_channel: bool) {
     let flow = match place {
-        Restored::Here => out.flow,
-        Restored::Elsewhere => moved(out.flow, env.locals),
+        RestoreLocation::Here => out.flow,
+        RestoreLocation::Elsewhere => moved(out.flow, env.locals),
     };
     let trunk = core.resources.acquired_target(out.attempt).and_then(|target| target.as_origin().trunk());
-    let transports = Transports::new(env, trunk.filter(|trunk| !trunk.registers()), &flow, &out.bytes, true);
-    let mut client = Client::new(env, out.branch, Method::Invite, out.side, flow, out.bytes);
-    client.purpose = Purpose::Abandoned;
+    let transports = TransportHistory::new(env, trunk.filter(|trunk| !trunk.registers()), &flow, &out.bytes, true);
+    let mut client = ClientTransaction::new(env, out.branch, Method::Invite, out.side, flow, out.bytes);
+    client.purpose = RequestPurpose::Abandoned;
     client.attempt = if keeps_channel { 0 } else { out.attempt };
     client.transports = transports;
-    client.cancelling = Cancelling::Wanted;
+    client.cancelling = CancelState::Wanted;
     // The original INVITE may have carried credentials.
     client.outline = client.outline.proving(true);
-    let request = client.request.as_ref().and_then(sip::Sent::message);
-    if let Some(heard) = request.filter(|_| place == Restored::Elsewhere).and_then(|request| {
+    let request = client.request.as_ref().and_then(sip::SentRequest::message);
+    if let Some(heard) = request.filter(|_| place == RestoreLocation::Elsewhere).and_then(|request| {
         // Feed in a synthetic 100, which stops retransmission and allows CANCEL.
         Message::parse(Builder::response(&request, 100, None, "").finish()).ok()
     }) {
@@ -123,19 +123,19 @@ pub(crate) fn recall(core: &mut Core, env: &Env<'_>, out: Out, place: Restored, 
     }
     let id = client.id;
     core.tx.clients.push(Box::new(client));
-    if place == Restored::Elsewhere {
+    if place == RestoreLocation::Elsewhere {
         abandoned_invite::send_cancel(core, env, id, None);
     }
 }
 
 impl WaitingCall {
     /// Lets that call or phone wait on this node, until the callee has answered or the parties have moved here.
-    pub(crate) fn resume(&self, core: &mut Core, env: &Env<'_>, place: Restored) -> Option<()> {
+    pub(crate) fn resume(&self, core: &mut Core, env: &Env<'_>, place: RestoreLocation) -> Option<()> {
         let invite = Message::parse(Bytes::from(self.invite.clone())).ok()?;
         core.media.close_offer();
         let request = if let Some(sender) = &self.sender {
             let heard: Flow = postcard::from_bytes(&self.flow).ok()?;
-            let flow = if place == Restored::Here { heard } else { way_back(env, heard, &invite) };
+            let flow = if place == RestoreLocation::Here { heard } else { way_back(env, heard, &invite) };
             let (side, source) =
                 (SIDES[usize::from(sender.is_leg_b)], Source::named(env.view, &sender.name, sender.is_user));
             let invite = Arc::new(invite.from_source(heard.remote));

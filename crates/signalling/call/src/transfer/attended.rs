@@ -5,16 +5,16 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::leg::{GUEST, Leg};
+use crate::core::leg::{Leg, REPLACES_ATTEMPT};
 use crate::core::pending::OfferedCodecs;
-use crate::core::transactions::{Client, Purpose};
+use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::replaces::TRANSCODED_PARAMETER;
 use crate::effect::MediaSide;
 use crate::id::CallId;
 use crate::identity::asserted::escaped;
 use crate::media::{LinkSecurity, Media};
 use crate::transfer::blind::number_of;
-use crate::transfer::refer::Asked;
+use crate::transfer::refer::ReferRequest;
 use bytes::Bytes;
 use primitives::clock::Instant;
 use sip::header::Replaces;
@@ -24,11 +24,11 @@ use std::time::Duration;
 
 /// How long an attended transfer waits for the other call to answer our INVITE with Replaces. That call's party has
 /// about 32 s to answer, and a node that fails meanwhile sends nothing.
-pub(crate) const TIMEOUT: Duration = Duration::from_secs(40);
+pub(crate) const REPLACES_TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Our unanswered INVITE with Replaces to the transferor's other call.
 #[derive(Clone, Debug)]
-pub(crate) struct Link {
+pub(crate) struct PendingLink {
     pub(crate) side: MediaSide,
     pub(crate) client: u32,
     /// The call's media with the offer in that INVITE.
@@ -37,7 +37,7 @@ pub(crate) struct Link {
 }
 
 /// Asks the call that a REFER names for its party. Fails with the status that rejects the REFER.
-pub(crate) fn link(core: &mut Core, env: &Env<'_>, by: MediaSide, asked: &Asked) -> Result<Link, u16> {
+pub(crate) fn link(core: &mut Core, env: &Env<'_>, by: MediaSide, asked: &ReferRequest) -> Result<PendingLink, u16> {
     // Only our own dialogs can be reached from here.
     let replaces = asked.replaces.as_deref().and_then(Replaces::parse);
     let other = replaces.and_then(|replaces| CallId::in_tag(replaces.to_tag.as_bytes()));
@@ -47,11 +47,16 @@ pub(crate) fn link(core: &mut Core, env: &Env<'_>, by: MediaSide, asked: &Asked)
     core.pair(env, &core.guest(by, None, LinkSecurity::default()), Some(&mut media));
     let standing = media.waiting(by.other()).ok_or(488_u16)?;
     let offer = media.offer_to(by, &standing).map_err(|error| error.status())?;
-    Ok(Link { side: by, client: invite(core, env, by, other, asked, &offer), media, until: env.now.mono + TIMEOUT })
+    Ok(PendingLink {
+        side: by,
+        client: invite(core, env, by, other, asked, &offer),
+        media,
+        until: env.now.mono + REPLACES_TIMEOUT,
+    })
 }
 
 /// Sends the INVITE with Replaces. From and To have each party's number as the other party knows it.
-fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &Asked, offer: &Bytes) -> u32 {
+fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &ReferRequest, offer: &Bytes) -> u32 {
     let (flow, number) = (Flow::between_calls(), core.number());
     let here = env.locals.advertised(&flow);
     let is_hidden = core.caller.as_ref().is_some_and(|caller| caller.hidden);
@@ -79,15 +84,15 @@ fn invite(core: &mut Core, env: &Env<'_>, by: MediaSide, other: CallId, asked: &
         .header(Name::Replaces, asked.replaces.as_deref().unwrap_or(""));
     Core::sign(env, &mut invite, Name::UserAgent);
     let bytes = invite.finish_with("application/sdp", offer);
-    let mut client = Client::new(env, number, Method::Invite, by, flow, bytes.clone());
-    (client.purpose, client.attempt) = (Purpose::Setup, GUEST);
+    let mut client = ClientTransaction::new(env, number, Method::Invite, by, flow, bytes.clone());
+    (client.purpose, client.attempt) = (RequestPurpose::Setup, REPLACES_ATTEMPT);
     core.begin(client, bytes);
     number
 }
 
 /// Creates the leg to the other call of an attended transfer. We refresh its session, to detect the loss of that call.
 pub(crate) fn new_leg(core: &mut Core, env: &Env<'_>, client: u32, message: &Message) -> Option<Leg> {
-    let mut leg = Leg { attempt: GUEST, ..core.called_leg(env, client, message)? };
+    let mut leg = Leg { attempt: REPLACES_ATTEMPT, ..core.called_leg(env, client, message)? };
     let seconds = env.settings.session_expires.max(env.settings.min_se);
     leg.start_timer(env.now.mono, Some(SessionTimer::new(env.now.mono, seconds, true)));
     Some(leg)

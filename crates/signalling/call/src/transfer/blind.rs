@@ -82,6 +82,6 @@ pub(crate) fn transferor(core: &Core, env: &Env<'_>, by: MediaSide, target: &str
 pub(crate) fn number_of(core: &Core, env: &Env<'_>, side: MediaSide) -> Option<String> {
     let leg = core.paths.first()?.leg(side);
     // A bridge has no number of its own.
-    let is_caller = leg.attempt == 0 || core.trunk_at(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE);
+    let is_caller = leg.attempt == 0 || core.trunk_at(side).is_some_and(|it| *it.name == *schema::Trunk::BRIDGE_NAME);
     if is_caller { Some(core.caller.as_ref()?.caller_in.to_string()) } else { called_number(core, env, leg) }
 }

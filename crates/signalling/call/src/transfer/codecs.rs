@@ -5,7 +5,7 @@ use crate::context::Env;
 use crate::core::Core;
 use crate::core::pending::{OfferedCodecs, TransferReinvite};
 use crate::dialog::{ack, session_timers};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::identity::source::Source;
 use crate::media::Media;
 use schema::LateOffer;
@@ -53,7 +53,7 @@ pub(super) fn on_offer(core: &mut Core, env: &Env<'_>, side: MediaSide, client: 
             .and_then(|it| core.media.answer_unchanged(&mut core.out, side, &it).or_else(|| core.media.last(side)));
         ack::acknowledge(core, env, client, 0, &answer.unwrap_or_default());
         session_timers::refreshed(core, env, (0, side), response);
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     if let Some(transfer) = core.change.transfer.as_mut().filter(|_| core.media.codec_count(side) <= known)
         && transfer.codecs == (OfferedCodecs::Refreshed { may_transcode: true })

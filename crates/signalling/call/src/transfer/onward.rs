@@ -5,14 +5,14 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::{Route, Try};
+use crate::core::attempt::{CallAttempt, Route};
 use crate::core::caller::Caller;
 use crate::core::party::Party;
 use crate::core::program::{Origin, Program};
 use crate::core::requester::Requester;
 use crate::effect::MediaSide;
 use crate::identity::asserted::CallerDetails;
-use crate::records::answered::Connected;
+use crate::records::answered::ConnectedCall;
 use crate::setup::{gate, lookups};
 use routing::Refusal;
 use routing::plan::Hints;
@@ -20,10 +20,10 @@ use schema::{Destination, Name, Queue};
 use sip::Message;
 use std::sync::Arc;
 use trunk::Identity;
-use trunk::caller::Names;
+use trunk::caller::DisplayNamePolicy;
 
 /// The program of the menu or stream that has answered `attempt`; `None` unless a DID led there.
-pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Program> {
+pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &CallAttempt) -> Option<Program> {
     let (caller, invite) = (core.caller.as_deref()?, core.setup.invite.as_deref());
     let party = attempt.payer().unwrap_or(caller);
     let transferred = attempt.requester.as_ref().map_or("", |requester| &requester.name);
@@ -37,7 +37,8 @@ pub(crate) fn program(core: &Core, env: &Env<'_>, attempt: &Try) -> Option<Progr
         asserted: party.identity.asserted.clone(),
         extension: party.identity.extension.as_deref().map(str::to_owned),
         privacy: party.identity.privacy,
-        shows_all_names: (party.identity.names != Names::None).then_some(party.identity.names == Names::All),
+        shows_all_names: (party.identity.names != DisplayNamePolicy::None)
+            .then_some(party.identity.names == DisplayNamePolicy::All),
         is_hidden: party.hidden,
         is_late_offer: earlier.is_some_and(|it| it.is_late_offer)
             || caller.is_late_offer
@@ -67,7 +68,7 @@ pub(crate) fn ringback(env: &Env<'_>, program: &Program) -> Name {
 }
 
 /// Whom a local party calls.
-pub(crate) enum Onward<'a> {
+pub(crate) enum OnwardTarget<'a> {
     Destination(&'a Destination),
     Agents(&'a Queue, &'a [String]),
 }
@@ -76,15 +77,17 @@ pub(crate) enum Onward<'a> {
 pub(crate) fn plan(
     core: &mut Core,
     env: &Env<'_>,
-    call: &Connected,
+    call: &ConnectedCall,
     by: MediaSide,
-    to: Onward<'_>,
+    to: OnwardTarget<'_>,
 ) -> Result<Route, Refusal> {
     let seed = core.rng.next();
     let Program { source, origin, answered, attempt, .. } = core.program(by).ok_or(Refusal::NoRoute)?;
     let party = Party::on(core, env, by.other());
     let Origin { from, asserted, extension, privacy, shows_all_names, .. } = origin.clone();
-    let names = shows_all_names.map_or(Names::None, |all| if all { Names::All } else { Names::WithoutNumbers });
+    let names = shows_all_names.map_or(DisplayNamePolicy::None, |all| {
+        if all { DisplayNamePolicy::All } else { DisplayNamePolicy::WithoutNumbers }
+    });
     let (identity, hidden, name) = if core.leg(by.other()).is_some_and(|leg| leg.attempt > *attempt) {
         // The party that called the program has been replaced, and now only pays.
         let number = party.number_for(&source.account()).unwrap_or_default();
@@ -100,8 +103,8 @@ pub(crate) fn plan(
     let did = answered.number.to_string();
     let query = gate::query(env, source.origin(), &did, seed);
     let plan = match to {
-        Onward::Destination(to) => env.view.plan_onward(identity.caller_id(), hints, &query, answered, to)?,
-        Onward::Agents(queue, agents) => {
+        OnwardTarget::Destination(to) => env.view.plan_onward(identity.caller_id(), hints, &query, answered, to)?,
+        OnwardTarget::Agents(queue, agents) => {
             env.view.plan_agents(identity.caller_id(), hints, &query, answered, queue, agents)?
         }
     };

@@ -2,13 +2,13 @@
 //! by ringback or early media.
 
 use crate::context::Env;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::event::Event;
-use crate::core::pairing::Newcomer;
+use crate::core::pairing::PairingParty;
 use crate::core::pending::{Subscription, Transfer, TransferReinvite};
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request};
-use crate::effect::{Effect, Point, SIDES};
+use crate::effect::{CheckpointKind, Effect, SIDES};
 use crate::media::{LinkSecurity, is_keyed};
 use crate::setup::offer;
 use sip::Name;
@@ -22,14 +22,14 @@ pub(crate) fn report(core: &mut Core, env: &Env<'_>, code: u16) {
         notify(core, env, subscription, code);
     }
     // A restored call must use higher CSeq numbers than the NOTIFY, and know that the new party rings.
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
 }
 
 /// Sends a NOTIFY. A final status terminates the subscription.
 pub(crate) fn notify(core: &mut Core, env: &Env<'_>, to: Subscription, code: u16) {
     let body = format!("SIP/2.0 {code} {}\r\n", sip::status::reason(code));
     let active = format!("active;expires={}", env.settings.max_ring.as_secs());
-    let request = Request::new(env, "NOTIFY", Purpose::Notify, body.as_bytes());
+    let request = Request::new(env, "NOTIFY", RequestPurpose::Notify, body.as_bytes());
     core.request(env, to.side, Request { content_type: "message/sipfrag;version=2.0", ..request }, |builder| {
         builder.add(Name::Event, format_args!("refer;id={}", to.id));
         builder.add(Name::SubscriptionState, if code < 200 { &active } else { "terminated;reason=noresource" });
@@ -38,7 +38,7 @@ pub(crate) fn notify(core: &mut Core, env: &Env<'_>, to: Subscription, code: u16
 }
 
 /// Lets the remaining party hear the early media of a single `target`, or else ringback once the transferor is gone.
-pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&Try>) {
+pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&CallAttempt>) {
     let Some(mut transfer) = core.change.transfer.take_if(|transfer| transfer.rings && core.media.can_play_progress())
     else {
         return;
@@ -61,7 +61,11 @@ pub(crate) fn play(core: &mut Core, env: &Env<'_>, target: Option<&Try>) {
         if !core.media.is_secured()
             && SIDES.iter().all(|side| core.media.received(*side).is_some_and(|it| is_keyed(&it)))
         {
-            core.pair(env, &Newcomer { needs_own_keys: true, ..core.guest(by, None, LinkSecurity::default()) }, None);
+            core.pair(
+                env,
+                &PairingParty { needs_own_keys: true, ..core.guest(by, None, LinkSecurity::default()) },
+                None,
+            );
             core.change.reinvite.get_or_insert(TransferReinvite::news(stays, env.now.mono));
         }
         core.media.ring_in_place_of(&mut core.out, transfer.by);

@@ -17,7 +17,7 @@ use sip::{Message, Name};
 
 /// A parsed REFER.
 #[derive(Clone, Debug)]
-pub(crate) struct Asked {
+pub(crate) struct ReferRequest {
     /// The number or name to call, as Refer-To has it.
     pub(crate) number: String,
     /// The dialog that the new call is to replace (RFC 3891), as a header value.
@@ -29,7 +29,7 @@ pub(crate) struct Asked {
 }
 
 /// Parses and validates a REFER from the party on `by`, or returns the status that rejects it.
-pub(crate) fn read(core: &Core, env: &Env<'_>, by: MediaSide, message: &Message) -> Result<Asked, u16> {
+pub(crate) fn read(core: &Core, env: &Env<'_>, by: MediaSide, message: &Message) -> Result<ReferRequest, u16> {
     // RFC 3515 §2.4.2: exactly one Refer-To.
     let mut targets = message.lines(Name::ReferTo);
     let target = targets.next().and_then(NameAddr::parse).ok_or(400_u16)?;
@@ -49,11 +49,11 @@ pub(crate) fn read(core: &Core, env: &Env<'_>, by: MediaSide, message: &Message)
     let number = number.filter(|number| !number.is_empty()).ok_or(404_u16)?;
     let subscribes = !message.get_other("Refer-Sub").is_some_and(|value| value.trim().starts_with("false"));
     let referred_by = message.get(Name::ReferredBy).map(Box::from);
-    Ok(Asked { number, replaces, subscribes, referred_by })
+    Ok(ReferRequest { number, replaces, subscribes, referred_by })
 }
 
 /// Accepts a REFER by responding with 202.
-pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, asked: &Asked) {
+pub(crate) fn accept(core: &mut Core, env: &Env<'_>, server: u32, by: MediaSide, asked: &ReferRequest) {
     let contact = core.contact(env, &core.paths[0].leg(by).flow, by);
     core.refuse_with(env, server, 202, |reply| {
         reply.add(Name::Contact, contact);
@@ -81,7 +81,8 @@ pub(crate) fn policy(core: &Core, side: MediaSide) -> Referral {
 /// Whether a REFER from `side` is a transfer to an emergency service, which no policy refuses. An attended transfer may
 /// be requested in either of its calls.
 pub(crate) fn is_emergency(core: &Core, env: &Env<'_>, side: MediaSide, message: &Message) -> bool {
-    let (Some(sender), Ok(Asked { number, replaces, .. })) = (core.party(side), read(core, env, side, message)) else {
+    let (Some(sender), Ok(ReferRequest { number, replaces, .. })) = (core.party(side), read(core, env, side, message))
+    else {
         return false;
     };
     if replaces.is_some() {

@@ -2,11 +2,11 @@
 
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::event::Incoming;
-use crate::effect::{Effect, MediaSide, Point};
+use crate::core::event::IncomingRequest;
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use crate::record::{CallDirection, Destination, EndedBy};
-use crate::records::answered::Connected;
-use crate::records::charging::{Callee, Ending};
+use crate::records::answered::ConnectedCall;
+use crate::records::charging::{Callee, EndCause};
 use crate::transfer::{blind, refer};
 use routing::Refusal;
 use sip::Message;
@@ -15,22 +15,22 @@ use sip::Message;
 const MAX_ROWS: u32 = 100;
 
 /// A refusal with this SIP status.
-pub(crate) fn because(code: u16, reason: &str) -> Ending {
-    Ending::new(code, 21, EndedBy::Switch, &format!("transfer refused: {reason}"))
+pub(crate) fn because(code: u16, reason: &str) -> EndCause {
+    EndCause::new(code, 21, EndedBy::Switch, &format!("transfer refused: {reason}"))
 }
 
 /// A refusal by the gate.
-pub(crate) fn by_gate(refusal: Refusal) -> Ending {
-    Ending { q850: refusal.q850().into(), ..because(refusal.sip_code(), &refusal.to_string()) }
+pub(crate) fn by_gate(refusal: Refusal) -> EndCause {
+    EndCause { q850: refusal.q850().into(), ..because(refusal.sip_code(), &refusal.to_string()) }
 }
 
 /// The refusal of a REFER that [`refer::read`] rejects with this status.
-pub(crate) fn unreadable(code: u16) -> Ending {
+pub(crate) fn unreadable(code: u16) -> EndCause {
     because(code, "unusable Refer-To")
 }
 
 /// Rejects a REFER, and records why if the call is answered.
-pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &Incoming, why: &Ending) {
+pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &IncomingRequest, why: &EndCause) {
     core.refuse(env, request.server, why.code);
     if core.setup.invite.is_none() {
         record_refer(core, env, request.side, &request.message, why);
@@ -38,13 +38,13 @@ pub(crate) fn reject(core: &mut Core, env: &Env<'_>, request: &Incoming, why: &E
 }
 
 /// Like [`record`], for the target of a REFER.
-pub(crate) fn record_refer(core: &mut Core, env: &Env<'_>, by: MediaSide, message: &Message, why: &Ending) {
+pub(crate) fn record_refer(core: &mut Core, env: &Env<'_>, by: MediaSide, message: &Message, why: &EndCause) {
     let target = refer::read(core, env, by, message).map(|asked| asked.number).unwrap_or_default();
     record(core, env, by, &target, why);
 }
 
 /// Writes the row as that of a rejected call to `number` by the party on `by`.
-pub(crate) fn record(core: &mut Core, env: &Env<'_>, by: MediaSide, number: &str, why: &Ending) {
+pub(crate) fn record(core: &mut Core, env: &Env<'_>, by: MediaSide, number: &str, why: &EndCause) {
     let Some(caller) = blind::transferor(core, env, by, number) else { return };
     let destination = Destination::new(&caller.called, CallDirection::Outbound);
     write(core, env, Callee { payer: Some(blind::payer(&caller)), destination, ..Callee::default() }, why);
@@ -54,9 +54,9 @@ pub(crate) fn record(core: &mut Core, env: &Env<'_>, by: MediaSide, number: &str
 pub(crate) fn record_onward(
     core: &mut Core,
     env: &Env<'_>,
-    (call, by): (&Connected, MediaSide),
+    (call, by): (&ConnectedCall, MediaSide),
     to: &schema::Destination,
-    why: &Ending,
+    why: &EndCause,
 ) {
     let Some(Callee { payer, account, destination, .. }) = call.callee_of(by).cloned() else { return };
     write(
@@ -67,11 +67,11 @@ pub(crate) fn record_onward(
     );
 }
 
-fn write(core: &mut Core, env: &Env<'_>, callee: Callee, why: &Ending) {
+fn write(core: &mut Core, env: &Env<'_>, callee: Callee, why: &EndCause) {
     if core.attempts < MAX_ROWS {
         core.attempts += 1;
         // A node that takes the call over must not reuse the row's number.
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         core.close_row(env, &Callee { attempt: core.attempts, started: env.now.wall, ..callee }, why);
     }
 }

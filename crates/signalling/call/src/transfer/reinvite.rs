@@ -6,10 +6,10 @@ use crate::context::Env;
 use crate::core::event::Event;
 use crate::core::party::ConnectedIdentity;
 use crate::core::pending::TransferReinvite;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use crate::core::{Core, Request};
 use crate::dialog::{ack, forward, glare, session_timers};
-use crate::effect::{Effect, MediaSide, Point};
+use crate::effect::{CheckpointKind, Effect, MediaSide};
 use sip::{Message, Method};
 use std::time::Duration;
 
@@ -17,7 +17,7 @@ use std::time::Duration;
 const MAX_TRIES: u8 = 6;
 
 /// How long to wait before checking again whether a pending offer/answer exchange has ended.
-const PAUSE: Duration = Duration::from_millis(500);
+const OFFER_POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Handles the 2xx to a session refresh. Applies any answer to the offer that we repeated (RFC 3264 §8), and re-invites
 /// the other party if that changed the session for it.
@@ -32,7 +32,7 @@ pub(crate) fn on_refreshed(core: &mut Core, env: &Env<'_>, side: MediaSide, clie
             core.change.reinvite = Some(TransferReinvite::news(side.other(), env.now.mono));
         }
     }
-    core.out.push_back(Effect::Checkpoint(Point::C4));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
 }
 
 /// Handles a re-INVITE that got no response. Returns whether the call can continue.
@@ -52,7 +52,7 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
         return;
     };
     if is_busy(core, reinvite.side) {
-        reinvite.at = Some(env.now.mono + PAUSE);
+        reinvite.at = Some(env.now.mono + OFFER_POLL_INTERVAL);
         core.change.reinvite = Some(reinvite);
         return;
     }
@@ -66,12 +66,12 @@ pub(crate) fn on_timer(core: &mut Core, env: &Env<'_>) {
         let is_lost = core.media.answer_locally(&mut core.out, reinvite.side, body).is_err() && reinvite.vital;
         core.events.extend(is_lost.then_some(Event::Hangup { reason: "parties cannot be joined" }));
         core.change.reinvite = None;
-        return core.out.push_back(Effect::Checkpoint(Point::C4));
+        return core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
     }
     reinvite.at = None;
     reinvite.tries += 1;
     core.change.reinvite = Some(reinvite);
-    let request = Request::new(env, "INVITE", Purpose::AfterTransfer(reinvite.side), &body);
+    let request = Request::new(env, "INVITE", RequestPurpose::AfterTransfer(reinvite.side), &body);
     let new_party = core.leg(reinvite.side.other()).filter(|_| reinvite.vital);
     let identity = new_party.and_then(|leg| ConnectedIdentity::new(core, env, leg, reinvite.side));
     core.request(env, reinvite.side, request, |builder| identity.iter().for_each(|it| it.write(builder, "calling")));
@@ -112,7 +112,7 @@ pub(crate) fn on_response(
         core.media.close_offer();
         core.change.reinvite = (moved && !reinvite.answers).then(|| reinvite.back(env.now.mono));
         on_timer(core, env);
-        core.out.push_back(Effect::Checkpoint(Point::C4));
+        core.out.push_back(Effect::Checkpoint(CheckpointKind::SessionChanged));
         return if answered.is_err() && reinvite.vital { Err("answer cannot be used") } else { Ok(()) };
     }
     core.media.close_offer();

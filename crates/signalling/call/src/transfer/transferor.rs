@@ -5,7 +5,7 @@
 use crate::context::Env;
 use crate::core::Core;
 use crate::core::pending::Transferor;
-use crate::core::transactions::Purpose;
+use crate::core::transactions::RequestPurpose;
 use primitives::clock::Instant;
 use sip::{Message, Method};
 
@@ -29,7 +29,7 @@ pub(crate) fn poll_timeout(core: &Core) -> Option<Instant> {
 }
 
 fn is_notified(core: &Core) -> bool {
-    core.tx.clients.iter().any(|client| client.purpose == Purpose::Notify && client.is_needed())
+    core.tx.clients.iter().any(|client| client.purpose == RequestPurpose::Notify && client.is_needed())
 }
 
 /// Ends the transferor's leg unless a NOTIFY is pending.
@@ -42,5 +42,5 @@ pub(crate) fn end(core: &mut Core, env: &Env<'_>) {
 /// Ends the transferor's leg, even if a NOTIFY is pending.
 pub(crate) fn end_now(core: &mut Core, env: &Env<'_>) {
     let Some(Transferor { side, leg, credentials }) = core.change.transferor.take().map(|boxed| *boxed) else { return };
-    core.request_detached(env, (side, leg), (Method::Bye, Purpose::FireAndForget), credentials);
+    core.request_detached(env, (side, leg), (Method::Bye, RequestPurpose::FireAndForget), credentials);
 }

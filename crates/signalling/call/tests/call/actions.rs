@@ -1,7 +1,7 @@
 //! Calls that the API places and controls, and the CDRs of refused transfers.
 
 use call::effect::{EngineRequest, MediaSide, StreamRequest};
-use call::input::{Refused, StreamEnd};
+use call::input::{ChannelRefusal, StreamEnd};
 use call::{Effect, Input};
 use ledger::credit::Money;
 use proto::ActionKind::{self, Collect, Hangup, Join, Listen, Play, Transfer};
@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
-use transcoder::{Digit, Plan};
+use transcoder::{Digit, EnginePlan};
 
 const SECOND: Duration = Duration::from_secs(1);
 /// Alice and Carol belong to acme. Bob and Dave are behind carriers.
@@ -103,7 +103,7 @@ fn results(world: &World) -> Vec<String> {
 }
 
 /// The engine's plan for the first call.
-fn plan(world: &World) -> Option<&Plan> {
+fn plan(world: &World) -> Option<&EnginePlan> {
     let mut effects = world.node.effects.iter().flatten().rev().filter(|(id, _)| id.call == 1);
     effects.find_map(|(_, effect)| {
         let Effect::Engine(request) = effect else { return None };
@@ -161,7 +161,7 @@ fn click_to_call_survives_a_takeover_at_any_stage() {
 #[test]
 fn placed_call_passes_the_gate_but_an_emergency_call_is_never_refused() {
     for (called, admit, credit) in
-        [(DENIED, None, None), (TO_BOB, Some(Refused::Channels), None), (TO_BOB, None, Some(Money(0)))]
+        [(DENIED, None, None), (TO_BOB, Some(ChannelRefusal::Channels), None), (TO_BOB, None, Some(Money(0)))]
     {
         let mut world = world_with("");
         (world.node.policy.admit, world.node.policy.credit) = (admit, credit);
@@ -253,7 +253,7 @@ fn only_staff_listen_to_the_call_of_another_account() {
 }
 
 #[test]
-fn caller_returns_to_the_voice_agent_if_nobody_takes_it() {
+fn caller_returns_to_the_voice_agent_if_the_transfer_is_unanswered() {
     let mut world = talking("", TO_AGENT);
     world.agents[CAROL].script = Script::refuses(486);
     request(&mut world, action(Transfer, "trunk:t4"));

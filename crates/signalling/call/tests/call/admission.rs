@@ -3,7 +3,7 @@
 use call::{Settings, UnknownSource};
 use sip::Name;
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -16,7 +16,7 @@ fn by_digest(caller: Script, more: &str) -> World {
 fn by_digest_with(settings: Settings, caller: Script, more: &str) -> World {
     let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
     world.node.settings = settings;
-    let toml = PARTNERS.replace("from = [\"192.0.2.1/32\"]", more);
+    let toml = PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", more);
     world.node.view = view(&format!(
         "{toml}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"secret\"\nplan = \"retail\"\ncaller = \"+442071230007\"\n"
     ));
@@ -25,12 +25,12 @@ fn by_digest_with(settings: Settings, caller: Script, more: &str) -> World {
     world
 }
 
-const OTHER: &str = "from = [\"198.51.100.1/32\"]";
+const OTHER_SOURCE: &str = "from = [\"198.51.100.1/32\"]";
 
 #[test]
-fn a_line_calls_with_its_digest_and_shows_its_own_number() {
+fn user_authenticates_by_digest_and_presents_its_own_number() {
     let caller = Script { user: "alice", password: Some(("alice", "secret")), ..Script::hanging_up(1_000) };
-    let world = by_digest(caller, OTHER);
+    let world = by_digest(caller, OTHER_SOURCE);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     let invite = world.agents[1].seen.invite.as_ref().expect("an INVITE");
     assert!(invite.get(Name::From).is_some_and(|from| from.contains("<sip:+442071230007@")), "{invite:?}");
@@ -63,7 +63,7 @@ caller = "+442071230008"
 "#;
     let caller = Script { user, password, ..Script::hanging_up(1_000) };
     let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
-    let acme = PARTNERS.replace("name = \"acme\"", "name = \"acme\"\ndomain = \"acme.example\"");
+    let acme = PARTNER_TABLES.replace("name = \"acme\"", "name = \"acme\"\ndomain = \"acme.example\"");
     world.node.view = view(&format!("{acme}{bravo}"));
     world.call(target);
     world.run_for(MINUTE);
@@ -105,7 +105,7 @@ fn a_wrong_password_and_a_wrong_name_are_not_distinguished() {
         for unknown_source in [UnknownSource::Forbidden, UnknownSource::Silent] {
             let caller = Script { user, password: credentials, ..Script::default() };
             let settings = Settings { unknown_source, ..Settings::default() };
-            let world = by_digest_with(settings, caller, OTHER);
+            let world = by_digest_with(settings, caller, OTHER_SOURCE);
             assert_eq!(world.agents[0].seen.finals, finals, "{user} {credentials:?} {}", world.trace());
             assert!(world.agents[1].seen.requests.is_empty() && world.node.rows.is_empty());
         }
@@ -118,7 +118,7 @@ fn a_password_only_trunk_is_challenged_regardless_of_from() {
     for user in ["pbx", "+442071230001"] {
         let caller = Script { user, password: Some(("pbx", "s3cret")), ..Script::hanging_up(1_000) };
         let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
-        world.node.view = view(&PARTNERS.replace("from = [\"192.0.2.1/32\"]", trunk));
+        world.node.view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", trunk));
         world.call("442071230000");
         world.run_for(MINUTE);
         assert_eq!(world.agents[0].seen.finals, [200], "{user} {}", world.trace());
@@ -133,7 +133,7 @@ fn a_trunk_that_has_a_password_and_addresses_is_challenged_at_these_only() {
         let caller = Script { password: Some(("pbx", "s3cret")), ..Script::hanging_up(1_000) };
         let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
         let from = both.replace("ADDRESS", address);
-        world.node.view = view(&PARTNERS.replace("from = [\"192.0.2.1/32\"]", &from));
+        world.node.view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", &from));
         world.call("442071230000");
         world.run_for(MINUTE);
         assert_eq!(world.agents[0].seen.finals, finals, "{address} {}", world.trace());
@@ -141,7 +141,7 @@ fn a_trunk_that_has_a_password_and_addresses_is_challenged_at_these_only() {
 }
 
 #[test]
-fn a_trunk_that_has_a_certificate_is_known_by_it_and_by_nothing_less() {
+fn trunk_with_a_certificate_is_identified_only_by_that_certificate() {
     let certificate = "certificate = \"sip.acme.example\"";
     let beside = |from: &str| format!("{certificate}\nfrom = [\"{from}/32\"]");
     for (ingress, proven, finals) in [
@@ -154,7 +154,7 @@ fn a_trunk_that_has_a_certificate_is_known_by_it_and_by_nothing_less() {
         (beside("192.0.2.7"), vec!["sip.acme.example"], [403]),
     ] {
         let mut world = World::new(6, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
-        world.node.view = view(&PARTNERS.replace("from = [\"192.0.2.1/32\"]", &ingress));
+        world.node.view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", &ingress));
         world.node.proven = Some(proven.iter().map(|name| Box::from(*name)).collect());
         world.call("442071230000");
         world.run_for(MINUTE);
@@ -163,8 +163,8 @@ fn a_trunk_that_has_a_certificate_is_known_by_it_and_by_nothing_less() {
 }
 
 #[test]
-fn a_certificate_is_known_as_that_of_a_partner_before_any_call_is_read() {
-    let view = view(&PARTNERS.replace("from = [\"192.0.2.1/32\"]", "certificate = \"sip.acme.example\""));
+fn trunk_certificate_is_recognised_before_any_invite() {
+    let view = view(&PARTNER_TABLES.replace("from = [\"192.0.2.1/32\"]", "certificate = \"sip.acme.example\""));
     let is_partner = |name: &str| call::is_partner(&view, &[Box::<str>::from(name)]);
     assert!(is_partner("sip.acme.example") && is_partner("*.acme.example"));
     assert!(!is_partner("acme.example") && !is_partner("*.example") && !call::is_partner(&view, &[]));
@@ -173,7 +173,7 @@ fn a_certificate_is_known_as_that_of_a_partner_before_any_call_is_read() {
 fn shown(policy: &str, headers: Vec<(&'static str, String)>) -> sip::Message {
     let caller = Script { headers, ..Script::hanging_up(500) };
     let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
-    world.node.view = view(&PARTNERS.replace("caller_policy = \"pass\"", policy));
+    world.node.view = view(&PARTNER_TABLES.replace("caller_policy = \"pass\"", policy));
     world.call("442071230000");
     world.run_for(MINUTE);
     world.assert_settled();
@@ -202,7 +202,7 @@ fn privacy_hides_the_caller_and_keeps_the_asserted_identity_for_the_carrier() {
 }
 
 #[test]
-fn what_the_caller_requires_and_does_not_work_through_us_is_420() {
+fn unsupported_required_extension_gets_420() {
     let caller = Script { headers: vec![("Require", "gruu".to_owned())], ..Script::default() };
     let mut world = World::new(6, Faults::default(), caller, vec![Script::default()]);
     world.call("442071230000");

@@ -1,12 +1,12 @@
 //! Sequential attempts: which failures cause failover, which reach the caller, and the resulting CDRs.
 
-use call::effect::Outcome;
-use call::input::Refused;
+use call::effect::GatewayOutcome;
+use call::input::ChannelRefusal;
 use call::record::EndedBy;
 use call::{Settings, UnknownSource};
 use sip::{Method, Name};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ fn a_failure_of_the_reroute_list_leads_to_the_next_trunk() {
     assert_eq!(codes(&world), [(1, 503, false), (2, 200, true)]);
     assert_eq!(&*world.node.rows[1].called_out, "442071230000".replacen("44", "+44", 1));
     let outcomes: Vec<_> = world.node.outcomes.iter().map(|(trunk, outcome)| (&**trunk, *outcome)).collect();
-    assert_eq!(outcomes, [("egress", Outcome::Unavailable(None)), ("second", Outcome::Alive)]);
+    assert_eq!(outcomes, [("egress", GatewayOutcome::Unavailable(None)), ("second", GatewayOutcome::Alive)]);
 }
 
 #[test]
@@ -48,7 +48,7 @@ fn silence_for_the_trunks_timeout_leads_to_the_next_trunk() {
     let world = run(vec![Script::unresponsive(), Script::default()], |_| {});
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 408, false), (2, 200, true)]);
-    assert!(world.node.outcomes.contains(&("egress".to_owned(), Outcome::Timeout)));
+    assert!(world.node.outcomes.contains(&("egress".to_owned(), GatewayOutcome::Timeout)));
 }
 
 #[test]
@@ -69,14 +69,14 @@ fn a_full_trunk_leads_to_the_next_one() {
 }
 
 #[test]
-fn when_all_fail_the_caller_hears_of_the_last() {
+fn caller_gets_the_last_failure_when_all_attempts_fail() {
     let world = run(vec![Script::refuses(503), Script::refuses(486)], |_| {});
     assert_eq!(world.agents[0].seen.finals, [486], "{}", world.trace());
     assert_eq!(codes(&world), [(1, 503, false), (2, 486, true)]);
 }
 
 #[test]
-fn the_ring_limit_is_the_switchs_own_end_of_the_call() {
+fn ring_timeout_is_recorded_as_ended_by_the_switch() {
     let ringing = Script { answers: Vec::new(), ..Script::default() };
     let world = run(vec![ringing, Script::default()], |world| {
         world.node.settings = Settings { max_ring: Duration::from_secs(10), ..Settings::default() };
@@ -90,7 +90,7 @@ fn the_ring_limit_is_the_switchs_own_end_of_the_call() {
 
 #[test]
 fn a_full_ingress_trunk_is_refused_without_an_attempt() {
-    let world = run(vec![Script::default()], |world| world.node.policy.admit = Some(Refused::Channels));
+    let world = run(vec![Script::default()], |world| world.node.policy.admit = Some(ChannelRefusal::Channels));
     assert_eq!(world.agents[0].seen.finals, [503], "{}", world.trace());
     let answer = world.agents[0].seen.answer.as_ref().expect("a final response");
     assert_eq!((answer.q850(), answer.get(Name::RetryAfter)), (Some(34), None));
@@ -103,8 +103,8 @@ fn an_emergency_call_passes_a_full_ingress_trunk() {
     let screens = "\n[[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\"] } ]\n";
     for called in ["112", "urn:service:sos"] {
         let mut world = World::new(2, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
-        world.node.view = view(&format!("{PARTNERS}{screens}"));
-        world.node.policy.admit = Some(Refused::Channels);
+        world.node.view = view(&format!("{PARTNER_TABLES}{screens}"));
+        world.node.policy.admit = Some(ChannelRefusal::Channels);
         world.call(called);
         world.run_for(MINUTE);
         world.assert_settled();
@@ -129,7 +129,7 @@ fn without_a_media_port_the_call_is_refused() {
 }
 
 #[test]
-fn strangers_get_403_or_silence_and_no_record() {
+fn unknown_sources_get_403_or_no_response_and_no_cdr() {
     for (unknown_source, finals) in [(UnknownSource::Forbidden, vec![403]), (UnknownSource::Silent, vec![])] {
         let mut world = World::new(2, Faults::default(), Script::default(), vec![Script::default()]);
         world.node.settings = Settings { unknown_source, ..Settings::default() };

@@ -72,7 +72,7 @@ fn assert_joined(world: &World) {
 
 #[test]
 fn open_and_final_rows_name_the_other_call_also_after_a_takeover() {
-    let assert_linked = |rows: &[call::record::Row]| {
+    let assert_linked = |rows: &[call::record::CdrRow]| {
         let [one, other] = rows else { panic!("{rows:?}") };
         for (row, other) in [(one, other), (other, one)] {
             assert_eq!(row.extension.findings.as_ref().expect("a link").linked_calls, [other.call.to_string()]);
@@ -96,7 +96,7 @@ fn end(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn who_talks_to_two_joins_them_and_is_free() {
+fn attended_transfer_joins_both_peers_and_releases_the_transferor() {
     let mut world = consulting();
     refer(&mut world, BOB, LINE_TWO);
     world.run_for(SECOND * 5);
@@ -123,7 +123,7 @@ fn who_talks_to_two_joins_them_and_is_free() {
 }
 
 #[test]
-fn the_call_that_was_made_for_it_may_ask_as_well() {
+fn refer_may_be_sent_in_the_consultation_call() {
     let mut world = consulting();
     refer(&mut world, LINE_TWO, BOB);
     world.run_for(SECOND * 5);
@@ -132,7 +132,7 @@ fn the_call_that_was_made_for_it_may_ask_as_well() {
 }
 
 #[test]
-fn who_hangs_up_as_soon_as_that_is_accepted_ends_nothing() {
+fn transferor_hangup_after_the_202_does_not_abort_the_transfer() {
     for which in [&[BOB][..], &[LINE_TWO], &[BOB, LINE_TWO]] {
         let mut world = consulting();
         refer(&mut world, BOB, LINE_TWO);
@@ -145,7 +145,7 @@ fn who_hangs_up_as_soon_as_that_is_accepted_ends_nothing() {
 }
 
 #[test]
-fn a_party_that_does_not_agree_leaves_both_calls_as_they_were() {
+fn rejected_attended_transfer_leaves_both_calls_unchanged() {
     let mut world = consulting();
     world.agents[CAROL].script.busy = 100;
     refer(&mut world, BOB, LINE_TWO);
@@ -160,7 +160,7 @@ fn a_party_that_does_not_agree_leaves_both_calls_as_they_were() {
 }
 
 #[test]
-fn who_has_left_to_be_replaced_and_is_not_ends_the_call() {
+fn failed_transfer_ends_the_call_if_the_transferor_has_hung_up() {
     let mut world = consulting();
     world.agents[CAROL].script.busy = 100;
     refer(&mut world, BOB, LINE_TWO);
@@ -173,7 +173,7 @@ fn who_has_left_to_be_replaced_and_is_not_ends_the_call() {
 }
 
 #[test]
-fn a_dialog_that_is_none_of_ours_cannot_be_joined() {
+fn unknown_dialog_cannot_be_replaced() {
     let mut world = consulting();
     let own = world.agents[BOB].replaces();
     for named in ["a%3Bto-tag%3Db%3Bfrom-tag%3Dc", "nonsense", &*own] {
@@ -194,7 +194,7 @@ fn a_dialog_that_is_none_of_ours_cannot_be_joined() {
 }
 
 #[test]
-fn a_call_goes_on_at_the_phone_that_replaces_another_one() {
+fn invite_with_replaces_moves_the_call_to_another_phone() {
     let [alice, bob] = std::array::from_fn(|_| Script::default());
     let mut world = World::new(5, Faults::default(), alice, vec![bob, Script::default()]);
     world.node.view = transfers();
@@ -217,7 +217,7 @@ fn a_call_goes_on_at_the_phone_that_replaces_another_one() {
 }
 
 #[test]
-fn messages_may_get_lost_on_the_way() {
+fn attended_transfer_survives_message_loss() {
     for seed in 0..60 {
         let faults = Faults { loss: 100, duplication: 100, jitter_ms: 20 };
         let mut world = consulting();
@@ -230,7 +230,7 @@ fn messages_may_get_lost_on_the_way() {
 }
 
 #[test]
-fn two_joined_calls_go_on_when_their_node_is_gone() {
+fn linked_calls_survive_a_node_failure() {
     for at in [5_000, 200, 60, 20] {
         let mut world = consulting();
         refer(&mut world, BOB, LINE_TWO);
@@ -427,7 +427,7 @@ fn transfer_to_a_ringing_party_survives_takeovers_and_a_late_offer() {
 }
 
 #[test]
-fn ringing_party_is_cancelled_once_nobody_waits_for_it() {
+fn ringing_party_is_cancelled_once_no_party_is_waiting() {
     for leaves in [false, true] {
         let mut world = transferred_while_ringing(486, leaves, true);
         world.act(ALICE, testkit::Agent::hang_up);

@@ -1,9 +1,9 @@
 //! The relay's reports of bad audio reach the right CDR row and trunk, also across transfers and takeovers.
 
 use call::Input;
-use call::effect::{Event, MediaSide};
-use call::input::{Gaps, MediaStats, SideStats};
-use call::record::Row;
+use call::effect::{MediaSide, MetricEvent};
+use call::input::{AudioGaps, MediaStats, SideStats};
+use call::record::CdrRow;
 use std::time::Duration;
 use testkit::tables::transfers;
 use testkit::{Agent, Faults, Script, World};
@@ -16,12 +16,12 @@ fn with_silent_callee() -> World {
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 20);
-    report(&mut world, Gaps { ended_ms: 0, open_ms: 10_000 });
+    report(&mut world, AudioGaps { ended_ms: 0, open_ms: 10_000 });
     world
 }
 
-fn report(world: &mut World, callee: Gaps) {
-    world.node.input(world.now, &mut world.net, 0, Input::MediaGaps([Gaps::default(), callee]));
+fn report(world: &mut World, callee: AudioGaps) {
+    world.node.input(world.now, &mut world.net, 0, Input::MediaGaps([AudioGaps::default(), callee]));
 }
 
 /// Hangs up, with these gaps of sides A and B in the relay's final statistics.
@@ -34,7 +34,7 @@ fn end(world: &mut World, who: usize, silent_ms: [u32; 2]) {
 }
 
 /// The fault, and the whole seconds for which the caller and the callee were silent.
-fn audio(row: &Row) -> Option<(&str, [u32; 2])> {
+fn audio(row: &CdrRow) -> Option<(&str, [u32; 2])> {
     let audio = row.extension.audio.as_deref()?;
     Some((audio.fault.as_str(), [audio.caller?, audio.callee?].map(|leg| leg.silent_ms / 1000)))
 }
@@ -42,21 +42,24 @@ fn audio(row: &Row) -> Option<(&str, [u32; 2])> {
 #[test]
 fn gaps_lower_the_mos_and_are_counted_once() {
     let mut world = with_silent_callee();
-    report(&mut world, Gaps { ended_ms: 10_000, open_ms: 0 });
+    report(&mut world, AudioGaps { ended_ms: 10_000, open_ms: 0 });
     world.run_for(SECOND * 20);
-    report(&mut world, Gaps { ended_ms: 10_000, open_ms: 10_000 });
+    report(&mut world, AudioGaps { ended_ms: 10_000, open_ms: 10_000 });
     end(&mut world, 0, [0, 20_000]);
     let row = &world.node.rows[0];
     assert_eq!(audio(row), Some(("carrier", [0, 20])));
     assert!((1.3..1.5).contains(&row.mos), "{row:?}");
-    let counted = Vec::from_iter(world.node.events.iter().filter(|event| matches!(event, Event::Unheard { .. })));
-    assert!(matches!(counted[..], [Event::Unheard { trunk, both: false, .. }] if &**trunk == "two"), "{counted:?}");
+    let counted = Vec::from_iter(world.node.events.iter().filter(|event| matches!(event, MetricEvent::Unheard { .. })));
+    assert!(
+        matches!(counted[..], [MetricEvent::Unheard { trunk, both: false, .. }] if &**trunk == "two"),
+        "{counted:?}"
+    );
 }
 
 #[test]
 fn a_gap_that_proves_to_be_silence_suppression_leaves_no_mark_in_the_cdr() {
     let mut world = with_silent_callee();
-    report(&mut world, Gaps::default());
+    report(&mut world, AudioGaps::default());
     end(&mut world, 0, [0, 0]);
     assert_eq!((audio(&world.node.rows[0]), world.node.rows[0].mos), (None, 4.4));
 }
@@ -64,7 +67,7 @@ fn a_gap_that_proves_to_be_silence_suppression_leaves_no_mark_in_the_cdr() {
 #[test]
 fn unconfirmed_one_way_audio_leaves_the_mos_that_routing_uses() {
     let mut world = with_silent_callee();
-    report(&mut world, Gaps::default());
+    report(&mut world, AudioGaps::default());
     let a = SideStats { packets: 500, mos: 4.4, ..SideStats::default() };
     let b = SideStats { muted_seconds: 10, acknowledges_nothing: true, ..a };
     world.node.policy.media_stats = MediaStats { a, b, ..MediaStats::default() };
@@ -88,7 +91,7 @@ fn gaps_survive_a_takeover() {
 #[test]
 fn the_interruption_by_a_node_failure_is_tandems_fault() {
     let mut world = with_silent_callee();
-    report(&mut world, Gaps::default());
+    report(&mut world, AudioGaps::default());
     let failed = world.now.mono;
     world.run_for(SECOND * 3);
     world.node.calls[0].adopt_audio(world.now, Some(failed));
@@ -102,12 +105,12 @@ fn the_interruption_by_a_node_failure_is_tandems_fault() {
 fn each_row_of_a_transferred_call_has_its_own_gaps_and_figures() {
     for side in [MediaSide::A, MediaSide::B] {
         let mut world = with_silent_callee();
-        report(&mut world, Gaps { ended_ms: 10_000, open_ms: 0 });
+        report(&mut world, AudioGaps { ended_ms: 10_000, open_ms: 0 });
         let leg = SideStats { packets: 990, lost: 10, jitter_ms: 7.0, mos: 4.2, ..SideStats::default() };
         world.node.policy.media_stats = MediaStats { a: leg, b: leg, ..MediaStats::default() };
         world.act(side.index(), |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
         world.run_for(SECOND * 10);
-        assert!(world.node.events.contains(&Event::Transferred { side }), "{}", world.trace());
+        assert!(world.node.events.contains(&MetricEvent::Transferred { side }), "{}", world.trace());
         // The new party is the callee of the final row, whichever side it is on.
         end(&mut world, 2, [[6_000, 0], [0, 6_000]][side.index()]);
         let rows = Vec::from_iter(world.node.rows.iter().map(audio));
@@ -122,7 +125,7 @@ fn each_row_of_a_transferred_call_has_its_own_gaps_and_figures() {
 fn audio_that_the_kernel_carried_through_a_crash_is_no_gap() {
     for (is_in_kernel, seconds, is_blamed) in [(true, 3, false), (false, 3, true), (true, 13, true)] {
         let mut world = with_silent_callee();
-        report(&mut world, Gaps::default());
+        report(&mut world, AudioGaps::default());
         world.node.input(world.now, &mut world.net, 0, Input::MediaSurvivesCrash(is_in_kernel));
         let crashed = world.now.mono;
         world.run_for(SECOND * seconds);

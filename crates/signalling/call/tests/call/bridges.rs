@@ -1,12 +1,12 @@
 //! Further parties join a call with a Join header (RFC 3911).
 
 use call::effect::{EngineRequest, MediaSide, MediaUpdate, Protection};
-use call::input::Refused;
+use call::input::ChannelRefusal;
 use call::{Effect, Input};
 use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
-use transcoder::{Digit, Plan};
+use transcoder::{Digit, EnginePlan};
 
 const SECOND: Duration = Duration::from_secs(1);
 const ALICE: usize = 0;
@@ -87,7 +87,7 @@ fn engine(world: &World, call: u64) -> impl Iterator<Item = &EngineRequest> {
     effects(world, call).filter_map(|effect| if let Effect::Engine(it) = effect { Some(&**it) } else { None })
 }
 
-fn plan(world: &World, call: u64) -> Option<&Plan> {
+fn plan(world: &World, call: u64) -> Option<&EnginePlan> {
     engine(world, call).find_map(|it| if let EngineRequest::Configure(plan) = it { Some(plan) } else { None })?.as_ref()
 }
 
@@ -166,7 +166,7 @@ fn refused_join_leaves_the_call_as_it_is() {
         (481, |_| "other;to-tag=1;from-tag=2".into()),
         (400, |_| "no-tags".into()),
         (503, |world| {
-            world.node.policy.admit = Some(Refused::Channels);
+            world.node.policy.admit = Some(ChannelRefusal::Channels);
             world.agents[ALICE].dialog_id()
         }),
     ];
@@ -424,7 +424,7 @@ fn inbound_charge_ends_when_the_callers_colleague_has_left_too() {
 /// Whether `account` may see and end the first call, and whether its recording gets the audio.
 fn access_of(world: &World, account: &str) -> [bool; 2] {
     let summary = world.node.calls[0].summary(world.now);
-    let is_recorded = |plan: &Plan| !plan.is_paused || plan.unpaused.accounts.iter().any(|name| name == account);
+    let is_recorded = |plan: &EnginePlan| !plan.is_paused || plan.unpaused.accounts.iter().any(|name| name == account);
     [[&*summary.ingress_account, &*summary.egress_account].contains(&account), plan(world, 1).is_some_and(is_recorded)]
 }
 

@@ -6,14 +6,14 @@ use sip::Transport;
 use sip::sdp::{Protocol, Session};
 use srtp::{Keys, Suite};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
 pub(crate) const ALICE: usize = 0;
 pub(crate) const BOB: usize = 1;
 
-const OURS: &str =
+const OUR_FINGERPRINT: &str =
     "sha-256 0A:0B:0C:0D:0E:0F:10:11:12:13:14:15:16:17:18:19:1A:1B:1C:1D:1E:1F:20:21:22:23:24:25:26:27:28:29";
 pub(crate) const PLAIN: &str = "m=audio 4000 RTP/AVP 8\r\na=rtcp-mux\r\n";
 pub(crate) const OFFER: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8 126\r\nc=IN IP4 0.0.0.0\r\na=rtcp:9 IN IP4 0.0.0.0\r\na=ice-ufrag:T0dA\r\n\
@@ -23,7 +23,7 @@ pub(crate) const OFFER: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8 126\r\nc=IN IP
      a=rtcp-mux\r\na=rtcp-rsize\r\na=rtpmap:111 opus/48000/2\r\na=rtcp-fb:111 transport-cc\r\na=rtpmap:126 telephone-event/8000\r\n\
      a=ssrc:1187862233 cname:8Hq\r\n";
 /// The same after an ICE restart.
-const RESTART: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8\r\nc=IN IP4 0.0.0.0\r\na=ice-ufrag:uQ3x\r\na=ice-pwd:0x3DzU7ifUqgrPGpJDz3dVbW\r\n\
+const ICE_RESTART_OFFER: &str = "m=audio 9 UDP/TLS/RTP/SAVPF 111 8\r\nc=IN IP4 0.0.0.0\r\na=ice-ufrag:uQ3x\r\na=ice-pwd:0x3DzU7ifUqgrPGpJDz3dVbW\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
      a=setup:actpass\r\na=mid:audio-0\r\na=rtcp-mux\r\na=rtpmap:111 opus/48000/2\r\n";
 pub(crate) const ANSWER: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
@@ -46,8 +46,8 @@ pub(crate) fn call_user(keys: &str, alice: &'static str, bob: Script, is_web: bo
          [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n"
     );
     let mut world = World::new(4, Faults::default(), with_media(alice), vec![bob]);
-    world.node.view = view(&format!("{PARTNERS}\n{line}"));
-    world.node.settings.fingerprint = Some(OURS.into());
+    world.node.view = view(&format!("{PARTNER_TABLES}\n{line}"));
+    world.node.settings.fingerprint = Some(OUR_FINGERPRINT.into());
     world.node.policy.contacts = vec![world.agents[BOB].address];
     world.node.policy.over = is_web.then_some(Transport::Ws);
     world.call("442071230000");
@@ -101,7 +101,7 @@ fn a_browser_calls_a_phone() {
         (audio.proto(), audio.setup(), audio.attribute("mid")),
         ("UDP/TLS/RTP/SAVPF", Some("passive"), Some("audio-0"))
     );
-    assert_eq!(audio.attribute("fingerprint"), Some(OURS));
+    assert_eq!(audio.attribute("fingerprint"), Some(OUR_FINGERPRINT));
     let candidates: Vec<&str> = audio.candidates().collect();
     assert_eq!(candidates, ["1 1 udp 2130706431 192.0.2.100 20000 typ host"]);
     let browser = last_update(&world, MediaSide::A);
@@ -116,7 +116,7 @@ fn a_browser_calls_a_phone() {
 }
 
 #[test]
-fn a_browser_is_called_and_goes_on_elsewhere_with_its_keys() {
+fn called_browser_keeps_its_keys_through_a_takeover() {
     let mut world = call(PLAIN, with_media(ANSWER), true);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     let offer = sent_sdp(&world, BOB);
@@ -146,7 +146,7 @@ fn a_browser_is_called_and_goes_on_elsewhere_with_its_keys() {
 }
 
 #[test]
-fn a_browser_is_asked_to_follow_where_it_has_registered_since() {
+fn takeover_reinvite_reaches_a_browser_at_its_new_registration() {
     let mut world = call(PLAIN, with_media(ANSWER), true);
     let [ours, theirs] = keys();
     world.node.input(world.now, &mut world.net, 0, Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs });
@@ -173,14 +173,14 @@ fn a_new_handshake_after_a_takeover_gets_the_new_nodes_certificate() {
     let mut world = call(PLAIN, with_media(ANSWER), true);
     let [ours, theirs] = keys();
     world.node.input(world.now, &mut world.net, 0, Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs });
-    let other = OURS.replace("0A:0B", "1A:1B");
+    let other = OUR_FINGERPRINT.replace("0A:0B", "1A:1B");
     world.node.settings.fingerprint = Some(other.as_str().into());
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
     let fingerprint = |world: &World| {
         sent_sdp(world, BOB).media(0).and_then(|audio| audio.attribute("fingerprint").map(str::to_owned))
     };
-    assert_eq!(fingerprint(&world).as_deref(), Some(OURS), "its keys hold");
+    assert_eq!(fingerprint(&world).as_deref(), Some(OUR_FINGERPRINT), "its keys hold");
     for _ in 0..2 {
         // Its first words are repeated.
         world.node.input(world.now, &mut world.net, 0, Input::MediaRenews { side: MediaSide::B, stream: 0 });
@@ -199,7 +199,7 @@ fn a_refused_certificate_is_offered_again_a_few_times() {
         let [ours, theirs] = keys();
         let secured = Input::MediaSecured { side: MediaSide::B, stream: 0, ours, theirs };
         world.node.input(world.now, &mut world.net, 0, secured);
-        world.node.settings.fingerprint = Some(OURS.replace("0A:0B", "1A:1B").into());
+        world.node.settings.fingerprint = Some(OUR_FINGERPRINT.replace("0A:0B", "1A:1B").into());
         world.fail_over(SECOND);
         world.run_for(SECOND * 3);
         let invites = |world: &World| {
@@ -224,7 +224,7 @@ fn a_refused_certificate_is_offered_again_a_few_times() {
 #[test]
 fn a_browser_that_comes_back_with_another_certificate_of_ours_makes_a_new_handshake() {
     let mut world = call(PLAIN, with_media(ANSWER), true);
-    let other = OURS.replace("0A:0B", "1A:1B");
+    let other = OUR_FINGERPRINT.replace("0A:0B", "1A:1B");
     world.node.settings.fingerprint = Some(other.as_str().into());
     world.fail_over(SECOND);
     world.run_for(SECOND * 3);
@@ -243,13 +243,13 @@ fn ice_restarts_only_where_the_browser_does() {
     let first = ufrag(&world);
     reinvite(&mut world, ALICE, OFFER);
     assert_eq!(ufrag(&world), first, "{}", world.trace());
-    reinvite(&mut world, ALICE, RESTART);
+    reinvite(&mut world, ALICE, ICE_RESTART_OFFER);
     assert!(ufrag(&world).is_some() && ufrag(&world) != first, "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn who_came_over_websocket_and_is_no_browser_is_offered_plain_audio() {
+fn non_webrtc_websocket_client_is_offered_plain_rtp() {
     let bob = Script {
         answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }],
         ..with_media(PLAIN)
@@ -262,19 +262,19 @@ fn who_came_over_websocket_and_is_no_browser_is_offered_plain_audio() {
 }
 
 #[test]
-fn beside_the_audio_of_a_browser_nothing_is_taken() {
+fn video_is_rejected_when_the_browser_leg_carries_only_audio() {
     const VIDEO: &str = "m=audio 4000 RTP/AVP 8\r\nm=video 4002 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n";
-    const NONE: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
+    const NO_VIDEO_ANSWER: &str = "m=audio 50000 UDP/TLS/RTP/SAVPF 8\r\na=ice-ufrag:T0dA\r\na=ice-pwd:Ux3DzU7ifUqgrPGpJDz3dVbW\r\n\
          a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n\
          a=setup:active\r\na=rtcp-mux\r\n";
-    let world = call(VIDEO, with_media(NONE), true);
+    let world = call(VIDEO, with_media(NO_VIDEO_ANSWER), true);
     let ports = |who| -> Vec<bool> { sent_sdp(&world, who).medias().map(|media| media.is_rejected()).collect() };
     assert_eq!((ports(ALICE), ports(BOB)), (vec![false, true], vec![false]), "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn a_phone_with_a_handshake_and_no_ice_is_answered_in_kind() {
+fn dtls_phone_without_ice_gets_a_dtls_answer_without_ice() {
     const PHONE: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:actpass\r\n\
          a=fingerprint:SHA-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
     let world = call(PHONE, with_media(PLAIN), false);
@@ -288,7 +288,7 @@ fn a_phone_with_a_handshake_and_no_ice_is_answered_in_kind() {
 }
 
 /// The SDP attributes of a phone that supports only DTLS-SRTP.
-const SHAKES: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\n\
+const DTLS_ONLY_SDP: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\n\
      a=fingerprint:sha-256 7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
 
 /// A partner, and a line with these phones that takes encrypted audio alone; the node has a certificate.
@@ -296,8 +296,8 @@ pub(crate) fn encrypted_line(phones: Vec<Script>) -> World {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"required\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
     let mut world = World::new(4, Faults::default(), with_media(PLAIN), phones);
-    world.node.view = view(&format!("{PARTNERS}\n{line}"));
-    world.node.settings.fingerprint = Some(OURS.into());
+    world.node.view = view(&format!("{PARTNER_TABLES}\n{line}"));
+    world.node.settings.fingerprint = Some(OUR_FINGERPRINT.into());
     world.node.policy.contacts = world.agents[BOB..].iter().map(|phone| phone.address).collect();
     world
 }
@@ -307,7 +307,7 @@ fn proto(world: &World, who: usize) -> Option<String> {
 }
 
 #[test]
-fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
+fn phone_that_rejects_sdes_is_offered_dtls() {
     // Each case has the phone's response to SDES, its response to DTLS-SRTP if it rejects that too, and the status that
     // the caller gets. An absent phone stays absent.
     for (code, then, caller_status) in
@@ -317,7 +317,7 @@ fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
         let refuses = |code| vec![testkit::agent::Answer { after: SECOND / 10, code, fork: 0 }];
         // Of one that has rung, 480 would be the answer of a person.
         let rings = if code == 480 { Vec::new() } else { Script::default().rings };
-        let mut world = encrypted_line(vec![Script { answers: refuses(code), rings, ..with_media(SHAKES) }]);
+        let mut world = encrypted_line(vec![Script { answers: refuses(code), rings, ..with_media(DTLS_ONLY_SDP) }]);
         world.call("442071230000");
         world.run_for(SECOND / 20);
         assert_eq!(proto(&world, BOB).as_deref(), Some("RTP/SAVP"));
@@ -339,17 +339,17 @@ fn a_phone_that_refuses_keys_in_its_description_is_offered_a_handshake() {
 }
 
 #[test]
-fn so_is_one_that_refuses_them_while_another_phone_of_the_line_rings() {
-    const SOFT: usize = 2;
-    let desk = Script { answers: Vec::new(), ..with_media(SHAKES) };
-    let soft = Script { media: Some(SHAKES), ..Script::refuses(480) };
+fn phone_that_rejects_sdes_is_offered_dtls_while_another_phone_rings() {
+    const SOFTPHONE: usize = 2;
+    let desk = Script { answers: Vec::new(), ..with_media(DTLS_ONLY_SDP) };
+    let soft = Script { media: Some(DTLS_ONLY_SDP), ..Script::refuses(480) };
     let mut world = encrypted_line(vec![desk, soft]);
     world.call("442071230000");
     world.run_for(SECOND / 20);
-    world.agents[SOFT].script.answers = Script::default().answers;
+    world.agents[SOFTPHONE].script.answers = Script::default().answers;
     world.run_for(SECOND * 3);
     assert!(world.agents[ALICE].seen.provisionals.contains(&180), "the other one rang\n{}", world.trace());
-    assert_eq!(proto(&world, SOFT).as_deref(), Some("UDP/TLS/RTP/SAVPF"), "{}", world.trace());
+    assert_eq!(proto(&world, SOFTPHONE).as_deref(), Some("UDP/TLS/RTP/SAVPF"), "{}", world.trace());
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     end(world);
 }

@@ -1,17 +1,17 @@
 //! Carrier failover, which depends on the call's history as well as on the status code.
 
-use call::effect::{Direction, Event};
-use call::input::Refused;
+use call::effect::{Direction, MetricEvent};
+use call::input::ChannelRefusal;
 use sip::{Method, Name};
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
-const FIRST: usize = 1;
-const SECOND_ONE: usize = 2;
+const FIRST_CARRIER: usize = 1;
+const SECOND_CARRIER: usize = 2;
 
 fn with(toml: &str, caller: Script, carriers: Vec<Script>, change: impl FnOnce(&mut World)) -> World {
     let mut world = World::new(9, Faults::default(), caller, carriers);
@@ -22,7 +22,7 @@ fn with(toml: &str, caller: Script, carriers: Vec<Script>, change: impl FnOnce(&
 
 /// A call to a number that `egress` and then `second` lead to.
 fn called(caller: Script, carriers: Vec<Script>, change: impl FnOnce(&mut World)) -> World {
-    let mut world = with(PARTNERS, caller, carriers, change);
+    let mut world = with(PARTNER_TABLES, caller, carriers, change);
     world.call("442071230000");
     world.run_for(SECOND * 300);
     world.assert_settled();
@@ -42,7 +42,7 @@ fn is_called(world: &World, carrier: usize) -> bool {
 }
 
 #[test]
-fn who_has_rung_in_vain_or_is_busy_is_not_called_again_by_another_carrier() {
+fn no_failover_after_busy_or_unanswered_ringing() {
     for (code, cause, rings) in [
         (480, Some(19), true),
         (480, Some(19), false),
@@ -53,7 +53,7 @@ fn who_has_rung_in_vain_or_is_busy_is_not_called_again_by_another_carrier() {
         (480, Some(20), false),
     ] {
         let world = called(Script::default(), vec![refuses(code, cause, rings), Script::default()], |_| {});
-        assert!(!is_called(&world, SECOND_ONE), "{code} {cause:?} {rings}\n{}", world.trace());
+        assert!(!is_called(&world, SECOND_CARRIER), "{code} {cause:?} {rings}\n{}", world.trace());
         assert_eq!(world.agents[CALLER].seen.finals, [code]);
     }
 }
@@ -63,7 +63,7 @@ fn an_announcement_is_not_played_twice() {
     let announcement = Ring { sdp: true, ..Ring::plain(100, 183) };
     let first = Script { rings: vec![announcement], ..refuses(480, None, false) };
     let world = called(Script::default(), vec![first, Script::default()], |_| {});
-    assert!(!is_called(&world, SECOND_ONE), "{}", world.trace());
+    assert!(!is_called(&world, SECOND_CARRIER), "{}", world.trace());
     // A bare 183 signals progress, but the caller has heard nothing.
     let first = Script { rings: vec![Ring::plain(100, 183)], ..refuses(480, None, false) };
     let world = called(Script::hanging_up(500), vec![first, Script::default()], |_| {});
@@ -71,7 +71,7 @@ fn an_announcement_is_not_played_twice() {
 }
 
 #[test]
-fn a_carrier_in_trouble_gives_way_whatever_code_it_writes() {
+fn carrier_fault_fails_over_regardless_of_the_status_code() {
     for (code, cause, rings) in [
         (503, None, true),
         (404, Some(3), false),
@@ -89,36 +89,36 @@ fn a_carrier_in_trouble_gives_way_whatever_code_it_writes() {
 fn a_carrier_that_sends_only_100_times_out() {
     let silent = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
     for (toml, least) in [
-        (PARTNERS.to_owned(), 20),
-        (PARTNERS.replacen("timeout_seconds = 4", "timeout_seconds = 4\nprogress_seconds = 7", 1), 7),
+        (PARTNER_TABLES.to_owned(), 20),
+        (PARTNER_TABLES.replacen("timeout_seconds = 4", "timeout_seconds = 4\nprogress_seconds = 7", 1), 7),
     ] {
         let mut world = with(&toml, Script::hanging_up(500), vec![silent(), Script::default()], |_| {});
         world.call("442071230000");
         world.run_for(SECOND * (least - 1));
-        assert!(!is_called(&world, SECOND_ONE), "{}", world.trace());
+        assert!(!is_called(&world, SECOND_CARRIER), "{}", world.trace());
         world.run_for(SECOND * 2);
-        assert!(is_called(&world, SECOND_ONE), "{}", world.trace());
+        assert!(is_called(&world, SECOND_CARRIER), "{}", world.trace());
         world.run_for(SECOND * 60);
         world.assert_settled();
-        assert_eq!(world.agents[FIRST].seen.requests, [Method::Invite, Method::Cancel], "{}", world.trace());
+        assert_eq!(world.agents[FIRST_CARRIER].seen.requests, [Method::Invite, Method::Cancel], "{}", world.trace());
         assert_eq!(world.agents[CALLER].seen.finals, [200]);
         // The caller's whole wait, not that of the last attempt alone.
         let waited = world.node.rows.last().and_then(|row| row.pdd_ms).expect("it rang");
         assert!((least as u64 * 1000..least as u64 * 1000 + 500).contains(&waited), "{waited}");
-        let delay = |event: &Event| if let Event::Rang { delay, .. } = event { Some(*delay) } else { None };
+        let delay = |event: &MetricEvent| if let MetricEvent::Rang { delay, .. } = event { Some(*delay) } else { None };
         assert_eq!(world.node.events.iter().find_map(delay), Some(Duration::from_millis(waited)));
     }
 }
 
 #[test]
-fn a_phone_that_has_to_be_found_has_its_time() {
+fn late_ringing_causes_no_failover() {
     let slow = Script {
         rings: vec![Ring::plain(15_000, 180)],
         answers: vec![Answer { after: SECOND * 60, code: 200, fork: 0 }],
         ..Script::default()
     };
     let world = called(Script::hanging_up(500), vec![slow, Script::default()], |_| {});
-    assert!(!is_called(&world, SECOND_ONE), "{}", world.trace());
+    assert!(!is_called(&world, SECOND_CARRIER), "{}", world.trace());
     assert_eq!(world.agents[CALLER].seen.finals, [200]);
 }
 
@@ -129,9 +129,9 @@ fn a_queue_that_keeps_signalling_progress_is_waited_for() {
         answers: vec![Answer { after: SECOND * 420, code: 200, fork: 0 }],
         ..Script::default()
     };
-    let mut world = with(PARTNERS, Script::hanging_up(500), vec![queue], |_| {});
+    let mut world = with(PARTNER_TABLES, Script::hanging_up(500), vec![queue], |_| {});
     // Its first word comes before the time for that is over.
-    world.agents[FIRST].script.rings.push(Ring::plain(100, 180));
+    world.agents[FIRST_CARRIER].script.rings.push(Ring::plain(100, 180));
     world.call("442071230000");
     world.run_for(SECOND * 600);
     world.assert_settled();
@@ -154,38 +154,39 @@ fn a_carrier_that_is_known_to_be_down_comes_last() {
 }
 
 #[test]
-fn the_codecs_of_a_trunk_decide_about_that_trunk_alone() {
-    let toml = PARTNERS.replacen("name = \"egress\"", "name = \"egress\"\ncodecs = [\"PCMA\"]", 1);
+fn codec_list_of_a_trunk_affects_only_its_own_attempt() {
+    let toml = PARTNER_TABLES.replacen("name = \"egress\"", "name = \"egress\"\ncodecs = [\"PCMA\"]", 1);
     let caller = || Script { formats: "18 101", ..Script::hanging_up(500) };
     let mut world = with(&toml, caller(), vec![Script::default(), Script::default()], |_| {});
-    world.agents[SECOND_ONE].script.formats = "18 101";
+    world.agents[SECOND_CARRIER].script.formats = "18 101";
     world.call("442071230000");
     world.run_for(SECOND * 60);
     world.assert_settled();
-    assert!(!is_called(&world, FIRST), "{}", world.trace());
+    assert!(!is_called(&world, FIRST_CARRIER), "{}", world.trace());
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
     assert_eq!((world.node.rows[0].sip_code, &*world.node.rows[0].reason), (488, "no codec in common"));
 }
 
 #[test]
-fn what_could_not_be_sent_is_an_attempt_that_failed() {
+fn send_error_counts_as_a_failed_attempt() {
     let world = called(Script::hanging_up(500), vec![Script::default(), Script::default()], |world| {
         world.node.policy.full.push("egress");
     });
-    let counted = |wanted: Event| world.node.events.iter().filter(|event| **event == wanted).count();
+    let counted = |wanted: MetricEvent| world.node.events.iter().filter(|event| **event == wanted).count();
     let direction = Direction::Egress;
     for trunk in ["egress", "second"] {
-        assert_eq!(counted(Event::Attempt { trunk: trunk.into(), direction }), 1, "{trunk}");
+        assert_eq!(counted(MetricEvent::Attempt { trunk: trunk.into(), direction }), 1, "{trunk}");
     }
-    assert_eq!(counted(Event::Failed { trunk: "egress".into(), direction, code: 503 }), 1);
-    assert_eq!(counted(Event::Answered { trunk: "second".into(), direction }), 1);
+    assert_eq!(counted(MetricEvent::Failed { trunk: "egress".into(), direction, code: 503 }), 1);
+    assert_eq!(counted(MetricEvent::Answered { trunk: "second".into(), direction }), 1);
 }
 
 /// 112 goes to `egress`, then to `second`, then to `third`.
 fn emergency(caller: Script, carriers: Vec<Script>, change: impl FnOnce(&mut World)) -> World {
     let more = "\n[[trunk]]\nname = \"third\"\naccount = \"acme\"\n[trunk.egress]\ngateways = [ { address = \"192.0.2.4:5060\" } ]\n\
                 [[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\", \"second\", \"third\"] } ]\n";
-    let toml = format!("{PARTNERS}{more}").replace("timeout_seconds = 4", "timeout_seconds = 30\nreroute = [503]");
+    let toml =
+        format!("{PARTNER_TABLES}{more}").replace("timeout_seconds = 4", "timeout_seconds = 30\nreroute = [503]");
     with(&toml, caller, carriers, change)
 }
 
@@ -202,7 +203,7 @@ fn an_emergency_call_continues_after_any_response() {
 }
 
 #[test]
-fn a_dead_trunk_costs_an_emergency_call_next_to_nothing() {
+fn emergency_call_fails_over_quickly_from_a_dead_trunk() {
     let silent = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
     for (first, within) in [(Script::unresponsive(), 2), (silent(), 7)] {
         let mut world = emergency(Script::default(), vec![first, Script::default(), Script::default()], |_| {});
@@ -229,17 +230,17 @@ fn a_slow_emergency_service_is_tried_once_more_when_the_others_have_failed() {
 #[test]
 fn no_limit_and_no_list_of_codecs_holds_an_emergency_call_up() {
     let mut world = emergency(Script::hanging_up(500), vec![Script::default()], |world| {
-        world.node.policy.admit = Some(Refused::Channels);
+        world.node.policy.admit = Some(ChannelRefusal::Channels);
         world.node.policy.full = vec!["egress", "second", "third"];
         world.agents[CALLER].script.formats = "18 101";
     });
     world.node.view = view(
         &format!(
-            "{PARTNERS}\n[[screen]]\nname = \"sos\"\nemergency = [ {{ number = \"112\", trunks = [\"egress\"] }} ]\n"
+            "{PARTNER_TABLES}\n[[screen]]\nname = \"sos\"\nemergency = [ {{ number = \"112\", trunks = [\"egress\"] }} ]\n"
         )
         .replacen("name = \"egress\"", "name = \"egress\"\ncodecs = [\"PCMA\"]", 1),
     );
-    world.agents[FIRST].script.formats = "18 101";
+    world.agents[FIRST_CARRIER].script.formats = "18 101";
     world.call("112");
     world.run_for(SECOND * 60);
     world.assert_settled();
@@ -249,13 +250,13 @@ fn no_limit_and_no_list_of_codecs_holds_an_emergency_call_up() {
 /// A call to a number that leads to a line, whose phone is the first callee.
 fn to_line(more: &str, phone: Script, carriers: Vec<Script>) -> World {
     let toml = format!(
-        "{PARTNERS}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\nplan = \"retail\"\n\
+        "{PARTNER_TABLES}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\nplan = \"retail\"\n\
          [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:alice\"\n{more}"
     )
     .replace("192.0.2.2:5060", "192.0.2.4:5060");
     let scripts = std::iter::once(phone).chain(carriers).collect();
     let mut world = with(&toml, Script { user: "+12125550123", ..Script::hanging_up(500) }, scripts, |_| {});
-    world.node.policy.contacts = vec![world.agents[FIRST].address];
+    world.node.policy.contacts = vec![world.agents[FIRST_CARRIER].address];
     world.call("442071230000");
     world.run_for(SECOND * 240);
     world.assert_settled();
@@ -263,7 +264,7 @@ fn to_line(more: &str, phone: Script, carriers: Vec<Script>) -> World {
 }
 
 #[test]
-fn a_phone_that_forwards_its_calls_is_named_as_who_does() {
+fn redirecting_phone_is_named_as_the_forwarder() {
     let forwards =
         Script { headers: vec![("Contact", "<sip:+447700900123@192.0.2.100>".into())], ..Script::refuses(302) };
     let world = to_line("", forwards, vec![Script::default(), Script::refuses(503)]);
@@ -293,7 +294,7 @@ fn no_answer_leads_to_the_fallback_and_busy_to_the_caller() {
 }
 
 #[test]
-fn a_phone_that_has_left_without_a_word_is_as_one_that_is_not_registered() {
+fn unresponsive_phone_is_treated_as_unregistered() {
     let world = to_line("", Script::unresponsive(), Vec::new());
     assert_eq!(world.agents[CALLER].seen.finals, [480], "{}", world.trace());
     assert_eq!((world.node.rows[0].q850, &*world.node.rows[0].reason), (20, "no longer reachable"));
@@ -322,21 +323,21 @@ fn a_signature_that_comes_with_a_redirection_goes_on_with_the_call() {
             assert_eq!(invite.get(Name::Identity), Some(TOKEN), "{}", world.trace());
         }
         // The service is called again once with its own signature, but not in a loop.
-        assert_eq!(world.agents[FIRST].seen.requests, [Method::Invite; 2], "{}", world.trace());
+        assert_eq!(world.agents[FIRST_CARRIER].seen.requests, [Method::Invite; 2], "{}", world.trace());
     }
 }
 
 #[test]
-fn a_signature_outlives_the_node() {
+fn signature_survives_a_takeover() {
     let slow = Script { answers: vec![Answer { after: SECOND * 4, code: 200, fork: 0 }], ..Script::default() };
     let service = signing("<sip:+442071230000@192.0.2.2>", Some(TOKEN));
-    let mut world = with(PARTNERS, Script::default(), vec![service, slow], |_| {});
+    let mut world = with(PARTNER_TABLES, Script::default(), vec![service, slow], |_| {});
     world.call("442071230000");
     world.run_for(SECOND * 2);
-    assert!(is_called(&world, SECOND_ONE), "{}", world.trace());
+    assert!(is_called(&world, SECOND_CARRIER), "{}", world.trace());
     world.fail_over(SECOND);
     world.run_for(SECOND * 10);
-    let invite = world.agents[SECOND_ONE].seen.invite.as_ref().expect("called again");
+    let invite = world.agents[SECOND_CARRIER].seen.invite.as_ref().expect("called again");
     assert!(invite.uri().contains("@192.0.2.3"), "{}", invite.uri());
     assert_eq!(invite.get(Name::Identity), Some(TOKEN), "{}", world.trace());
     assert!(world.agents[CALLER].is_talking(), "{}", world.trace());

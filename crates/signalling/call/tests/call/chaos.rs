@@ -1,20 +1,20 @@
 //! Random calls over a random network: whatever happens, the invariants hold.
 
-use call::effect::Point;
+use call::effect::CheckpointKind;
 use call::record::EndedBy;
 use sip::Method;
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
-use testkit::{Faults, Net, Play, Script, World};
+use testkit::tables::{PARTNER_TABLES, view};
+use testkit::{Faults, Net, RandomCall, Script, World};
 
 const REGISTER: &str = "register = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
 
 fn play(seed: u64, faults: Faults, restores: bool) -> World {
-    testkit::play(seed, &Play { faults, restores, ..Play::default() })
+    testkit::play(seed, &RandomCall { faults, restores, ..RandomCall::default() })
 }
 
 #[test]
-fn every_call_has_one_end_and_gives_everything_back() {
+fn every_call_ends_once_and_releases_all_resources() {
     let range = testkit::seeds(0..400);
     let all = range.end - range.start;
     let mut transferred = 0;
@@ -50,7 +50,7 @@ fn assert_bye_counts(world: &World, seed: u64) {
 }
 
 #[test]
-fn a_restored_call_behaves_as_the_call() {
+fn restored_call_behaves_like_the_original() {
     let mut replaced = 0;
     for seed in 0..200 {
         let plain = play(seed, Faults::default(), false);
@@ -92,10 +92,10 @@ fn a_call_restored_while_it_rings_can_be_cleared_on_both_legs() {
 }
 
 #[test]
-fn a_second_invite_of_an_attempt_is_the_one_that_a_restored_call_takes_back() {
+fn restored_call_cancels_the_second_invite_of_an_attempt() {
     let callee = Script { asks: true, answers: Vec::new(), ..Script::default() };
     let mut world = World::new(9, Faults::default(), Script::default(), vec![callee]);
-    world.node.view = view(&PARTNERS.replace("timeout_seconds = 4", REGISTER));
+    world.node.view = view(&PARTNER_TABLES.replace("timeout_seconds = 4", REGISTER));
     world.call("442071230000");
     world.run_for(Duration::from_secs(1));
     assert_eq!(world.agents[1].seen.requests, [Method::Invite, Method::Invite], "{}", world.trace());
@@ -112,12 +112,24 @@ fn checkpoints_are_written_when_their_content_changes() {
     let mut world = World::new(9, Faults::default(), Script::hanging_up(1_000), vec![Script::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(60));
-    let points = [Point::C0, Point::C1, Point::C2, Point::C3, Point::C6];
+    let points = [
+        CheckpointKind::Inviting,
+        CheckpointKind::Provisional,
+        CheckpointKind::Answered,
+        CheckpointKind::Acknowledged,
+        CheckpointKind::Ended,
+    ];
     assert_eq!(world.node.points, points, "{}", world.trace());
     let caller = Script { sdp: false, ..Script::hanging_up(1_000) };
     let mut world = World::new(9, Faults::default(), caller, vec![Script::default()]);
     world.call("442071230000");
     world.run_for(Duration::from_secs(60));
-    let points = [Point::C0, Point::C1, Point::C2, Point::C4, Point::C6];
+    let points = [
+        CheckpointKind::Inviting,
+        CheckpointKind::Provisional,
+        CheckpointKind::Answered,
+        CheckpointKind::SessionChanged,
+        CheckpointKind::Ended,
+    ];
     assert_eq!(world.node.points, points, "a late offer's answer comes in the ACK");
 }

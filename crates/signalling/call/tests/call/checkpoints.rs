@@ -1,6 +1,6 @@
 //! Which call states are checkpointed, and that each checkpoint precedes the message that depends on it.
 
-use call::effect::Point;
+use call::effect::CheckpointKind;
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
 use testkit::tables::transfers;
@@ -27,16 +27,24 @@ fn played(alice: Script, callees: Vec<Script>, seconds: u32) -> World {
 }
 
 #[test]
-fn every_invite_and_every_answer_is_protected_before_it_goes() {
+fn every_invite_and_answer_is_checkpointed_before_it_is_sent() {
     let world = played(Script::hanging_up(1_000), vec![Script::refuses(503), Script::default()], 60);
-    assert_eq!(assert_before(&world, "C0", "INVITE", &[]), 2, "of each attempt");
-    assert_eq!(assert_before(&world, "C1", "180 INVITE", &[]), 1);
-    assert_eq!(assert_before(&world, "C1", "close", &[]), 1, "an attempt that gives way");
-    assert_eq!(assert_before(&world, "C2", "200 INVITE", &["ACK again"]), 1);
+    assert_eq!(assert_before(&world, "Inviting", "INVITE", &[]), 2, "of each attempt");
+    assert_eq!(assert_before(&world, "Provisional", "180 INVITE", &[]), 1);
+    assert_eq!(assert_before(&world, "Provisional", "close", &[]), 1, "an attempt that gives way");
+    assert_eq!(assert_before(&world, "Answered", "200 INVITE", &["ACK again"]), 1);
     let at = |what: &str| world.node.done.iter().rposition(|done| done == what);
-    assert!(at("C2") < at("ACK again"), "a callee that nobody can end has no ACK: {:?}", world.node.done);
-    assert_eq!(assert_before(&world, "C6", "final", &[]), 1);
-    let points = [Point::C0, Point::C1, Point::C0, Point::C1, Point::C2, Point::C3, Point::C6];
+    assert!(at("Answered") < at("ACK again"), "a callee that nobody can end has no ACK: {:?}", world.node.done);
+    assert_eq!(assert_before(&world, "Ended", "final", &[]), 1);
+    let points = [
+        CheckpointKind::Inviting,
+        CheckpointKind::Provisional,
+        CheckpointKind::Inviting,
+        CheckpointKind::Provisional,
+        CheckpointKind::Answered,
+        CheckpointKind::Acknowledged,
+        CheckpointKind::Ended,
+    ];
     assert_eq!(world.node.points, points);
     let opened = world.node.done.iter().position(|what| what == "open");
     assert!(opened < world.node.done.iter().position(|what| what == "200 INVITE"), "the row is open by then");
@@ -44,18 +52,18 @@ fn every_invite_and_every_answer_is_protected_before_it_goes() {
 }
 
 #[test]
-fn a_second_invite_of_an_attempt_is_protected_like_the_first() {
+fn second_invite_of_an_attempt_is_checkpointed_like_the_first() {
     let register = "register = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
     let mut world =
         World::new(9, Faults::default(), Script::default(), vec![Script { asks: true, ..Script::default() }]);
-    world.node.view = testkit::tables::view(&testkit::tables::PARTNERS.replace("timeout_seconds = 4", register));
+    world.node.view = testkit::tables::view(&testkit::tables::PARTNER_TABLES.replace("timeout_seconds = 4", register));
     world.call("442071230000");
     world.run_for(SECOND * 2);
-    assert_eq!(assert_before(&world, "C0", "INVITE", &[]), 2, "{:?}", world.node.done);
+    assert_eq!(assert_before(&world, "Inviting", "INVITE", &[]), 2, "{:?}", world.node.done);
 }
 
 #[test]
-fn early_media_and_every_fork_is_protected() {
+fn early_media_and_every_fork_are_checkpointed() {
     let rings = vec![
         Ring { sdp: true, ..Ring::plain(100, 183) },
         Ring { fork: 1, ..Ring::plain(200, 180) },
@@ -63,12 +71,12 @@ fn early_media_and_every_fork_is_protected() {
     ];
     let answers = vec![Answer { after: Duration::from_millis(300), code: 200, fork: 1 }];
     let world = played(Script::hanging_up(1_000), vec![Script { rings, answers, ..Script::default() }], 60);
-    assert_eq!(assert_before(&world, "C1", "183 INVITE", &[]), 1);
-    assert_eq!(assert_before(&world, "C1", "180 INVITE", &[]), 2);
+    assert_eq!(assert_before(&world, "Provisional", "183 INVITE", &[]), 1);
+    assert_eq!(assert_before(&world, "Provisional", "180 INVITE", &[]), 2);
 }
 
 #[test]
-fn calls_that_come_to_nothing_end_as_well() {
+fn failed_calls_checkpoint_their_end_too() {
     let busy = played(Script::default(), vec![Script::refuses(486)], 60);
     let cancelled = Script { cancel: Some(Duration::from_millis(200)), ..Script::default() };
     let slow = Script { answers: Vec::new(), ..Script::default() };
@@ -78,8 +86,8 @@ fn calls_that_come_to_nothing_end_as_well() {
     denied.run_for(SECOND * 60);
     for world in [busy, cancelled, denied] {
         world.assert_settled();
-        assert_eq!(assert_before(&world, "C6", "final", &[]), 1, "{:?}", world.node.done);
-        assert_eq!(world.node.points.last(), Some(&Point::C6));
+        assert_eq!(assert_before(&world, "Ended", "final", &[]), 1, "{:?}", world.node.done);
+        assert_eq!(world.node.points.last(), Some(&CheckpointKind::Ended));
     }
 }
 
@@ -88,11 +96,11 @@ fn no_further_attempt_is_made_after_the_caller_has_left() {
     let cancelled = Script { cancel: Some(Duration::from_millis(200)), ..Script::default() };
     let world = played(cancelled, vec![Script { answers: Vec::new(), ..Script::default() }], 60);
     let at = |what: &str| world.node.done.iter().position(|done| done == what);
-    assert!(at("final") < at("487 INVITE") && at("C6") < at("final"), "{:?}", world.node.done);
+    assert!(at("final") < at("487 INVITE") && at("Ended") < at("final"), "{:?}", world.node.done);
 }
 
 #[test]
-fn every_change_of_the_session_is_protected() {
+fn every_session_change_is_checkpointed() {
     let mut world = played(Script::default(), vec![Script::default()], 2);
     for (method, offers) in [("INVITE", true), ("UPDATE", true), ("UPDATE", false), ("INVITE", false)] {
         world.node.points.clear();
@@ -102,12 +110,16 @@ fn every_change_of_the_session_is_protected() {
         });
         world.run_for(SECOND);
         // A late answer comes in the ACK.
-        let points: &[Point] = if method == "INVITE" && !offers { &[Point::C4, Point::C4] } else { &[Point::C4] };
+        let points: &[CheckpointKind] = if method == "INVITE" && !offers {
+            &[CheckpointKind::SessionChanged, CheckpointKind::SessionChanged]
+        } else {
+            &[CheckpointKind::SessionChanged]
+        };
         assert_eq!(world.node.points, points, "{method} {offers}\n{}", world.trace());
     }
     world.node.points.clear();
     world.run_for(SECOND * 1_000);
-    let refreshed = world.node.points.iter().filter(|point| **point == Point::C4).count();
+    let refreshed = world.node.points.iter().filter(|point| **point == CheckpointKind::SessionChanged).count();
     assert!(refreshed >= 1, "our refresh: {:?}\n{}", world.node.points, world.trace());
 }
 
@@ -120,11 +132,11 @@ fn an_offer_that_is_refused_has_used_up_a_version() {
         agent.request(now, "INVITE", "application/sdp", &body);
     });
     world.run_for(SECOND);
-    assert_eq!(world.node.points, [Point::C4], "{}", world.trace());
+    assert_eq!(world.node.points, [CheckpointKind::SessionChanged], "{}", world.trace());
 }
 
 #[test]
-fn numbers_are_reserved_before_they_are_used() {
+fn cseq_numbers_are_reserved_before_use() {
     let mut world = played(Script::default(), vec![Script::default()], 2);
     world.node.points.clear();
     world.node.done.clear();
@@ -133,18 +145,18 @@ fn numbers_are_reserved_before_they_are_used() {
         world.run_for(SECOND);
     }
     assert_eq!(world.node.points.len(), 40 / 17 + usize::from(world.node.points.len() > 2), "{:?}", world.node.done);
-    let at = world.node.done.iter().position(|what| what == "C4").expect("raised");
+    let at = world.node.done.iter().position(|what| what == "SessionChanged").expect("raised");
     assert_eq!(world.node.done[at + 1], "INFO again");
 }
 
 #[test]
-fn a_transfer_is_protected_like_a_call() {
+fn transfer_is_checkpointed_like_a_call() {
     let mut world = World::new(9, Faults::default(), Script::default(), vec![Script::default(), Script::default()]);
     world.node.view = transfers();
     world.call("442071230000");
     world.run_for(SECOND * 2);
     world.act(1, |agent, now| agent.refer(now, "<sip:+4930123456@example.com>"));
     world.run_for(SECOND * 3);
-    assert_eq!(assert_before(&world, "C0", "INVITE", &[]), 2, "{:?}", world.node.done);
-    assert_eq!(assert_before(&world, "C4", "close", &[]), 1, "the row of the one who has left");
+    assert_eq!(assert_before(&world, "Inviting", "INVITE", &[]), 2, "{:?}", world.node.done);
+    assert_eq!(assert_before(&world, "SessionChanged", "close", &[]), 1, "the row of the one who has left");
 }

@@ -3,7 +3,7 @@
 use sip::{Method, Name};
 use std::time::Duration;
 use testkit::agent::Ring;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -19,7 +19,7 @@ fn guarding() -> Script {
 fn calling(caller: Script, carriers: Vec<Script>, more: &str) -> World {
     let login = "timeout_seconds = 4\nregister = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
     let mut world = World::new(7, Faults::default(), caller, carriers);
-    let toml = PARTNERS.replacen("timeout_seconds = 4", login, 1);
+    let toml = PARTNER_TABLES.replacen("timeout_seconds = 4", login, 1);
     world.node.view = view(&toml.replace("name = \"egress\"", &format!("name = \"egress\"\n{more}")));
     world.call("442071230000");
     world
@@ -34,7 +34,7 @@ fn end(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn whatever_passes_to_a_carrier_answers_its_questions() {
+fn every_request_forwarded_to_a_carrier_answers_its_challenge() {
     let mut world = calling(Script::default(), vec![guarding()], "");
     world.run_for(SECOND * 2);
     for (method, body) in [("INFO", false), ("UPDATE", true), ("INVITE", true), ("INVITE", false)] {
@@ -69,12 +69,12 @@ fn refreshes_that_are_challenged_keep_the_call() {
 }
 
 #[test]
-fn a_carrier_that_calls_us_is_answered_with_the_password_that_we_have_there() {
+fn challenge_from_a_calling_carrier_is_answered_with_the_trunk_password() {
     let mut world =
         World::new(7, Faults::default(), Script { guards: true, ..Script::default() }, vec![Script::default()]);
     let login = "[trunk.egress]\ngateways = [ { address = \"192.0.2.1:5060\" } ]\n\
                  register = { registrar = \"192.0.2.1\", username = \"us\", password = \"pw\" }\n[trunk.ingress]\nfrom";
-    world.node.view = view(&PARTNERS.replacen("[trunk.ingress]\nfrom", login, 1));
+    world.node.view = view(&PARTNER_TABLES.replacen("[trunk.ingress]\nfrom", login, 1));
     world.call("442071230000");
     world.run_for(SECOND * 2);
     let world = end(world, CARRIER);
@@ -86,7 +86,7 @@ fn each_gateway_is_answered_with_its_own_nonce() {
     let one = "{ address = \"192.0.2.2:5060\" }";
     let first = Script { guards: true, ..Script::refuses(503) };
     let mut world = World::new(7, Faults::default(), Script::hanging_up(1_000), vec![first, guarding()]);
-    let toml = PARTNERS.replacen(one, &format!("{one}, {{ address = \"192.0.2.3:5060\", priority = 2 }}"), 1);
+    let toml = PARTNER_TABLES.replacen(one, &format!("{one}, {{ address = \"192.0.2.3:5060\", priority = 2 }}"), 1);
     let login = "timeout_seconds = 4\nregister = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }";
     world.node.view = view(&toml.replacen("timeout_seconds = 4", login, 1));
     world.call("442071230000");
@@ -101,7 +101,7 @@ fn each_gateway_is_answered_with_its_own_nonce() {
 }
 
 #[test]
-fn a_prack_names_the_invite_that_was_let_in() {
+fn prack_refers_to_the_authenticated_invite() {
     let ring = Ring { sdp: true, reliable: true, ..Ring::plain(50, 183) };
     let carrier = Script { rings: vec![ring], ..guarding() };
     let mut caller = Script::hanging_up(1_000);

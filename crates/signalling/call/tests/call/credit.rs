@@ -68,7 +68,7 @@ fn without_credit_the_caller_gets_payment_required_and_no_attempt_is_made() {
 }
 
 #[test]
-fn a_call_ends_at_the_very_second_for_which_its_payer_has_money_and_costs_no_more() {
+fn call_ends_exactly_when_its_credit_runs_out() {
     for (number, credit, seconds) in [("447700900123", 1_000_000, 100), ("497700900123", 1_300_000, 120)] {
         let mut world = calling(number, PREPAID, credit);
         assert!(is_up(&world), "{}", world.trace());
@@ -84,7 +84,7 @@ fn a_call_ends_at_the_very_second_for_which_its_payer_has_money_and_costs_no_mor
 }
 
 #[test]
-fn who_pays_in_time_talks_on() {
+fn top_up_during_a_call_extends_it() {
     let mut world = calling("447700900123", PREPAID, 1_000_000);
     world.run_for(SECOND * 90);
     world.node.policy.credit = Some(Money(5_000_000));
@@ -96,7 +96,7 @@ fn who_pays_in_time_talks_on() {
 }
 
 #[test]
-fn who_is_held_to_nothing_and_what_costs_nothing_is_not_asked_for_money() {
+fn unlimited_accounts_and_free_calls_reserve_no_credit() {
     for (number, billing) in [("447700900123", ""), ("337700900123", PREPAID)] {
         let mut world = calling(number, billing, 0);
         world.run_for(SECOND * 300);
@@ -106,7 +106,7 @@ fn who_is_held_to_nothing_and_what_costs_nothing_is_not_asked_for_money() {
 }
 
 #[test]
-fn a_call_that_another_node_takes_over_goes_on_for_the_money_that_is_left() {
+fn call_continues_on_the_remaining_credit_after_a_takeover() {
     let mut world = calling("447700900123", PREPAID, 3_000_000);
     world.run_for(SECOND * 100);
     world.fail_over(SECOND);

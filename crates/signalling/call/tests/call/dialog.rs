@@ -5,7 +5,7 @@ use call::effect::{MediaSide, MediaUpdate};
 use call::record::EndedBy;
 use sip::{Builder, Method, Name};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -31,7 +31,7 @@ fn reinvite(world: &mut World, agent: usize, direction: &str) {
 }
 
 #[test]
-fn hold_closes_the_gates_and_resume_opens_them() {
+fn hold_stops_relaying_and_resume_restarts_it() {
     let mut world = talking();
     for (agent, side) in [(0, MediaSide::A), (1, MediaSide::B)] {
         reinvite(&mut world, agent, "sendonly");
@@ -117,7 +117,7 @@ fn offers_that_cross_get_491() {
 fn refer_is_passed_refused_or_followed_by_policy() {
     for (policy, expected) in [("pass", 200), ("refuse", 603), ("follow", 202)] {
         let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-        let toml = PARTNERS.replace("channels = 10", &format!("channels = 10\nrefer = \"{policy}\""));
+        let toml = PARTNER_TABLES.replace("channels = 10", &format!("channels = 10\nrefer = \"{policy}\""));
         world.node.view = view(&toml);
         world.call("442071230000");
         world.run_for(Duration::from_secs(2));
@@ -131,7 +131,7 @@ fn refer_is_passed_refused_or_followed_by_policy() {
 }
 
 #[test]
-fn an_operator_and_silence_of_the_media_end_both_legs() {
+fn operator_hangup_and_media_timeout_end_both_legs() {
     let silent = || Input::MediaSilent { quiet: MINUTE };
     for (input, reason) in [(Input::Hangup { reason: "operator" }, "operator"), (silent(), "no media")] {
         let mut world = talking();
@@ -172,7 +172,7 @@ fn a_call_ended_by_the_media_timeout_lasts_until_its_last_packet() {
 #[test]
 fn the_duration_limit_of_a_trunk_ends_the_call() {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-    world.node.view = view(&PARTNERS.replace("channels = 10", "channels = 10\nmax_call_seconds = 30"));
+    world.node.view = view(&PARTNER_TABLES.replace("channels = 10", "channels = 10\nmax_call_seconds = 30"));
     world.call("442071230000");
     world.run_for(MINUTE * 2);
     world.assert_settled();
@@ -195,7 +195,7 @@ fn a_caller_that_never_acknowledges_is_ended() {
 #[test]
 fn session_timers_refresh_each_leg_and_find_a_dead_one() {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-    world.node.view = view(&PARTNERS.replace("account = \"acme\"", "account = \"acme\"\nsession_expires = 90"));
+    world.node.view = view(&PARTNER_TABLES.replace("account = \"acme\"", "account = \"acme\"\nsession_expires = 90"));
     world.call("442071230000");
     world.run_for(MINUTE * 10);
     assert!(world.agents.iter().all(testkit::Agent::is_talking), "{}", world.trace());

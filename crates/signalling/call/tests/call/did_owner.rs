@@ -4,7 +4,7 @@ use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Agent, Faults, Script, World};
 
-const PAUSE: Duration = Duration::from_secs(5);
+const STEP_DURATION: Duration = Duration::from_secs(5);
 const TRUNKS: &str = "
 account = [{ name = 'old', currency = 'EUR' }, { name = 'new', currency = 'EUR' }]
 trunk = [
@@ -21,12 +21,12 @@ fn a_call_stays_with_the_former_owner_of_a_reassigned_or_deleted_did() {
         let mut world = World::new(7, Faults::default(), Script::default(), vec![Script::default()]);
         world.node.view = view(&[TRUNKS, DID].concat());
         world.call("+442079460000");
-        world.run_for(PAUSE);
+        world.run_for(STEP_DURATION);
         world.node.view = view(&[TRUNKS, &later].concat());
         world.fail_over(Duration::from_secs(1));
-        world.run_for(PAUSE);
+        world.run_for(STEP_DURATION);
         world.act(0, Agent::hang_up);
-        world.run_for(PAUSE);
+        world.run_for(STEP_DURATION);
         let [row] = &world.node.rows[..] else { panic!("{}", world.trace()) };
         assert_eq!((&*row.extension.did_account, row.takeovers, row.answered.is_some()), ("old", 1, true));
     }

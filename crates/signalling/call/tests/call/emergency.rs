@@ -1,6 +1,6 @@
 //! The location and callback number of emergency calls, and the callbacks that follow them.
 
-use call::input::Refused;
+use call::input::ChannelRefusal;
 use call::record::EmergencyRole;
 use ledger::credit::Money;
 use sip::multipart::Multipart;
@@ -231,7 +231,7 @@ fn callback_passes_suspension_blocks_and_limits_for_an_hour() {
     assert_eq!(dial(&mut world, PBX, from(DESK), RECEPTION), 403, "the account itself stays suspended");
 
     let policy = &mut world.node.policy;
-    (policy.admit, policy.full, policy.credit) = (Some(Refused::Channels), vec!["pbx"], Some(Money(0)));
+    (policy.admit, policy.full, policy.credit) = (Some(ChannelRefusal::Channels), vec!["pbx"], Some(Money(0)));
     assert_eq!(dial(&mut world, OTHER, from("+19115550000"), RECEPTION), 200, "{}", world.trace());
     world.fail_over(SECOND);
     world.run_for(100 * SECOND);
@@ -266,7 +266,7 @@ fn every_dial_form_passes_tech_prefix_rules_blocks_and_limits() {
                 (PBX_INGRESS, &format!("tech_prefix = '{prefix}', rules = [{rule}],")),
                 ("block_caller = [", "'1303',"),
             ]);
-            world.node.policy.admit = Some(Refused::Channels);
+            world.node.policy.admit = Some(ChannelRefusal::Channels);
             assert_eq!(dial(&mut world, PBX, from(DESK), dialled), 200, "{dialled}");
             assert_eq!(sent(&world).uri(), "sip:911@192.0.2.2:5060");
             assert_located(sent(&world), 2);
@@ -312,7 +312,7 @@ fn callback_does_not_lift_the_limits_of_a_paying_caller() {
         ("", None, None, 200),
         (", deny = ['1303']", None, None, 403),
         ("", Some(Money(0)), None, 402),
-        ("", None, Some(Refused::Channels), 503),
+        ("", None, Some(ChannelRefusal::Channels), 503),
     ] {
         let mut world = world_with(&[
             ("ACME", "suspended = true,"),
@@ -380,7 +380,7 @@ fn large_invite_uses_tcp_and_falls_back_to_udp() {
     for (over_tcp, via) in [(Script::default(), "TCP"), (Script::unresponsive(), "UDP"), (Script::refuses(403), "UDP")]
     {
         let mut world = world("", from(DESK));
-        let tcp = call::Local { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
+        let tcp = call::LocalListener { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
         world.node.locals.sip.push(tcp);
         world.agents[CARRIER].script = over_tcp;
         world.call("911");
@@ -390,7 +390,7 @@ fn large_invite_uses_tcp_and_falls_back_to_udp() {
         assert!(world.agents[PBX].is_talking(), "{}", world.trace());
         assert!(sent(&world).get(Name::Via).is_some_and(|top| top.contains(via)), "{}", world.trace());
         assert_located(sent(&world), 2);
-        assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::Outcome::Alive));
+        assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::GatewayOutcome::Alive));
     }
 }
 

@@ -6,7 +6,7 @@ use sip::sdp::{Protocol, Session};
 use sip::{Method, Name};
 use srtp::Keys;
 use std::time::Duration;
-use testkit::tables::{PARTNERS, transfers_with, view};
+use testkit::tables::{PARTNER_TABLES, transfers_with, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -14,8 +14,8 @@ const ALICE: usize = 0;
 const BOB: usize = 1;
 const CAROL: usize = 2;
 
-const ALICES: &str = "inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz";
-const BOBS: &str = "inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj";
+const ALICE_KEY: &str = "inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz";
+const BOB_KEY: &str = "inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj";
 const PLAIN: &str = "m=audio 4000 RTP/AVP 8\r\n";
 const ALICE_SAVP: &str = "m=audio 4000 RTP/SAVP 8\r\n\
      a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz|2^20|1:4\r\n";
@@ -37,7 +37,7 @@ fn partners(ingress: &str, egress: &str) -> View {
     let row =
         |name: &str, srtp: &str| (format!("name = \"{name}\"\n"), format!("name = \"{name}\"\nsrtp = \"{srtp}\"\n"));
     let rows = [row("ingress", ingress), row("egress", egress)];
-    view(&rows.iter().fold(PARTNERS.to_owned(), |tables, (plain, secured)| tables.replace(plain, secured)))
+    view(&rows.iter().fold(PARTNER_TABLES.to_owned(), |tables, (plain, secured)| tables.replace(plain, secured)))
 }
 
 fn call(tables: View, alice: &'static str, callees: &[&'static str]) -> World {
@@ -124,7 +124,7 @@ fn each_leg_is_encrypted_as_its_row_specifies() {
                 let expected = theirs.map_or(Protection::Clear, |theirs| sealed(&ours[0], theirs));
                 assert_eq!(protection(&world, side), expected, "{ingress} {alice} {egress} {bob}");
             }
-            for (who, foreign) in [(ALICE, BOBS), (BOB, ALICES)] {
+            for (who, foreign) in [(ALICE, BOB_KEY), (BOB, ALICE_KEY)] {
                 let text = String::from_utf8_lossy(sent_sdp(&world, who).body()).into_owned();
                 assert!(!text.contains(foreign), "no key passes: {text}");
             }
@@ -165,9 +165,9 @@ fn no_form_of_a_key_reaches_the_other_leg() {
 }
 
 #[test]
-fn where_no_row_asks_for_it_keys_pass_from_end_to_end() {
+fn keys_pass_end_to_end_without_an_srtp_policy() {
     let world = call(partners("off", "off"), ALICE_SAVP, &[BOB_SAVP]);
-    for (who, foreign) in [(ALICE, BOBS), (BOB, ALICES)] {
+    for (who, foreign) in [(ALICE, BOB_KEY), (BOB, ALICE_KEY)] {
         assert!(String::from_utf8_lossy(sent_sdp(&world, who).body()).contains(foreign));
     }
     let update = world.node.media_updates.last().expect("steered");
@@ -177,11 +177,12 @@ fn where_no_row_asks_for_it_keys_pass_from_end_to_end() {
 
 #[test]
 fn a_caller_without_a_mandatory_key_is_refused_with_a_reason() {
-    const FOREIGN: &str =
+    const UNSUPPORTED_CRYPTO: &str =
         "m=audio 4000 RTP/SAVP 8\r\na=crypto:1 F8_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n";
     const WEAK: &str = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz UNENCRYPTED_SRTP\r\n";
-    for (srtp_policy, media) in [("required", PLAIN), ("required", FOREIGN), ("required", WEAK), ("optional", FOREIGN)]
+    for (srtp_policy, media) in
+        [("required", PLAIN), ("required", UNSUPPORTED_CRYPTO), ("required", WEAK), ("optional", UNSUPPORTED_CRYPTO)]
     {
         let world = call(partners(srtp_policy, "off"), media, &[PLAIN]);
         assert_eq!(world.agents[ALICE].seen.finals, [488], "{srtp_policy} {media}\n{}", world.trace());
@@ -194,7 +195,7 @@ fn a_caller_without_a_mandatory_key_is_refused_with_a_reason() {
 }
 
 #[test]
-fn a_carrier_without_keys_gives_way_to_the_next() {
+fn carrier_without_srtp_keys_causes_failover() {
     for refuses in [true, false] {
         let bob = if refuses { Script::refuses(488) } else { with_media(PLAIN) };
         let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![bob, with_media(PLAIN)]);
@@ -228,7 +229,7 @@ fn the_caller_learns_that_no_callee_had_keys() {
 }
 
 #[test]
-fn who_takes_encrypted_media_alone_is_offered_it_so() {
+fn srtp_only_callee_is_offered_savp() {
     let bob = Script {
         answers: vec![testkit::agent::Answer { after: SECOND / 10, code: 488, fork: 0 }],
         ..with_media(BOB_SAVP)
@@ -243,25 +244,25 @@ fn who_takes_encrypted_media_alone_is_offered_it_so() {
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     let (proto, ours) = keys(&world, BOB);
     assert_eq!(proto, "RTP/SAVP");
-    assert_eq!(protection(&world, MediaSide::B), sealed(&ours[0], BOBS));
+    assert_eq!(protection(&world, MediaSide::B), sealed(&ours[0], BOB_KEY));
     end(world);
 }
 
 /// As baresip does, which takes its keys out of a handshake alone.
 #[test]
-fn who_answers_keys_by_a_certificate_is_called_once_more_with_a_handshake() {
-    const KEYED: &str = "m=audio 4000 RTP/SAVP 8\r\na=setup:active\r\na=fingerprint:sha-256 \
+fn callee_that_answers_sdes_with_a_fingerprint_is_retried_with_dtls() {
+    const SAVP_DTLS_ANSWER: &str = "m=audio 4000 RTP/SAVP 8\r\na=setup:active\r\na=fingerprint:sha-256 \
          7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
-    const SHAKEN: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\na=fingerprint:sha-256 \
+    const DTLS_ANSWER: &str = "m=audio 4000 UDP/TLS/RTP/SAVPF 8\r\na=setup:active\r\na=fingerprint:sha-256 \
          7B:8B:F0:65:5F:78:E2:51:3B:AC:6F:F3:3F:46:1B:35:DC:B8:5F:64:1A:24:C2:43:F0:A1:58:D0:A1:2C:19:08\r\n";
-    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![with_media(KEYED)]);
+    let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![with_media(SAVP_DTLS_ANSWER)]);
     world.node.view = partners("off", "required");
     world.node.settings.fingerprint = Some("sha-256 0A:0B:0C".into());
     // Only that one carrier goes there.
     world.call("33123456789");
     world.run_for(SECOND / 2);
     assert_eq!(keys(&world, BOB).0, "UDP/TLS/RTP/SAVPF", "{}", world.trace());
-    world.agents[BOB].script.media = Some(SHAKEN);
+    world.agents[BOB].script.media = Some(DTLS_ANSWER);
     world.run_for(SECOND * 2);
     assert_eq!(world.agents[ALICE].seen.finals, [200], "{}", world.trace());
     assert_eq!(protection(&world, MediaSide::B), Protection::Awaited);
@@ -288,7 +289,7 @@ fn a_hold_keeps_the_keys_and_a_new_key_is_answered_with_a_new_one() {
     assert_eq!(keys(&world, BOB).1.len(), 1, "within a call only the key in use is offered");
     reinvite(&mut world, ALICE, BOB_SAVP);
     let (_, ours) = keys(&world, ALICE);
-    assert_eq!(protection(&world, MediaSide::A), sealed(&ours[0], BOBS));
+    assert_eq!(protection(&world, MediaSide::A), sealed(&ours[0], BOB_KEY));
     let Protection::Keys { ours: former, .. } = &before[0] else { panic!("encrypted") };
     assert_ne!(former, &ours[0], "whoever begins anew expects us to");
     assert_eq!(protection(&world, MediaSide::B), before[1], "the other leg is another matter");
@@ -296,7 +297,7 @@ fn a_hold_keeps_the_keys_and_a_new_key_is_answered_with_a_new_one() {
 }
 
 #[test]
-fn what_is_refused_leaves_the_keys_that_hold() {
+fn rejected_offer_keeps_the_current_keys() {
     let mut world = call(partners("required", "required"), ALICE_SAVP, &[BOB_SAVP]);
     let before = [MediaSide::A, MediaSide::B].map(|side| protection(&world, side));
     world.agents[BOB].script.moves = vec![(488, &[])];
@@ -329,7 +330,7 @@ fn a_late_offer_brings_keys_and_an_answer_without_them_ends_the_call() {
 }
 
 #[test]
-fn lines_of_real_peers_are_understood() {
+fn crypto_lines_of_real_peers_are_accepted() {
     const SECOND_LINE: &str = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:1 AES_256_CM_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\n\
          a=crypto:5 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz|2^31|1:1;inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj|2^31|2:1\r\n";
@@ -338,7 +339,7 @@ fn lines_of_real_peers_are_understood() {
     let line =
         session.media(0).and_then(|media| media.cryptos().next()).map(|crypto| (crypto.tag, crypto.suite.to_owned()));
     assert_eq!(line, Some((5, "AES_CM_128_HMAC_SHA1_80".to_owned())));
-    assert_eq!(protection(&world, MediaSide::A), sealed(&keys(&world, ALICE).1[0], &format!("{ALICES}|2^31|1:1")));
+    assert_eq!(protection(&world, MediaSide::A), sealed(&keys(&world, ALICE).1[0], &format!("{ALICE_KEY}|2^31|1:1")));
     end(world);
     // An answer that renumbers its crypto line.
     const RENUMBERED: &str =
@@ -352,27 +353,27 @@ fn lines_of_real_peers_are_understood() {
 }
 
 #[test]
-fn of_two_tags_the_long_one_is_taken_and_of_two_answers_the_one_without_identifier() {
+fn long_auth_tag_and_key_without_mki_are_preferred() {
     const TEAMS: &str = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:0 AES_CM_128_HMAC_SHA1_32 inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj|2^31\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz|2^31\r\n";
     let world = call(partners("required", "off"), TEAMS, &[PLAIN]);
-    assert_eq!(protection(&world, MediaSide::A), sealed(&keys(&world, ALICE).1[0], ALICES), "{}", world.trace());
+    assert_eq!(protection(&world, MediaSide::A), sealed(&keys(&world, ALICE).1[0], ALICE_KEY), "{}", world.trace());
     end(world);
-    const TWICE: &str = "m=audio 4000 RTP/SAVP 8\r\n\
+    const TWO_KEY_ANSWER: &str = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz|2^31|1:1\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:d0RmdmcmVCspeEc3QGZiNWpVLFJhQX1cfHAwJSoj|2^31\r\n";
-    let world = call(partners("off", "required"), PLAIN, &[TWICE]);
-    assert_eq!(protection(&world, MediaSide::B), sealed(&keys(&world, BOB).1[0], BOBS), "{}", world.trace());
+    let world = call(partners("off", "required"), PLAIN, &[TWO_KEY_ANSWER]);
+    assert_eq!(protection(&world, MediaSide::B), sealed(&keys(&world, BOB).1[0], BOB_KEY), "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn of_the_same_audio_offered_twice_one_is_taken() {
-    const BOTH: &str = "m=audio 4000 RTP/SAVP 8\r\n\
+fn only_one_of_two_alternative_audio_streams_is_accepted() {
+    const SRTP_AND_RTP_OFFER: &str = "m=audio 4000 RTP/SAVP 8\r\n\
          a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\nm=audio 4002 RTP/AVP 8\r\n";
     const ANSWER: &str = "m=audio 4000 RTP/AVP 8\r\nm=audio 0 RTP/AVP 8\r\n";
-    let world = call(partners("optional", "off"), BOTH, &[ANSWER]);
+    let world = call(partners("optional", "off"), SRTP_AND_RTP_OFFER, &[ANSWER]);
     let ports = |who| -> Vec<(String, bool)> {
         let session = sent_sdp(&world, who);
         session.medias().map(|media| (media.proto().to_owned(), media.is_rejected())).collect()
@@ -392,12 +393,12 @@ fn a_fax_that_cannot_be_encrypted_is_refused() {
 }
 
 #[test]
-fn an_encrypted_call_goes_on_elsewhere_with_the_keys_it_had() {
+fn encrypted_call_keeps_its_keys_through_a_takeover() {
     let mut world = call(partners("required", "required"), ALICE_SAVP, &[BOB_SAVP]);
     world.run_for(SECOND * 58);
     let before = [MediaSide::A, MediaSide::B].map(|side| protection(&world, side));
     world.node.media_updates.clear();
-    let progress = Box::new([srtp::Progress::default(), srtp::Progress::default()]);
+    let progress = Box::new([srtp::IndexSnapshot::default(), srtp::IndexSnapshot::default()]);
     let heard = call::Input::MediaProgress { side: MediaSide::A, stream: 0, progress };
     world.node.input(world.now, &mut world.net, 0, heard);
     world.fail_over(SECOND);
@@ -419,7 +420,7 @@ fn an_encrypted_call_goes_on_elsewhere_with_the_keys_it_had() {
 }
 
 #[test]
-fn a_call_from_its_checkpoint_keys_as_the_call_itself() {
+fn restored_call_derives_the_same_keys_as_the_original() {
     let run = |restores| {
         let mut world = call(partners("required", "optional"), ALICE_SAVP, &[BOB_AVP]);
         world.node.restores = restores;
@@ -447,13 +448,13 @@ fn the_transferee_keeps_our_key_and_the_new_party_gets_its_own() {
     let (alices, carols) = (keys(&world, ALICE).1, keys(&world, CAROL).1);
     assert_eq!(former[0], alices, "some phones fail to apply a new key");
     assert!(carols.iter().all(|key| !former[1].contains(key) && !alices.contains(key)));
-    assert_eq!(protection(&world, MediaSide::A), sealed(&alices[0], &format!("{ALICES}|2^20|1:4")));
-    assert_eq!(protection(&world, MediaSide::B), sealed(&carols[0], BOBS));
+    assert_eq!(protection(&world, MediaSide::A), sealed(&alices[0], &format!("{ALICE_KEY}|2^20|1:4")));
+    assert_eq!(protection(&world, MediaSide::B), sealed(&carols[0], BOB_KEY));
     end(world);
 }
 
 #[test]
-fn where_keys_need_tls_none_stands_in_other_messages() {
+fn keys_are_sent_only_over_tls_if_clear_keys_is_off() {
     let call = |egress: &str, alice, bob| {
         let mut world = World::new(3, Faults::default(), with_media(alice), vec![with_media(bob), with_media(PLAIN)]);
         world.node.view = partners("off", egress);
@@ -477,7 +478,7 @@ fn where_keys_need_tls_none_stands_in_other_messages() {
 }
 
 #[test]
-fn who_refuses_plain_audio_gets_no_key_that_others_can_read() {
+fn callee_that_rejects_plain_rtp_gets_no_key_in_cleartext() {
     let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![Script::refuses(488)]);
     world.node.view = partners("off", "optional");
     world.node.settings.clear_keys = false;
@@ -489,7 +490,7 @@ fn who_refuses_plain_audio_gets_no_key_that_others_can_read() {
 }
 
 #[test]
-fn each_phone_of_a_line_is_judged_by_what_it_was_offered() {
+fn each_phones_answer_is_checked_against_its_own_offer() {
     let responds = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
     // The first is offered encryption alone once it has refused the choice.
     let strict = Script { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
@@ -497,7 +498,7 @@ fn each_phone_of_a_line_is_judged_by_what_it_was_offered() {
     let line = "[[user]]\nname = \"bob\"\naccount = \"acme\"\npassword = \"x\"\nsrtp = \"optional\"\n\
                 [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:bob\"\n";
     let mut world = World::new(3, Faults::default(), with_media(PLAIN), vec![strict, plain]);
-    world.node.view = view(&format!("{PARTNERS}\n{line}"));
+    world.node.view = view(&format!("{PARTNER_TABLES}\n{line}"));
     world.node.policy.contacts = world.agents[1..].iter().map(|phone| phone.address).collect();
     world.call("442071230000");
     world.run_for(SECOND * 3);
@@ -509,7 +510,7 @@ fn each_phone_of_a_line_is_judged_by_what_it_was_offered() {
 }
 
 #[test]
-fn so_is_each_phone_that_a_call_is_transferred_to() {
+fn each_transfer_targets_answer_is_checked_against_its_own_offer() {
     let responds = |after, code| vec![testkit::agent::Answer { after, code, fork: 0 }];
     let strict = Script { answers: responds(SECOND / 10, 488), ..with_media(PLAIN) };
     let plain = Script { answers: responds(SECOND, 200), ..with_media(PLAIN) };
@@ -540,20 +541,20 @@ fn bypassing(more: &str) -> View {
     let row = |name: &str| format!("name = \"{name}\"\n");
     let bypasses =
         |tables: String, name| tables.replace(&row(name), &format!("{}media = \"bypass\"\n{more}", row(name)));
-    view(&["ingress", "egress"].into_iter().fold(PARTNERS.to_owned(), bypasses))
+    view(&["ingress", "egress"].into_iter().fold(PARTNER_TABLES.to_owned(), bypasses))
 }
 
 #[test]
 fn a_new_key_reaches_the_other_party_where_the_media_bypasses_us() {
     let mut world = call(bypassing("srtp = \"optional\"\n"), ALICE_SAVP, &[BOB_SAVP]);
-    assert!(String::from_utf8_lossy(sent_sdp(&world, BOB).body()).contains(ALICES), "{}", world.trace());
+    assert!(String::from_utf8_lossy(sent_sdp(&world, BOB).body()).contains(ALICE_KEY), "{}", world.trace());
     reinvite(&mut world, ALICE, BOB_SAVP);
-    assert!(String::from_utf8_lossy(sent_sdp(&world, BOB).body()).contains(BOBS), "{}", world.trace());
+    assert!(String::from_utf8_lossy(sent_sdp(&world, BOB).body()).contains(BOB_KEY), "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn a_key_that_can_be_left_out_is_where_others_could_read_it() {
+fn optional_key_is_omitted_from_cleartext_signalling() {
     let mut world = World::new(3, Faults::default(), with_media(ALICE_AVP), vec![with_media(PLAIN)]);
     world.node.view = bypassing("srtp = \"optional\"\n");
     world.node.settings.clear_keys = false;
@@ -568,13 +569,13 @@ fn a_key_that_can_be_left_out_is_where_others_could_read_it() {
 }
 
 #[test]
-fn a_party_that_cannot_be_decrypted_ends_the_call_but_none_for_help() {
+fn undecryptable_media_ends_any_call_but_an_emergency_call() {
     let sos = "\n[[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\"] } ]\n";
     for (number, goes_on) in [("442071230000", false), ("112", true)] {
         let mut world = World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(PLAIN)]);
         world.node.view = view(&format!(
             "{}{sos}",
-            PARTNERS.replace("name = \"ingress\"\n", "name = \"ingress\"\nsrtp = \"required\"\n")
+            PARTNER_TABLES.replace("name = \"ingress\"\n", "name = \"ingress\"\nsrtp = \"required\"\n")
         ));
         world.call(number);
         world.run_for(SECOND * 2);
@@ -593,7 +594,7 @@ fn a_party_that_cannot_be_decrypted_ends_the_call_but_none_for_help() {
 }
 
 #[test]
-fn nor_does_a_key_pass_there_that_others_could_read() {
+fn bypass_call_is_rejected_if_its_key_would_pass_in_cleartext() {
     let mut world =
         World::new(3, Faults::default(), with_media(ALICE_SAVP), vec![with_media(BOB_SAVP), with_media(BOB_SAVP)]);
     world.node.view = bypassing("");

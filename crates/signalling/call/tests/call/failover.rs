@@ -3,12 +3,12 @@
 
 use sip::Method;
 use std::time::Duration;
-use testkit::{Faults, Net, Play, World, play, seeds};
+use testkit::{Faults, Net, RandomCall, World, play, seeds};
 
 /// Seeds that have shown a fault once.
-const FOUND: [u64; 1] = [14_098];
+const REGRESSION_SEEDS: [u64; 1] = [14_098];
 /// Of so many seeds some are taken over: a single one is tried again.
-const MANY: u64 = 100;
+const MIN_SEEDS_FOR_TAKEOVER: u64 = 100;
 
 fn faults(seed: u64) -> Faults {
     let mut rng = Net::new(seed ^ 0xF00D, Faults::default());
@@ -20,14 +20,14 @@ fn die(range: std::ops::Range<u64>) {
     let (mut taken, mut answered) = (0, 0);
     for seed in range.clone() {
         let outage = Duration::from_millis(seed % 4 * 1_000);
-        let world = play(seed, &Play { faults: faults(seed), deaths: 2, outage, ..Play::default() });
+        let world = play(seed, &RandomCall { faults: faults(seed), deaths: 2, outage, ..RandomCall::default() });
         world.assert_settled_for(seed);
         taken += u64::from(world.node.rows.iter().any(|row| row.takeovers > 0));
         answered += u64::from(world.node.opened.iter().any(|row| row.takeovers > 0));
     }
     let all = range.end - range.start;
     assert!(
-        all < MANY || (taken > all / 4 && answered > all / 8),
+        all < MIN_SEEDS_FOR_TAKEOVER || (taken > all / 4 && answered > all / 8),
         "some calls were taken over: {taken}, answered ones: {answered}"
     );
 }
@@ -36,9 +36,9 @@ fn die(range: std::ops::Range<u64>) {
 fn tear(range: std::ops::Range<u64>) {
     for seed in range {
         let outage = Duration::from_millis(seed % 4 * 1_000);
-        let how = Play { faults: faults(seed), deaths: 2, torn: true, outage, ..Play::default() };
+        let how = RandomCall { faults: faults(seed), deaths: 2, torn: true, outage, ..RandomCall::default() };
         play(seed, &how).assert_balanced_for(seed);
-        let world = play(seed, &Play { torn: true, deaths: 2, ..Play::default() });
+        let world = play(seed, &RandomCall { torn: true, deaths: 2, ..RandomCall::default() });
         world.assert_balanced_for(seed);
         assert_survival(&world, seed);
     }
@@ -48,14 +48,14 @@ fn tear(range: std::ops::Range<u64>) {
 fn spare(range: std::ops::Range<u64>) {
     let mut followed = 0;
     for seed in range.clone() {
-        let world = play(seed, &Play { deaths: 2, ..Play::default() });
+        let world = play(seed, &RandomCall { deaths: 2, ..RandomCall::default() });
         world.assert_settled_for(seed);
         assert_survival(&world, seed);
-        let moved = world.node.moved.iter().filter(|(_, moved)| *moved == call::effect::Moved::Answered);
+        let moved = world.node.moved.iter().filter(|(_, moved)| *moved == call::effect::TakeoverResponse::Answered);
         followed += u64::from(moved.count() >= 2);
     }
     let all = range.end - range.start;
-    assert!(all < MANY || followed > all / 8, "some calls followed: {followed}");
+    assert!(all < MIN_SEEDS_FOR_TAKEOVER || followed > all / 8, "some calls followed: {followed}");
 }
 
 /// Asserts that with an immediate takeover and no packet loss, no answered call is lost and no party is left in a dead
@@ -87,12 +87,12 @@ fn assert_survival(world: &World, seed: u64) {
 }
 
 #[test]
-fn calls_outlive_their_switch() {
+fn calls_survive_node_failures() {
     die(seeds(0..300));
 }
 
 #[test]
-fn calls_outlive_a_switch_that_dies_in_the_midst_of_a_turn() {
+fn calls_survive_a_node_failure_between_effects() {
     tear(seeds(0..300));
 }
 
@@ -103,7 +103,7 @@ fn without_loss_no_party_is_left_behind() {
 
 #[test]
 fn regressions_from_long_runs_stay_fixed() {
-    for seed in FOUND {
+    for seed in REGRESSION_SEEDS {
         die(seed..seed + 1);
         tear(seed..seed + 1);
         spare(seed..seed + 1);
@@ -112,13 +112,13 @@ fn regressions_from_long_runs_stay_fixed() {
 
 #[test]
 #[ignore = "a long run: thousands of seeds"]
-fn thousands_of_calls_outlive_their_switch() {
+fn thousands_of_calls_survive_node_failures() {
     die(seeds(10_000..30_000));
 }
 
 #[test]
 #[ignore = "a long run: thousands of seeds"]
-fn thousands_of_calls_outlive_a_switch_that_dies_in_the_midst_of_a_turn() {
+fn thousands_of_calls_survive_a_node_failure_between_effects() {
     tear(seeds(10_000..30_000));
 }
 

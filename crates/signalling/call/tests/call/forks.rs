@@ -64,7 +64,7 @@ fn early_media_configures_the_relay_before_the_answer() {
 }
 
 #[test]
-fn an_answer_without_description_means_the_early_one_of_its_own_fork() {
+fn answer_without_sdp_uses_the_early_sdp_of_its_fork() {
     let early = |after, fork| Ring { sdp: true, ..ring(after, 183, fork) };
     let callee = Script {
         rings: vec![early(50, 0), early(80, 1)],
@@ -101,7 +101,7 @@ fn reliability_passes_from_end_to_end() {
 }
 
 #[test]
-fn a_lost_reliable_response_comes_again() {
+fn lost_reliable_response_is_retransmitted() {
     let callee = Script {
         rings: vec![Ring { sdp: true, reliable: true, ..ring(50, 183, 0) }],
         answers: vec![answer(9_000, 0)],

@@ -49,7 +49,7 @@ fn of_two_offers_that_cross_one_passes_and_one_gets_491() {
 }
 
 #[test]
-fn a_second_offer_of_the_same_side_is_500_with_a_time_to_wait() {
+fn second_offer_from_the_same_side_gets_500_with_retry_after() {
     let mut world = talking(Script { broods: Some(Duration::ZERO), ..Script::default() });
     offer(&mut world, 0, "INVITE");
     world.run_for(Duration::from_millis(100));
@@ -98,7 +98,7 @@ fn cancel_of_a_reinvite_waits_for_the_other_sides_first_response() {
 }
 
 #[test]
-fn what_overtakes_the_acknowledgement_of_the_other_party_is_held_and_not_lost() {
+fn request_that_overtakes_the_other_partys_ack_is_deferred() {
     for method in ["INVITE", "UPDATE", "REFER"] {
         let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
         world.call("442071230000");
@@ -143,7 +143,7 @@ fn stray(world: &mut World, method: Method, cseq: u32, to: &str) -> Option<u16> 
 }
 
 #[test]
-fn the_same_invite_by_another_way_is_482_and_what_no_dialog_knows_is_481() {
+fn merged_invite_gets_482_and_unknown_dialog_gets_481() {
     let mut world = talking(Script::default());
     let merged = stray(&mut world, Method::Invite, 1, "<sip:442071230000@192.0.2.100>");
     assert_eq!(merged, Some(482), "{}", world.trace());

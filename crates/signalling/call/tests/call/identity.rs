@@ -2,7 +2,7 @@
 
 use sip::{Message, Name};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -59,7 +59,7 @@ fn headers(lines: &[(&'static str, &str)]) -> Vec<(&'static str, String)> {
 /// A call to `number` over changed tables, played to its end. Lines and PBXs are registered where the first callee is.
 fn play(change: impl Fn(String) -> String, caller: Script, callees: Vec<Script>, number: &str) -> World {
     let mut world = World::new(5, Faults::default(), caller, callees);
-    world.node.view = view(&change([PARTNERS, NUMBERS].concat()));
+    world.node.view = view(&change([PARTNER_TABLES, NUMBERS].concat()));
     world.node.policy.contacts = vec![world.agents[1].address];
     world.call(number);
     world.run_for(MINUTE);
@@ -84,7 +84,7 @@ fn text(message: &Message) -> String {
     String::from_utf8_lossy(message.bytes()).into_owned()
 }
 
-const HIDDEN: [(&str, &str); 8] = [
+const WITHHELD_CALLER_HEADERS: [(&str, &str); 8] = [
     ("Privacy", "id"),
     ("P-Asserted-Identity", "\"Ann\" <sip:+442071230001@192.0.2.1>"),
     ("Remote-Party-ID", "<sip:+442071230001@192.0.2.1>;party=calling;privacy=full"),
@@ -98,13 +98,13 @@ const HIDDEN: [(&str, &str); 8] = [
 #[test]
 fn a_withheld_number_is_sent_only_to_carriers() {
     for number in ["442071230007", "442071230011"] {
-        let invite = invited(unchanged, &HIDDEN, number);
+        let invite = invited(unchanged, &WITHHELD_CALLER_HEADERS, number);
         let text = text(&invite);
         assert!(text.contains("From: \"Anonymous\" <sip:anonymous@anonymous.invalid>;tag="), "{text}");
         assert!(!text.contains("71230001") && !text.contains("Ann") && !text.contains("signed"), "{text}");
         assert_eq!(invite.get_other("X-Plain"), Some("kept"));
     }
-    let invite = invited(unchanged, &HIDDEN, "442071230000");
+    let invite = invited(unchanged, &WITHHELD_CALLER_HEADERS, "442071230000");
     assert_eq!(invite.get(Name::Privacy), Some("id"));
     assert_eq!(invite.get(Name::PAssertedIdentity), Some("\"Ann\" <sip:+442071230001@192.0.2.100;user=phone>"));
     assert_eq!(invite.get(Name::RemotePartyId), None);
@@ -121,9 +121,9 @@ fn remote_party_id_alone_hides_and_names_the_caller() {
 
 #[test]
 fn a_number_stays_hidden_within_the_call() {
-    let caller = Script { headers: headers(&HIDDEN[..2]), ..Script::default() };
+    let caller = Script { headers: headers(&WITHHELD_CALLER_HEADERS[..2]), ..Script::default() };
     let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
-    world.node.view = view(&[PARTNERS, NUMBERS].concat());
+    world.node.view = view(&[PARTNER_TABLES, NUMBERS].concat());
     world.node.policy.contacts = vec![world.agents[1].address];
     world.call("442071230007");
     world.run_for(Duration::from_secs(5));
@@ -139,7 +139,7 @@ fn a_number_stays_hidden_within_the_call() {
 }
 
 #[test]
-fn a_callee_that_hides_is_not_shown_to_a_line() {
+fn withheld_callee_identity_is_not_shown_to_a_user() {
     let callee = Script {
         headers: headers(&[("P-Asserted-Identity", "<sip:+33123456700@192.0.2.2>"), ("Privacy", "id")]),
         ..Script::default()
@@ -200,7 +200,7 @@ fn no_host_of_the_callers_network_is_revealed() {
 }
 
 #[test]
-fn who_helps_gets_what_is_known_of_a_caller_that_hides() {
+fn emergency_service_gets_the_identity_of_a_withheld_caller() {
     let emergency =
         |toml| toml + "[[screen]]\nname = \"sos\"\nemergency = [ { number = \"112\", trunks = [\"egress\"] } ]\n";
     let known = "<https://data.example/7>;purpose=EmergencyCallData.ProviderInfo, <urn:emergency:uid:callid:7:example>";
@@ -243,7 +243,7 @@ fn a_denied_routing_number_is_not_passed_on() {
 }
 
 #[test]
-fn what_is_known_of_the_called_number_reaches_the_carrier_that_gets_it() {
+fn called_number_parameters_reach_the_carrier() {
     let asked = "sip:+442071230000;npdi;rn=+442070000000@192.0.2.100;user=phone";
     let plain = |toml: String| toml.replacen("tech_prefix = \"99\"", "", 1);
     let invite = invited(plain, &[], asked);
@@ -255,7 +255,7 @@ fn what_is_known_of_the_called_number_reaches_the_carrier_that_gets_it() {
 const ACCOUNT: &str = "register = { registrar = \"carrier.example:5070\", username = \"us\", password = \"pw\" }";
 
 #[test]
-fn a_carrier_hears_the_domain_of_our_account_with_it() {
+fn carrier_gets_the_domain_of_our_registration() {
     let invite = invited(|toml| toml.replacen("tech_prefix = \"99\"", ACCOUNT, 1), &[], "442071230000");
     for name in [Name::From, Name::PAssertedIdentity] {
         assert!(invite.get(name).is_some_and(|value| value.contains("@carrier.example;user=phone>")), "{invite:?}");
@@ -263,7 +263,7 @@ fn a_carrier_hears_the_domain_of_our_account_with_it() {
 }
 
 #[test]
-fn a_carrier_that_calls_our_account_names_the_number_elsewhere() {
+fn call_to_our_registration_is_routed_by_p_called_party_id() {
     let with_account = |toml: String| {
         let egress = format!(
             "[trunk.egress]\ngateways = [ {{ address = \"192.0.2.1\" }} ]\n{ACCOUNT}\n\n[[trunk]]\nname = \"egress\""
@@ -298,7 +298,7 @@ fn only_a_number_that_forwards_a_call_is_named_as_its_forwarder() {
 }
 
 #[test]
-fn a_carriers_troubles_are_not_ours() {
+fn retry_after_of_a_carriers_503_is_not_forwarded() {
     let callee = Script { headers: headers(&[("Retry-After", "300")]), ..Script::refuses(503) };
     let world = play(unchanged, Script::default(), vec![callee], "33123456789");
     let answer = world.agents[0].seen.answer.as_ref().expect("a refusal");
@@ -323,7 +323,7 @@ fn british(more: &str) -> impl Fn(String) -> String {
 }
 
 #[test]
-fn a_partner_gets_all_numbers_in_its_own_way() {
+fn trunk_gets_all_numbers_in_its_own_format() {
     let diverted = [("Diversion", "<sip:+442071230002@192.0.2.1>;reason=user-busy")];
     let invite = invited(british(""), &diverted, "442071230000");
     assert_eq!(invite.uri(), "sip:02071230000@192.0.2.2:5060");
@@ -379,7 +379,7 @@ fn a_number_that_fits_no_rule_is_refused_with_the_rule() {
 #[test]
 fn a_text_message_names_its_sender_as_a_call_does() {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-    world.node.view = view(&[PARTNERS, NUMBERS].concat());
+    world.node.view = view(&[PARTNER_TABLES, NUMBERS].concat());
     world.node.policy.contacts = vec![world.agents[1].address];
     world.act(0, |agent, now| agent.page(now, "442071230007", "hello"));
     world.run_for(MINUTE);
@@ -397,9 +397,9 @@ fn forwarded_call_shows_the_original_caller_only_after_a_real_delivery() {
     let from = |diversion: &str, delivered_to: &str| {
         let caller = Script { headers: headers(&[("Diversion", diversion)]), ..Script::hanging_up(500) };
         let mut world = World::new(5, Faults::default(), caller, vec![Script::default()]);
-        world.node.view = view(&owned([PARTNERS, NUMBERS].concat()));
+        world.node.view = view(&owned([PARTNER_TABLES, NUMBERS].concat()));
         let caller = original.parse().expect("E.164");
-        world.node.policy.deliveries = vec![call::effect::Delivery { account: delivered_to.into(), caller }];
+        world.node.policy.deliveries = vec![call::effect::CallDelivery { account: delivered_to.into(), caller }];
         world.call("442071230000");
         world.run_for(MINUTE);
         world.assert_settled();

@@ -1,6 +1,6 @@
 //! Inbound charges, the sell decks of trunks and the terms of a deck, from the INVITE to the CDR.
 
-use call::record::Row;
+use call::record::CdrRow;
 use ledger::credit::Money;
 use std::time::Duration;
 use testkit::agent::Answer;
@@ -73,7 +73,7 @@ account = "shop"
 to = "trunk:shop"
 "#;
 const CARRIER: &str = "account = \"alpha\"\ningress = { from = [\"192.0.2.1\"], buy_deck = \"buy\" }";
-const OF_SHOP: &str =
+const SHOP_TRUNK_KEYS: &str =
     "account = \"shop\"\ningress = { from = [\"192.0.2.1\"], plan = \"world\", sell_deck = \"premium\" }";
 
 fn world(caller: &str) -> World {
@@ -83,7 +83,7 @@ fn world(caller: &str) -> World {
 }
 
 /// A row's direction, called number and charges.
-fn summary(row: &Row) -> String {
+fn summary(row: &CdrRow) -> String {
     let destination = row.extension.destination.expect("a destination");
     let mut parts = vec![format!("{} {}", destination.direction().name(), destination.number().expect("E.164"))];
     if let Some(deal) = &row.deal {
@@ -128,8 +128,8 @@ fn the_called_account_pays_and_the_ingress_carrier_is_owed() {
 
 #[test]
 fn a_trunk_pays_by_its_own_deck_and_nothing_for_a_did_of_its_account() {
-    assert_eq!(short_call(OF_SHOP, OUTSIDE), "outbound +14155550123, caller shop 0.05");
-    assert_eq!(short_call(OF_SHOP, TOLL_FREE), "internal +18005550100");
+    assert_eq!(short_call(SHOP_TRUNK_KEYS, OUTSIDE), "outbound +14155550123, caller shop 0.05");
+    assert_eq!(short_call(SHOP_TRUNK_KEYS, TOLL_FREE), "internal +18005550100");
 }
 
 #[test]

@@ -352,7 +352,7 @@ fn transfer_target_gets_a_media_address_of_its_own_family() {
                [[number]]\nnumber = '+4930123456'\naccount = 'acme'\nto = 'trunk:six'";
     let mut world = calling(did, [""; 4], [Script::default(), Script::default(), Script::default()]);
     let bound = "[2001:db8::100]:5060".parse().expect("an address");
-    world.node.locals.sip.push(call::Local {
+    world.node.locals.sip.push(call::LocalListener {
         transport: sip::Transport::Udp,
         bound,
         advertised: bound.to_string().into(),

@@ -2,11 +2,11 @@
 
 use sip::{Message, Method, Transport};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Agent, Faults, Script, World};
 
 /// Less than T1.
-const MOMENT: Duration = Duration::from_millis(100);
+const SHORT_WAIT: Duration = Duration::from_millis(100);
 const SECOND: Duration = Duration::from_secs(1);
 
 fn large() -> Script {
@@ -15,7 +15,7 @@ fn large() -> Script {
 
 fn world(caller: Script, callee: Script) -> World {
     let mut world = World::new(1, Faults::default(), caller, vec![callee]);
-    let tcp = call::Local { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
+    let tcp = call::LocalListener { transport: Transport::Tcp, ..world.node.locals.sip[0].clone() };
     world.node.locals.sip.push(tcp);
     world
 }
@@ -41,19 +41,19 @@ fn dial(world: &mut World, time: Duration) -> Option<&str> {
 fn assert_answered(world: &mut World) {
     world.run_for(5 * SECOND);
     assert!(world.agents.iter().all(Agent::is_talking), "{}", world.trace());
-    assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::Outcome::Alive));
+    assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::GatewayOutcome::Alive));
 }
 
 #[test]
 fn only_the_large_requests_of_a_dialog_use_tcp() {
     for (caller, first) in [(large(), "TCP"), (Script::default(), "UDP")] {
         let mut world = world(caller, Script::default());
-        assert_eq!(dial(&mut world, MOMENT), Some(first));
+        assert_eq!(dial(&mut world, SHORT_WAIT), Some(first));
         assert_answered(&mut world);
         world.caller().script = Script::default();
         for (size, transport) in [(1300, "TCP"), (10, "UDP")] {
             world.act(0, |agent, now| agent.request(now, "INFO", "text/plain", &vec![b'x'; size]));
-            world.run_for(MOMENT);
+            world.run_for(SHORT_WAIT);
             assert_eq!(world.callee().seen.within.last().map(via), Some(transport));
         }
     }
@@ -73,9 +73,9 @@ fn cancel_and_its_ack_follow_the_invite_to_tcp() {
 fn refused_connection_and_keep_udp_cause_no_delay() {
     let [mut refusing, mut keeping] = [(); 2].map(|()| world(large(), Script::default()));
     refusing.node.policy.refuses_tcp = true;
-    keeping.node.view = view(&PARTNERS.replace("name = \"egress\"", "name = 'egress'\nkeep_udp = true"));
+    keeping.node.view = view(&PARTNER_TABLES.replace("name = \"egress\"", "name = 'egress'\nkeep_udp = true"));
     for mut world in [refusing, keeping] {
-        assert_eq!(dial(&mut world, MOMENT), Some("UDP"));
+        assert_eq!(dial(&mut world, SHORT_WAIT), Some("UDP"));
         assert_answered(&mut world);
     }
 }
@@ -87,7 +87,7 @@ fn silently_blocked_transport_delays_only_one_call() {
         for at_once in [None, Some(open)] {
             let mut world = after(&node, Script::default());
             world.node.policy.drops_large = Some(blocked);
-            assert_eq!(dial(&mut world, MOMENT), at_once);
+            assert_eq!(dial(&mut world, SHORT_WAIT), at_once);
             assert_answered(&mut world);
         }
     }
@@ -99,7 +99,7 @@ fn carrier_that_refuses_the_trunk_on_tcp_is_called_over_udp() {
     assert_eq!(dial(&mut first, Duration::from_millis(2)), Some("TCP"));
     first.callee().script = Script::default();
     assert_answered(&mut first);
-    assert_eq!(dial(&mut after(&first, Script::default()), MOMENT), Some("UDP"));
+    assert_eq!(dial(&mut after(&first, Script::default()), SHORT_WAIT), Some("UDP"));
 }
 
 #[test]
@@ -138,7 +138,7 @@ fn second_call_from_the_other_copy_is_cancelled_or_released() {
 
 #[test]
 fn callers_cancel_ends_the_calls_of_both_copies() {
-    let caller = Script { cancel: Some(7 * MOMENT), ..large() };
+    let caller = Script { cancel: Some(7 * SHORT_WAIT), ..large() };
     let mut world = with_two_calls(caller, Script { answers: Vec::new(), ..Script::default() });
     assert!(world.agents[1..].iter().all(|agent| agent.seen.ended), "{}", world.trace());
     world.run_for(60 * SECOND);

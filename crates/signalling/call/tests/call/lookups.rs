@@ -1,7 +1,7 @@
 //! External lookups and routing numbers from peers: their effect on the route, the price, the INVITE and the CDR.
 
 use crate::payers::charged;
-use call::inquiry::Reply;
+use call::inquiry::InquiryReply;
 use lookup::{Answer, Failure, Outcome};
 use sip::{Message, Name};
 use std::time::Duration;
@@ -47,7 +47,7 @@ fn lookup(name: &str, keys: &str) -> String {
 fn world(lookups: &str, outcomes: impl IntoIterator<Item = Option<Outcome>>) -> World {
     let mut world = World::new(4, Faults::default(), Script::default(), vec![Script::default(); 3]);
     world.node.view = view(&(TABLES.replace("KEYS", "") + lookups));
-    world.node.policy.replies = outcomes.into_iter().map(|outcome| outcome.map(Reply::Lookup)).collect();
+    world.node.policy.replies = outcomes.into_iter().map(|outcome| outcome.map(InquiryReply::Lookup)).collect();
     world
 }
 
@@ -227,7 +227,7 @@ fn signing_server_signs_dialled_and_forwarded_calls_that_lack_a_signature() {
             World::new(4, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
         world.node.view = view(&tables);
         let answer = Answer { signatures: vec![servers.clone()], ..Answer::default() };
-        world.node.policy.replies = [Some(Reply::Lookup(Outcome::Answered(answer)))].into();
+        world.node.policy.replies = [Some(InquiryReply::Lookup(Outcome::Answered(answer)))].into();
         let world = call(world, number);
         let sent: Vec<_> = invite(&world, ALPHA).lines(Name::Identity).collect();
         assert_eq!(sent, [received.unwrap_or(&servers).as_str()], "{}", world.trace());

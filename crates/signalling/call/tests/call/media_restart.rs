@@ -9,7 +9,7 @@ use std::time::Duration;
 use testkit::{Agent, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
-const RESTARTED: [Direction; 3] = [Direction::SendRecv, Direction::Inactive, Direction::SendRecv];
+const RESTART_DIRECTIONS: [Direction; 3] = [Direction::SendRecv, Direction::Inactive, Direction::SendRecv];
 
 /// A call to a phone that has moved, and whose relay has just reported missing media.
 fn restarting(change_callee: impl FnOnce(&mut Script)) -> World {
@@ -59,24 +59,27 @@ fn assert_ends(mut world: World, reason: &str, at: u64) {
 fn neither_party_is_resumed_before_both_have_paused() {
     let mut world = restarting(|callee| callee.unresponsive = true);
     world.run_for(SECOND);
-    assert_eq!(offers(world.caller()), RESTARTED[..2]);
+    assert_eq!(offers(world.caller()), RESTART_DIRECTIONS[..2]);
     world.callee().script.unresponsive = false;
-    assert_continues(world, [&RESTARTED; 2]);
+    assert_continues(world, [&RESTART_DIRECTIONS; 2]);
 }
 
 #[test]
 fn unreachable_party_neither_keeps_the_other_inactive_nor_ends_the_call() {
     let mut world = restarting(|callee| callee.unresponsive = true);
     world.run_for(3 * SECOND);
-    assert_eq!(offers(world.caller()), RESTARTED);
+    assert_eq!(offers(world.caller()), RESTART_DIRECTIONS);
     world.run_for(65 * SECOND);
     world.callee().script.unresponsive = false;
-    assert_continues(world, [&RESTARTED, &RESTARTED[..1]]);
+    assert_continues(world, [&RESTART_DIRECTIONS, &RESTART_DIRECTIONS[..1]]);
 }
 
 #[test]
 fn party_that_rejects_the_pause_keeps_its_call() {
-    assert_continues(restarting(|callee| callee.moves = vec![(488, &[])]), [&RESTARTED, &RESTARTED[..2]]);
+    assert_continues(
+        restarting(|callee| callee.moves = vec![(488, &[])]),
+        [&RESTART_DIRECTIONS, &RESTART_DIRECTIONS[..2]],
+    );
 }
 
 #[test]
@@ -84,7 +87,7 @@ fn another_takeover_resumes_paused_parties() {
     let mut world = restarting(|_| {});
     world.run_for(SECOND / 10);
     world.fail_over(SECOND);
-    assert_continues(world, [&RESTARTED; 2]);
+    assert_continues(world, [&RESTART_DIRECTIONS; 2]);
 }
 
 #[test]
@@ -93,7 +96,7 @@ fn party_whose_responses_to_the_pause_are_lost_is_resumed() {
     world.run_for(SECOND);
     world.callee().script.mute = false;
     world.run_for(32 * SECOND);
-    assert_continues(world, [&RESTARTED; 2]);
+    assert_continues(world, [&RESTART_DIRECTIONS; 2]);
 }
 
 #[test]
@@ -121,7 +124,7 @@ fn party_that_rejects_the_resume_is_asked_again() {
     let mut world = restarting(|_| {});
     world.run_for(SECOND / 10);
     world.callee().script.moves = vec![(480, &[])];
-    assert_continues(world, [&RESTARTED, &[&RESTARTED[..], &[Direction::SendRecv]].concat()]);
+    assert_continues(world, [&RESTART_DIRECTIONS, &[&RESTART_DIRECTIONS[..], &[Direction::SendRecv]].concat()]);
 }
 
 #[test]

@@ -9,21 +9,21 @@ use std::fmt::Write as _;
 use std::time::Duration;
 use testkit::{Faults, Script, World};
 
-/// Blocks are counted by their size, in steps of [`GRAIN`] bytes; the last count has all that are larger.
-const SIZES: usize = 512;
-const GRAIN: usize = 8;
+/// Blocks are counted by their size, in steps of [`SIZE_CLASS_BYTES`] bytes; the last count has all that are larger.
+const SIZE_CLASSES: usize = 512;
+const SIZE_CLASS_BYTES: usize = 8;
 
 thread_local! {
     static ALLOCATIONS: Cell<usize> = const { Cell::new(0) };
-    static LIVE: Cell<isize> = const { Cell::new(0) };
-    static FREED: [Cell<u16>; SIZES] = const { [const { Cell::new(0) }; SIZES] };
+    static LIVE_BYTES: Cell<isize> = const { Cell::new(0) };
+    static FREED_BLOCKS: [Cell<u16>; SIZE_CLASSES] = const { [const { Cell::new(0) }; SIZE_CLASSES] };
 }
 
 struct Counting;
 
 fn count(bytes: usize, sign: isize) {
     let bytes = isize::try_from(bytes).unwrap_or(isize::MAX) * sign;
-    let _ = LIVE.try_with(|live| live.set(live.get() + bytes));
+    let _ = LIVE_BYTES.try_with(|live| live.set(live.get() + bytes));
 }
 
 // SAFETY: every call goes to the system's allocator unchanged.
@@ -37,28 +37,28 @@ unsafe impl GlobalAlloc for Counting {
 
     unsafe fn dealloc(&self, ptr: *mut u8, layout: Layout) {
         count(layout.size(), -1);
-        let size = layout.size().div_ceil(GRAIN).min(SIZES - 1);
-        let _ = FREED.try_with(|freed| freed[size].set(freed[size].get().saturating_add(1)));
+        let size = layout.size().div_ceil(SIZE_CLASS_BYTES).min(SIZE_CLASSES - 1);
+        let _ = FREED_BLOCKS.try_with(|freed| freed[size].set(freed[size].get().saturating_add(1)));
         // SAFETY: the caller keeps the contract of `dealloc`.
         unsafe { System.dealloc(ptr, layout) }
     }
 }
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static ALLOCATOR: Counting = Counting;
 
 /// Bytes that go with the only call, its own size included, and the blocks that they are in.
 fn weight(world: &mut World) -> (usize, String) {
-    let before = LIVE.get();
+    let before = LIVE_BYTES.get();
     let call = world.node.calls.pop().expect("one call");
     let own = size_of_val(&call);
-    FREED.with(|freed| freed.iter().for_each(|count| count.set(0)));
+    FREED_BLOCKS.with(|freed| freed.iter().for_each(|count| count.set(0)));
     drop(call);
-    let bytes = own + usize::try_from(before - LIVE.get()).expect("it held something");
+    let bytes = own + usize::try_from(before - LIVE_BYTES.get()).expect("it held something");
     let mut blocks = format!("{bytes} bytes: itself {own}");
-    FREED.with(|freed| {
+    FREED_BLOCKS.with(|freed| {
         for (size, count) in freed.iter().enumerate().filter(|(_, count)| count.get() > 0) {
-            let _ = write!(blocks, ", {} × {}", count.get(), size * GRAIN);
+            let _ = write!(blocks, ", {} × {}", count.get(), size * SIZE_CLASS_BYTES);
         }
     });
     (bytes, blocks)
@@ -83,7 +83,7 @@ fn an_answered_call_is_small_while_its_transactions_last_and_smaller_after() {
 }
 
 #[test]
-fn a_call_that_has_ended_sleeps_until_it_is_forgotten() {
+fn ended_call_has_no_wakeups_until_it_is_dropped() {
     for who in [0, 1] {
         let mut world = talking(Duration::from_secs(10));
         world.act(who, testkit::Agent::hang_up);
@@ -97,7 +97,7 @@ fn a_call_that_has_ended_sleeps_until_it_is_forgotten() {
 }
 
 #[test]
-fn a_checkpoint_has_no_room_to_spare() {
+fn checkpoint_has_no_spare_capacity() {
     let world = talking(Duration::from_secs(60));
     let checkpoint = world.node.calls[0].checkpoint(world.now);
     assert!(checkpoint.len() > 500 && checkpoint.capacity() == checkpoint.len(), "{}", checkpoint.capacity());

@@ -119,7 +119,7 @@ fn press(world: &mut World, keys: &str) {
 fn prompts(world: &World) -> Vec<&'static str> {
     let name = |request: &EngineRequest| {
         let EngineRequest::Play { to: MediaSide::A, playback: Some(playback) } = request else { return None };
-        prompts::BUILT_IN.iter().copied().find(|name| prompts::built_in(name).as_ref() == Some(&playback.sound))
+        prompts::BUILT_IN_NAMES.iter().copied().find(|name| prompts::built_in(name).as_ref() == Some(&playback.sound))
     };
     world.node.engine.iter().filter_map(name).collect()
 }
@@ -258,7 +258,7 @@ fn choice_replaces_the_menu_and_no_connect_fee_is_charged_twice() {
     assert!(invite.get(Name::Diversion).is_some_and(|diversion| diversion.contains(DID)));
     talks_to(&mut world, ALPHA);
     assert_eq!(rows(&world), [("menu:main", 200, "transferred"), ("alpha", 200, "bye")]);
-    let fees = |row: &call::record::Row| {
+    let fees = |row: &call::record::CdrRow| {
         let deal = row.deal.as_deref().expect("a priced row");
         let others = deal.other_charges.iter().map(|charge| (&charge.account, charge.tariff));
         let charges = others.chain(deal.sold.map(|sold| (&deal.payer, sold)));
@@ -442,7 +442,7 @@ fn loop_through_a_did_is_bounded() {
 }
 
 #[test]
-fn everything_is_given_back_on_a_lossy_network() {
+fn all_resources_are_released_on_a_lossy_network() {
     for seed in 0..120 {
         let faults = Faults { loss: 150, duplication: 100, jitter_ms: 300 };
         let did = ["to = 'group:all'", "to = 'group:hunt'", "to = 'menu:endless'"][seed as usize % 3];

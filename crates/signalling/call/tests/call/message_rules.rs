@@ -8,14 +8,14 @@ use sip::sdp::Session;
 use sip::{Message, Method, Name};
 use std::time::Duration;
 use testkit::tables::{transfers_toml, view};
-use testkit::{Agent, Faults, Net, Play, Script, World};
+use testkit::{Agent, Faults, Net, RandomCall, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
 const CALLEE: usize = 1;
 const THIRD: usize = 2;
 const NUMBER: &str = "442071230000";
-const MARK: &str = "{ action = 'add', on = 'sent', header = 'X-Mark', value = '${account}' }";
+const MARK_RULE: &str = "{ action = 'add', on = 'sent', header = 'X-Mark', value = '${account}' }";
 
 /// Four trunks, each with these keys and rules.
 fn tables(keys: &str, ingress: &str, egress: &str) -> View {
@@ -119,7 +119,7 @@ fn a_number_that_a_rule_puts_into_the_request_uri_counts_as_dialled() {
 
 #[test]
 fn rules_follow_each_leg_through_transfer_takeover_and_replacement() {
-    let rules = MARK.to_owned()
+    let rules = MARK_RULE.to_owned()
         + ", { action = 'set', on = 'sent', header = 'Contact', part = 'user', value = '${local_user}' },
         { action = 'set', on = 'sent', sdp = 'a=ptime', value = '30' },
         { action = 'add', on = 'sent', methods = 'BYE', header = 'X-Last', value = '${called}' },
@@ -275,10 +275,11 @@ fn no_valid_rules_change_the_course_of_a_random_call() {
     for seed in testkit::seeds(0..150) {
         let mut rng = Net::new(seed ^ 0x5EED, Faults::default());
         let [ingress, egress] = [true, false].map(|is_ingress| {
-            std::iter::repeat_with(|| random_rule(&mut rng, is_ingress)).flatten().take(6).collect::<String>() + MARK
+            std::iter::repeat_with(|| random_rule(&mut rng, is_ingress)).flatten().take(6).collect::<String>()
+                + MARK_RULE
         });
         let faults = Faults { loss: rng.random(200), duplication: rng.random(100), jitter_ms: rng.random(200) };
-        let how = Play { faults, deaths: (seed % 3) as u32, ..Play::default() };
+        let how = RandomCall { faults, deaths: (seed % 3) as u32, ..RandomCall::default() };
         let [plain, ruled] = [tables("", "", ""), tables("", &ingress, &egress)].map(|view| {
             sent(&testkit::play_with(seed, &how, |it| (it.node.view, it.node.effects) = (view, Some(Vec::new()))))
         });

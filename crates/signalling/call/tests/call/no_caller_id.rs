@@ -20,7 +20,7 @@ number = [DIDS { number = "+13035550200", account = "bolt", to = "trunk:theirs" 
 "#;
 const BOB: usize = 0;
 const CARRIER: usize = 1;
-const THEIRS: usize = 2;
+const OTHER_CUSTOMER: usize = 2;
 const PBX: usize = 3;
 
 /// The destination and the city of +13035550100 and the following DIDs.
@@ -82,9 +82,11 @@ fn only_a_did_that_leads_to_the_caller_supplies_its_location() {
 
 #[test]
 fn login_is_shown_only_within_the_account() {
-    for (number, callee, shown) in
-        [("+12025550199", CARRIER, "anonymous"), ("+13035550200", THEIRS, "anonymous"), ("+13035550100", PBX, "bob")]
-    {
+    for (number, callee, shown) in [
+        ("+12025550199", CARRIER, "anonymous"),
+        ("+13035550200", OTHER_CUSTOMER, "anonymous"),
+        ("+13035550100", PBX, "bob"),
+    ] {
         let mut world = dial(BOB, "", &[("trunk:pbx", "")], number);
         assert_from(&world, callee, shown);
         world.act(BOB, testkit::Agent::hang_up);

@@ -1,6 +1,6 @@
 //! Relay updates for offers that are not yet answered, and for parties whose SDP has no address.
 
-use call::effect::{MediaSide, MediaUpdate, Stage, Unknown};
+use call::effect::{MediaSide, MediaUpdate, NegotiationStage, UnresolvedAddress};
 use std::time::Duration;
 use testkit::agent::Answer;
 use testkit::tables::transfers;
@@ -32,10 +32,10 @@ fn end(mut world: World) {
 }
 
 #[test]
-fn who_calls_takes_media_from_its_offer_on() {
+fn caller_receives_media_as_soon_as_it_has_offered() {
     let world = call(Script::default(), vec![Script::refuses(503), Script::default()]);
     let sent = |update: &MediaUpdate| (update.side, update.stage, update.receives, update.sends, update.remote);
-    let first = (MediaSide::A, Stage::Offered { to_new: true }, true, false, "192.0.2.1:4000".parse().ok());
+    let first = (MediaSide::A, NegotiationStage::Offered { to_new: true }, true, false, "192.0.2.1:4000".parse().ok());
     assert_eq!(world.node.offers.iter().map(sent).collect::<Vec<_>>(), [first; 2], "once for each carrier");
     end(world);
 }
@@ -54,20 +54,20 @@ fn sdp_over_a_limit_is_refused_with_a_warning_that_names_the_limit() {
 }
 
 #[test]
-fn who_ends_a_hold_hears_the_other_at_once() {
+fn party_that_resumes_a_hold_receives_media_at_once() {
     let mut world = call(Script::default(), vec![Script::default()]);
     offer(&mut world, "sendonly");
     assert!(world.node.offers.is_empty());
     offer(&mut world, "sendrecv");
     let stages: Vec<_> = world.node.offers.iter().map(|update| (update.stage, update.receives)).collect();
-    assert_eq!(stages, [(Stage::Offered { to_new: false }, true)], "{}", world.trace());
+    assert_eq!(stages, [(NegotiationStage::Offered { to_new: false }, true)], "{}", world.trace());
     offer(&mut world, "sendrecv");
     assert!(world.node.offers.is_empty(), "nothing has changed");
     end(world);
 }
 
 #[test]
-fn who_is_transferred_hears_the_next_party_ring() {
+fn transferee_receives_the_ringback_of_the_target() {
     let carol = Script { answers: vec![Answer { after: SECOND * 5, code: 200, fork: 0 }], ..Script::default() };
     let mut world = World::new(9, Faults::default(), Script::default(), vec![Script::default(), carol]);
     world.node.view = transfers();
@@ -79,14 +79,14 @@ fn who_is_transferred_hears_the_next_party_ring() {
     world.act(1, testkit::Agent::hang_up);
     world.run_for(SECOND);
     let sent: Vec<_> = world.node.offers.iter().map(|update| (update.side, update.stage, update.receives)).collect();
-    assert_eq!(sent, [(MediaSide::A, Stage::Offered { to_new: true }, true)], "{}", world.trace());
+    assert_eq!(sent, [(MediaSide::A, NegotiationStage::Offered { to_new: true }, true)], "{}", world.trace());
     world.run_for(SECOND * 5);
     assert!(world.agents[0].is_talking() && world.agents[2].is_talking(), "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn the_relay_hears_where_a_partys_sip_comes_from() {
+fn relay_is_given_each_partys_signalling_address() {
     let world = call(Script::default(), vec![Script::default()]);
     for (side, agent) in [(MediaSide::A, 0), (MediaSide::B, 1)] {
         let update = world.node.media_updates.iter().rfind(|update| update.side == side).expect("steered");
@@ -96,13 +96,13 @@ fn the_relay_hears_where_a_partys_sip_comes_from() {
 }
 
 #[test]
-fn a_host_that_is_named_is_looked_up() {
+fn host_name_in_sdp_is_resolved() {
     let named = |media| Script { media: Some(media), ..Script::default() };
     let caller = named("m=audio 4000 RTP/AVP 8\r\nc=IN IP4 media-0.pbx.example\r\n");
     let world = call(caller, vec![Script::default()]);
     let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::A).expect("steered");
     let host = Some("media-0.pbx.example".into());
-    assert_eq!((&update.unknown, update.remote), (&Some(Unknown { host, port: 4000 }), None));
+    assert_eq!((&update.unknown, update.remote), (&Some(UnresolvedAddress { host, port: 4000 }), None));
     assert!(update.sends && update.receives, "it takes part");
     end(world);
 }

@@ -117,7 +117,7 @@ fn attended_transfer_into_a_ringing_queue_rings_the_agent_again_for_the_caller()
 }
 
 #[test]
-fn target_of_an_attended_transfer_is_told_the_caller_unless_that_is_withheld() {
+fn attended_transfer_target_gets_the_caller_id_unless_withheld() {
     for (by, other_line) in [(ANN, ANN_CALLING), (ANN_CALLING, ANN)] {
         for is_withheld in [false, true] {
             let mut world = office();
@@ -143,7 +143,7 @@ fn target_of_an_attended_transfer_is_told_the_caller_unless_that_is_withheld() {
 }
 
 #[test]
-fn phone_that_picks_up_is_told_the_caller_and_is_named_in_the_cdr() {
+fn phone_that_picks_up_gets_the_caller_id_and_is_named_in_the_cdr() {
     let mut world = office();
     world.agents[BOB].script.answers.clear();
     dial(&mut world, CALLER, QUEUE);

@@ -9,7 +9,7 @@ use testkit::tables::view;
 use testkit::{Faults, Script, World};
 
 /// The agent indices from which a registered party calls, and at which it is called.
-const ELSEWHERE: usize = 7;
+const REGISTERED_CALLER: usize = 7;
 const CONTACT: usize = 8;
 
 /// One line below the tables of an example.
@@ -76,7 +76,7 @@ fn play(toml: &str, call: &Call<'_>) {
     let mut world = World::new(9, Faults::default(), Script::default(), callees);
     world.node.view = view(toml);
     world.node.policy.contacts = vec![world.agents[CONTACT].address];
-    let from = place(&world.node.view, call.from).unwrap_or(ELSEWHERE);
+    let from = place(&world.node.view, call.from).unwrap_or(REGISTERED_CALLER);
     let secret = password(toml, call.from).map(|password| (lasting(call.from), lasting(password)));
     world.agents[from].script = Script { user: lasting(&call.shows), password: secret, ..Script::hanging_up(500) };
     world.act(from, |agent, now| agent.call(now, &call.dials));
@@ -116,7 +116,7 @@ fn the_examples_for_operators_work_as_documented() {
 }
 
 /// A line whose calls go elsewhere for each reason: its phone is the first callee, then come three trunks.
-const MISSED: &str = r#"
+const MISSED_CALL_TABLES: &str = r#"
 [[account]]
 name = "acme"
 currency = "EUR"
@@ -157,7 +157,7 @@ fn a_missed_call_is_forwarded_by_its_reason() {
     ] {
         let callees = vec![phone, Script::default(), Script::default(), Script::default()];
         let mut world = World::new(9, Faults::default(), Script::hanging_up(500), callees);
-        world.node.view = view(MISSED);
+        world.node.view = view(MISSED_CALL_TABLES);
         world.node.policy.contacts =
             world.agents[1..].iter().take(usize::from(is_there)).map(|phone| phone.address).collect();
         world.call("442071230000");

@@ -1,6 +1,6 @@
 //! Who pays for forwarded and redirected legs, and what the outbound gate does in particular cases.
 
-use call::record::Row;
+use call::record::CdrRow;
 use call::{Call, Context};
 use ledger::credit::Money;
 use sip::{Method, Name};
@@ -280,7 +280,7 @@ fn an_early_refer_is_gated_too() {
 }
 
 #[track_caller]
-fn assert_one_late_answer(rows: &[Row], orderer: Option<&str>) {
+fn assert_one_late_answer(rows: &[CdrRow], orderer: Option<&str>) {
     let late: Vec<_> =
         rows.iter().filter(|row| ["answered too late", "answer not used"].contains(&&*row.reason)).collect();
     let [row] = late[..] else { panic!("{rows:#?}") };
@@ -449,7 +449,7 @@ fn charges_continue_through_transfers_and_takeovers() {
         rows.iter().map(|row| &*row.reason).collect::<Vec<_>>(),
         ["transferred", "transferred", "no credit left"]
     );
-    let deal = |row: &Row| row.deal.clone().expect("charges");
+    let deal = |row: &CdrRow| row.deal.clone().expect("charges");
     let last = deal(&rows[2]);
     let numbers: Vec<_> = last.other_charges.iter().map(|charge| (charge.role.name(), &*charge.number)).collect();
     assert_eq!(numbers, [("caller", "+13125550100"), ("forwarder", "+19005550100")]);
@@ -536,7 +536,7 @@ fn blocking_lookup_of_an_account_screens_what_it_forwards_redirects_and_transfer
     {
         let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
         let outcome = lookup::Outcome::Answered(lookup::Answer { is_blocked, ..Default::default() });
-        world.node.policy.replies = [Some(call::inquiry::Reply::Lookup(outcome))].into();
+        world.node.policy.replies = [Some(call::inquiry::InquiryReply::Lookup(outcome))].into();
         if way == "redirect" {
             world.agents[BRAVO].script = redirect("4155550123");
         }
@@ -557,7 +557,8 @@ fn forwarded_and_transferred_numbers_are_routed_and_priced_by_their_lrn() {
     for number in ["3125550101", "3125550100"] {
         let mut world = world(&tables.replace("\ningress =", "\nrefer = 'follow'\ningress ="));
         let answer = lookup::Answer { lrn: "+19005550000".parse().ok(), ..Default::default() };
-        world.node.policy.replies = [Some(call::inquiry::Reply::Lookup(lookup::Outcome::Answered(answer)))].into();
+        world.node.policy.replies =
+            [Some(call::inquiry::InquiryReply::Lookup(lookup::Outcome::Answered(answer)))].into();
         let mut world = call(world, number);
         if world.agents[BRAVO].is_talking() {
             transfer(&mut world, BRAVO, "+14155550123");

@@ -3,18 +3,18 @@
 use sip::{Method, Name};
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
 const DESK: usize = 1;
-const SOFT: usize = 2;
+const SOFTPHONE: usize = 2;
 
 /// A partner and a line with a phone for each script, the first of them at 192.0.2.2.
 fn line(caller: Script, phones: Vec<Script>) -> World {
     let toml = format!(
-        "{PARTNERS}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\n\
+        "{PARTNER_TABLES}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\n\
          [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:alice\"\n"
     );
     let mut world = World::new(8, Faults::default(), caller, phones);
@@ -44,7 +44,7 @@ fn all_phones_ring_and_the_first_to_answer_has_the_call() {
     for (desk, soft) in [(900, 500), (500, 900)] {
         let world =
             called(Script::hanging_up(1_000), vec![rings(vec![responds(desk, 200)]), rings(vec![responds(soft, 200)])]);
-        let (winner, other) = if desk < soft { (DESK, SOFT) } else { (SOFT, DESK) };
+        let (winner, other) = if desk < soft { (DESK, SOFTPHONE) } else { (SOFTPHONE, DESK) };
         assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
         assert_eq!(world.agents[winner].seen.requests, [Method::Invite, Method::Bye], "{}", world.trace());
         assert_eq!(world.agents[other].seen.requests, [Method::Invite, Method::Cancel], "{}", world.trace());
@@ -59,7 +59,7 @@ fn all_phones_ring_and_the_first_to_answer_has_the_call() {
 }
 
 #[test]
-fn of_two_that_answer_at_once_one_is_let_go() {
+fn one_of_two_simultaneous_answers_is_released() {
     let world =
         called(Script::hanging_up(1_000), vec![rings(vec![responds(500, 200)]), rings(vec![responds(500, 200)])]);
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
@@ -79,7 +79,7 @@ fn early_media_of_one_phone_stays_a_dialog_of_its_own() {
 }
 
 #[test]
-fn who_is_busy_or_gone_keeps_no_other_phone_from_ringing() {
+fn busy_or_unreachable_phone_does_not_stop_the_others_ringing() {
     for code in [486, 480, 404, 500] {
         let world = called(Script::hanging_up(500), vec![Script::refuses(code), rings(vec![responds(900, 200)])]);
         assert_eq!(world.agents[CALLER].seen.finals, [200], "{code}\n{}", world.trace());
@@ -89,10 +89,10 @@ fn who_is_busy_or_gone_keeps_no_other_phone_from_ringing() {
 }
 
 #[test]
-fn who_declines_does_so_for_the_line() {
+fn decline_from_one_phone_applies_to_all_phones_of_the_user() {
     let world = called(Script::default(), vec![Script::refuses(603), rings(vec![responds(900, 200)])]);
     assert_eq!(world.agents[CALLER].seen.finals, [603], "{}", world.trace());
-    assert!(world.agents[SOFT].seen.ended, "{}", world.trace());
+    assert!(world.agents[SOFTPHONE].seen.ended, "{}", world.trace());
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn when_all_refuse_the_caller_gets_the_most_informative_response() {
 }
 
 #[test]
-fn those_that_are_preferred_less_ring_when_the_others_have_refused() {
+fn lower_priority_phones_ring_after_the_others_reject() {
     let phones = vec![Script::refuses(480), Script::refuses(480), rings(vec![responds(500, 200)])];
     let mut world = line(Script::hanging_up(500), phones);
     world.node.policy.preferences = vec![1000, 1000, 500];
@@ -125,7 +125,7 @@ fn those_that_are_preferred_less_ring_when_the_others_have_refused() {
 }
 
 #[test]
-fn a_caller_that_leaves_silences_all() {
+fn caller_hangup_cancels_all_phones() {
     let caller = Script { cancel: Some(Duration::from_millis(400)), ..Script::default() };
     let world = called(caller, vec![rings(Vec::new()), rings(Vec::new())]);
     for phone in &world.agents[1..] {

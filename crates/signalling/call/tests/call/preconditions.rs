@@ -4,20 +4,20 @@ use crate::trunk_options::{CALLEE, CALLER, SECOND, calling, dial, early, invite,
 use sip::{Method, Name};
 use testkit::{Agent, Faults, Script, World};
 
-const UNMET: &str = "a=curr:qos local none\r\na=des:qos mandatory local sendrecv\r\n";
-const MET: &str = "a=curr:qos local sendrecv\r\na=des:qos mandatory local sendrecv\r\n";
+const QOS_UNMET: &str = "a=curr:qos local none\r\na=des:qos mandatory local sendrecv\r\n";
+const QOS_MET: &str = "a=curr:qos local sendrecv\r\na=des:qos mandatory local sendrecv\r\n";
 const NO_PRACK: &str = "prack = 'off'";
-const LOCAL: &str = "preconditions = 'local'";
+const LOCAL_PRECONDITIONS: &str = "preconditions = 'local'";
 
 /// A mobile phone that lists `precondition` in this header.
 fn mobile(header: &'static str) -> Script {
     let headers = vec![("Supported", "100rel".to_owned()), (header, "precondition".to_owned())];
-    Script { headers, more_sdp: UNMET, ..Script::default() }
+    Script { headers, more_sdp: QOS_UNMET, ..Script::default() }
 }
 
 fn report_reservation(world: &mut World) {
     world.act(CALLER, |agent, now| {
-        (agent.script.more_sdp, agent.script.media) = (MET, None);
+        (agent.script.more_sdp, agent.script.media) = (QOS_MET, None);
         let offer = agent.describe("sendrecv");
         agent.request(now, "UPDATE", "application/sdp", &offer);
     });
@@ -30,13 +30,13 @@ fn callee_has_seen_any(world: &World) -> bool {
 }
 
 #[test]
-fn they_pass_end_to_end_by_default() {
+fn preconditions_pass_end_to_end_by_default() {
     let world = calling("", "", mobile("Require"), early(true));
-    assert!(invite(&world).lists(Name::Require, "precondition") && last_sdp(&world, CALLEE).contains(UNMET));
+    assert!(invite(&world).lists(Name::Require, "precondition") && last_sdp(&world, CALLEE).contains(QOS_UNMET));
 }
 
 #[test]
-fn a_caller_that_only_supports_them_goes_ahead_without() {
+fn caller_that_only_supports_preconditions_proceeds_without_them() {
     for egress in [NO_PRACK, "preconditions = 'off'"] {
         let world = calling("", egress, mobile("Supported"), Script::default());
         assert!(world.agents[CALLER].is_talking() && !callee_has_seen_any(&world), "{}", world.trace());
@@ -47,7 +47,7 @@ fn a_caller_that_only_supports_them_goes_ahead_without() {
 #[test]
 fn the_answer_waits_for_the_callers_reservation() {
     for (ingress, egress, header, callee) in
-        [("", NO_PRACK, "Require", Script::default()), (LOCAL, "", "Supported", early(false))]
+        [("", NO_PRACK, "Require", Script::default()), (LOCAL_PRECONDITIONS, "", "Supported", early(false))]
     {
         let mut world = calling(ingress, egress, mobile(header), callee);
         assert!(last_sdp(&world, CALLER).contains("a=conf:qos remote sendrecv"), "{}", world.trace());
@@ -65,7 +65,7 @@ fn the_answer_waits_for_the_callers_reservation() {
 
 #[test]
 fn a_stream_that_was_inactive_until_the_reservation_is_resumed() {
-    let media = Some(&*format!("m=audio 4000 RTP/AVP 8\r\na=inactive\r\n{UNMET}").leak());
+    let media = Some(&*format!("m=audio 4000 RTP/AVP 8\r\na=inactive\r\n{QOS_UNMET}").leak());
     let callee = Script { negotiates: true, ..Script::default() };
     let mut world = calling("", NO_PRACK, Script { media, ..mobile("Require") }, callee);
     report_reservation(&mut world);
@@ -80,8 +80,8 @@ fn the_answer_does_not_wait_for_ever() {
 }
 
 #[test]
-fn a_callee_is_offered_them_for_a_caller_without_any() {
-    let world = calling("", LOCAL, Script::default(), Script { more_sdp: UNMET, ..early(true) });
+fn callee_is_offered_preconditions_for_a_caller_without_them() {
+    let world = calling("", LOCAL_PRECONDITIONS, Script::default(), Script { more_sdp: QOS_UNMET, ..early(true) });
     assert!(["100rel", "precondition"].iter().all(|tag| invite(&world).lists(Name::Supported, tag)));
     assert!(last_sdp(&world, CALLEE).contains("a=curr:qos local sendrecv"));
     assert!(world.agents[CALLEE].seen.requests.contains(&Method::Prack));

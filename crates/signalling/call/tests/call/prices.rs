@@ -1,6 +1,6 @@
 //! A call's sell and buy rates are fixed when it begins.
 
-use call::record::Row;
+use call::record::CdrRow;
 use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Faults, Script, World};
@@ -57,7 +57,7 @@ fn talking_by(tables: &str, number: &str) -> World {
 }
 
 /// The final row after the caller has hung up.
-fn ended(mut world: World) -> Row {
+fn ended(mut world: World) -> CdrRow {
     world.act(0, testkit::Agent::hang_up);
     world.run_for(SECOND * 120);
     world.assert_settled();
@@ -65,7 +65,7 @@ fn ended(mut world: World) -> Row {
 }
 
 #[test]
-fn each_side_is_charged_by_its_own_list() {
+fn each_side_is_charged_by_its_own_rate_deck() {
     let world = talking("447700900123");
     let opened = world.node.opened.last().expect("it is open").deal.clone();
     let row = ended(world);
@@ -80,7 +80,7 @@ fn each_side_is_charged_by_its_own_list() {
 
 /// Another customer's trunk can also be the target of a route, and its cost is unknown.
 #[test]
-fn a_call_to_another_customer_earns_all_that_it_is_sold_for() {
+fn call_to_another_customer_has_its_whole_price_as_margin() {
     let other = "[[account]]\nname = \"globe\"\ncurrency = \"EUR\"\n\
                  [[number]]\nnumber = \"+442071230000\"\naccount = \"globe\"\nto = \"trunk:egress\"\n";
     let tables = TABLES.replace("SOLD", "0.0300").replace("buy_deck = \"buy\"\n", "");

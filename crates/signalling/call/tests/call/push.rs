@@ -2,10 +2,10 @@
 
 use crate::browsers::{SECOND, end};
 use call::input::Hop;
-use call::inquiry::{Inquiry, Push, Reply};
+use call::inquiry::{Inquiry, InquiryReply, PushRequest};
 use call::{Effect, Input};
 use sip::Method;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const CALLER: usize = 0;
@@ -21,7 +21,7 @@ fn call(gateway: &str, caller: Script, desk: Option<Script>) -> World {
                 on_unreachable = 'trunk:second'\n";
     let phones = 1 + usize::from(desk.is_some());
     let mut world = World::new(3, Faults::default(), caller, vec![Script::default(), desk.unwrap_or_default()]);
-    world.node.view = view(&[PARTNERS, user, gateway].concat());
+    world.node.view = view(&[PARTNER_TABLES, user, gateway].concat());
     world.node.policy.contacts = world.agents[APP..].iter().take(phones).map(|phone| phone.address).collect();
     (world.node.policy.app, world.node.effects) = (Some(world.agents[APP].address), Some(Vec::new()));
     world.call("101");
@@ -29,10 +29,10 @@ fn call(gateway: &str, caller: Script, desk: Option<Script>) -> World {
     world
 }
 
-fn pushes(world: &World) -> Vec<(u32, Push)> {
+fn pushes(world: &World) -> Vec<(u32, PushRequest)> {
     let push = |(_, effect): &(call::CallId, Effect)| {
         let Effect::Inquire { id, inquiry } = effect else { return None };
-        if let Inquiry::Push(push) = &**inquiry { Some((*id, Push::clone(push))) } else { None }
+        if let Inquiry::Push(push) = &**inquiry { Some((*id, PushRequest::clone(push))) } else { None }
     };
     world.node.effects.iter().flatten().filter_map(push).collect()
 }
@@ -41,7 +41,12 @@ fn pushes(world: &World) -> Vec<(u32, Push)> {
 fn wake(world: &mut World) {
     let (id, push) = pushes(world).pop().expect("a push");
     let hop = Hop { uri: Some("sip:awake@192.0.2.2".into()), ..push.hop };
-    world.node.input(world.now, &mut world.net, 0, Input::Replied { id, reply: Reply::Woken(hop.into()).into() });
+    world.node.input(
+        world.now,
+        &mut world.net,
+        0,
+        Input::Replied { id, reply: InquiryReply::Woken(hop.into()).into() },
+    );
     world.run_for(SECOND * 2);
 }
 
@@ -67,7 +72,7 @@ fn woken_app_gets_one_invite_while_the_desk_phone_rings_or_after_it_has_failed()
 #[test]
 fn app_that_stays_asleep_is_unreachable() {
     let mut world = call(GATEWAY, Script::default(), None);
-    world.run_for(Push::TIMEOUT + SECOND);
+    world.run_for(PushRequest::WAKE_TIMEOUT + SECOND);
     wake(&mut world);
     assert!(world.agents[OTHER].is_talking() && world.agents[APP].seen.requests.is_empty(), "{}", world.trace());
     assert_eq!(world.node.books.acquired, 1);

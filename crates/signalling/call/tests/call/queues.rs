@@ -2,7 +2,7 @@
 
 use call::Input;
 use call::effect::{EngineRequest, MediaSide};
-use coordinator::Lines;
+use coordinator::PhoneStates;
 use proto::VisitStatus;
 use sip::Method;
 use std::time::Duration;
@@ -72,7 +72,7 @@ fn press(world: &mut World, call: usize, keys: &str) {
 }
 
 fn status(world: &mut World, venue: &str) -> VisitStatus {
-    world.node.coordinator.status(world.now.mono, world.node.view.tables(), venue, &Lines::new())
+    world.node.coordinator.status(world.now.mono, world.node.view.tables(), venue, &PhoneStates::new())
 }
 
 /// The callers in a venue, in order.

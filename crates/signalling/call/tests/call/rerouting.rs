@@ -8,8 +8,8 @@ use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 const CALLER: usize = 0;
-const FIRST: usize = 1;
-const NEXT: usize = 2;
+const FIRST_CARRIER: usize = 1;
+const NEXT_CARRIER: usize = 2;
 
 fn calling(caller: Script, carriers: Vec<Script>) -> World {
     let mut world = World::new(11, Faults::default(), caller, carriers);
@@ -28,12 +28,13 @@ fn answers(after: Duration) -> Vec<Answer> {
 }
 
 #[test]
-fn an_answer_that_crosses_our_leaving_is_ended_and_the_caller_hears_nothing_of_it() {
+fn answer_that_crosses_a_failover_is_released_and_not_forwarded() {
     // The first carrier sends 100, and answers while the CANCEL is in transit.
     let first = Script { rings: Vec::new(), answers: answers(Duration::from_millis(19_999)), ..Script::default() };
     let next = Script { answers: answers(SECOND * 5), ..Script::default() };
     let world = settled(calling(Script::hanging_up(1_000), vec![first, next]));
-    let (caller, first, next) = (&world.agents[CALLER].seen, &world.agents[FIRST].seen, &world.agents[NEXT].seen);
+    let (caller, first, next) =
+        (&world.agents[CALLER].seen, &world.agents[FIRST_CARRIER].seen, &world.agents[NEXT_CARRIER].seen);
     assert_eq!(caller.finals, [200], "{}", world.trace());
     assert!(first.acks == 1 && first.ended, "{}", world.trace());
     assert_eq!(next.requests, [Method::Invite, Method::Bye], "{}", world.trace());
@@ -45,11 +46,11 @@ fn ringing_that_comes_too_late_does_not_reach_the_caller() {
     let next = Script { rings: Vec::new(), answers: answers(SECOND * 3), ..Script::default() };
     let world = settled(calling(Script::hanging_up(1_000), vec![slow, next]));
     assert_eq!(world.agents[CALLER].seen.provisionals, [100], "{}", world.trace());
-    assert!(world.agents[FIRST].seen.ended, "{}", world.trace());
+    assert!(world.agents[FIRST_CARRIER].seen.ended, "{}", world.trace());
 }
 
 #[test]
-fn who_has_hung_up_is_not_called_for_any_more() {
+fn no_failover_after_the_caller_cancels() {
     // While the first carrier is silent, while it has sent only 100, and while the second one rings.
     let trying = || Script { rings: Vec::new(), answers: Vec::new(), ..Script::default() };
     let ringing = || Script { answers: Vec::new(), ..Script::default() };
@@ -62,7 +63,7 @@ fn who_has_hung_up_is_not_called_for_any_more() {
         let world = settled(calling(caller, vec![first, ringing()]));
         assert_eq!(world.agents[CALLER].seen.finals, [487], "{}", world.trace());
         let wanted: &[Method] = if called { &[Method::Invite, Method::Cancel] } else { &[] };
-        assert_eq!(world.agents[NEXT].seen.requests, wanted, "{}", world.trace());
+        assert_eq!(world.agents[NEXT_CARRIER].seen.requests, wanted, "{}", world.trace());
         let rows: Vec<_> = world.node.rows.iter().map(|row| row.attempt).collect();
         assert_eq!(rows, if called { vec![1, 2] } else { vec![1] });
     }
@@ -77,7 +78,7 @@ fn early_media_of_the_carrier_that_failed_gives_way_to_the_next_one() {
         let mut caller = Script::hanging_up(2_000);
         caller.headers = vec![("Supported", "100rel".into())];
         let mut world = calling(caller, vec![first, next]);
-        world.agents[FIRST].script.answers[0].after = SECOND;
+        world.agents[FIRST_CARRIER].script.answers[0].after = SECOND;
         world.run_for(SECOND * 3);
         assert!(world.agents[CALLER].is_talking(), "{}", world.trace());
         let update = world.node.media_updates.iter().rfind(|update| update.side == MediaSide::B).expect("steered");
@@ -94,7 +95,7 @@ fn the_next_carrier_gets_the_same_details_as_the_first() {
     let mut world = World::new(11, Faults::default(), caller, vec![Script::refuses(503), Script::default()]);
     world.call("sip:+442071230000;npdi;rn=+442070000000@192.0.2.100");
     let world = settled(world);
-    let [first, next] = [FIRST, NEXT].map(|at| world.agents[at].seen.invite.clone().expect("called"));
+    let [first, next] = [FIRST_CARRIER, NEXT_CARRIER].map(|at| world.agents[at].seen.invite.clone().expect("called"));
     for invite in [&first, &next] {
         assert!(invite.uri().contains(";npdi;rn=+442070000000@"), "{}", invite.uri());
         assert!(invite.has_sdp() && invite.get_other("P-Charge-Info").is_some(), "{}", world.trace());
@@ -104,13 +105,13 @@ fn the_next_carrier_gets_the_same_details_as_the_first() {
 }
 
 #[test]
-fn a_carrier_that_redirects_for_ever_is_left_and_the_caller_hears_where_to() {
+fn redirect_loop_stops_and_the_302_is_passed_to_the_caller() {
     let contact = ("Contact", "<sip:+33199999999@192.0.2.9>".to_owned());
     let circling = Script { headers: vec![contact], ..Script::refuses(302) };
     let mut world = World::new(11, Faults::default(), Script::default(), vec![circling]);
     world.call("33123456789");
     let world = settled(world);
-    assert_eq!(world.agents[FIRST].seen.requests, [Method::Invite; 2], "{}", world.trace());
+    assert_eq!(world.agents[FIRST_CARRIER].seen.requests, [Method::Invite; 2], "{}", world.trace());
     let answer = world.agents[CALLER].seen.answer.as_ref().expect("refused");
     assert_eq!(answer.code(), Some(302), "{}", world.trace());
     assert!(answer.get(Name::Contact).is_some_and(|contact| contact.contains("+33199999999")));
@@ -132,16 +133,16 @@ fn a_callee_specific_failure_is_returned_when_the_next_carrier_fails() {
 }
 
 #[test]
-fn an_offer_that_comes_late_comes_from_the_carrier_that_answers() {
+fn late_offer_comes_from_the_carrier_that_answers() {
     let caller = Script { sdp: false, hangup: Some(SECOND), ..Script::default() };
     let world = settled(calling(caller, vec![Script::refuses(503), Script::default()]));
     assert_eq!(world.agents[CALLER].seen.finals, [200], "{}", world.trace());
-    let answer = world.agents[NEXT].seen.sdp.clone().expect("an answer in the ACK");
+    let answer = world.agents[NEXT_CARRIER].seen.sdp.clone().expect("an answer in the ACK");
     assert!(String::from_utf8_lossy(&answer).contains("c=IN IP4 192.0.2.100"), "{}", world.trace());
 }
 
 #[test]
-fn a_pause_that_one_carrier_wants_is_none_of_the_callers() {
+fn retry_after_is_forwarded_for_the_callee_but_not_for_a_carrier() {
     for code in [500, 503] {
         let busy = || Script { headers: vec![("Retry-After", "300".into())], ..Script::refuses(code) };
         let world = settled(calling(Script::default(), vec![busy(), busy()]));

@@ -70,7 +70,7 @@ fn a_ringing_call_is_answered_from_the_new_node() {
 }
 
 #[test]
-fn the_caller_hears_at_once_that_its_call_goes_on_under_the_tag_that_it_knows() {
+fn caller_gets_a_provisional_response_with_the_known_tag_right_after_takeover() {
     let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
@@ -85,7 +85,7 @@ fn the_caller_hears_at_once_that_its_call_goes_on_under_the_tag_that_it_knows() 
 }
 
 #[test]
-fn the_former_nodes_early_dialog_requests_are_numbered_below() {
+fn cseq_continues_above_the_former_nodes_early_dialog_requests() {
     let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
     world.run_for(Duration::from_millis(500));
     world.act(BOB, |agent, now| agent.request(now, "INFO", "text/plain", b"x"));
@@ -100,7 +100,7 @@ fn the_former_nodes_early_dialog_requests_are_numbered_below() {
 }
 
 #[test]
-fn requests_of_each_former_node_are_numbered_below_however_old_its_state() {
+fn cseq_continues_above_all_former_nodes_however_old_the_checkpoint() {
     let mut world = calling(Script::default(), vec![answering_after(600_000)]);
     world.run_for(Duration::from_millis(500));
     for silence in [150, 1] {
@@ -116,7 +116,7 @@ fn requests_of_each_former_node_are_numbered_below_however_old_its_state() {
 }
 
 #[test]
-fn the_delay_until_it_rings_is_that_of_the_caller() {
+fn pdd_after_a_takeover_is_that_seen_by_the_caller() {
     let mut world = calling(Script::default(), vec![Script { rings: Vec::new(), ..answering_after(5_000) }]);
     world.run_for(SECOND * 2);
     world.node.is_dead = true;
@@ -142,7 +142,7 @@ fn the_channels_stay_taken_until_the_call_ends() {
 }
 
 #[test]
-fn one_that_heard_early_media_gets_a_fork_of_its_own() {
+fn caller_with_early_media_gets_a_new_early_dialog() {
     let ring = Ring { sdp: true, ..Ring::plain(100, 183) };
     let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(1_000) }]);
     world.run_for(Duration::from_millis(500));
@@ -179,7 +179,7 @@ fn an_attempt_that_has_failed_is_not_made_again() {
 }
 
 #[test]
-fn a_caller_that_changes_its_mind_is_heard() {
+fn caller_can_cancel_after_a_takeover() {
     let mut world = calling(Script { cancel: Some(SECOND), ..Script::default() }, vec![answering_after(60_000)]);
     world.run_for(Duration::from_millis(500));
     world.fail_over(SECOND);
@@ -191,7 +191,7 @@ fn a_caller_that_changes_its_mind_is_heard() {
 }
 
 #[test]
-fn a_call_that_its_caller_has_taken_back_from_the_dead_node_stops_ringing() {
+fn call_cancelled_at_the_failed_node_stops_ringing() {
     let mut world = calling(Script::default(), vec![answering_after(60_000)]);
     world.run_for(Duration::from_millis(500));
     // The caller received 487, but the standby did not learn of that.
@@ -208,7 +208,7 @@ fn a_call_that_its_caller_has_taken_back_from_the_dead_node_stops_ringing() {
 }
 
 #[test]
-fn a_caller_that_waits_is_asked_and_keeps_its_call() {
+fn waiting_caller_is_probed_and_keeps_its_call() {
     for early_media in [false, true] {
         let ring = Ring { sdp: early_media, ..Ring::plain(100, 183) };
         let mut world = calling(Script::default(), vec![Script { rings: vec![ring], ..answering_after(60_000) }]);
@@ -246,7 +246,7 @@ fn requests_after_the_answer_are_numbered_above_all_probes() {
 }
 
 #[test]
-fn so_does_one_that_knows_but_the_dialog_of_a_carrier_that_has_failed() {
+fn probed_caller_that_knows_only_a_failed_carriers_dialog_keeps_its_call() {
     let rings = vec![Ring::plain(100, 180)];
     let busy = Answer { after: Duration::from_millis(300), code: 503, fork: 0 };
     let bob = Script { rings: rings.clone(), answers: vec![busy], ..Script::default() };
@@ -261,7 +261,7 @@ fn so_does_one_that_knows_but_the_dialog_of_a_carrier_that_has_failed() {
 }
 
 #[test]
-fn who_rings_late_is_asked_for_soon_all_the_same() {
+fn caller_is_probed_soon_after_late_ringing() {
     let late = Script { rings: vec![Ring::plain(3_000, 180)], ..answering_after(60_000) };
     let mut world = calling(Script::default(), vec![late]);
     world.run_for(Duration::from_millis(500));
@@ -295,7 +295,7 @@ fn the_callers_early_dialog_requests_are_handled() {
 }
 
 #[test]
-fn a_callee_that_answered_the_former_node_is_left() {
+fn callee_whose_answer_was_lost_in_the_takeover_is_cancelled_and_called_again() {
     let mut world = calling(Script::default(), vec![answering_after(1_000), Script::default()]);
     world.run_for(Duration::from_millis(999));
     // Its 200 is on the way when the node dies.
@@ -308,7 +308,7 @@ fn a_callee_that_answered_the_former_node_is_left() {
 
 /// The failed node had already sent 486, and the standby did not learn of that.
 #[test]
-fn a_caller_that_denies_the_call_is_left_and_its_record_reports_who_ended_it() {
+fn caller_that_denies_the_dialog_is_released_and_the_cdr_has_ended_by() {
     let busy = Answer { after: Duration::from_millis(600), code: 486, fork: 0 };
     let mut world = calling(Script::default(), vec![Script { answers: vec![busy], ..Script::default() }]);
     world.run_for(Duration::from_millis(500));
@@ -366,7 +366,7 @@ fn a_call_that_waits_for_its_channel_is_routed() {
 }
 
 #[test]
-fn a_200_that_the_caller_never_heard_comes_from_the_new_node() {
+fn lost_200_is_resent_by_the_new_node() {
     let mut world = calling(Script::default(), vec![Script::default(), Script::default()]);
     world.run_for(Duration::from_millis(302));
     // The 200 of the former node is lost.
@@ -382,10 +382,10 @@ fn a_200_that_the_caller_never_heard_comes_from_the_new_node() {
 }
 
 #[test]
-fn a_caller_whose_ack_went_to_the_former_node_is_asked() {
+fn caller_whose_ack_went_to_the_former_node_is_reinvited() {
     let mut world = calling(Script::default(), vec![Script::default(), Script::default()]);
     world.run_for(Duration::from_millis(304));
-    assert!(!world.agents[ALICE].seen.finals.is_empty() && !world.node.done.contains(&"C3".to_owned()));
+    assert!(!world.agents[ALICE].seen.finals.is_empty() && !world.node.done.contains(&"Acknowledged".to_owned()));
     world.fail_over(SECOND);
     world.run_for(SECOND * 40);
     let within = &world.agents[ALICE].seen.within;
@@ -399,7 +399,7 @@ fn a_caller_whose_ack_went_to_the_former_node_is_asked() {
 }
 
 #[test]
-fn a_caller_that_acknowledges_the_former_200_once_more_is_asked() {
+fn caller_that_repeats_its_ack_of_the_former_200_is_reinvited() {
     repeated_ack_causes_a_reinvite(|world| world.fail_over(SECOND));
 }
 
@@ -446,7 +446,7 @@ fn repeated_ack_causes_a_reinvite(fail_over: impl FnOnce(&mut World)) {
 }
 
 #[test]
-fn an_answer_that_the_ack_was_to_bring_comes_by_either_way() {
+fn late_offer_completes_whichever_node_gets_the_ack() {
     // The 200 of the former node reaches the caller, or not; then its ACK goes there, or here.
     for heard in [false, true] {
         let mut world = calling(Script { sdp: false, ..Script::default() }, vec![Script::default(), Script::default()]);

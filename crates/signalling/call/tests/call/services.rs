@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use testkit::tables::view;
 use testkit::{Faults, Script, World};
-use transcoder::{Budget, Codec, Digit, DigitMethod, EventFormat, Plan};
+use transcoder::{Codec, CpuBudget, Digit, DigitMethod, EnginePlan, EventFormat};
 
 const SECOND: Duration = Duration::from_secs(1);
 const TO_PCMU: &str = "codecs = ['PCMU']\ntranscode = true";
@@ -60,7 +60,7 @@ fn sent_sdp(world: &World, agent: usize) -> String {
 }
 
 /// The plan of the engine, if it runs.
-fn plan(world: &World) -> Option<Plan> {
+fn plan(world: &World) -> Option<EnginePlan> {
     world.node.engine.iter().rev().find_map(|request| match request {
         EngineRequest::Configure(plan) => Some(plan.clone()),
         EngineRequest::Info { .. } | EngineRequest::Play { .. } => None,
@@ -226,7 +226,7 @@ fn keys_that_would_pass_end_to_end_terminate_here() {
 fn spent_budget_prefers_a_route_without_transcoding_and_otherwise_rejects() {
     let without_budget = |third| {
         let mut world = world(["", TO_PCMU, third], ["8", "0", "8"].map(speaking));
-        world.node.settings.engine_budget = Arc::new(Budget::of_cores(0.0));
+        world.node.settings.engine_budget = Arc::new(CpuBudget::of_cores(0.0));
         call(world)
     };
     let world = without_budget("");
@@ -318,7 +318,7 @@ fn account_pauses_only_its_own_recording_also_after_a_takeover() {
         world.node.engine.clear();
         world.fail_over(SECOND);
         world.run_for(SECOND * 3);
-        let Plan { is_paused, unpaused, .. } = plan(&world).expect("a recorded call");
+        let EnginePlan { is_paused, unpaused, .. } = plan(&world).expect("a recorded call");
         assert_eq!(is_paused.then_some((&*unpaused.accounts.concat(), unpaused.recorders == ["t3"])), continuing);
     }
 }

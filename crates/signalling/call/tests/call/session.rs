@@ -5,7 +5,7 @@ use call::effect::{MediaSide, MediaUpdate};
 use sip::{Message, Method, Name};
 use std::time::Duration;
 use testkit::agent::{Answer, Ring};
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -13,7 +13,7 @@ const FAX: &str = "m=image 4002 udptl t38\r\n";
 const OTHER_CODEC: &str = "m=audio 4000 RTP/AVP 18\r\n";
 
 /// Without UPDATE a session is refreshed by INVITE.
-const PLAIN: &str = "INVITE, ACK, BYE";
+const ALLOW_WITHOUT_UPDATE: &str = "INVITE, ACK, BYE";
 
 fn allowing(methods: &str) -> Script {
     Script { headers: vec![("Allow", methods.to_owned())], ..Script::default() }
@@ -29,7 +29,7 @@ fn talking_by(tables: &str, caller: Script, callee: Script) -> World {
 }
 
 fn talking(caller: Script, callee: Script) -> World {
-    talking_by(PARTNERS, caller, callee)
+    talking_by(PARTNER_TABLES, caller, callee)
 }
 
 fn assert_talking(world: &World) {
@@ -62,11 +62,11 @@ fn end(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn what_was_refused_is_not_sent_again() {
+fn rejected_offer_is_not_sent_again() {
     for (who, method) in [(0, "INVITE"), (1, "INVITE"), (0, "UPDATE"), (1, "UPDATE")] {
         for (media, direction) in [(Some(FAX), "sendrecv"), (Some(OTHER_CODEC), "sendrecv"), (None, "sendonly")] {
             // A party without UPDATE gets the same offer in a re-INVITE, which it rejects.
-            let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+            let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
             let other = 1 - who;
             world.agents[other].script.moves = vec![(if direction == "sendonly" { 491 } else { 488 }, &[])];
             world.agents[who].script.media = media;
@@ -90,7 +90,7 @@ fn what_was_refused_is_not_sent_again() {
 }
 
 #[test]
-fn what_was_refused_while_it_rang_is_not_what_the_call_begins_with() {
+fn offer_rejected_during_ringing_does_not_become_the_session() {
     let ring = Ring { sdp: true, reliable: true, ..Ring::plain(50, 183) };
     let answer = Answer { after: SECOND * 2, ..Script::default().answers[0] };
     let callee = Script { rings: vec![ring], answers: vec![answer], quiet_answer: true, ..Script::default() };
@@ -113,7 +113,7 @@ fn what_was_refused_while_it_rang_is_not_what_the_call_begins_with() {
 }
 
 #[test]
-fn who_takes_a_call_over_repeats_nothing_that_was_refused() {
+fn takeover_does_not_repeat_a_rejected_offer() {
     for who in [0, 1] {
         let mut world = talking(Script::default(), Script::default());
         (world.agents[1 - who].script.moves, world.agents[who].script.media) = (vec![(488, &[][..])], Some(FAX));
@@ -133,9 +133,9 @@ fn who_takes_a_call_over_repeats_nothing_that_was_refused() {
 
 #[test]
 fn the_answer_to_our_own_refresh_counts_as_any_other() {
-    let tables = PARTNERS.replace("account = \"acme\"", "account = \"acme\"\nsession_expires = 90");
+    let tables = PARTNER_TABLES.replace("account = \"acme\"", "account = \"acme\"\nsession_expires = 90");
     for (who, side) in [(0, MediaSide::A), (1, MediaSide::B)] {
-        let mut world = talking_by(&tables, allowing(PLAIN), allowing(PLAIN));
+        let mut world = talking_by(&tables, allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
         world.agents[who].script.port = 4_100;
         world.run_for(SECOND * 50);
         assert_eq!(last(&world, side).remote.map(|remote| remote.port()), Some(4_100), "{}", world.trace());
@@ -148,12 +148,16 @@ fn the_answer_to_our_own_refresh_counts_as_any_other() {
 }
 
 #[test]
-fn changes_in_that_answer_are_sent_to_the_other_party() {
+fn changes_in_a_refresh_answer_are_sent_to_the_other_party() {
     for (more, port, formats, sent_sdp) in
         [("media = \"bypass\"", 4_100, "8 0 101", "m=audio 4100 "), ("", 4_000, "0 101", "RTP/AVP 0 101")]
     {
         let more = format!("account = \"acme\"\nsession_expires = 90\n{more}\n");
-        let mut world = talking_by(&PARTNERS.replace("account = \"acme\"\n", &more), allowing(PLAIN), allowing(PLAIN));
+        let mut world = talking_by(
+            &PARTNER_TABLES.replace("account = \"acme\"\n", &more),
+            allowing(ALLOW_WITHOUT_UPDATE),
+            allowing(ALLOW_WITHOUT_UPDATE),
+        );
         (world.agents[1].script.port, world.agents[1].script.formats) = (port, formats);
         world.run_for(SECOND * 50);
         let heard = world.agents[0].seen.within.iter().map(text).collect::<String>();
@@ -164,9 +168,9 @@ fn changes_in_that_answer_are_sent_to_the_other_party() {
 }
 
 #[test]
-fn a_call_that_came_back_is_not_ended_by_who_refuses_mere_news() {
-    let tables = PARTNERS.replace("name = \"egress\"\n", "name = \"egress\"\nsession_expires = 90\n");
-    let mut world = talking_by(&tables, allowing(PLAIN), allowing(PLAIN));
+fn restored_call_survives_rejection_of_a_nonessential_reinvite() {
+    let tables = PARTNER_TABLES.replace("name = \"egress\"\n", "name = \"egress\"\nsession_expires = 90\n");
+    let mut world = talking_by(&tables, allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
     world.agents[1].script.formats = "0 101";
     world.agents[0].script.moves = vec![(491, &[]), (488, &[])];
     let latest = world.now.mono + SECOND * 60;
@@ -181,7 +185,7 @@ fn a_call_that_came_back_is_not_ended_by_who_refuses_mere_news() {
 }
 
 #[test]
-fn a_callee_that_asks_for_more_at_once_waits_for_the_caller() {
+fn immediate_reinvite_from_the_callee_waits_for_the_caller() {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
     world.call("442071230000");
     while !world.agents[1].is_talking() {
@@ -197,7 +201,7 @@ fn a_callee_that_asks_for_more_at_once_waits_for_the_caller() {
 }
 
 #[test]
-fn a_hold_is_taken_back_before_its_acknowledgement_is_here() {
+fn hold_can_be_resumed_before_its_ack_arrives() {
     let mut world = talking(Script::default(), Script::default());
     let offer_now = |world: &mut World, direction: &str| {
         world.act(0, |agent, now| {
@@ -221,9 +225,9 @@ fn a_hold_is_taken_back_before_its_acknowledgement_is_here() {
 }
 
 #[test]
-fn an_answer_that_is_missing_is_the_last_one() {
+fn missing_sdp_answer_falls_back_to_the_previous_sdp() {
     for (who, method) in [(0, "INVITE"), (1, "INVITE"), (0, "UPDATE")] {
-        let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+        let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
         for (direction, sent_sdp) in
             [("sendonly", "a=recvonly"), ("sendrecv", "a=sendrecv"), ("inactive", "a=inactive")]
         {
@@ -239,8 +243,8 @@ fn an_answer_that_is_missing_is_the_last_one() {
 }
 
 #[test]
-fn a_hold_that_is_answered_as_if_it_were_none_stays_one() {
-    let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+fn hold_stays_in_effect_if_its_answer_ignores_the_direction() {
+    let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
     let answer = offer(&mut world, 0, "INVITE", "sendonly");
     assert!(text(&answer).contains("a=recvonly"), "{}", text(&answer));
     // Half an hour later both sessions are refreshed.
@@ -251,9 +255,9 @@ fn a_hold_that_is_answered_as_if_it_were_none_stays_one() {
 }
 
 #[test]
-fn a_refresh_that_the_far_end_does_not_take_is_taken_by_us() {
+fn refresh_rejected_by_the_far_end_is_accepted_locally() {
     for code in [488, 491, 500, 501, 480] {
-        let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+        let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
         world.agents[1].script.moves = vec![(code, &[])];
         world.agents[0].script.port = 4_200;
         let answer = offer(&mut world, 0, "INVITE", "sendrecv");
@@ -268,8 +272,8 @@ fn a_refresh_that_the_far_end_does_not_take_is_taken_by_us() {
 }
 
 #[test]
-fn a_party_that_knows_the_session_no_more_ends_the_call() {
-    let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+fn party_that_has_lost_the_dialog_ends_the_call() {
+    let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
     world.agents[1].script.moves = vec![(481, &[])];
     offer(&mut world, 0, "INVITE", "sendrecv");
     world.run_for(SECOND * 60);
@@ -278,7 +282,7 @@ fn a_party_that_knows_the_session_no_more_ends_the_call() {
 }
 
 #[test]
-fn a_request_that_the_far_end_never_answers_ends_nobodys_dialog() {
+fn unanswered_forwarded_request_ends_neither_dialog() {
     let mut world = talking(Script::default(), Script::default());
     world.agents[1].script.unresponsive = true;
     world.act(0, |agent, now| agent.request(now, "INFO", "application/dtmf-relay", b"Signal=1"));
@@ -290,9 +294,9 @@ fn a_request_that_the_far_end_never_answers_ends_nobodys_dialog() {
 }
 
 #[test]
-fn a_refresh_that_is_refused_or_lost_is_no_end() {
+fn rejected_or_lost_refresh_does_not_end_the_call() {
     // Repeated rejections show that the peer is alive.
-    let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+    let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
     world.agents[1].script.moves = vec![(488, &[]); 100];
     world.run_for(SECOND * 6_000);
     assert_talking(&world);
@@ -313,7 +317,7 @@ fn a_refresh_that_is_refused_or_lost_is_no_end() {
 
 #[test]
 fn a_party_that_wants_a_longer_session_gets_it() {
-    let mut world = talking(allowing(PLAIN), allowing(PLAIN));
+    let mut world = talking(allowing(ALLOW_WITHOUT_UPDATE), allowing(ALLOW_WITHOUT_UPDATE));
     world.agents[1].script.moves = vec![(422, &[("Min-SE", "2400")])];
     world.run_for(SECOND * 1_000);
     let invites = world.agents[1].seen.within.iter().filter(|message| message.method() == Method::Invite);
@@ -324,7 +328,7 @@ fn a_party_that_wants_a_longer_session_gets_it() {
 }
 
 #[test]
-fn who_forgets_to_refresh_its_session_is_asked_before_it_counts_as_gone() {
+fn party_that_misses_its_refresh_is_probed_before_the_session_expires() {
     let headers = vec![("Supported", "timer".to_owned()), ("Session-Expires", "90;refresher=uac".to_owned())];
     let mut world = talking(Script { headers, ..Script::default() }, Script::default());
     world.run_for(SECOND * 300);
@@ -404,7 +408,7 @@ fn a_cancel_passes_with_all_its_reasons_however_late_it_may_go_out() {
 }
 
 #[test]
-fn a_phone_that_has_changed_its_network_while_it_rang_is_met_where_it_answers() {
+fn phone_that_changes_network_while_ringing_is_reached_at_its_new_address() {
     let callee = Script { absent_at: Some("10.0.0.9:5060"), ..Script::default() };
     let mut world = World::new(5, Faults::default(), Script::default(), vec![callee]);
     world.call("442071230000");
@@ -418,7 +422,7 @@ fn a_phone_that_has_changed_its_network_while_it_rang_is_met_where_it_answers() 
 }
 
 #[test]
-fn a_callee_that_is_not_where_its_contact_leads_is_met_where_it_answers() {
+fn callee_with_a_wrong_contact_is_reached_at_its_source_address() {
     let callee = Script { absent_at: Some("192.0.2.77:5060"), ..Script::default() };
     let mut world = talking(Script::default(), callee);
     world.run_for(SECOND * 40);

@@ -93,7 +93,7 @@ fn every_stream_has_ports_of_its_own_also_one_that_comes_later() {
 }
 
 #[test]
-fn a_description_among_other_parts_goes_through_the_relay_and_they_pass() {
+fn multipart_sdp_is_rewritten_and_other_parts_pass_unchanged() {
     let caller = Script { multipart: true, ..Script::hanging_up(500) };
     let mut world = world(caller, Script::default());
     world.call("442071230000");

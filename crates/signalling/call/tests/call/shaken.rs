@@ -5,7 +5,7 @@ use primitives::clock::Wall;
 use sip::{Message, Name};
 use std::sync::Arc;
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -31,9 +31,9 @@ pub(crate) fn key() -> stir::Key {
 fn calling(changes: &[(&str, &str)], headers: &[(&'static str, &str)]) -> World {
     let headers = headers.iter().map(|(name, value)| (*name, (*value).to_owned())).collect();
     let mut world = World::new(5, Faults::default(), Script { headers, ..Script::default() }, vec![Script::default()]);
-    let tables = PARTNERS.replace("name = \"egress\"\n", "name = \"egress\"\nstir = { sign = 'k' }\n");
+    let tables = PARTNER_TABLES.replace("name = \"egress\"\n", "name = \"egress\"\nstir = { sign = 'k' }\n");
     world.node.view = view(&changes.iter().fold(tables, |tables, (from, to)| tables.replace(from, to)));
-    world.node.settings.stir.configure([("k".into(), Arc::new(key()))].into(), stir::Trust::default());
+    world.node.settings.stir.configure([("k".into(), Arc::new(key()))].into(), stir::TrustStore::default());
     world.call("442071230000");
     world
 }
@@ -128,7 +128,7 @@ fn emergency_call_needs_no_signature() {
 
     let screen = "[[screen]]\nname = 's'\nemergency = [{ number = '112', trunks = ['egress'] }]\n[[plan]]";
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-    world.node.view = view(&PARTNERS.replace(requires.0, requires.1).replace("[[plan]]", screen));
+    world.node.view = view(&PARTNER_TABLES.replace(requires.0, requires.1).replace("[[plan]]", screen));
     world.call("112");
     world.run_for(SECOND);
     assert!(invite(&world).uri().contains("112"));

@@ -1,6 +1,6 @@
 //! ISUP bodies (SIP-I) in whole calls.
 
-use isup::Kind::{self, Acm, Anm, Con, Cpg, Iam, Rel, Rlc};
+use isup::MessageType::{self, Acm, Anm, Con, Cpg, Iam, Rel, Rlc};
 use sip::{Message, Name};
 use std::time::Duration;
 use testkit::agent::Ring;
@@ -55,11 +55,11 @@ fn exchange() -> Script {
 }
 
 fn received(world: &World, who: usize) -> Vec<isup::Message> {
-    let decode = |message: &Message| isup::Body::of(message).decode().expect("ISUP").expect("valid");
+    let decode = |message: &Message| isup::SplitBody::of(message).decode().expect("ISUP").expect("valid");
     world.agents[who].seen.isup.iter().map(decode).collect()
 }
 
-fn kinds(world: &World, who: usize) -> Vec<Kind> {
+fn kinds(world: &World, who: usize) -> Vec<MessageType> {
     received(world, who).iter().map(isup::Message::kind).collect()
 }
 

@@ -1,7 +1,7 @@
 //! The recording session with an external recorder (SIPREC).
 
 use call::Input;
-use call::effect::siprec::{Failure, Request, Target};
+use call::effect::siprec::{SiprecFailure, SiprecRequest, SiprecTarget};
 use sip::multipart::Multipart;
 use sip::{Message, Method, Name};
 use std::time::Duration;
@@ -12,7 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 /// The agents after the caller: the callee, the recorder's two gateways, and a transfer target.
 const CALLEE: usize = 1;
 const RECORDER: usize = 2;
-const SPARE: usize = 3;
+const SPARE_RECORDER: usize = 3;
 
 const TABLES: &str = r#"
 [[account]]
@@ -66,14 +66,16 @@ fn calling(gateways: [Script; 2]) -> World {
     calling_with(Script::default(), gateways, false, "")
 }
 
-fn reports(world: &World) -> Vec<Option<Failure>> {
-    let report = |request: &Request| if let Request::Report { failure } = request { Some(*failure) } else { None };
+fn reports(world: &World) -> Vec<Option<SiprecFailure>> {
+    let report =
+        |request: &SiprecRequest| if let SiprecRequest::Report { failure } = request { Some(*failure) } else { None };
     world.node.siprec.iter().filter_map(report).collect()
 }
 
 /// Where the streams were last directed.
-fn targets(world: &World) -> [Option<Target>; 2] {
-    let aim = |request: &Request| if let Request::Aim { targets, .. } = request { Some(*targets) } else { None };
+fn targets(world: &World) -> [Option<SiprecTarget>; 2] {
+    let aim =
+        |request: &SiprecRequest| if let SiprecRequest::Aim { targets, .. } = request { Some(*targets) } else { None };
     world.node.siprec.iter().rev().find_map(aim).unwrap_or_default()
 }
 
@@ -176,7 +178,7 @@ fn recorder_that_has_lost_the_session_gets_a_new_one_with_the_same_metadata() {
     world.run_for(SECOND * 45);
     world.act(RECORDER, Agent::hang_up);
     world.run_for(SECOND * 2);
-    assert_eq!(reports(&world), [None, Some(Failure::Rejected(481)), None, Some(Failure::Ended), None]);
+    assert_eq!(reports(&world), [None, Some(SiprecFailure::Rejected(481)), None, Some(SiprecFailure::Ended), None]);
     assert_eq!(offered(&world.agents[RECORDER])[1], before);
     assert_parties_talk(&world);
     finish(world);
@@ -190,10 +192,10 @@ fn failed_recorder_is_retried_without_disturbing_the_call() {
     world.act(0, |caller, now| caller.request(now, "INVITE", "application/sdp", &hold));
     world.run_for(SECOND * 3);
     assert_eq!(world.agents[0].seen.finals, [200, 200]);
-    assert_eq!(reports(&world), [Some(Failure::Timeout), Some(Failure::Rejected(486))]);
+    assert_eq!(reports(&world), [Some(SiprecFailure::Timeout), Some(SiprecFailure::Rejected(486))]);
     world.run_for(SECOND * 600);
     assert!(reports(&world).len() < 50, "the attempts slow down");
-    world.agents[SPARE].script = recorder();
+    world.agents[SPARE_RECORDER].script = recorder();
     world.run_for(SECOND * 40);
     assert_eq!((reports(&world).pop(), ports(&world)), (Some(None), [Some(6000), Some(6002)]));
     assert_parties_talk(&world);
@@ -218,7 +220,7 @@ fn rejected_stream_fails_a_gateway_only_if_recording_is_required() {
     finish(optional);
 
     let spared = calling_with(Script::default(), [partial(), recorder()], true, "");
-    assert_eq!((reports(&spared), ports(&spared)), (vec![Some(Failure::Media), None], [Some(6000), Some(6002)]));
+    assert_eq!((reports(&spared), ports(&spared)), (vec![Some(SiprecFailure::Media), None], [Some(6000), Some(6002)]));
     finish(spared);
 
     let mut failed = calling_with(Script::default(), [partial(), partial()], true, "");
@@ -246,11 +248,11 @@ fn recorder_can_pause_and_move_the_streams_and_bad_offers_are_rejected() {
 
 #[test]
 fn required_srtp_never_falls_back_to_plain_rtp() {
-    const KEYED: &str = "m=audio 6000 RTP/SAVP 8\r\n\
+    const SRTP_STREAMS: &str = "m=audio 6000 RTP/SAVP 8\r\n\
         a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:WVNfX19zZW1jdGwgKCkgewkyMjA7fQp9CnVubGVz\r\nm=audio 0 RTP/SAVP 8\r\n";
-    let gateways = [recorder(), Script { media: Some(KEYED), ..recorder() }];
+    let gateways = [recorder(), Script { media: Some(SRTP_STREAMS), ..recorder() }];
     let world = calling_with(Script::default(), gateways, false, "srtp = \"required\"");
-    assert_eq!(reports(&world), [Some(Failure::Media), None]);
+    assert_eq!(reports(&world), [Some(SiprecFailure::Media), None]);
     assert_eq!(targets(&world).map(|target| Some(target?.is_encrypted)), [Some(true), None]);
     finish(world);
 }
@@ -263,7 +265,7 @@ fn call_that_ends_before_the_recorder_answers_leaves_no_session() {
 
 #[test]
 fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
-    const REQUIRED: usize = 4;
+    const REQUIRED_RECORDER: usize = 4;
     let others = vec![Script::default(), recorder(), Script::refuses(503), recorder()];
     let mut world = World::new(3, Faults::default(), Script::default(), others);
     let tables = TABLES.replace("REQUIRED", "false").replace("OPTIONS", "");
@@ -273,7 +275,7 @@ fn each_recorder_has_its_own_session_and_only_a_required_one_ends_the_call() {
     world.fail_over(SECOND);
     world.run_for(SECOND * 5);
     assert_eq!(reports(&world), [None, None]);
-    for (failing, is_talking) in [(RECORDER, true), (REQUIRED, false)] {
+    for (failing, is_talking) in [(RECORDER, true), (REQUIRED_RECORDER, false)] {
         assert!(offered(&world.agents[failing])[0].contains("192.0.2.101"), "{}", world.trace());
         world.agents[failing].script = Script::refuses(503);
         world.act(failing, Agent::hang_up);

@@ -120,7 +120,7 @@ fn without_ports_a_stream_that_is_added_alone_is_refused_and_the_call_goes_on() 
 }
 
 #[test]
-fn a_fax_outlives_its_node() {
+fn fax_call_survives_a_takeover() {
     let mut world = call(with(AUDIO), with(AUDIO));
     reinvite(&mut world, 1, AUDIO_THEN_FAX, AUDIO_THEN_FAX);
     world.run_for(SECOND * 58);
@@ -156,7 +156,7 @@ fn after_a_refused_fax_a_refresh_repeats_what_was_agreed() {
 }
 
 #[test]
-fn who_answers_a_fax_with_audio_has_refused_it() {
+fn audio_answer_to_a_fax_offer_counts_as_rejection() {
     let mut world = call(with(AUDIO), with(AUDIO));
     reinvite(&mut world, 1, FAX, AUDIO);
     assert_eq!(world.agents[1].seen.finals, [488], "{}", world.trace());
@@ -167,7 +167,7 @@ fn who_answers_a_fax_with_audio_has_refused_it() {
 }
 
 #[test]
-fn an_answer_may_leave_out_what_it_refuses() {
+fn answer_may_omit_rejected_streams() {
     let world = call(with("m=video 4004 RTP/AVP 31\r\nm=audio 4000 RTP/AVP 8\r\n"), with(AUDIO));
     assert_eq!(sent_sdp(&world, 0), medias([("video", 0), ("audio", 20_004)]), "{}", world.trace());
     assert!(last_update(&world, MediaSide::B, 1).sends);
@@ -198,19 +198,20 @@ fn an_answer_repeated_after_an_update_changes_nothing() {
 
 #[test]
 fn an_offer_that_needs_a_dtls_handshake_is_refused() {
-    const SECURE: &str = "m=audio 4000 UDP/TLS/RTP/SAVP 8\r\na=setup:actpass\r\na=fingerprint:sha-256 AB:CD\r\n";
-    let world = call(with(SECURE), with(SECURE));
+    const DTLS_OFFER: &str = "m=audio 4000 UDP/TLS/RTP/SAVP 8\r\na=setup:actpass\r\na=fingerprint:sha-256 AB:CD\r\n";
+    let world = call(with(DTLS_OFFER), with(DTLS_OFFER));
     assert_eq!(world.agents[0].seen.finals, [488], "{}", world.trace());
     assert!(world.agents[1].seen.invite.is_none());
     // Next to another stream, only this one is rejected.
-    const BOTH: &str = "m=audio 4000 UDP/TLS/RTP/SAVP 8\r\na=fingerprint:sha-256 AB:CD\r\nm=audio 4004 RTP/AVP 8\r\n";
-    let world = call(with(BOTH), with("m=audio 0 UDP/TLS/RTP/SAVP 8\r\nm=audio 4000 RTP/AVP 8\r\n"));
+    const DTLS_AND_RTP_OFFER: &str =
+        "m=audio 4000 UDP/TLS/RTP/SAVP 8\r\na=fingerprint:sha-256 AB:CD\r\nm=audio 4004 RTP/AVP 8\r\n";
+    let world = call(with(DTLS_AND_RTP_OFFER), with("m=audio 0 UDP/TLS/RTP/SAVP 8\r\nm=audio 4000 RTP/AVP 8\r\n"));
     assert_eq!(sent_sdp(&world, 1), medias([("audio", 0), ("audio", 20_006)]), "{}", world.trace());
     end(world);
 }
 
 #[test]
-fn digits_may_come_with_the_number_that_their_sender_has_named() {
+fn dtmf_is_accepted_with_either_partys_payload_type() {
     const CALLER: &str = "m=audio 4000 RTP/AVP 8 101\r\na=rtpmap:101 telephone-event/8000\r\n";
     const CALLEE: &str = "m=audio 4000 RTP/AVP 8 96\r\na=rtpmap:96 telephone-event/8000\r\n";
     let world = call(with(CALLER), with(CALLEE));
@@ -242,11 +243,11 @@ fn each_party_gets_an_address_that_it_can_send_to() {
 }
 
 #[test]
-fn more_streams_than_are_carried_are_refused_and_the_call_is_not() {
-    const MANY: &str = "m=audio 4000 RTP/AVP 8\r\nm=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\n\
+fn excess_streams_are_rejected_without_failing_the_call() {
+    const MANY_STREAMS: &str = "m=audio 4000 RTP/AVP 8\r\nm=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\n\
                         m=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\nm=video 4 RTP/AVP 31\r\n\
                         m=video 4 RTP/AVP 31\r\n";
-    let world = call(with(MANY), with(AUDIO));
+    let world = call(with(MANY_STREAMS), with(AUDIO));
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
     assert_eq!(sent_sdp(&world, 1).last(), Some(&("video".to_owned(), 0)));
     end(world);

@@ -1,11 +1,11 @@
 //! Another node goes on with an answered call: both parties are asked in parallel to follow it.
 
-use call::effect::{MediaSide, MediaUpdate, Moved};
+use call::effect::{MediaSide, MediaUpdate, TakeoverResponse};
 use call::record::EndedBy;
 use sip::{Message, Method, Name, Transport};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, transfers, view};
+use testkit::tables::{PARTNER_TABLES, transfers, view};
 use testkit::{Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ fn end(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn both_parties_follow_and_talk_on() {
+fn both_parties_move_to_the_new_node_and_keep_talking() {
     let mut world = usual();
     let before: Vec<_> = [ALICE, BOB].iter().map(|who| world.agents[*who].seen.sdp.clone().expect("told")).collect();
     world.run_for(SECOND * 58);
@@ -89,7 +89,7 @@ fn both_parties_follow_and_talk_on() {
     }
     let moved = &world.node.moved;
     assert_eq!(moved.len(), 2, "{moved:?}");
-    assert!(moved.iter().all(|(_, outcome)| *outcome == Moved::Answered), "{moved:?}");
+    assert!(moved.iter().all(|(_, outcome)| *outcome == TakeoverResponse::Answered), "{moved:?}");
     assert_eq!((world.node.books.acquired, world.node.books.anchored), (2, 1));
     world.run_for(SECOND * 30);
     let world = end(world, ALICE);
@@ -101,19 +101,19 @@ fn both_parties_follow_and_talk_on() {
 }
 
 #[test]
-fn the_state_is_protected_before_anybody_is_asked() {
+fn state_is_checkpointed_before_any_takeover_reinvite() {
     let mut world = usual();
     world.node.done.clear();
     world.fail_over(SECOND);
-    assert_eq!(world.node.done, ["open", "C4", "C4", "INVITE again", "INVITE again"]);
+    assert_eq!(world.node.done, ["open", "SessionChanged", "SessionChanged", "INVITE again", "INVITE again"]);
     world.run_for(SECOND * 2);
     let done = &world.node.done[5..];
-    assert_eq!(done.iter().filter(|what| *what == "C4").count(), 2, "one for each answer: {done:?}");
+    assert_eq!(done.iter().filter(|what| *what == "SessionChanged").count(), 2, "one for each answer: {done:?}");
     end(world, BOB);
 }
 
 #[test]
-fn a_second_node_takes_over_before_anybody_has_answered() {
+fn second_takeover_succeeds_before_any_party_has_responded() {
     let mut world = usual();
     world.fail_over(SECOND);
     let first = world.node.address;
@@ -134,7 +134,7 @@ fn a_second_node_takes_over_before_anybody_has_answered() {
 }
 
 #[test]
-fn a_node_that_took_over_and_died_with_all_that_it_knew_is_passed_over() {
+fn cseq_and_sdp_version_keep_rising_after_an_unreplicated_takeover() {
     let mut world = usual();
     world.node.is_dead = true;
     world.run_for(SECOND);
@@ -151,7 +151,7 @@ fn a_node_that_took_over_and_died_with_all_that_it_knew_is_passed_over() {
 }
 
 #[test]
-fn a_number_that_is_behind_the_one_of_another_node_is_passed_over() {
+fn takeover_reinvite_skips_cseq_numbers_after_a_500() {
     let mut world = usual();
     world.fail_over_to(SECOND, true);
     world.run_for(SECOND);
@@ -169,7 +169,7 @@ fn a_number_that_is_behind_the_one_of_another_node_is_passed_over() {
 }
 
 #[test]
-fn unreplicated_requests_of_the_former_owner_are_numbered_below() {
+fn cseq_continues_above_unreplicated_requests_of_the_former_owner() {
     let bob = Script { broods: Some(SECOND * 60), ..Script::default() };
     let mut world = talking(Script::default(), bob);
     world.act(ALICE, |agent, now| {
@@ -188,7 +188,7 @@ fn unreplicated_requests_of_the_former_owner_are_numbered_below() {
 }
 
 #[test]
-fn who_hung_up_meanwhile_has_ended_the_call_when_it_was_last_heard() {
+fn hangup_during_the_outage_ends_the_call_at_its_last_known_activity() {
     let mut world = usual();
     world.run_for(SECOND * 58);
     world.agents[BOB].forget();
@@ -201,7 +201,7 @@ fn who_hung_up_meanwhile_has_ended_the_call_when_it_was_last_heard() {
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
     assert_eq!((&*row.reason, row.ended_by, row.ended.0), ("ended_while_down", EndedBy::Callee, over));
     assert!(row.duration_ms.abs_diff(59_700) < 500, "{}", row.duration_ms);
-    assert!(world.node.moved.contains(&(world.agents[BOB].address, Moved::Gone)), "{:?}", world.node.moved);
+    assert!(world.node.moved.contains(&(world.agents[BOB].address, TakeoverResponse::Gone)), "{:?}", world.node.moved);
 }
 
 #[test]
@@ -216,11 +216,15 @@ fn a_silent_party_is_gone_and_the_other_one_is_released() {
     assert!(world.agents[ALICE].seen.ended, "{}", world.trace());
     let row = world.node.rows.iter().find(|row| row.is_final).expect("closed");
     assert_eq!((&*row.reason, row.ended_by, row.ended.0), ("ended_while_down", EndedBy::Switch, over));
-    assert!(world.node.moved.contains(&(world.agents[BOB].address, Moved::Silent)), "{:?}", world.node.moved);
+    assert!(
+        world.node.moved.contains(&(world.agents[BOB].address, TakeoverResponse::Silent)),
+        "{:?}",
+        world.node.moved
+    );
 }
 
 #[test]
-fn one_that_only_thinks_about_it_is_not_waited_for_for_ever() {
+fn takeover_reinvite_without_a_final_response_times_out() {
     let bob = Script { broods: Some(Duration::from_millis(50)), ..Script::default() };
     let mut world = talking(Script::default(), bob);
     world.fail_over(SECOND);
@@ -230,9 +234,9 @@ fn one_that_only_thinks_about_it_is_not_waited_for_for_ever() {
 }
 
 #[test]
-fn a_challenge_is_answered_with_what_the_trunk_knows() {
+fn challenged_takeover_reinvite_uses_the_trunk_credentials() {
     let challenge = "Digest realm=\"carrier\", nonce=\"n\", algorithm=MD5, qop=\"auth\"";
-    let tables = PARTNERS.replace(
+    let tables = PARTNER_TABLES.replace(
         "timeout_seconds = 4",
         "register = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }",
     );
@@ -250,7 +254,7 @@ fn a_challenge_is_answered_with_what_the_trunk_knows() {
 }
 
 #[test]
-fn one_that_asks_for_more_gets_it() {
+fn takeover_reinvite_is_retried_after_a_recoverable_rejection() {
     for (code, headers) in [
         (491, &[] as &[(&str, &str)]),
         (503, &[("Retry-After", "3")]),
@@ -267,7 +271,7 @@ fn one_that_asks_for_more_gets_it() {
             let tries = world.agents[who].seen.requests.iter().filter(|method| **method == Method::Invite).count();
             assert_eq!(tries, if who == BOB { 3 } else { 2 }, "{code} {who}\n{}", world.trace());
             assert!(world.agents.iter().all(testkit::Agent::is_talking), "{code} {who}\n{}", world.trace());
-            let busy = world.node.moved.contains(&(world.agents[who].address, Moved::Busy));
+            let busy = world.node.moved.contains(&(world.agents[who].address, TakeoverResponse::Busy));
             assert_eq!(busy, code == 503, "{:?}", world.node.moved);
             if code == 422 {
                 assert_eq!(asked(&world, who).session_expires().map(|expires| expires.seconds), Some(2_400));
@@ -278,7 +282,7 @@ fn one_that_asks_for_more_gets_it() {
 }
 
 #[test]
-fn one_that_never_has_time_is_not_asked_for_ever() {
+fn takeover_reinvite_retries_are_bounded() {
     let mut world = usual();
     world.agents[BOB].script.moves = vec![(503, &[]); 50];
     world.fail_over(SECOND);
@@ -290,7 +294,7 @@ fn one_that_never_has_time_is_not_asked_for_ever() {
 }
 
 #[test]
-fn a_hold_stays_a_hold() {
+fn hold_survives_a_takeover() {
     let mut world = usual();
     world.act(ALICE, |agent, now| {
         let body = agent.describe("sendonly");
@@ -309,7 +313,7 @@ fn a_hold_stays_a_hold() {
 
 #[test]
 fn media_that_bypasses_us_goes_on_as_it_is() {
-    let tables = PARTNERS.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
+    let tables = PARTNER_TABLES.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
     let mut world = talking_by(Some(&tables), Script::default(), Script::default());
     world.node.media_updates.clear();
     world.fail_over(SECOND);
@@ -324,7 +328,7 @@ fn media_that_bypasses_us_goes_on_as_it_is() {
 
 #[test]
 fn a_direct_media_move_is_signalled_to_the_other_party() {
-    let tables = PARTNERS.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
+    let tables = PARTNER_TABLES.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n");
     let mut world = talking_by(Some(&tables), Script::default(), Script::default());
     world.agents[BOB].script.port = 4_100;
     world.fail_over(SECOND);
@@ -334,7 +338,7 @@ fn a_direct_media_move_is_signalled_to_the_other_party() {
 }
 
 #[test]
-fn only_what_was_agreed_is_offered_and_more_to_one_that_refuses_that() {
+fn takeover_offers_the_agreed_codecs_first_and_more_after_a_rejection() {
     let mut world = talking(Script::default(), Script { formats: "0 101", ..Script::default() });
     world.agents[ALICE].script.moves = vec![(488, &[])];
     world.agents[BOB].script.moves = vec![(488, &[])];
@@ -403,7 +407,7 @@ fn a_session_timer_that_expired_without_an_owner_restarts() {
 }
 
 #[test]
-fn the_longest_call_is_as_long_as_on_one_node() {
+fn takeover_keeps_the_maximum_call_duration() {
     let mut world = usual();
     // Far from the last refresh, and so from the last checkpoint.
     world.run_for(SECOND * 7_600);
@@ -427,7 +431,7 @@ fn without_ports_the_call_ends() {
 }
 
 #[test]
-fn what_the_parties_want_meanwhile_is_heard() {
+fn in_dialog_requests_are_handled_during_a_takeover() {
     let mut world = talking(Script::default(), Script { broods: Some(SECOND * 4), ..Script::default() });
     world.fail_over(SECOND);
     world.run_for(Duration::from_millis(500));
@@ -530,7 +534,7 @@ fn talking_over(transport: Transport, party: &str) -> World {
 
 fn talking_to(party: &str, set: impl FnOnce(&mut World)) -> World {
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default()]);
-    world.node.view = view(&format!("{PARTNERS}\n{party}"));
+    world.node.view = view(&format!("{PARTNER_TABLES}\n{party}"));
     world.node.policy.contacts = vec![world.agents[BOB].address];
     set(&mut world);
     world.call("442071230000");
@@ -538,7 +542,7 @@ fn talking_to(party: &str, set: impl FnOnce(&mut World)) -> World {
 }
 
 #[test]
-fn a_phone_follows_from_where_it_has_registered_again() {
+fn takeover_reaches_a_phone_at_its_new_registration() {
     for over in [Transport::Tls, Transport::Tcp] {
         let mut world = talking_over(over, PHONE);
         let (before, after) = (world.agents[BOB].address, "192.0.2.77:41000".parse().expect("an address"));
@@ -552,7 +556,10 @@ fn a_phone_follows_from_where_it_has_registered_again() {
         world.run_for(SECOND * 2);
         assert!(text(&asked(&world, BOB)).contains(SUCCESSOR), "{}", world.trace());
         let moved = &world.node.moved;
-        assert!(moved.len() == 2 && moved.iter().all(|(_, sent)| *sent == Moved::Answered), "{over:?}: {moved:?}");
+        assert!(
+            moved.len() == 2 && moved.iter().all(|(_, sent)| *sent == TakeoverResponse::Answered),
+            "{over:?}: {moved:?}"
+        );
         end(world, ALICE);
     }
 }
@@ -591,7 +598,7 @@ fn a_phone_that_stays_away_is_waited_for_90_seconds() {
 }
 
 #[test]
-fn a_connection_that_a_third_node_holds_is_gone_on_with_and_else_gone_round() {
+fn connection_on_a_third_node_is_reused_unless_that_node_is_down() {
     for is_down in [false, true] {
         let mut world = talking_to_line();
         world.run_for(SECOND * 2);
@@ -608,7 +615,7 @@ fn a_connection_that_a_third_node_holds_is_gone_on_with_and_else_gone_round() {
 }
 
 #[test]
-fn where_a_line_is_now_is_asked_again_while_it_rings() {
+fn ringing_user_is_located_again_after_a_takeover() {
     let mut world = talking_to_line();
     world.run_for(Duration::from_millis(200));
     world.node.policy.edge = 0;

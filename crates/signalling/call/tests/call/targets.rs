@@ -1,10 +1,10 @@
 //! Places and ways: several gateways of a trunk, carriers that ask for credentials, bypassed media, codec policies, numbers
 //! with a fallback.
 
-use call::effect::{MediaSide, Outcome};
+use call::effect::{GatewayOutcome, MediaSide};
 use sip::Name;
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -20,7 +20,7 @@ fn run(toml: &str, callees: Vec<Script>) -> World {
 
 fn two_gateways() -> String {
     let one = "{ address = \"192.0.2.2:5060\" }";
-    PARTNERS.replacen(one, &format!("{one}, {{ address = \"192.0.2.3:5060\", priority = 2 }}"), 1)
+    PARTNER_TABLES.replacen(one, &format!("{one}, {{ address = \"192.0.2.3:5060\", priority = 2 }}"), 1)
 }
 
 #[test]
@@ -30,7 +30,7 @@ fn the_next_gateway_of_a_trunk_is_tried_in_the_same_attempt() {
         assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
         let rows: Vec<_> = world.node.rows.iter().map(|row| (row.attempt, row.sip_code, &*row.egress_trunk)).collect();
         assert_eq!(rows, [(1, 200, "egress")]);
-        assert_eq!(world.node.outcomes.last(), Some(&("egress".to_owned(), Outcome::Alive)));
+        assert_eq!(world.node.outcomes.last(), Some(&("egress".to_owned(), GatewayOutcome::Alive)));
     }
 }
 
@@ -44,8 +44,8 @@ fn a_late_answer_of_a_gateway_that_was_given_up_is_ended() {
 }
 
 #[test]
-fn a_carrier_that_asks_gets_our_credentials() {
-    let toml = PARTNERS.replacen(
+fn challenging_carrier_gets_our_credentials() {
+    let toml = PARTNER_TABLES.replacen(
         "timeout_seconds = 4",
         "timeout_seconds = 4\nregister = { registrar = \"192.0.2.2\", username = \"us\", password = \"pw\" }",
         1,
@@ -62,14 +62,14 @@ fn a_carrier_that_asks_gets_our_credentials() {
     assert_eq!(invite.cseq().map(|cseq| cseq.number), Some(2));
     assert_eq!(world.node.rows.len(), 1);
     // Without credentials the caller is not bothered with a question that it cannot answer.
-    let world = run(PARTNERS, vec![Script { asks: true, ..Script::default() }, Script::refuses(486)]);
+    let world = run(PARTNER_TABLES, vec![Script { asks: true, ..Script::default() }, Script::refuses(486)]);
     assert_eq!(world.agents[0].seen.finals, [486], "{}", world.trace());
 }
 
 #[test]
 fn bypassed_media_goes_from_end_to_end() {
     let world = run(
-        &PARTNERS.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n"),
+        &PARTNER_TABLES.replace("account = \"acme\"\n", "account = \"acme\"\nmedia = \"bypass\"\n"),
         vec![Script::default()],
     );
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
@@ -83,7 +83,7 @@ fn bypassed_media_goes_from_end_to_end() {
 #[test]
 fn the_codecs_of_both_trunks_are_offered_and_none_in_common_is_488() {
     let with = |codecs: &str| {
-        PARTNERS.replacen(
+        PARTNER_TABLES.replacen(
             "account = \"acme\"\n[trunk.egress]",
             &format!("account = \"acme\"\ncodecs = {codecs}\n[trunk.egress]"),
             2,
@@ -97,9 +97,9 @@ fn the_codecs_of_both_trunks_are_offered_and_none_in_common_is_488() {
 }
 
 #[test]
-fn a_served_number_falls_back_when_it_is_not_there() {
+fn did_uses_its_fallback_when_its_destination_is_unreachable() {
     let toml = format!(
-        "{PARTNERS}\n[[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"trunk:egress\"\n\
+        "{PARTNER_TABLES}\n[[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"trunk:egress\"\n\
          on_failure = \"trunk:second\"\nring_seconds = 5\n"
     );
     let ringing = Script { answers: Vec::new(), ..Script::default() };
@@ -110,7 +110,7 @@ fn a_served_number_falls_back_when_it_is_not_there() {
 }
 
 #[test]
-fn a_call_without_any_description_is_carried_all_the_same() {
+fn call_without_any_sdp_is_connected() {
     let mut world = World::new(
         7,
         Faults::default(),
@@ -127,7 +127,7 @@ fn a_call_without_any_description_is_carried_all_the_same() {
 /// A call to a number that leads to a line.
 fn to_line(contacts: &[&str], caller: Script, callees: Vec<Script>) -> World {
     let toml = format!(
-        "{PARTNERS}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\n\
+        "{PARTNER_TABLES}\n[[user]]\nname = \"alice\"\naccount = \"acme\"\npassword = \"x\"\n\
          [[number]]\nnumber = \"+442071230000\"\naccount = \"acme\"\nto = \"user:alice\"\n"
     );
     let mut world = World::new(8, Faults::default(), caller, callees);
@@ -166,7 +166,7 @@ fn the_next_contact_of_a_line_is_tried_unless_the_person_refused() {
 }
 
 #[test]
-fn a_line_that_is_not_registered_is_480() {
+fn unregistered_user_gives_480() {
     let world = to_line(&[], Script::default(), Vec::new());
     assert_eq!(world.agents[0].seen.finals, [480], "{}", world.trace());
     assert_eq!(world.node.rows[0].q850, 20);

@@ -1,10 +1,10 @@
 //! Text messages to PBXs, carriers and offline phones.
 
-use call::inquiry::{Inquiry, Reply};
+use call::inquiry::{Inquiry, InquiryReply};
 use messaging::{Change, Outcome};
 use sip::Method;
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const MOBILE: &str = "447700900000";
@@ -14,7 +14,7 @@ const DONE: Option<Outcome> = Some(Outcome::Done);
 
 /// Tables in which both carriers take texts, with more keys for the account and for the DID.
 fn tables(account: &str, did: &str) -> String {
-    let partners = PARTNERS.replace("\"EUR\"", &format!("'EUR'\n{account}"));
+    let partners = PARTNER_TABLES.replace("\"EUR\"", &format!("'EUR'\n{account}"));
     let partners = partners.replace("[trunk.egress]", "messages = true\n[trunk.egress]");
     format!(
         "{partners}[[user]]\nname = 'alice'\naccount = 'acme'\npassword = 'x'\n\
@@ -26,7 +26,7 @@ fn tables(account: &str, did: &str) -> String {
 fn send(tables: &str, to: &str, first: Script, outcome: Option<Outcome>) -> (u16, [bool; 2], String) {
     let mut world = World::new(8, Faults::default(), Script::default(), vec![first, Script::default()]);
     (world.node.view, world.node.policy.contacts) = (view(tables), Vec::new());
-    world.node.policy.replies = [outcome.map(|outcome| Reply::Messaging(Some(outcome)))].into();
+    world.node.policy.replies = [outcome.map(|outcome| InquiryReply::Messaging(Some(outcome)))].into();
     world.act(0, |agent, now| agent.page(now, to, &"x".repeat(161)));
     world.run_for(Duration::from_secs(90));
     assert!(world.node.calls.is_empty() && world.node.rows.is_empty() && world.node.books.is_balanced());

@@ -71,7 +71,7 @@ fn end(mut world: World, who: usize) -> World {
 }
 
 #[test]
-fn who_is_called_transfers_the_caller() {
+fn callee_transfers_the_caller() {
     let mut world = talking(usual());
     refer(&mut world, BOB, TO_CAROL);
     assert_eq!(world.agents[BOB].seen.replies, [(Method::Refer, 202)], "{}", world.trace());
@@ -125,7 +125,7 @@ fn a_caller_transfers_its_callee_and_pays_for_both() {
 }
 
 #[test]
-fn what_passes_after_a_transfer_passes_between_the_two_that_are_left() {
+fn requests_after_a_transfer_pass_between_the_remaining_parties() {
     let mut world = talking(usual());
     refer(&mut world, BOB, TO_CAROL);
     world.run_for(SECOND * 3);
@@ -144,7 +144,7 @@ fn what_passes_after_a_transfer_passes_between_the_two_that_are_left() {
 }
 
 #[test]
-fn who_was_put_on_hold_to_be_transferred_is_taken_back() {
+fn held_transferee_is_resumed_after_the_transfer() {
     let mut world = talking(usual());
     world.act(BOB, |agent, now| {
         let body = agent.describe("sendonly");
@@ -215,7 +215,7 @@ fn a_full_trunk_and_silence_fail_a_transfer_too() {
 }
 
 #[test]
-fn who_hangs_up_after_the_202_is_transferred_all_the_same() {
+fn transfer_completes_if_the_transferor_hangs_up_after_the_202() {
     for (who, stays) in [(ALICE, BOB), (BOB, ALICE)] {
         let mut world = talking(usual());
         refer(&mut world, who, TO_CAROL);
@@ -232,7 +232,7 @@ fn who_hangs_up_after_the_202_is_transferred_all_the_same() {
 }
 
 #[test]
-fn who_hangs_up_after_the_202_takes_the_other_with_it_when_the_transfer_fails() {
+fn failed_transfer_ends_the_call_if_the_transferor_hung_up_after_the_202() {
     for (who, stays, by) in [(ALICE, BOB, EndedBy::Caller), (BOB, ALICE, EndedBy::Callee)] {
         let mut world = talking(with_carol(Script::refuses(486)));
         refer(&mut world, who, TO_CAROL);
@@ -248,7 +248,7 @@ fn who_hangs_up_after_the_202_takes_the_other_with_it_when_the_transfer_fails() 
 }
 
 #[test]
-fn when_the_other_party_hangs_up_the_new_leg_is_taken_back() {
+fn transferee_hangup_cancels_the_new_leg() {
     let slow = Script { answers: Vec::new(), ..Script::default() };
     let mut world = talking(with_carol(slow));
     refer(&mut world, BOB, TO_CAROL);
@@ -262,7 +262,7 @@ fn when_the_other_party_hangs_up_the_new_leg_is_taken_back() {
 }
 
 #[test]
-fn declined_notifications_are_not_sent() {
+fn no_notify_is_sent_if_the_subscription_is_declined() {
     let mut world = talking(usual());
     let code = answer_to(&mut world, BOB, |builder| {
         builder.add(Name::ReferTo, TO_CAROL);
@@ -279,7 +279,7 @@ fn declined_notifications_are_not_sent() {
 }
 
 #[test]
-fn what_cannot_be_followed_is_refused_per_the_rfcs() {
+fn unusable_refer_is_rejected_per_the_rfcs() {
     let mut world = talking(usual());
     let to = |target: &'static str| move |builder: &mut Builder| builder.add(Name::ReferTo, target);
     assert_eq!(answer_to(&mut world, BOB, |_| {}), 400, "no Refer-To");
@@ -321,7 +321,7 @@ fn an_answer_that_forms_no_session_is_ended_and_the_call_goes_on() {
 }
 
 #[test]
-fn a_reinvite_that_meets_491_comes_again() {
+fn reinvite_is_retried_after_491() {
     let mut world = talking(usual());
     world.agents[ALICE].script.busy = 2;
     refer(&mut world, BOB, TO_CAROL);
@@ -333,7 +333,7 @@ fn a_reinvite_that_meets_491_comes_again() {
 }
 
 #[test]
-fn who_came_by_a_transfer_may_transfer_in_turn() {
+fn transfer_target_can_transfer_again() {
     let mut world = talking(usual());
     refer(&mut world, ALICE, TO_CAROL);
     world.run_for(SECOND * 3);
@@ -349,7 +349,7 @@ fn who_came_by_a_transfer_may_transfer_in_turn() {
 }
 
 #[test]
-fn what_was_under_way_with_one_who_has_left_does_not_touch_the_next() {
+fn pending_requests_of_the_transferor_do_not_affect_the_new_party() {
     let mut world = World::new(5, Faults::default(), Script::default(), usual()[1..].to_vec());
     world.node.view = transfers_with("session_expires = 90");
     world.call("442071230000");
@@ -382,7 +382,7 @@ fn media_that_bypasses_goes_to_the_new_party_at_once() {
 }
 
 #[test]
-fn where_media_bypasses_the_new_party_hears_that_the_other_has_moved() {
+fn with_bypass_the_new_party_gets_the_transferees_changed_address() {
     let mut world = World::new(5, Faults::default(), Script::default(), usual()[1..].to_vec());
     world.node.view = transfers_with("media = \"bypass\"");
     world.call("442071230000");
@@ -398,7 +398,7 @@ fn where_media_bypasses_the_new_party_hears_that_the_other_has_moved() {
 }
 
 #[test]
-fn ports_are_taken_for_a_party_whose_media_must_pass_and_given_back_if_it_does_not_come() {
+fn relay_ports_are_allocated_for_a_target_and_released_if_the_transfer_fails() {
     for answers in [true, false] {
         let carol = if answers { Script::default() } else { Script::refuses(486) };
         let mut world = World::new(5, Faults::default(), Script::default(), with_carol(carol)[1..].to_vec());
@@ -429,7 +429,7 @@ fn a_refer_before_the_answer_is_refused() {
 }
 
 #[test]
-fn who_hides_its_number_hides_it_from_the_next_party_too() {
+fn withheld_number_stays_hidden_from_the_transfer_target() {
     let alice = Script { headers: vec![("Privacy", "id".to_owned())], ..Script::default() };
     let mut world = talking([alice, Script::default(), Script::default(), Script::default()]);
     refer(&mut world, BOB, TO_CAROL);

@@ -4,7 +4,7 @@
 use sip::{Message, Method, Name, Transport};
 use std::time::Duration;
 use testkit::agent::Ring;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Agent, Faults, Script, World};
 
 pub(crate) const SECOND: Duration = Duration::from_secs(1);
@@ -17,7 +17,7 @@ pub(crate) fn world(ingress: &str, egress: &str, faults: Faults, seed: u64, call
         tables.replace(&format!("name = \"{name}\""), &format!("name = \"{name}\"\n{keys}"))
     };
     let mut world = World::new(seed, faults, caller, vec![callee, Script::default()]);
-    world.node.view = view(&with(&with(PARTNERS, "ingress", ingress), "egress", egress));
+    world.node.view = view(&with(&with(PARTNER_TABLES, "ingress", ingress), "egress", egress));
     world
 }
 
@@ -114,7 +114,7 @@ fn suppressed_early_media_becomes_ringing() {
     let headers = vec![("P-Early-Media", "sendrecv".to_owned())];
     let callee = Script { quiet_answer: true, headers, ..early(false) };
     let mut world = World::new(1, Faults::default(), with_100rel("Supported"), vec![callee]);
-    world.node.view = view(&PARTNERS.replace("timeout_seconds = 4", "early_media = \"suppress\""));
+    world.node.view = view(&PARTNER_TABLES.replace("timeout_seconds = 4", "early_media = \"suppress\""));
     let mut world = dial(world, Duration::from_millis(250));
     let seen = &world.agents[CALLER].seen;
     assert!(seen.provisionals.ends_with(&[180]) && seen.sdp.is_none(), "{}", world.trace());
@@ -192,10 +192,10 @@ fn tenants_share_a_certificate_and_are_distinguished_by_host() {
         (other.clone(), None),
     ] {
         let mut world = World::new(1, Faults::default(), Script::default(), vec![Script::default()]);
-        world.node.view = view(&(PARTNERS.replace("192.0.2.1/32", "192.0.2.9") + &trunks));
+        world.node.view = view(&(PARTNER_TABLES.replace("192.0.2.1/32", "192.0.2.9") + &trunks));
         world.node.proven = Some([Box::from("hub.example")].into());
         let (bound, advertised) = (world.node.address, "sbc.example:5060".into());
-        world.node.locals.sip = vec![call::Local { transport: Transport::Udp, bound, advertised }];
+        world.node.locals.sip = vec![call::LocalListener { transport: Transport::Udp, bound, advertised }];
         let world = dial(world, Duration::from_millis(450));
         let trunk = world.node.opened.first().map(|row| &*row.ingress_trunk);
         let contact = world.agents[CALLER].seen.answer.as_ref().and_then(|answer| answer.get(Name::Contact));

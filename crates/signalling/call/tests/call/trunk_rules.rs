@@ -1,17 +1,20 @@
 //! Header, number and response rules of trunks, in whole calls.
 
-use call::record::Row;
+use call::record::CdrRow;
 use sip::{Message, Name};
 use std::time::Duration;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Agent, Faults, Script, World};
 
 const SECOND: Duration = Duration::from_secs(1);
 
 /// The test tables with these rules on the trunks `ingress` and `egress`.
 fn tables(ingress: &str, egress: &str) -> String {
-    let tables =
-        PARTNERS.replacen("caller_policy = \"pass\"", &format!("caller_policy = \"pass\"\nrules = [{ingress}]"), 1);
+    let tables = PARTNER_TABLES.replacen(
+        "caller_policy = \"pass\"",
+        &format!("caller_policy = \"pass\"\nrules = [{ingress}]"),
+        1,
+    );
     tables.replacen("tech_prefix = \"99\"", &format!("rules = [{egress}]"), 1)
 }
 
@@ -31,7 +34,7 @@ fn invite(world: &World) -> &Message {
     world.agents[1].seen.invite.as_ref().unwrap_or_else(|| panic!("no INVITE\n{}", world.trace()))
 }
 
-fn rows(mut world: World) -> Vec<Row> {
+fn rows(mut world: World) -> Vec<CdrRow> {
     if world.agents[0].is_talking() {
         world.act(0, Agent::hang_up);
     }
@@ -98,7 +101,7 @@ fn a_mapped_response_decides_the_failover_but_not_the_health_of_the_gateway() {
     let refusing = Script { headers: vec![("Reason", "Q.850;cause=21".into())], ..Script::refuses(403) };
     let world = call(&tables("", egress), "442071230000", Script::default(), vec![refusing, Script::default()]);
     assert_eq!(world.agents[0].seen.finals, [200], "{}", world.trace());
-    assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::Outcome::Alive));
+    assert!(world.node.outcomes.iter().all(|(_, outcome)| *outcome == call::effect::GatewayOutcome::Alive));
     assert_eq!(rows(world).iter().map(|row| row.sip_code).collect::<Vec<_>>(), [503, 200]);
 }
 
@@ -121,7 +124,7 @@ fn recorded_headers_stay_with_their_attempt_across_a_takeover() {
     let mut world = call(&tables, "442071230000", sending(&[("x-order", "a")]), vec![busy, sending(&[("X-Ref", "c")])]);
     world.fail_over(SECOND);
     world.run_for(SECOND * 5);
-    let recorded = |row: &Row| row.extension.headers.iter().map(|it| format!("{}={}", it.name, it.value)).collect();
+    let recorded = |row: &CdrRow| row.extension.headers.iter().map(|it| format!("{}={}", it.name, it.value)).collect();
     let rows: Vec<Vec<String>> = rows(world).iter().map(recorded).collect();
     assert_eq!(rows, [vec!["x-order=a", "x-ref=b"], vec!["x-order=a"]]);
 }

@@ -1,6 +1,6 @@
 //! Until its parties confirm a takeover, a call is billed only up to when it was last known to be up.
 
-use call::record::{ENDED_ELSEWHERE, Record};
+use call::record::{CdrOperation, ENDED_ELSEWHERE};
 use call::{Call, Checkpoint, Context, Effect, Input};
 use std::time::Duration;
 use testkit::{Faults, Script, World};
@@ -77,7 +77,7 @@ fn checkpoint_of_a_queued_takeover_keeps_the_time_of_the_first_failure() {
     let cx = Context { view: &node.view, settings: &node.settings, locals: &node.locals };
     let mut call = Call::restore(&bytes, SECOND * 9, &cx, now.after(SECOND * 9)).expect("readable");
     call.take_over(&cx, now.after(SECOND * 9), SECOND);
-    let end = |effect| if let Effect::Record(Record::Revise(row)) = effect { Some(row.ended.0) } else { None };
+    let end = |effect| if let Effect::Record(CdrOperation::Revise(row)) = effect { Some(row.ended.0) } else { None };
     assert_eq!(std::iter::from_fn(|| call.poll_effect()).find_map(end), Some(now.wall.0 + 2_000));
 }
 

@@ -2,7 +2,7 @@
 
 use crate::browsers::{SECOND, end, sent_sdp};
 use sip::Name;
-use testkit::tables::{PARTNERS, view};
+use testkit::tables::{PARTNER_TABLES, view};
 use testkit::{Faults, Script, World};
 
 const CARRIER: usize = 1;
@@ -16,7 +16,7 @@ fn office(keys: [&str; 2], phone: Script) -> World {
     let user = |name| format!("[[user]]\nname = '{name}'\naccount = 'acme'\npassword = 'x'\nplan = 'retail'");
     let mut world = World::new(5, Faults::default(), Script::default(), vec![Script::default(); 4]);
     world.agents[ANN].script = phone;
-    let partners = PARTNERS.replace("account = \"acme\"\n[trunk.egress]", "[trunk.egress]");
+    let partners = PARTNER_TABLES.replace("account = \"acme\"\n[trunk.egress]", "[trunk.egress]");
     world.node.view =
         view(&[partners.as_str(), &user("ann"), "extension = '101'", keys[0], &user("ben"), keys[1]].join("\n"));
     world.node.policy.contacts = world.agents[ANN..].iter().map(|phone| phone.address).collect();

@@ -1,7 +1,7 @@
 //! Mailboxes: the ways to them, who may listen, and what survives a takeover. The tests reply in place of the node.
 
 use call::Input;
-use call::effect::voicemail::{Action, Pin, Reply};
+use call::effect::voicemail::{Pin, VoicemailAction, VoicemailReply};
 use call::effect::{EngineRequest, MediaSide};
 use primitives::clock::Wall;
 use prompts::Sound;
@@ -46,19 +46,19 @@ fn phone(user: &'static str) -> Script {
     Script { user, password: Some((user, "p")), ..Script::default() }
 }
 
-fn opened(is_full: bool) -> Reply {
-    Reply::Opened { since: 3, deletions: 0, new_messages: 2, is_full, greeting: None }
+fn opened(is_full: bool) -> VoicemailReply {
+    VoicemailReply::Opened { since: 3, deletions: 0, new_messages: 2, is_full, greeting: None }
 }
 
 #[track_caller]
-fn asked(world: &World) -> Action {
+fn asked(world: &World) -> VoicemailAction {
     let Some(request) = world.node.voicemail.last() else { panic!("no request\n{}", world.trace()) };
     request.action.clone()
 }
 
 /// Replies to the last request, which must be `action`.
 #[track_caller]
-fn reply(world: &mut World, action: Action, reply: Reply) {
+fn reply(world: &mut World, action: VoicemailAction, reply: VoicemailReply) {
     assert_eq!(asked(world), action);
     let request = world.node.voicemail.pop().expect("a request");
     world.node.input(world.now, &mut world.net, 0, Input::Voicemail(Box::new((request, reply))));
@@ -101,7 +101,7 @@ fn assert_ends(world: &mut World) {
 }
 
 #[test]
-fn every_way_leads_to_one_recording_that_continues_after_a_takeover() {
+fn every_route_to_a_mailbox_makes_one_recording_that_survives_a_takeover() {
     let failed_forward = "to = 'user:alice'\non_unreachable = 'number:+447700900123'";
     for did in
         [TO_MAILBOX, "to = 'group:all'", "to = 'menu:main'", "to = 'trunk:pbx'", "to = 'user:alice'", failed_forward]
@@ -113,17 +113,17 @@ fn every_way_leads_to_one_recording_that_continues_after_a_takeover() {
             world.run_for(SECOND * 2);
         }
         take_over(&mut world);
-        reply(&mut world, Action::Open, opened(false));
+        reply(&mut world, VoicemailAction::Open, opened(false));
         assert_says(&world, "leave-message");
         world.run_for(SECOND * 10);
-        let Action::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
+        let VoicemailAction::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
         world.run_for(SECOND * 2);
         assert_says(&world, "pause");
         take_over(&mut world);
-        assert_eq!((asked(&world), take.is_greeting), (Action::Record(take.clone()), false));
+        assert_eq!((asked(&world), take.is_greeting), (VoicemailAction::Record(take.clone()), false));
         world.act(0, Agent::hang_up);
         world.run_for(SECOND * 300);
-        assert_eq!((asked(&world), world.node.voicemail.len()), (Action::Save(take.id), 2));
+        assert_eq!((asked(&world), world.node.voicemail.len()), (VoicemailAction::Save(take.id), 2));
         world.assert_settled();
     }
 }
@@ -133,12 +133,12 @@ fn message_has_the_caller_id_unless_it_is_withheld() {
     for (privacy, shown) in [("none", "+447700900555"), ("id", "")] {
         let caller = Script { user: "+447700900555", headers: vec![("Privacy", privacy.into())], ..Script::default() };
         let mut world = dial(TO_MAILBOX, caller, DID);
-        reply(&mut world, Action::Open, opened(false));
+        reply(&mut world, VoicemailAction::Open, opened(false));
         press(&mut world, "#");
-        let Action::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
+        let VoicemailAction::Record(take) = asked(&world) else { panic!("{}", world.trace()) };
         assert_eq!(take.caller, shown);
         press(&mut world, "#");
-        reply(&mut world, Action::Save(take.id), Reply::Done);
+        reply(&mut world, VoicemailAction::Save(take.id), VoicemailReply::Done);
         assert_says(&world, "saved");
         assert_ends(&mut world);
     }
@@ -153,7 +153,7 @@ fn only_the_users_own_phone_needs_no_pin() {
         (forged, DID, "leave-message"),
     ] {
         let mut world = dial(TO_MAILBOX, caller, number);
-        reply(&mut world, Action::Open, opened(false));
+        reply(&mut world, VoicemailAction::Open, opened(false));
         assert_says(&world, words);
     }
     for (caller, number) in [(phone("bob"), "*97"), (Script::default(), "*98201")] {
@@ -165,11 +165,11 @@ fn only_the_users_own_phone_needs_no_pin() {
 fn party_that_replaces_the_owner_gets_only_the_greeting() {
     // The switch itself performs the transfers of a recorded call.
     let mut world = dial("to = 'trunk:pbx'", phone("carol"), "*97");
-    reply(&mut world, Action::Open, opened(false));
+    reply(&mut world, VoicemailAction::Open, opened(false));
     assert_says(&world, "you-have");
     world.act(0, |agent, now| agent.refer(now, &format!("<sip:{DID}@192.0.2.100>")));
     world.run_for(SECOND * 5);
-    reply(&mut world, Action::Open, opened(false));
+    reply(&mut world, VoicemailAction::Open, opened(false));
     assert_says(&world, "leave-message");
 }
 
@@ -178,7 +178,7 @@ fn attended_transfer_in_either_call_closes_the_open_mailbox() {
     let (to_mailbox, to_pbx) = (0, 3);
     for (referring, replaced) in [(to_mailbox, to_pbx), (to_pbx, to_mailbox)] {
         let mut world = dial("to = 'trunk:pbx'", phone("alice"), "*97");
-        reply(&mut world, Action::Open, opened(false));
+        reply(&mut world, VoicemailAction::Open, opened(false));
         assert_says(&world, "you-have");
         world.agents.push(Agent::new(([192, 0, 2, 4], 5060).into(), world.node.address, phone("alice")));
         world.act(to_pbx, |agent, now| agent.call(now, DID));
@@ -187,10 +187,10 @@ fn attended_transfer_in_either_call_closes_the_open_mailbox() {
         world.act(referring, |agent, now| agent.refer(now, &target));
         world.run_for(SECOND * 2);
         assert!(world.agents[1].is_talking() && !world.agents[replaced].is_talking(), "{}", world.trace());
-        reply(&mut world, Action::Open, opened(false));
+        reply(&mut world, VoicemailAction::Open, opened(false));
         assert_says(&world, "leave-message");
         press(&mut world, "*2718#");
-        assert_eq!(asked(&world), Action::Verify(Pin("2718".into())));
+        assert_eq!(asked(&world), VoicemailAction::Verify(Pin("2718".into())));
     }
 }
 
@@ -203,14 +203,14 @@ fn mailbox_takes_a_channel_of_its_account() {
 #[test]
 fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
     let mut world = dial(TO_MAILBOX, Script::default(), DID);
-    reply(&mut world, Action::Open, opened(true));
+    reply(&mut world, VoicemailAction::Open, opened(true));
     assert_says(&world, "mailbox-full");
     press(&mut world, "*");
     for _ in 0..3 {
         press(&mut world, "27");
         take_over(&mut world);
         press(&mut world, "18#");
-        reply(&mut world, Action::Verify(Pin("2718".into())), Reply::Nothing);
+        reply(&mut world, VoicemailAction::Verify(Pin("2718".into())), VoicemailReply::Nothing);
         assert_says(&world, "wrong-pin");
     }
     press(&mut world, "1");
@@ -222,28 +222,28 @@ fn full_mailbox_records_nothing_and_three_wrong_pins_end_the_call() {
 fn owner_types_ahead_hears_a_message_across_a_takeover_and_deletes_it() {
     let mut world = dial(TO_MAILBOX, Script::default(), DID);
     let (sound, id) = (Sound::from_ulaw(vec![7; 40_000]), || "m".to_owned());
-    let find = |at, id| Action::Find { is_heard: false, after: (Wall(at), id) };
+    let find = |at, id| VoicemailAction::Find { is_heard: false, after: (Wall(at), id) };
     press(&mut world, "*2718#1");
-    reply(&mut world, Action::Open, opened(false));
-    reply(&mut world, Action::Verify(Pin("2718".into())), Reply::Done);
-    reply(&mut world, Action::Open, opened(false));
-    reply(&mut world, find(0, String::new()), Reply::Found(Wall(5), id(), "+4420".into()));
-    reply(&mut world, Action::Load(id()), Reply::Audio(sound.clone()));
+    reply(&mut world, VoicemailAction::Open, opened(false));
+    reply(&mut world, VoicemailAction::Verify(Pin("2718".into())), VoicemailReply::Done);
+    reply(&mut world, VoicemailAction::Open, opened(false));
+    reply(&mut world, find(0, String::new()), VoicemailReply::Found(Wall(5), id(), "+4420".into()));
+    reply(&mut world, VoicemailAction::Load(id()), VoicemailReply::Audio(sound.clone()));
     take_over(&mut world);
-    reply(&mut world, Action::Load(id()), Reply::Audio(sound.clone()));
+    reply(&mut world, VoicemailAction::Load(id()), VoicemailReply::Audio(sound.clone()));
     assert_eq!((played(&world), world.node.voicemail.len()), (sound, 0));
     world.run_for(SECOND * 6);
-    reply(&mut world, Action::Mark(id()), Reply::Done);
+    reply(&mut world, VoicemailAction::Mark(id()), VoicemailReply::Done);
     assert_says(&world, "message-menu");
     press(&mut world, "5");
     assert_says(&world, "4 4 2 0");
     press(&mut world, "7");
-    reply(&mut world, Action::Delete(id()), Reply::Done);
+    reply(&mut world, VoicemailAction::Delete(id()), VoicemailReply::Done);
     assert_says(&world, "deleted");
     world.run_for(SECOND * 4);
-    reply(&mut world, find(5, id()), Reply::Nothing);
+    reply(&mut world, find(5, id()), VoicemailReply::Nothing);
     assert_says(&world, "no-more");
     world.run_for(SECOND * 4);
-    reply(&mut world, Action::Open, opened(false));
+    reply(&mut world, VoicemailAction::Open, opened(false));
     assert_ends(&mut world);
 }

@@ -121,8 +121,9 @@ fn gateway_that_sends_trying_is_alive() {
     let mut world = market(TABLES, trying());
     world.node.effects = Some(Vec::new());
     dial(&mut world, ACME, SECOND * 25);
-    let is_timeout =
-        |effect: &call::Effect| matches!(effect, call::Effect::Outcome { outcome: call::effect::Outcome::Timeout, .. });
+    let is_timeout = |effect: &call::Effect| {
+        matches!(effect, call::Effect::Outcome { outcome: call::effect::GatewayOutcome::Timeout, .. })
+    };
     assert!(
         world.agents[BETA].is_talking() && !world.node.effects.iter().flatten().any(|(_, effect)| is_timeout(effect))
     );

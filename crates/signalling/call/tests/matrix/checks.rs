@@ -1,10 +1,10 @@
 //! Runs one case, and observes what its parties receive and its accounts pay.
 
-use super::media::{Relay, Rtp, is_encrypted};
+use super::media::{Relay, RtpNumbering, is_encrypted};
 use super::scene::{CALLER, COLLEAGUE, MOBILE, PARTIES, PBX, RECORDER, SECOND_LINE, Scene, TARGET};
 use super::setup::{Check, Results, Setup, Takeover};
 use call::Effect;
-use call::record::Row;
+use call::record::CdrRow;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use testkit::Agent;
@@ -30,7 +30,7 @@ pub(super) fn run(setup: &Setup, scene: &mut Scene) -> Results {
     } else {
         results.clear();
     }
-    let is_unpaid = |row: &&Row| row.bill().buy_amount.is_some() && row.bill().sell_amount.is_none();
+    let is_unpaid = |row: &&CdrRow| row.bill().buy_amount.is_some() && row.bill().sell_amount.is_none();
     let unpaid = node.rows.iter().find(is_unpaid).map(|row| format!("unpaid on {}", row.egress_trunk));
     results.insert(Check::VendorCharges, unpaid.unwrap_or_else(|| "paid".into()));
     results.insert(Check::Cleanup, cleanup(scene));
@@ -55,7 +55,7 @@ fn converse(setup: &Setup, scene: &mut Scene, results: &mut Results) -> &'static
         reach(scene, Takeover::StepsLeft(left));
     }
     if setup.expected.contains_key(&Check::Ringback) {
-        let heard = Relay::of(scene).send(TARGET, CALLER, Rtp::Tidy).audio;
+        let heard = Relay::of(scene).send(TARGET, CALLER, RtpNumbering::Tidy).audio;
         let is_audible = matches!(heard, "playback" | "speech");
         results.insert(Check::Ringback, if is_audible { "audible" } else { heard }.into());
     }
@@ -78,7 +78,7 @@ fn converse(setup: &Setup, scene: &mut Scene, results: &mut Results) -> &'static
     "connected"
 }
 
-fn observe(scene: &Scene, rtp: Rtp) -> Results {
+fn observe(scene: &Scene, rtp: RtpNumbering) -> Results {
     let (relay, agents) = (Relay::of(scene), &scene.world.agents);
     let (forward, back) = (relay.send(CALLER, TARGET, rtp), relay.send(TARGET, CALLER, rtp));
     let encryption = [CALLER, TARGET].map(|party| if is_encrypted(&agents[party]) { "SRTP" } else { "RTP" });
@@ -101,7 +101,7 @@ fn observe(scene: &Scene, rtp: Rtp) -> Results {
 }
 
 /// The time and the rates that an account is billed in these CDRs.
-fn charge<'a>(rows: impl Iterator<Item = &'a Row>, account: &str, talk_seconds: u64) -> String {
+fn charge<'a>(rows: impl Iterator<Item = &'a CdrRow>, account: &str, talk_seconds: u64) -> String {
     let (mut seconds, mut rates) = (0, BTreeSet::new());
     for row in rows {
         for tariff in row.deal.iter().flat_map(|deal| deal.tariffs_of(account)) {

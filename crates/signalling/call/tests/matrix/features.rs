@@ -1,6 +1,6 @@
 //! The features that the matrix combines, one per line.
 
-use super::media::Rtp;
+use super::media::RtpNumbering;
 use super::scene::{
     CALLER, FIRST_CARRIER, RECORDER, TARGET, barge_in, change_codec, hold_and_resume, pause_recording,
     resume_without_offer,
@@ -10,7 +10,7 @@ use super::setup::Check::{
 };
 use super::setup::Table::{Acme, AcmeIngress, AcmeTrunks, BothAccounts, CallerTrunk, Did, Root, Screen, TargetTrunk};
 use super::setup::{Setup, Table, Takeover};
-use call::inquiry::Reply;
+use call::inquiry::InquiryReply;
 use ledger::credit::Money;
 use lookup::Answer;
 use testkit::Script;
@@ -50,8 +50,8 @@ const PEERS: &[Feature] = &[
     ("hold", |it| it.then(hold_and_resume)),
     ("second codec", |it| it.party(TARGET, pcmu_only)),
     ("codec change", |it| it.then(change_codec)),
-    ("RTP sequence restart", |it| it.with(|it| it.rtp = Rtp::SequenceRestart)),
-    ("DTMF with own SSRC", |it| it.with(|it| it.rtp = Rtp::SeparateEvents)),
+    ("RTP sequence restart", |it| it.with(|it| it.rtp = RtpNumbering::SequenceRestart)),
+    ("DTMF with own SSRC", |it| it.with(|it| it.rtp = RtpNumbering::SeparateEvents)),
     ("carrier failover", |it| first_carrier(it, 503)),
 ];
 
@@ -152,7 +152,7 @@ fn transfers_refused(setup: Setup) -> Setup {
 fn account_full(setup: Setup) -> Setup {
     refused(setup).with(|it| {
         it.policy.full.push("account:acme");
-        it.policy.admit = it.is_direct.then_some(call::input::Refused::Channels);
+        it.policy.admit = it.is_direct.then_some(call::input::ChannelRefusal::Channels);
         // A call that the account transfers already holds its channel.
         it.is_excluded |= it.is_dialled && !it.is_direct;
     })
@@ -167,7 +167,7 @@ fn prepaid(setup: Setup, credit_millionths: i64) -> Setup {
 
 fn looked_up(setup: Setup, answer: Answer) -> Setup {
     let row = "lookup = [{ name = 'dip', url = 'sip:192.0.2.99', provides = ['lrn', 'block'], prefixes = ['4477'] }]";
-    let reply = Some(Reply::Lookup(lookup::Outcome::Answered(answer)));
+    let reply = Some(InquiryReply::Lookup(lookup::Outcome::Answered(answer)));
     setup.key(Root, row).with(|it| it.policy.replies = vec![reply; 3].into())
 }
 

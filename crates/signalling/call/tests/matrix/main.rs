@@ -6,19 +6,19 @@
 mod actions;
 mod checks;
 mod features;
+mod join_methods;
 mod media;
 mod parties;
 mod scene;
 mod setup;
 mod texts;
 mod transfers;
-mod ways;
 
 use features::{DIMENSIONS, EMERGENCY, Feature, TAKEOVERS};
+use join_methods::{DIRECT, JOIN_METHODS};
 use scene::Scene;
 use setup::{Check, Results, Setup};
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use ways::{DIRECT, WAYS};
 
 /// A way of joining and the features that are switched on, by name.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -41,7 +41,7 @@ impl Case {
     }
 
     fn setup(&self) -> Setup {
-        let way = WAYS.iter().filter(|(name, _)| *name == self.way);
+        let way = JOIN_METHODS.iter().filter(|(name, _)| *name == self.way);
         let features = DIMENSIONS.into_iter().flatten().filter(|(name, _)| self.features.contains(name));
         let all: Vec<_> = way.chain(features).collect();
         assert_eq!(all.len(), 1 + self.features.len(), "unknown name in {}", self.name());
@@ -62,12 +62,13 @@ impl Case {
 /// Every way with every feature, and every two features of different dimensions. Such a pair runs in the direct call
 /// and in one other way, or in all ways if it is an emergency call or `is_exhaustive`.
 fn cases(is_exhaustive: bool) -> BTreeSet<Case> {
-    let in_all_ways = |features: &[&'static str]| Vec::from_iter(names(WAYS).map(|way| Case::new(way, features)));
+    let in_all_ways =
+        |features: &[&'static str]| Vec::from_iter(names(JOIN_METHODS).map(|way| Case::new(way, features)));
     let mut cases = BTreeSet::from_iter(in_all_ways(&[]));
     for (at, dimension) in DIMENSIONS.into_iter().enumerate() {
         for first in names(dimension) {
             cases.extend(in_all_ways(&[first]));
-            let ways = if is_exhaustive || names(EMERGENCY).any(|name| name == first) { WAYS.len() } else { 2 };
+            let ways = if is_exhaustive || names(EMERGENCY).any(|name| name == first) { JOIN_METHODS.len() } else { 2 };
             for second in DIMENSIONS.into_iter().take(at).flat_map(names) {
                 // Choosing by name keeps the other pairs' ways when a feature is added.
                 let hash = |hash: u64, byte: u8| primitives::splitmix::mix(hash ^ u64::from(byte));

@@ -2,7 +2,7 @@
 //! relay is a model that follows addresses, directions, payload types and keys.
 
 use super::scene::Scene;
-use call::effect::{EngineRequest, MediaUpdate, Protection, Stage};
+use call::effect::{EngineRequest, MediaUpdate, NegotiationStage, Protection};
 use call::{CallId, Effect};
 use primitives::clock::Now;
 use sip::sdp::{Media, Session};
@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 use testkit::{Agent, World};
-use transcoder::{Engine, Output, Plan};
+use transcoder::{Engine, EnginePlan, Output};
 
 const FRAMES: u8 = 32;
-const EVENTS: u8 = 101;
+const EVENT_PAYLOAD_TYPE: u8 = 101;
 
 /// How a party numbers its packets.
 #[derive(Clone, Copy, PartialEq, Eq, Default)]
-pub(super) enum Rtp {
+pub(super) enum RtpNumbering {
     #[default]
     Tidy,
     /// Sequence numbers start again halfway, while timestamps advance.
@@ -38,23 +38,23 @@ struct Packet {
 }
 
 /// G.711 frames that each have their own level, and the digits 112.
-fn speech_and_digits(codec: u8, rtp: Rtp) -> Vec<Packet> {
+fn speech_and_digits(codec: u8, rtp: RtpNumbering) -> Vec<Packet> {
     let mut packets = Vec::new();
-    let restart = if rtp == Rtp::SequenceRestart { FRAMES / 2 } else { FRAMES };
+    let restart = if rtp == RtpNumbering::SequenceRestart { FRAMES / 2 } else { FRAMES };
     for frame in 0..FRAMES {
         let (tick, sequence, payload) = (u32::from(frame), u16::from(frame % restart), vec![0xA0 + frame; 160]);
         let (marker, timestamp) = (sequence == 0, tick * 160);
         packets.push(Packet { tick, payload_type: codec, marker, sequence, timestamp, ssrc: 1, payload });
     }
     // Speech is measured before the digits, because the engine may mute it during one.
-    let (ssrc, mut sequence) = (if rtp == Rtp::SeparateEvents { 2 } else { 1 }, u16::from(restart));
+    let (ssrc, mut sequence) = (if rtp == RtpNumbering::SeparateEvents { 2 } else { 1 }, u16::from(restart));
     for (start, code) in (u32::from(FRAMES)..).step_by(10).zip([1, 1, 2]) {
         for part in 0..6_u16 {
             let (tick, [high, low]) = (start + u32::from(part), (160 * (part + 1).min(4)).to_be_bytes());
             let payload = vec![code, if part >= 3 { 0x8A } else { 0x0A }, high, low];
             let (marker, timestamp) = (part == 0, start * 160);
-            packets.push(Packet { tick, payload_type: EVENTS, marker, sequence, timestamp, ssrc, payload });
-            if rtp == Rtp::SeparateEvents {
+            packets.push(Packet { tick, payload_type: EVENT_PAYLOAD_TYPE, marker, sequence, timestamp, ssrc, payload });
+            if rtp == RtpNumbering::SeparateEvents {
                 let (marker, timestamp, payload) = (false, tick * 160, vec![0xA0; 160]);
                 packets.push(Packet { tick, payload_type: codec, marker, sequence, timestamp, ssrc: 1, payload });
             }
@@ -68,7 +68,7 @@ fn speech_and_digits(codec: u8, rtp: Rtp) -> Vec<Packet> {
 #[derive(Default)]
 struct RelaySession<'a> {
     sides: [Option<&'a MediaUpdate>; 2],
-    plan: Option<&'a Plan>,
+    plan: Option<&'a EnginePlan>,
     is_playing: [bool; 2],
     is_recorded: bool,
 }
@@ -142,7 +142,7 @@ pub(super) fn is_encrypted(agent: &Agent) -> bool {
 }
 
 /// What arrives at a party.
-pub(super) struct Heard {
+pub(super) struct ReceivedMedia {
     /// `speech`, `playback`, or the reason for silence.
     pub(super) audio: &'static str,
     /// `None` if no packets of the other party can arrive.
@@ -162,7 +162,7 @@ impl<'a> Relay<'a> {
             session.is_recorded |= matches!(effect, Effect::StartRecording { .. });
             if let Effect::UpdateMedia(update) = effect {
                 let side = &mut session.sides[update.side.index()];
-                *side = side.filter(|_| update.stage != Stage::Agreed).or(Some(&**update));
+                *side = side.filter(|_| update.stage != NegotiationStage::Agreed).or(Some(&**update));
             } else if let Effect::Engine(request) = effect {
                 if let EngineRequest::Configure(plan) = &**request {
                     session.plan = plan.as_ref();
@@ -187,8 +187,8 @@ impl<'a> Relay<'a> {
             .map_or("none", |is_paused| if is_paused { "paused" } else { "running" })
     }
 
-    pub(super) fn send(&self, from: usize, to: usize, rtp: Rtp) -> Heard {
-        self.deliver(from, to, rtp).unwrap_or_else(|audio| Heard { audio, digits: None })
+    pub(super) fn send(&self, from: usize, to: usize, rtp: RtpNumbering) -> ReceivedMedia {
+        self.deliver(from, to, rtp).unwrap_or_else(|audio| ReceivedMedia { audio, digits: None })
     }
 
     /// The relay's address on a side. The test kit gives every call the same ports.
@@ -230,19 +230,20 @@ impl<'a> Relay<'a> {
         if sender.keys[0] == key { Ok(path) } else { Err("wrong key") }
     }
 
-    fn deliver(&self, from: usize, to: usize, rtp: Rtp) -> Result<Heard, &'static str> {
+    fn deliver(&self, from: usize, to: usize, rtp: RtpNumbering) -> Result<ReceivedMedia, &'static str> {
         let [sender, receiver] = [from, to].map(|party| Endpoint::of(&self.world.agents[party]));
         let receiver = Some(receiver.ok_or("no SDP")?).filter(|receiver| receiver.receives).ok_or("on hold")?;
         let path = self.path(sender.as_ref(), &receiver)?;
         let formats = sender.map(|sender| sender.formats).unwrap_or_default();
-        let codec = formats.iter().find(|number| **number != EVENTS).ok_or("no codec")?;
+        let codec = formats.iter().find(|number| **number != EVENT_PAYLOAD_TYPE).ok_or("no codec")?;
         let (mut packets, mut info) = (speech_and_digits(*codec, rtp), String::new());
         packets.retain(|packet| formats.contains(&packet.payload_type));
         for (call, side) in path.into_iter().rev() {
             packets = self.sessions[&call].forward(self.world.now, side, packets, &mut info);
         }
         packets.retain(|packet| receiver.formats.contains(&packet.payload_type));
-        let (mut events, audio): (Vec<_>, Vec<_>) = packets.iter().partition(|packet| packet.payload_type == EVENTS);
+        let (mut events, audio): (Vec<_>, Vec<_>) =
+            packets.iter().partition(|packet| packet.payload_type == EVENT_PAYLOAD_TYPE);
         events.dedup_by_key(|event| (event.ssrc, event.timestamp));
         let mut digits: String = events.iter().map(|event| char::from(b'0' + event.payload[0])).collect();
         if !info.is_empty() {
@@ -251,6 +252,6 @@ impl<'a> Relay<'a> {
         // Conversion between A-law and µ-law can merge neighbouring levels.
         let levels = BTreeSet::from_iter(audio.iter().map(|packet| packet.payload.last())).len();
         let audio = if levels + 3 >= usize::from(FRAMES) { "speech" } else { "frames lost" };
-        Ok(Heard { audio, digits: Some(digits) })
+        Ok(ReceivedMedia { audio, digits: Some(digits) })
     }
 }

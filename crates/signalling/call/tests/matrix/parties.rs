@@ -3,7 +3,7 @@
 //! A customer of `bravo` calls `acme`, which passes the call to its own destination or to one of `corp`.
 
 use call::effect::MediaSide;
-use call::effect::voicemail::Reply as MailboxReply;
+use call::effect::voicemail::VoicemailReply as MailboxReply;
 use call::{CallId, Effect, Input};
 use proto::{ActionKind, ActionState, BridgeReport, CallAction};
 use sip::Name;

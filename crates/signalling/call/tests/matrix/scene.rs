@@ -17,7 +17,7 @@ pub(super) const SECOND_LINE: usize = 3;
 /// A carrier that may be tried before the target.
 pub(super) const FIRST_CARRIER: usize = 4;
 /// Another outside member of a ring group.
-pub(super) const RIVAL: usize = 5;
+pub(super) const OTHER_MEMBER: usize = 5;
 pub(super) const RECORDER: usize = 6;
 pub(super) const OTHER_RECORDER: usize = 7;
 /// A colleague of the caller, who enters the call with a Join header.
@@ -27,7 +27,7 @@ pub(super) const PARTIES: usize = 9;
 pub(super) const DID: &str = "+442071230000";
 pub(super) const MOBILE: &str = "+447700900123";
 
-pub(super) type Step = fn(&mut Scene);
+pub(super) type SceneStep = fn(&mut Scene);
 
 pub(super) struct Scene {
     pub(super) world: World,
@@ -74,7 +74,7 @@ impl Scene {
             Some(format!("\nto {}: {} m={sdp:?}", to.remote, head.lines().next()?))
         });
         let reason =
-            |row: &call::record::Row| format!("\n{}: {} after {} ms", row.egress_trunk, row.reason, row.duration_ms);
+            |row: &call::record::CdrRow| format!("\n{}: {} after {} ms", row.egress_trunk, row.reason, row.duration_ms);
         [self.world.trace()].into_iter().chain(with_sdp).chain(self.world.node.rows.iter().map(reason)).collect()
     }
 

@@ -3,8 +3,10 @@
 //! The account `acme` always orders and pays for the target's leg. In the direct call, the caller belongs to acme.
 //! Otherwise it belongs to `bravo`, which pays for a call to acme's DID.
 
-use super::media::Rtp;
-use super::scene::{CALLER, DID, MOBILE, OTHER_RECORDER, PARTIES, PBX, RECORDER, SECOND_LINE, Scene, Step, TARGET};
+use super::media::RtpNumbering;
+use super::scene::{
+    CALLER, DID, MOBILE, OTHER_RECORDER, PARTIES, PBX, RECORDER, SECOND_LINE, Scene, SceneStep, TARGET,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use testkit::node::Policy;
@@ -71,13 +73,13 @@ pub(super) enum Takeover {
 #[derive(Default)]
 pub(super) struct Setup {
     /// The steps that make the target join.
-    pub(super) joining: Vec<Step>,
+    pub(super) joining: Vec<SceneStep>,
     /// The steps after it has joined.
-    pub(super) talking: Vec<Step>,
+    pub(super) talking: Vec<SceneStep>,
     pub(super) takeover: Option<Takeover>,
     pub(super) scripts: [Script; PARTIES],
     pub(super) policy: Policy,
-    pub(super) rtp: Rtp,
+    pub(super) rtp: RtpNumbering,
     pub(super) is_direct: bool,
     pub(super) is_emergency: bool,
     /// A party dials the target's number during the call, so it can be an emergency number.
@@ -165,11 +167,11 @@ impl Setup {
         self.with(|setup| change(&mut setup.scripts[party]))
     }
 
-    pub(super) fn step(self, step: Step) -> Self {
+    pub(super) fn step(self, step: SceneStep) -> Self {
         self.with(|setup| setup.joining.push(step))
     }
 
-    pub(super) fn then(self, step: Step) -> Self {
+    pub(super) fn then(self, step: SceneStep) -> Self {
         self.with(|setup| setup.talking.push(step))
     }
 

@@ -1,11 +1,11 @@
 //! A text in place of the direct call: it must reach the target exactly if that call does.
 
 use super::features::{DIMENSIONS, TAKEOVERS};
+use super::join_methods::DIRECT;
 use super::scene::{CALLER, TARGET};
 use super::setup::{Check, Table};
-use super::ways::DIRECT;
 use super::{Case, names};
-use call::inquiry::{Inquiry, Reply};
+use call::inquiry::{Inquiry, InquiryReply};
 use messaging::{Change, Outcome};
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ fn send(case: &Case) -> [bool; 3] {
     let mut scene = setup.scene(testkit::tables::view(&tables));
     let (world, number) = (&mut scene.world, scene.number);
     let outcome = if setup.policy.credit.is_some_and(|it| it.0 == 0) { Outcome::NoCredit } else { Outcome::Done };
-    world.node.policy.replies = [Some(Reply::Messaging(Some(outcome)))].into();
+    world.node.policy.replies = [Some(InquiryReply::Messaging(Some(outcome)))].into();
     world.act(CALLER, |agent, now| agent.page(now, number, "hello"));
     world.run_for(Duration::from_secs(90));
     assert!(world.node.calls.is_empty() && world.node.books.is_balanced(), "{}", case.name());

@@ -3,12 +3,12 @@
 use super::Runner;
 use super::checks;
 use super::features::Feature;
+use super::join_methods::JOIN_METHODS;
 use super::scene::{
-    CALLER, MOBILE, PBX, SECOND_LINE, Scene, Step, TARGET, consult, dial_did, hold_and_resume, join_lines,
+    CALLER, MOBILE, PBX, SECOND_LINE, Scene, SceneStep, TARGET, consult, dial_did, hold_and_resume, join_lines,
     join_lines_and_leave, pause_recording, press, refer,
 };
 use super::setup::{Check, Results, Setup, Table};
-use super::ways::WAYS;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum Sdes {
@@ -42,7 +42,7 @@ const RECORDINGS: [Feature; 3] = [
     }),
 ];
 
-const TRANSFERS: [(&str, &[Step]); 5] = [
+const TRANSFERS: [(&str, &[SceneStep]); 5] = [
     ("blind", &[refer]),
     ("blind from hold", &[hold_and_refer]),
     ("attended", &[consult::<5>, join_lines]),
@@ -90,7 +90,7 @@ fn parties_that_can_call_each_other_can_be_transferred_to_each_other() {
     let (mut runner, mut report, selection) = (Runner::default(), Vec::new(), std::env::var("MATRIX").ok());
     let direct = PARTIES.map(|caller| {
         PARTIES.map(|target| {
-            let setup = WAYS[0].1(between(caller, target));
+            let setup = JOIN_METHODS[0].1(between(caller, target));
             checks::run(&setup, &mut runner.scene(&setup))
         })
     });

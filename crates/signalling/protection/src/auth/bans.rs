@@ -4,10 +4,10 @@
 //! themselves. A phone with the right password gets in from any new address, while a botnet gets one guess per address.
 //!
 //! Many devices can share an address, so its ban applies only to the users whose passwords were wrong there. Every
-//! other user gets one attempt, until [`GUESSED_USERS`] of them have failed.
+//! other user gets one attempt, until [`MAX_GUESSED_USERS`] of them have failed.
 
-use super::generations::Generations;
-use super::{Event, Notice, Output, Peer};
+use super::generations::GenerationalTable;
+use super::{Event, MonitorOutput, Notice, Peer};
 use crate::network;
 use primitives::clock::Instant;
 use serde::{Deserialize, Serialize};
@@ -18,41 +18,41 @@ use std::time::Duration;
 
 /// The burst of failed authentications allowed per source. A phone that retries an old password every few seconds
 /// never uses it up.
-const ALLOWANCE: u32 = 20;
+const SOURCE_ALLOWANCE: u32 = 20;
 /// How many failed authentications of a source get a response. Each further guess costs the sender a SIP timeout.
-const ANSWERED: u32 = 10;
+const MAX_ANSWERED_FAILURES: u32 = 10;
 /// The burst of failed authentications allowed per user, from all sources.
 const USER_ALLOWANCE: u32 = 50;
 /// The number of users with a recent wrong password at which a source's ban applies to all users.
-const GUESSED_USERS: usize = 20;
+const MAX_GUESSED_USERS: usize = 20;
 /// The failures during a ban after which the source's requests are dropped. Forgotten phones do not send that many.
-const FLOOD: u32 = 1_000;
+const FLOOD_THRESHOLD: u32 = 1_000;
 /// How long a request is retransmitted (RFC 3261 §17.1.2.2, Timer F).
-const TRANSACTION: Duration = Duration::from_secs(32);
+const TRANSACTION_TIMEOUT: Duration = Duration::from_secs(32);
 /// The time after which one failure is forgiven.
-const REFILL: Duration = Duration::from_secs(5);
+const FAILURE_REFILL_INTERVAL: Duration = Duration::from_secs(5);
 /// The burst of requests without credentials allowed for a source at which no user has authenticated.
-const PROBES: u32 = 100;
-const PROBE_REFILL: Duration = Duration::from_secs(1);
+const PROBE_ALLOWANCE: u32 = 100;
+const PROBE_REFILL_INTERVAL: Duration = Duration::from_secs(1);
 /// How long requests without credentials must go on before their source is banned. When a large office starts, all its
 /// phones are challenged before one answers.
 const PROBE_TIME: Duration = Duration::from_secs(10);
-const BAN: Duration = Duration::from_secs(600);
+const BAN_DURATION: Duration = Duration::from_secs(600);
 /// The logging interval for a source that keeps failing.
 const LOG_INTERVAL: Duration = Duration::from_secs(3_600);
 /// The most sources and users that are tracked.
-const SUBJECTS: usize = 65_536;
+const MAX_SUBJECTS: usize = 65_536;
 
 /// What is banned.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
-pub enum Subject {
+pub enum BanSubject {
     /// An IPv4 address or an IPv6 /64.
     Source(IpAddr),
     /// A SIP user, or a trunk's user name.
     User(Box<str>),
 }
 
-impl Subject {
+impl BanSubject {
     /// Reads the form that [`fmt::Display`] writes. An IPv6 address stands for its /64, and may omit the suffix.
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
@@ -64,7 +64,7 @@ impl Subject {
 }
 
 /// `192.0.2.1`, `2001:db8::/64` or `user:alice`.
-impl fmt::Display for Subject {
+impl fmt::Display for BanSubject {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Source(IpAddr::V4(address)) => write!(f, "{address}"),
@@ -76,14 +76,14 @@ impl fmt::Display for Subject {
 
 /// Why something is banned.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub enum Reason {
+pub enum BanCause {
     /// Too many wrong passwords or unknown user names.
     Guessing,
     /// Many requests, and never a successful authentication.
     Scanning,
 }
 
-impl Reason {
+impl BanCause {
     /// The name in metrics and in the API.
     #[must_use]
     pub const fn label(self) -> &'static str {
@@ -98,9 +98,9 @@ impl Reason {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Ban {
     /// What is banned.
-    pub subject: Subject,
+    pub subject: BanSubject,
     /// The reason for the ban.
-    pub reason: Reason,
+    pub reason: BanCause,
     /// The time until the ban expires.
     pub remaining: Duration,
 }
@@ -129,7 +129,7 @@ impl Bucket {
 }
 
 #[derive(Debug, Default)]
-struct Record {
+struct FailureRecord {
     failures: Bucket,
     probes: Bucket,
     last_failure: Option<Instant>,
@@ -138,51 +138,54 @@ struct Record {
     /// The failures since the ban began.
     failures_in_ban: u32,
     logged: Option<Instant>,
-    ban: Option<(Reason, Instant)>,
+    ban: Option<(BanCause, Instant)>,
 }
 
-impl Record {
+impl FailureRecord {
     fn is_banned(&self, now: Instant) -> bool {
         self.ban.is_some_and(|(_, until)| now < until)
     }
 
     /// Whether a ban for `reason` may begin. A guesser must not escape the stricter ban for scanning.
-    fn accepts(&self, now: Instant, reason: Reason) -> bool {
-        !self.is_banned(now) || reason == Reason::Scanning && !self.is_blocked(now)
+    fn accepts(&self, now: Instant, reason: BanCause) -> bool {
+        !self.is_banned(now) || reason == BanCause::Scanning && !self.is_blocked(now)
     }
 
     fn is_blocked(&self, now: Instant) -> bool {
-        self.is_banned(now) && (self.failures_in_ban > FLOOD || matches!(self.ban, Some((Reason::Scanning, _))))
+        self.is_banned(now)
+            && (self.failures_in_ban > FLOOD_THRESHOLD || matches!(self.ban, Some((BanCause::Scanning, _))))
     }
 
     /// Whether this source has had its attempt at the password of `user`.
     fn has_guessed(&self, now: Instant, user: &str) -> bool {
-        let mut recent = self.guessed.iter().filter(|(_, at)| now.since(*at) < BAN);
-        recent.clone().count() >= GUESSED_USERS || recent.any(|(known, _)| **known == *user)
+        let mut recent = self.guessed.iter().filter(|(_, at)| now.since(*at) < BAN_DURATION);
+        recent.clone().count() >= MAX_GUESSED_USERS || recent.any(|(known, _)| **known == *user)
     }
 
     fn add_guess(&mut self, now: Instant, user: &str) {
         self.guessed.retain(|(known, _)| **known != *user);
-        if self.guessed.len() >= GUESSED_USERS {
+        if self.guessed.len() >= MAX_GUESSED_USERS {
             self.guessed.remove(0);
         }
         self.guessed.push((user.into(), now));
     }
 
     fn has_failed(&self, now: Instant) -> bool {
-        self.last_failure.is_some_and(|at| now.since(at) < BAN)
+        self.last_failure.is_some_and(|at| now.since(at) < BAN_DURATION)
     }
 
     fn is_needed(&self, now: Instant) -> bool {
-        self.is_banned(now) || self.has_failed(now) || now.since(self.probes.at) < PROBE_REFILL * self.probes.level
+        self.is_banned(now)
+            || self.has_failed(now)
+            || now.since(self.probes.at) < PROBE_REFILL_INTERVAL * self.probes.level
     }
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Bans {
-    records: BTreeMap<Subject, Record>,
+    records: BTreeMap<BanSubject, FailureRecord>,
     /// When each recently failed request arrived, by its hash.
-    failed: Generations<Instant, SUBJECTS>,
+    failed: GenerationalTable<Instant, MAX_SUBJECTS>,
     /// When the table was last searched for records to drop.
     swept: Instant,
 }
@@ -190,9 +193,9 @@ pub(super) struct Bans {
 impl Bans {
     /// Whether a ban keeps this source from authenticating as `user`, or without one, as anybody.
     pub(super) fn applies(&self, now: Instant, source: IpAddr, user: Option<&str>) -> bool {
-        let Some(record) = self.records.get(&Subject::Source(source)) else { return false };
+        let Some(record) = self.records.get(&BanSubject::Source(source)) else { return false };
         let is_user_banned =
-            |user: &str| self.records.get(&Subject::User(user.into())).is_some_and(|r| r.is_banned(now));
+            |user: &str| self.records.get(&BanSubject::User(user.into())).is_some_and(|r| r.is_banned(now));
         record.is_blocked(now)
             || record.is_banned(now) && user.is_some_and(|user| record.has_guessed(now, user))
             || record.has_failed(now) && user.is_some_and(is_user_banned)
@@ -200,21 +203,30 @@ impl Bans {
 
     /// Whether this is a retransmission of a request that has failed.
     pub(super) fn is_repeated(&self, now: Instant, request: u64) -> bool {
-        self.failed.get(request).is_some_and(|at| now.since(*at) <= TRANSACTION)
+        self.failed.get(request).is_some_and(|at| now.since(*at) <= TRANSACTION_TIMEOUT)
     }
 
     pub(super) fn is_throttled(&self, source: IpAddr) -> bool {
-        self.records.get(&Subject::Source(source)).is_some_and(|record| record.failures.level > ANSWERED)
+        self.records
+            .get(&BanSubject::Source(source))
+            .is_some_and(|record| record.failures.level > MAX_ANSWERED_FAILURES)
     }
 
     /// Records a failed authentication on this node.
-    pub(super) fn fail(&mut self, now: Instant, peer: Peer, user: Option<&str>, request: u64, output: &mut Output) {
+    pub(super) fn fail(
+        &mut self,
+        now: Instant,
+        peer: Peer,
+        user: Option<&str>,
+        request: u64,
+        output: &mut MonitorOutput,
+    ) {
         if self.is_repeated(now, request) {
             return;
         }
-        self.failed.insert(now, TRANSACTION, request, now);
+        self.failed.insert(now, TRANSACTION_TIMEOUT, request, now);
         let source = peer.address;
-        if let Some(record) = self.record(now, Subject::Source(source), output) {
+        if let Some(record) = self.record(now, BanSubject::Source(source), output) {
             // The challenge was answered, so it was not part of a scan.
             record.probes.level = record.probes.level.saturating_sub(1);
             if record.logged.is_none_or(|at| now.since(at) >= LOG_INTERVAL) {
@@ -227,19 +239,19 @@ impl Bans {
         }
         self.count(now, source, user, output);
         output.send(Event::Failed { source, user: user.map(Into::into) });
-        let user = user.map(|user| (Subject::User(user.into()), USER_ALLOWANCE));
-        for (subject, allowance) in [(Subject::Source(source), ALLOWANCE)].into_iter().chain(user) {
+        let user = user.map(|user| (BanSubject::User(user.into()), USER_ALLOWANCE));
+        for (subject, allowance) in [(BanSubject::Source(source), SOURCE_ALLOWANCE)].into_iter().chain(user) {
             if self.records.get(&subject).is_some_and(|record| record.failures.level > allowance) {
-                self.begin(now, subject, Reason::Guessing, output);
+                self.begin(now, subject, BanCause::Guessing, output);
             }
         }
     }
 
     /// Counts a failed authentication seen on any node. Only the node that sees the failure that exceeds the allowance
     /// begins the ban.
-    pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut Output) {
-        for subject in [Subject::Source(source)].into_iter().chain(user.map(|user| Subject::User(user.into()))) {
-            let guessed = user.filter(|_| subject == Subject::Source(source));
+    pub(super) fn count(&mut self, now: Instant, source: IpAddr, user: Option<&str>, output: &mut MonitorOutput) {
+        for subject in [BanSubject::Source(source)].into_iter().chain(user.map(|user| BanSubject::User(user.into()))) {
+            let guessed = user.filter(|_| subject == BanSubject::Source(source));
             if let Some(record) = self.record(now, subject, output) {
                 if let Some(user) = guessed {
                     record.add_guess(now, user);
@@ -248,41 +260,43 @@ impl Bans {
                 record.last_failure = Some(now);
                 // The level must be able to leak away during a ban.
                 record.failures.level = record.failures.level.min(2 * USER_ALLOWANCE);
-                record.failures.add(now, REFILL);
+                record.failures.add(now, FAILURE_REFILL_INTERVAL);
             }
         }
     }
 
     /// Records a request without credentials from a source at which no user has authenticated.
-    pub(super) fn probe(&mut self, now: Instant, source: IpAddr, output: &mut Output) {
-        let Some(record) = self.record(now, Subject::Source(source), output) else { return };
-        record.probes.level = record.probes.level.min(2 * PROBES);
-        if record.probes.add(now, PROBE_REFILL) > PROBES && now.since(record.probes.since) >= PROBE_TIME {
-            self.begin(now, Subject::Source(source), Reason::Scanning, output);
+    pub(super) fn probe(&mut self, now: Instant, source: IpAddr, output: &mut MonitorOutput) {
+        let Some(record) = self.record(now, BanSubject::Source(source), output) else { return };
+        record.probes.level = record.probes.level.min(2 * PROBE_ALLOWANCE);
+        if record.probes.add(now, PROBE_REFILL_INTERVAL) > PROBE_ALLOWANCE
+            && now.since(record.probes.since) >= PROBE_TIME
+        {
+            self.begin(now, BanSubject::Source(source), BanCause::Scanning, output);
         }
     }
 
-    fn begin(&mut self, now: Instant, subject: Subject, reason: Reason, output: &mut Output) {
+    fn begin(&mut self, now: Instant, subject: BanSubject, reason: BanCause, output: &mut MonitorOutput) {
         let Some(record) = self.records.get_mut(&subject).filter(|record| record.accepts(now, reason)) else { return };
-        (record.ban, record.failures_in_ban) = (Some((reason, now + BAN)), 0);
-        let ban = Ban { subject, reason, remaining: BAN };
+        (record.ban, record.failures_in_ban) = (Some((reason, now + BAN_DURATION)), 0);
+        let ban = Ban { subject, reason, remaining: BAN_DURATION };
         output.note(Notice::Banned(ban.clone()));
         output.send(Event::Banned(ban));
     }
 
     /// Applies another node's ban.
-    pub(super) fn adopt(&mut self, now: Instant, ban: Ban, output: &mut Output) {
+    pub(super) fn adopt(&mut self, now: Instant, ban: Ban, output: &mut MonitorOutput) {
         if let Some(record) = self.record(now, ban.subject, output).filter(|record| record.accepts(now, ban.reason)) {
-            (record.ban, record.failures_in_ban) = (Some((ban.reason, now + ban.remaining.min(BAN))), 0);
+            (record.ban, record.failures_in_ban) = (Some((ban.reason, now + ban.remaining.min(BAN_DURATION))), 0);
         }
     }
 
-    pub(super) fn lift(&mut self, now: Instant, subject: &Subject) -> bool {
+    pub(super) fn lift(&mut self, now: Instant, subject: &BanSubject) -> bool {
         self.records.remove(subject).is_some_and(|record| record.is_banned(now))
     }
 
     pub(super) fn list(&self, now: Instant) -> Vec<Ban> {
-        let ban = |(subject, record): (&Subject, &Record)| {
+        let ban = |(subject, record): (&BanSubject, &FailureRecord)| {
             let (reason, until) = record.ban.filter(|_| record.is_banned(now))?;
             Some(Ban { subject: subject.clone(), reason, remaining: until.since(now) })
         };
@@ -293,26 +307,26 @@ impl Bans {
     pub(super) fn guesses(&self, now: Instant) -> Vec<Event> {
         let mut events = Vec::new();
         for (subject, record) in self.records.iter().filter(|(_, record)| record.is_banned(now)) {
-            let Subject::Source(source) = *subject else { continue };
-            let recent = record.guessed.iter().filter(|(_, at)| now.since(*at) < BAN);
+            let BanSubject::Source(source) = *subject else { continue };
+            let recent = record.guessed.iter().filter(|(_, at)| now.since(*at) < BAN_DURATION);
             events.extend(recent.map(|(user, _)| Event::Failed { source, user: Some(user.clone()) }));
         }
         events
     }
 
     /// The record of a subject; `None` if it is new and there is no room.
-    fn record(&mut self, now: Instant, subject: Subject, output: &mut Output) -> Option<&mut Record> {
-        if self.records.len() >= SUBJECTS && !self.records.contains_key(&subject) {
+    fn record(&mut self, now: Instant, subject: BanSubject, output: &mut MonitorOutput) -> Option<&mut FailureRecord> {
+        if self.records.len() >= MAX_SUBJECTS && !self.records.contains_key(&subject) {
             // A flood from ever new addresses gets here with every request.
-            if now.since(self.swept) >= REFILL {
+            if now.since(self.swept) >= FAILURE_REFILL_INTERVAL {
                 self.swept = now;
                 self.records.retain(|_, record| record.is_needed(now));
-                if self.records.len() >= SUBJECTS {
+                if self.records.len() >= MAX_SUBJECTS {
                     // Forged source addresses must not keep real guessers out of the table.
                     self.records.retain(|_, record| record.is_banned(now) || record.failures.level > 1);
                 }
             }
-            if self.records.len() >= SUBJECTS {
+            if self.records.len() >= MAX_SUBJECTS {
                 output.overflows += 1;
                 return None;
             }

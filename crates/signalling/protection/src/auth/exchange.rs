@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A request that needs digest authentication.
 #[derive(Debug)]
-pub struct Exchange<'a> {
+pub struct DigestExchange<'a> {
     /// The node's monitor of authentication failures and bans.
     pub monitor: &'a Monitor,
     /// The challenger for the sender's realm.
@@ -23,7 +23,7 @@ pub struct Exchange<'a> {
     pub failed_by_ban: AtomicBool,
 }
 
-impl Exchange<'_> {
+impl DigestExchange<'_> {
     /// The request's credentials for this realm.
     #[must_use]
     pub fn credentials(&self) -> Option<Credentials<'_>> {

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 /// A bounded table of hashes, in a current and a previous generation of at most `CAPACITY` entries each.
 #[derive(Debug, Default)]
-pub(super) struct Generations<V, const CAPACITY: usize> {
+pub(super) struct GenerationalTable<V, const CAPACITY: usize> {
     started: Instant,
     current: FxHashMap<u64, V>,
     previous: FxHashMap<u64, V>,
 }
 
-impl<V, const CAPACITY: usize> Generations<V, CAPACITY> {
+impl<V, const CAPACITY: usize> GenerationalTable<V, CAPACITY> {
     pub(super) fn get(&self, key: u64) -> Option<&V> {
         self.current.get(&key).or_else(|| self.previous.get(&key))
     }

@@ -136,8 +136,8 @@ fn a_lifted_ban_ends_on_all_nodes() {
     let mut world = World::new();
     (1..=21).for_each(|host| world.guess(&format!("2001:db8::{host}"), "alice", 1));
     assert_eq!(world.bans(), ["2001:db8::/64 guessing"]);
-    assert!(!world.nodes[1].lift(world.now.mono, Subject::parse("2001:db8:0:1::/64").unwrap()));
-    assert!(world.nodes[1].lift(world.now.mono, Subject::parse("2001:db8::7").unwrap()));
+    assert!(!world.nodes[1].lift(world.now.mono, BanSubject::parse("2001:db8:0:1::/64").unwrap()));
+    assert!(world.nodes[1].lift(world.now.mono, BanSubject::parse("2001:db8::7").unwrap()));
     assert!(world.bans().is_empty());
     world.guess("2001:db8::1", "alice", 2);
     assert!(world.bans().is_empty() && world.logs_in("2001:db8::1", "alice"));

@@ -8,7 +8,7 @@ use std::ops::Range;
 const T1: Duration = Duration::from_millis(500);
 const SECOND: u64 = 1_000_000;
 /// Calls per second. A call takes 1,000 µs in all.
-const PEAK: u64 = 1_000;
+const PEAK_CPS: u64 = 1_000;
 const INVITE_US: u64 = 400;
 /// When a call's answer and its BYE arrive after its admission, and what they cost.
 const IN_DIALOG_US: [(u64, u64); 2] = [(50_000, 300), (SECOND, 300)];
@@ -117,9 +117,9 @@ fn run_over(is_retransmitted: bool, loads: &[Load], stalls: &[(u64, u64)]) -> Ou
 #[test]
 fn throughput_holds_at_two_five_and_ten_times_the_peak() {
     for (times, percent) in [(2, 95), (5, 90), (10, 85)] {
-        let outcome = run(&[Load(trunk("a"), times * PEAK, 0..15)], &[]);
+        let outcome = run(&[Load(trunk("a"), times * PEAK_CPS, 0..15)], &[]);
         let admitted = outcome.admitted_per_second(0, 5..15);
-        assert!(admitted * 100 >= percent * PEAK, "{admitted} calls per second at {times} times the peak");
+        assert!(admitted * 100 >= percent * PEAK_CPS, "{admitted} calls per second at {times} times the peak");
         let delay = outcome.longest_delay(5..15);
         assert!(delay < T1 / 2, "in-dialog messages waited {delay:?} at {times} times the peak");
     }
@@ -128,7 +128,7 @@ fn throughput_holds_at_two_five_and_ten_times_the_peak() {
 #[test]
 fn the_start_of_a_flood_makes_no_other_call_retransmit() {
     for times in [2, 5, 10] {
-        let outcome = run(&[Load(trunk("flood"), times * PEAK, 2..10), Load(trunk("b"), 100, 0..10)], &[]);
+        let outcome = run(&[Load(trunk("flood"), times * PEAK_CPS, 2..10), Load(trunk("b"), 100, 0..10)], &[]);
         let delay = outcome.longest_delay(0..10);
         assert!(delay < T1, "in-dialog messages waited {delay:?} at {times} times the peak");
         assert!(outcome.rejected(0, 2..4) > 0, "deferring keeps overload control from starting");
@@ -138,15 +138,15 @@ fn the_start_of_a_flood_makes_no_other_call_retransmit() {
 
 #[test]
 fn requests_over_tcp_are_rejected_but_never_deferred() {
-    let outcome = run_over(false, &[Load(trunk("a"), 10 * PEAK, 0..15)], &[]);
+    let outcome = run_over(false, &[Load(trunk("a"), 10 * PEAK_CPS, 0..15)], &[]);
     assert_eq!(outcome.deferred, [0; 0]);
-    assert!(outcome.admitted_per_second(0, 5..15) * 100 >= 85 * PEAK);
+    assert!(outcome.admitted_per_second(0, 5..15) * 100 >= 85 * PEAK_CPS);
 }
 
 #[test]
 fn rejection_ends_with_the_overload() {
-    let outcome = run(&[Load(trunk("a"), 10 * PEAK, 0..5), Load(trunk("a"), PEAK / 2, 5..10)], &[]);
-    assert!(outcome.rejected(0, 0..5) > 30 * PEAK);
+    let outcome = run(&[Load(trunk("a"), 10 * PEAK_CPS, 0..5), Load(trunk("a"), PEAK_CPS / 2, 5..10)], &[]);
+    assert!(outcome.rejected(0, 0..5) > 30 * PEAK_CPS);
     assert_eq!(outcome.rejected(1, 6..10), 0);
     assert!(!outcome.controller.is_engaged());
     assert_eq!(outcome.controller.level(), 0.0);
@@ -154,15 +154,18 @@ fn rejection_ends_with_the_overload() {
 
 #[test]
 fn the_level_is_the_share_of_rejected_calls() {
-    let controller = run(&[Load(trunk("a"), 4 * PEAK, 0..10), Load(trunk("b"), 1, 0..10)], &[]).controller;
+    let controller = run(&[Load(trunk("a"), 4 * PEAK_CPS, 0..10), Load(trunk("b"), 1, 0..10)], &[]).controller;
     assert!((0.7..0.8).contains(&controller.level()), "{}", controller.level());
     assert_eq!(controller.heaviest(), Some(&trunk("a")));
 }
 
 #[test]
 fn a_flood_from_one_trunk_spares_the_others() {
-    let loads =
-        [Load(trunk("flood"), 10 * PEAK, 2..20), Load(trunk("b"), 200, 0..20), Load(Source::Unidentified, 100, 0..20)];
+    let loads = [
+        Load(trunk("flood"), 10 * PEAK_CPS, 2..20),
+        Load(trunk("b"), 200, 0..20),
+        Load(Source::Unidentified, 100, 0..20),
+    ];
     let outcome = run(&loads, &[]);
     assert_eq!([1, 2].map(|load| outcome.rejected(load, 0..20)), [0, 0]);
     assert!(outcome.admitted_per_second(0, 5..20) > 550, "the flooding trunk gets the rest");
@@ -170,29 +173,29 @@ fn a_flood_from_one_trunk_spares_the_others() {
 
 #[test]
 fn trunks_above_their_share_get_equal_shares() {
-    let outcome = run(&[Load(trunk("a"), 3 * PEAK, 0..20), Load(trunk("b"), PEAK, 0..20)], &[]);
+    let outcome = run(&[Load(trunk("a"), 3 * PEAK_CPS, 0..20), Load(trunk("b"), PEAK_CPS, 0..20)], &[]);
     let shares = [0, 1].map(|load| outcome.admitted_per_second(load, 5..20));
     assert!(shares.iter().all(|share| (400..600).contains(share)), "{shares:?}");
 }
 
 #[test]
 fn small_trunks_are_limited_too_if_rejecting_the_flood_is_not_enough() {
-    let mut loads = vec![Load(trunk("flood"), 10 * PEAK, 0..15)];
-    loads.extend((0..30).map(|nth| Load(trunk(&nth.to_string()), PEAK / 15, 0..15)));
+    let mut loads = vec![Load(trunk("flood"), 10 * PEAK_CPS, 0..15)];
+    loads.extend((0..30).map(|nth| Load(trunk(&nth.to_string()), PEAK_CPS / 15, 0..15)));
     let delay = run(&loads, &[]).longest_delay(10..15);
     assert!(delay < T1 / 2, "{delay:?}");
 }
 
 #[test]
 fn a_registration_storm_yields_to_calls() {
-    let outcome = run(&[Load(trunk("a"), PEAK / 2, 0..15), Load(Source::Registrations, 10_000, 2..15)], &[]);
+    let outcome = run(&[Load(trunk("a"), PEAK_CPS / 2, 0..15), Load(Source::Registrations, 10_000, 2..15)], &[]);
     assert_eq!(outcome.rejected(0, 0..15), 0);
     assert!(outcome.admitted_per_second(1, 5..15) > 2_000, "registrations get the rest");
 }
 
 #[test]
 fn a_flood_of_calls_does_not_starve_registrations() {
-    let outcome = run(&[Load(trunk("a"), 10 * PEAK, 0..15), Load(Source::Registrations, 100, 0..15)], &[]);
+    let outcome = run(&[Load(trunk("a"), 10 * PEAK_CPS, 0..15), Load(Source::Registrations, 100, 0..15)], &[]);
     assert_eq!(outcome.rejected(1, 6..15), 0);
 }
 
@@ -218,7 +221,7 @@ fn a_starved_node_with_few_calls_rejects_none() {
 #[test]
 fn only_a_source_that_is_being_rejected_has_an_outage() {
     for (end, losing) in [(10, vec![trunk("flood")]), (15, vec![])] {
-        let outcome = run(&[Load(trunk("flood"), 3 * PEAK, 0..10), Load(trunk("office"), 20, 0..end)], &[]);
+        let outcome = run(&[Load(trunk("flood"), 3 * PEAK_CPS, 0..10), Load(trunk("office"), 20, 0..end)], &[]);
         assert_eq!(outcome.controller.losing().cloned().collect::<Vec<_>>(), losing);
     }
 }

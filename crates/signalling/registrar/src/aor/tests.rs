@@ -1,7 +1,7 @@
 //! The rules of RFC 3261 §10.3, one a test.
 
 use super::*;
-use crate::Listed;
+use crate::ListedBinding;
 use proptest::prelude::*;
 use sip::Flow;
 use std::time::Duration;
@@ -12,7 +12,7 @@ const LIMITS: Limits = Limits {
     max_expires: 7200,
     default_expires: 3600,
     shorten_permille: 0,
-    overflow: Overflow::Refuse,
+    overflow: OverflowPolicy::Refuse,
 };
 
 fn flow(port: u16, connection: u64) -> Flow {
@@ -53,7 +53,7 @@ fn alice() -> Aor {
 }
 
 /// Registers one contact for so many seconds.
-fn bind(aor: &mut Aor, now: Now, uri: &str, expires: u32, cseq: u32) -> Result<Accepted, Reject> {
+fn bind(aor: &mut Aor, now: Now, uri: &str, expires: u32, cseq: u32) -> Result<RegisterResponse, Reject> {
     let contacts = [Contact { expires: Some(expires), ..contact(uri) }];
     aor.register(now, &request(&contacts, "call", cseq), &LIMITS)
 }
@@ -71,7 +71,7 @@ fn removing_one_device_keeps_the_bindings_of_the_others() {
 }
 
 #[test]
-fn another_secret_ends_what_the_former_one_let_in() {
+fn password_change_removes_existing_bindings() {
     let mut aor = alice();
     let by = |grant, cseq, uri: &'static str, aor: &mut Aor| {
         let contacts = [contact(uri)];
@@ -92,7 +92,7 @@ fn uris(aor: &Aor, now: Now) -> Vec<String> {
     aor.contacts(now.mono).iter().map(|binding| binding.contact.to_string()).collect()
 }
 
-fn code(result: Result<Accepted, Reject>) -> u16 {
+fn code(result: Result<RegisterResponse, Reject>) -> u16 {
     result.map_or_else(|reject| reject.code, |_| 200)
 }
 
@@ -122,7 +122,7 @@ fn expiry_zero_removes_and_a_fetch_lists() {
     let mut aor = alice();
     bind(&mut aor, at(0), "sip:a@h", 100, 1).unwrap();
     let fetch = Register { contacts: Contacts::None, ..request(&[], "other", 1) };
-    let listed = Listed { uri: "sip:a@h".into(), q: 1000, expires: 60, instance: None, reg_id: None };
+    let listed = ListedBinding { uri: "sip:a@h".into(), q: 1000, expires: 60, instance: None, reg_id: None };
     assert_eq!(aor.register(at(40), &fetch, &LIMITS).unwrap().bindings.as_slice(), [listed]);
     assert!(bind(&mut aor, at(50), "sip:a@h", 0, 2).unwrap().bindings.is_empty());
     assert_eq!(code(bind(&mut aor, at(50), "sip:never@h", 0, 3)), 200);
@@ -132,7 +132,7 @@ fn expiry_zero_removes_and_a_fetch_lists() {
 }
 
 #[test]
-fn a_request_that_comes_again_is_answered_as_before_and_changes_nothing() {
+fn retransmitted_register_gets_the_same_response_and_changes_nothing() {
     let mut aor = alice();
     let contacts = [contact("sip:a@h")];
     let asked = Register { flow: flow(4000, 1), ..request(&contacts, "call", 7) };
@@ -183,7 +183,7 @@ fn one_contact_too_many_is_refused_or_replaces_the_oldest() {
     assert_eq!(code(bind(&mut aor, at(9), "sip:d@h", 100, 2)), 403);
     assert_eq!(code(bind(&mut aor, at(9), "sip:a@h", 100, 2)), 200);
     let contacts = [contact("sip:d@h")];
-    let limits = Limits { overflow: Overflow::ReplaceOldest, ..LIMITS };
+    let limits = Limits { overflow: OverflowPolicy::ReplaceOldest, ..LIMITS };
     assert_eq!(code(aor.register(at(10), &request(&contacts, "call", 3), &limits)), 200);
     assert_eq!(uris(&aor, at(10)), ["sip:d@h", "sip:a@h", "sip:c@h"]);
     let flood = [contact("sip:1@h"), contact("sip:2@h"), contact("sip:3@h"), contact("sip:4@h")];
@@ -227,7 +227,7 @@ fn bindings_expire_and_report_it() {
 }
 
 #[test]
-fn a_closed_connection_is_forgotten_and_a_browser_with_it() {
+fn closed_connection_is_cleared_and_its_websocket_binding_removed() {
     let mut aor = alice();
     let contacts = [contact("sip:a@h")];
     aor.register(at(0), &Register { flow: flow(4000, 9), ..request(&contacts, "one", 1) }, &LIMITS).unwrap();
@@ -259,7 +259,7 @@ fn restarted_pbx_is_called_once_at_its_newest_usable_contact() {
 #[test]
 fn closed_connections_and_restarts_do_not_evict_a_live_phone() {
     for is_restart in [false, true] {
-        let (mut aor, limits) = (alice(), Limits { overflow: Overflow::ReplaceOldest, ..LIMITS });
+        let (mut aor, limits) = (alice(), Limits { overflow: OverflowPolicy::ReplaceOldest, ..LIMITS });
         aor.register(at(0), &request(&[contact("sip:desk@h")], "desk", 1), &limits).unwrap();
         for round in 1..10 {
             let uri = if is_restart { format!("sip:s@h;line={round}") } else { format!("sip:app{round}@h") };
@@ -287,7 +287,7 @@ fn a_restart_closes_the_connections_of_its_node_alone() {
 }
 
 #[test]
-fn what_is_no_uri_or_too_long_is_refused() {
+fn invalid_or_overlong_contact_is_rejected() {
     let long = format!("sip:{}@h", "x".repeat(MAX_URI_BYTES));
     for uri in ["", "nonsense", "sip:", "sip:a b@h", long.as_str()] {
         assert_eq!(code(bind(&mut alice(), at(0), uri, 100, 1)), 400, "{uri:.40}");
@@ -326,7 +326,7 @@ fn a_restored_address_of_record_behaves_as_the_first_but_for_its_connections() {
 proptest! {
     /// The machine against a model that is a plain list, under any order of requests and waits.
     #[test]
-    fn it_agrees_with_a_plain_list(steps in prop::collection::vec((0..5usize, 0..3u32, 0..80u64), 0..60)) {
+    fn aor_matches_a_plain_list_model(steps in prop::collection::vec((0..5usize, 0..3u32, 0..80u64), 0..60)) {
         let names = ["sip:a@h", "sip:b@h", "sip:c@h", "sip:d@h", "sip:e@h"];
         let (mut aor, mut model): (Aor, Vec<(usize, u64)>) = (alice(), Vec::new());
         let (mut now, mut cseq) = (0, 0);

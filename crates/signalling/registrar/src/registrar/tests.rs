@@ -28,7 +28,7 @@ fn bind(aor: &mut Aor, now: Now, uri: &str, expires: u32, cseq: u32) {
 }
 
 #[test]
-fn a_sleeper_wakes_as_it_was() {
+fn idle_aor_is_restored_unchanged() {
     let (mut registrar, mut aor) = (Registrar::new(at(0), 10), Aor::new("alice"));
     bind(&mut aor, at(0), "sip:alice@198.51.100.7:4000;transport=udp", 100, 1);
     registrar.sleep(at(1), &aor).unwrap();
@@ -39,7 +39,7 @@ fn a_sleeper_wakes_as_it_was() {
 }
 
 #[test]
-fn bindings_run_out_asleep_one_by_one() {
+fn bindings_of_an_idle_aor_expire_one_by_one() {
     let (mut registrar, mut aor) = (Registrar::new(at(0), 10), Aor::new("alice"));
     bind(&mut aor, at(0), "sip:a@h", 100, 1);
     bind(&mut aor, at(0), "sip:b@h", 200, 1);
@@ -53,7 +53,7 @@ fn bindings_run_out_asleep_one_by_one() {
 }
 
 #[test]
-fn a_phone_that_refreshes_often_stands_in_the_wheel_once() {
+fn frequent_refreshes_keep_one_wheel_entry() {
     let (mut registrar, mut aor) = (Registrar::new(at(0), 10), Aor::new("alice"));
     for round in 0..50 {
         bind(&mut aor, at(round * 10), "sip:a@h", 300, u32::try_from(round).unwrap());
@@ -67,7 +67,7 @@ fn a_phone_that_refreshes_often_stands_in_the_wheel_once() {
 }
 
 #[test]
-fn room_is_limited() {
+fn number_of_stored_aors_is_limited() {
     let mut registrar = Registrar::new(at(0), 1);
     let (mut alice, mut bob) = (Aor::new("alice"), Aor::new("bob"));
     bind(&mut alice, at(0), "sip:a@h", 100, 1);
@@ -89,7 +89,7 @@ fn a_row_is_small() {
 proptest! {
     /// However often each AoR is activated and stored again, it is dropped within a second of its binding's expiry.
     #[test]
-    fn every_sleeper_ends_on_time(steps in prop::collection::vec((0..4usize, 60..400u32, 0..90u64), 1..80)) {
+    fn every_idle_aor_expires_on_time(steps in prop::collection::vec((0..4usize, 60..400u32, 0..90u64), 1..80)) {
         let names = ["a", "b", "c", "d"];
         let mut registrar = Registrar::new(at(0), 10);
         let mut ends = [0u64; 4];

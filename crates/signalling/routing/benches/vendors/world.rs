@@ -7,7 +7,7 @@ use schema::{Breakout, Change, Document, Price, Tables};
 use std::fmt::Write as _;
 
 /// When the calls are made.
-pub(crate) const AT: Wall = Wall(1);
+pub(crate) const CALL_TIME: Wall = Wall(1);
 
 /// A small seeded source, so that every run sees the same lists and calls.
 pub(crate) struct SeededRng(pub(crate) u64);
@@ -121,5 +121,5 @@ pub(crate) fn view(vendors: u64, codes: u64) -> View {
 /// A call of the customer.
 pub(crate) fn call<'a>(view: &'a View, called: &'a str, seed: u64) -> Query<'a> {
     let origin = Origin::Trunk(view.trunk("pbx").expect("the customer"));
-    Query { origin, called, caller: "", at: AT, seed, explain: false, quality: None }
+    Query { origin, called, caller: "", at: CALL_TIME, seed, explain: false, quality: None }
 }

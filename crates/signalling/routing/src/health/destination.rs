@@ -1,8 +1,8 @@
 //! The trunks of one destination, judged against each other.
 
-use super::monitor::{Monitor, Phase, evidence};
-use super::sample::{AnswerPattern, Mean, Outcome, Sample};
-use super::{CustomerId, Fault, MAX_CUSTOMERS, Verdict};
+use super::monitor::{FaultMonitor, MonitorPhase, evidence};
+use super::sample::{AnswerPattern, AttemptOutcome, Mean, Sample};
+use super::{CustomerId, Fault, HealthVerdict, MAX_CUSTOMERS};
 use primitives::clock::Wall;
 use schema::{Name, Prefix, RoutePolicy};
 use smallvec::SmallVec;
@@ -26,8 +26,8 @@ pub(super) struct TrunkHealth {
     pub(super) total: Sample,
     customers: Vec<(CustomerId, Sample)>,
     pattern: AnswerPattern,
-    failures: Monitor,
-    false_answers: Monitor,
+    failures: FaultMonitor,
+    false_answers: FaultMonitor,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -68,17 +68,17 @@ impl TrunkHealth {
     }
 
     /// `phase` reads a monitor for the customers in question.
-    fn verdict(&self, with_failures: bool, phase: impl Fn(&Monitor) -> Phase) -> Option<Verdict> {
-        match (phase(&self.false_answers), if with_failures { phase(&self.failures) } else { Phase::Healthy }) {
-            (Phase::DemotedUntil(until), _) => Some(Verdict::Demoted(Fault::FalseAnswers, until)),
-            (_, Phase::DemotedUntil(until)) => Some(Verdict::Demoted(Fault::Failures, until)),
-            (Phase::Healthy, Phase::Healthy) => None,
-            (Phase::Compared, _) | (_, Phase::Compared) => Some(Verdict::Compared),
+    fn verdict(&self, with_failures: bool, phase: impl Fn(&FaultMonitor) -> MonitorPhase) -> Option<HealthVerdict> {
+        match (phase(&self.false_answers), if with_failures { phase(&self.failures) } else { MonitorPhase::Healthy }) {
+            (MonitorPhase::DemotedUntil(until), _) => Some(HealthVerdict::Demoted(Fault::FalseAnswers, until)),
+            (_, MonitorPhase::DemotedUntil(until)) => Some(HealthVerdict::Demoted(Fault::Failures, until)),
+            (MonitorPhase::Healthy, MonitorPhase::Healthy) => None,
+            (MonitorPhase::Compared, _) | (_, MonitorPhase::Compared) => Some(HealthVerdict::Compared),
         }
     }
 
     /// The verdict of the monitors for any customer.
-    pub(super) fn overall(&self, now: Wall) -> Option<Verdict> {
+    pub(super) fn overall(&self, now: Wall) -> Option<HealthVerdict> {
         self.verdict(true, |monitor| monitor.phase(now))
     }
 }
@@ -95,7 +95,13 @@ impl DestinationHealth {
     }
 
     /// Counts a result of the trunk with the index `at`. `elsewhere` is the customer's ASR to all destinations.
-    pub(super) fn observe(&mut self, now: Wall, at: usize, (customer, elsewhere): (CustomerId, f32), outcome: Outcome) {
+    pub(super) fn observe(
+        &mut self,
+        now: Wall,
+        at: usize,
+        (customer, elsewhere): (CustomerId, f32),
+        outcome: AttemptOutcome,
+    ) {
         let weight = self.weight(now);
         for trunk in self.trunks.iter_mut().take_while(|_| weight < 1.0) {
             let samples = trunk.customers.iter_mut().map(|(_, sample)| sample).chain([&mut trunk.total]);
@@ -107,8 +113,8 @@ impl DestinationHealth {
         trunk.total.add(event, 1.0);
         entry(&mut trunk.customers, customer, |sample| sample.answers.count).add(event, 1.0);
         match outcome {
-            Outcome::Completed { .. } => self.count_attempt(now, at, (customer, elsewhere), event.answers),
-            Outcome::Ended(_) => self.count_call(now, at, customer, event.false_answers),
+            AttemptOutcome::Completed { .. } => self.count_attempt(now, at, (customer, elsewhere), event.answers),
+            AttemptOutcome::Ended(_) => self.count_call(now, at, customer, event.false_answers),
         }
     }
 
@@ -119,8 +125,8 @@ impl DestinationHealth {
         let asr = trunk.failures.stratum(customer).map_or(asr, |stratum| *stratum.usual_asr.get_or_insert(asr));
         trunk.failures.observe(now, customer, answer, evidence(answer, asr, asr * FAILING_ASR));
         trunk.failures.judge(now, |it| it.observed < it.expected / 2.0);
-        if matches!(trunk.failures.phase(now), Phase::DemotedUntil(_))
-            || matches!(trunk.false_answers.phase(now), Phase::DemotedUntil(_))
+        if matches!(trunk.failures.phase(now), MonitorPhase::DemotedUntil(_))
+            || matches!(trunk.false_answers.phase(now), MonitorPhase::DemotedUntil(_))
         {
             return;
         }
@@ -131,7 +137,7 @@ impl DestinationHealth {
             .trunks
             .iter_mut()
             .enumerate()
-            .filter(|(index, it)| *index != at && it.failures.phase(now) == Phase::Compared)
+            .filter(|(index, it)| *index != at && it.failures.phase(now) == MonitorPhase::Compared)
         {
             other.failures.stratum(customer).into_iter().for_each(|stratum| stratum.others.add(answer, 1.0));
         }
@@ -140,7 +146,7 @@ impl DestinationHealth {
     fn count_call(&mut self, now: Wall, at: usize, customer: CustomerId, sign: Mean) {
         let mut others = Mean::default();
         for (index, other) in self.trunks.iter().enumerate() {
-            if index != at && !matches!(other.false_answers.phase(now), Phase::DemotedUntil(_)) {
+            if index != at && !matches!(other.false_answers.phase(now), MonitorPhase::DemotedUntil(_)) {
                 others.add(other.sample(customer).false_answers, 1.0);
             }
         }
@@ -162,17 +168,19 @@ impl DestinationHealth {
         now: Wall,
         customer: CustomerId,
         policy: &RoutePolicy,
-    ) -> SmallVec<[(Name, Verdict); 4]> {
+    ) -> SmallVec<[(Name, HealthVerdict); 4]> {
         let has_limits = policy.uses_health() && policy.has_limits() && self.weight(now) >= 0.5;
         let (mut verdicts, mut missed, mut is_met) = (SmallVec::new(), SmallVec::<[_; 4]>::new(), false);
         for trunk in &self.trunks {
             let verdict = trunk.verdict(policy.uses_health(), |monitor| monitor.phase_for(customer, now));
-            if has_limits && !matches!(verdict, Some(Verdict::Demoted(..))) {
+            if has_limits && !matches!(verdict, Some(HealthVerdict::Demoted(..))) {
                 let sample = trunk.floor_sample(customer);
                 let limit = trunk.total.missed_ceiling(policy).or_else(|| sample.missed_floor(policy));
                 is_met |= limit.is_none() && sample.is_sufficient();
                 let review = Wall((now.0 / HALF_LIFE_MS + 1) * HALF_LIFE_MS);
-                missed.extend(limit.map(|limit| (trunk.name.clone(), Verdict::Demoted(Fault::Limit(limit), review))));
+                missed.extend(
+                    limit.map(|limit| (trunk.name.clone(), HealthVerdict::Demoted(Fault::Limit(limit), review))),
+                );
             }
             verdicts.extend(verdict.map(|verdict| (trunk.name.clone(), verdict)));
         }

@@ -9,9 +9,9 @@ use super::{CustomerId, MAX_CUSTOMERS};
 use primitives::clock::Wall;
 
 /// The log-likelihood ratio at which a comparison begins.
-const SUSPICION: f32 = 4.0;
+const SUSPICION_THRESHOLD: f32 = 4.0;
 /// The standard deviations by which a trunk must differ from the others.
-const SIGNIFICANCE: f32 = 3.0;
+const SIGNIFICANCE_SIGMAS: f32 = 3.0;
 /// The fewest calls on each side of a comparison.
 const MIN_COMPARED: f32 = 5.0;
 /// A comparison without a result ends after this many calls on each side.
@@ -21,7 +21,7 @@ const DEMOTION_MS: u64 = 10 * 60_000;
 const MAX_DOUBLINGS: u32 = 2;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(super) enum Phase {
+pub(super) enum MonitorPhase {
     #[default]
     Healthy,
     Compared,
@@ -53,27 +53,31 @@ pub(super) struct Comparison {
 }
 
 #[derive(Clone, Debug, Default)]
-pub(super) struct Monitor {
-    phase: Phase,
+pub(super) struct FaultMonitor {
+    phase: MonitorPhase,
     evidence: f32,
     demotions: u32,
     pub(super) strata: Vec<Stratum>,
 }
 
-impl Monitor {
-    pub(super) fn phase(&self, now: Wall) -> Phase {
-        if matches!(self.phase, Phase::DemotedUntil(until) if until <= now) { Phase::Compared } else { self.phase }
+impl FaultMonitor {
+    pub(super) fn phase(&self, now: Wall) -> MonitorPhase {
+        if matches!(self.phase, MonitorPhase::DemotedUntil(until) if until <= now) {
+            MonitorPhase::Compared
+        } else {
+            self.phase
+        }
     }
 
     /// The phase for the calls of `customer`, which another customer's trouble alone does not move.
-    pub(super) fn phase_for(&self, customer: CustomerId, now: Wall) -> Phase {
+    pub(super) fn phase_for(&self, customer: CustomerId, now: Wall) -> MonitorPhase {
         let own = || self.strata.iter().find(|it| it.customer == customer).map_or(0.0, |it| it.evidence);
         let all = || self.strata.iter().map(|it| it.evidence);
-        let is_shared = || all().sum::<f32>() - all().fold(0.0, f32::max) >= SUSPICION / 4.0;
+        let is_shared = || all().sum::<f32>() - all().fold(0.0, f32::max) >= SUSPICION_THRESHOLD / 4.0;
         match self.phase(now) {
-            Phase::Compared if own() >= SUSPICION / 4.0 || is_shared() => Phase::Compared,
-            demoted @ Phase::DemotedUntil(_) if own() >= 0.0 => demoted,
-            Phase::Healthy | Phase::Compared | Phase::DemotedUntil(_) => Phase::Healthy,
+            MonitorPhase::Compared if own() >= SUSPICION_THRESHOLD / 4.0 || is_shared() => MonitorPhase::Compared,
+            demoted @ MonitorPhase::DemotedUntil(_) if own() >= 0.0 => demoted,
+            MonitorPhase::Healthy | MonitorPhase::Compared | MonitorPhase::DemotedUntil(_) => MonitorPhase::Healthy,
         }
     }
 
@@ -86,30 +90,32 @@ impl Monitor {
 
     /// Counts a call of the trunk. `evidence` is the log-likelihood ratio of its result, for the fault.
     pub(super) fn observe(&mut self, now: Wall, customer: CustomerId, event: Mean, evidence: f32) {
-        self.evidence = (self.evidence + evidence).min(SUSPICION);
+        self.evidence = (self.evidence + evidence).min(SUSPICION_THRESHOLD);
         if self.evidence <= 0.0 {
             return self.clear();
         }
         if let Some(stratum) = self.stratum(customer) {
-            stratum.evidence = (stratum.evidence + evidence).clamp(-SUSPICION / 2.0, SUSPICION);
+            stratum.evidence = (stratum.evidence + evidence).clamp(-SUSPICION_THRESHOLD / 2.0, SUSPICION_THRESHOLD);
             stratum.own.add(event, 1.0);
         }
-        if self.phase(now) != self.phase || (self.phase == Phase::Healthy && self.evidence >= SUSPICION) {
+        if self.phase(now) != self.phase
+            || (self.phase == MonitorPhase::Healthy && self.evidence >= SUSPICION_THRESHOLD)
+        {
             // The calls that raised the suspicion were selected for being bad, so they must not count.
             self.strata.iter_mut().for_each(|it| (it.own, it.others) = Default::default());
-            self.phase = Phase::Compared;
+            self.phase = MonitorPhase::Compared;
         }
     }
 
     /// Ends a comparison that has a result. `is_serious` says whether a difference of that size matters.
     pub(super) fn judge(&mut self, now: Wall, is_serious: impl FnOnce(Comparison) -> bool) {
-        if self.phase != Phase::Compared {
+        if self.phase != MonitorPhase::Compared {
             return;
         }
         let comparison = self.compare();
-        if comparison.calls >= MIN_COMPARED && comparison.deviation >= SIGNIFICANCE && is_serious(comparison) {
-            self.phase = Phase::DemotedUntil(Wall(now.0 + (DEMOTION_MS << self.demotions.min(MAX_DOUBLINGS))));
-            (self.demotions, self.evidence) = (self.demotions + 1, SUSPICION);
+        if comparison.calls >= MIN_COMPARED && comparison.deviation >= SIGNIFICANCE_SIGMAS && is_serious(comparison) {
+            self.phase = MonitorPhase::DemotedUntil(Wall(now.0 + (DEMOTION_MS << self.demotions.min(MAX_DOUBLINGS))));
+            (self.demotions, self.evidence) = (self.demotions + 1, SUSPICION_THRESHOLD);
         } else if comparison.calls >= MAX_COMPARED {
             self.clear();
         }

@@ -8,7 +8,7 @@ const MIN_ATTEMPTS: f32 = 20.0;
 /// The fewest calls from which an ACD or PDD is judged.
 const MIN_CALLS: f32 = 10.0;
 /// A figure must miss its limit by this many standard errors (95 % confidence).
-const CONFIDENCE: f32 = 1.64;
+const CONFIDENCE_Z_SCORE: f32 = 1.64;
 /// A caller needs a moment to notice a false answer, and then hangs up within this time.
 const EARLY_HANGUP_MS: std::ops::Range<u32> = 500..15_000;
 /// An answer after less ringing than this has not rung.
@@ -18,7 +18,7 @@ const UNIFORM_MS: u32 = 100;
 
 /// What has happened to an attempt. An answer is reported at once, because waiting for the hangup would lower the ASR.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Outcome {
+pub enum AttemptOutcome {
     /// The attempt has got its final response, or has timed out.
     Completed {
         /// Whether the response is an answer.
@@ -132,13 +132,13 @@ pub enum MissedLimit {
 }
 
 impl Sample {
-    pub(super) fn of(outcome: Outcome, pattern: &mut AnswerPattern) -> Self {
+    pub(super) fn of(outcome: AttemptOutcome, pattern: &mut AnswerPattern) -> Self {
         let seconds = |ms: u32| Mean::of(std::time::Duration::from_millis(ms.into()).as_secs_f32());
         match outcome {
-            Outcome::Completed { is_answered, pdd_ms } => {
+            AttemptOutcome::Completed { is_answered, pdd_ms } => {
                 Self { answers: Mean::of(is_answered), pdd: pdd_ms.map(seconds).unwrap_or_default(), ..Self::default() }
             }
-            Outcome::Ended(call) => Self {
+            AttemptOutcome::Ended(call) => Self {
                 talk: seconds(call.talk_ms),
                 false_answers: Mean::of(pattern.sign(call).is_some()),
                 ..Self::default()
@@ -160,12 +160,12 @@ impl Sample {
     /// The limit on ASR or ACD that these calls miss beyond doubt.
     pub(super) fn missed_floor(&self, policy: &RoutePolicy) -> Option<MissedLimit> {
         let (asr, floor) = (self.answers.value().filter(|_| self.is_sufficient())?, limit(policy.min_asr) / 100.0);
-        if asr + CONFIDENCE * (floor * (1.0 - floor) / self.answers.count).sqrt() < floor {
+        if asr + CONFIDENCE_Z_SCORE * (floor * (1.0 - floor) / self.answers.count).sqrt() < floor {
             return Some(MissedLimit::Asr(asr * 100.0));
         }
         // Short calls end first, so the ACD is too low while many calls are still up.
         let acd = self.talk.value().filter(|_| self.talk.count >= MIN_CALLS.max(self.answers.sum * 0.9))?;
-        (acd * (1.0 + CONFIDENCE / self.talk.count.sqrt()) < limit(policy.min_acd_seconds))
+        (acd * (1.0 + CONFIDENCE_Z_SCORE / self.talk.count.sqrt()) < limit(policy.min_acd_seconds))
             .then_some(MissedLimit::Acd(acd))
     }
 

@@ -3,8 +3,8 @@
 //!
 //! These never reject a change. Large decks are sampled, so that the change is not delayed.
 
-use super::trade::{Buyer, Trade, WhyNot};
-use super::{Origin, openings};
+use super::lcr::{Buyer, ExclusionReason, PricingContext};
+use super::{Origin, origin_routes};
 use crate::CallerId;
 use crate::view::{PlanIndex, SampleCall, View};
 use primitives::clock::Wall;
@@ -16,15 +16,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 /// The number of prefixes sampled per deck.
-const SAMPLE: usize = 2_000;
+const SAMPLED_PREFIXES: usize = 2_000;
 /// The most prefixes checked for losses, for all customers together. Each prefix is rated for every trunk of its route.
-const LOOKS: usize = 20_000;
+const MAX_CHECKED_PREFIXES: usize = 20_000;
 /// The most changed routes per plan that are checked in addition to the sample.
-const ROUTES: usize = 100;
+const MAX_CHECKED_ROUTES: usize = 100;
 /// Rates that expire within this time cause a warning.
-const SOON_MS: u64 = 7 * 24 * 3_600_000;
+const EXPIRY_WARNING_MS: u64 = 7 * 24 * 3_600_000;
 /// Maximum customers named per group with the same rates.
-const NAMED: usize = 10;
+const MAX_NAMED_CUSTOMERS: usize = 10;
 
 /// A warning for the operator.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -51,18 +51,18 @@ impl From<String> for Warning {
 
 /// What [`advice`] examines.
 #[derive(Debug, Default)]
-pub struct Affected {
+pub struct AdviceScope {
     /// The accounts that may lack a sell deck.
     pub accounts: BTreeSet<Name>,
     /// The customers whose routes and prices are compared.
-    pub buyers: Vec<Buyers>,
+    pub buyers: Vec<BuyerGroup>,
     /// The decks whose rates may expire.
     decks: BTreeSet<Name>,
 }
 
-impl Affected {
+impl AdviceScope {
     /// The tables that concern money.
-    pub const TABLES: [Kind; 7] =
+    pub const PRICING_TABLES: [Kind; 7] =
         [Kind::Account, Kind::Deck, Kind::Plan, Kind::Trunk, Kind::Exchange, Kind::Zone, Kind::Band];
 
     /// The accounts of a document that `view` includes, with all customers and all decks in use. `None` if the document
@@ -70,7 +70,7 @@ impl Affected {
     #[must_use]
     pub fn by_document(view: &View, document: &Document) -> Option<Self> {
         let accounts = document.rows().filter(|row| matches!(row, Row::Account(_))).filter_map(Row::account);
-        Self::TABLES.into_iter().any(|kind| document.names(kind)).then(|| Self {
+        Self::PRICING_TABLES.into_iter().any(|kind| document.names(kind)).then(|| Self {
             accounts: accounts.cloned().collect(),
             buyers: all_buyers(view),
             decks: decks_in_use(view),
@@ -118,7 +118,7 @@ impl Affected {
         affected.buyers = all_buyers(after);
         affected.buyers.retain_mut(|buyers| {
             if let Some(routes) = plans.get(&buyers.plan) {
-                buyers.routes = routes.iter().take(ROUTES).copied().collect();
+                buyers.routes = routes.iter().take(MAX_CHECKED_ROUTES).copied().collect();
             } else if !is_global && !has_new_terms(&buyers.deck) {
                 buyers.keep_new_since(before);
             }
@@ -135,15 +135,15 @@ fn buy_deck<'v>(view: &'v View, trunk: &str) -> Option<&'v Name> {
 
 /// Returns the warnings for a change, one per kind. `view` must already include the change.
 #[must_use]
-pub fn advice(view: &View, affected: &Affected, now: Wall) -> Vec<Warning> {
+pub fn advice(view: &View, affected: &AdviceScope, now: Wall) -> Vec<Warning> {
     if view.tables().decks().is_empty() {
         return Vec::new();
     }
-    let Affected { accounts, buyers, decks } = affected;
+    let AdviceScope { accounts, buyers, decks } = affected;
     let free = accounts.iter().filter(|account| view.callers(account).any(|(_, _, deck)| deck.is_none()));
     let free =
         free.map(|account| format!("account {account}: its calls are not priced, because it has no `sell_deck`"));
-    let share = (LOOKS / buyers.len().max(1)).clamp(1, SAMPLE);
+    let share = (MAX_CHECKED_PREFIXES / buyers.len().max(1)).clamp(1, SAMPLED_PREFIXES);
     let paid = buyers.iter().map(|buyers| &buyers.plan).collect::<BTreeSet<_>>();
     let paid: BTreeMap<&Name, BTreeSet<Currency>> = paid.into_iter().map(|plan| (plan, paid_in(view, plan))).collect();
     let apart = buyers.iter().filter_map(|buyers| buyers.incomparable(view, &paid[&buyers.plan], now));
@@ -166,7 +166,7 @@ fn first_of(mut lines: impl Iterator<Item = impl Into<Warning>>) -> Option<Warni
 
 /// Customers with the same sell deck and routing plan, who all lose money on the same destinations.
 #[derive(Debug)]
-pub struct Buyers {
+pub struct BuyerGroup {
     /// The customers' routing plan.
     pub plan: Name,
     /// The customers' sell deck.
@@ -179,9 +179,9 @@ pub struct Buyers {
 }
 
 /// All customers with a sell deck.
-pub(super) fn all_buyers(view: &View) -> Vec<Buyers> {
+pub(super) fn all_buyers(view: &View) -> Vec<BuyerGroup> {
     let calls: Rc<[SampleCall]> = view.sample_calls().into();
-    let groups = view.buyers().iter().map(|((plan, deck), accounts)| Buyers {
+    let groups = view.buyers().iter().map(|((plan, deck), accounts)| BuyerGroup {
         plan: plan.clone(),
         deck: deck.clone(),
         accounts: accounts.clone(),
@@ -198,14 +198,17 @@ fn paid_in(view: &View, plan: &str) -> BTreeSet<Currency> {
     decks.map(|deck| deck.head.currency).collect()
 }
 
-impl Buyers {
+impl BuyerGroup {
     /// Formats account names: `account acme`, or `accounts acme, beta and 3 more`.
     #[must_use]
     pub fn who(&self) -> String {
-        let named = self.accounts.keys().take(NAMED).map(|account| &**account).collect::<Vec<_>>().join(", ");
+        let named =
+            self.accounts.keys().take(MAX_NAMED_CUSTOMERS).map(|account| &**account).collect::<Vec<_>>().join(", ");
         match self.accounts.len() {
             1 => format!("account {named}"),
-            count if count > NAMED => format!("accounts {named} and {} more", count - NAMED),
+            count if count > MAX_NAMED_CUSTOMERS => {
+                format!("accounts {named} and {} more", count - MAX_NAMED_CUSTOMERS)
+            }
             _ => format!("accounts {named}"),
         }
     }
@@ -308,18 +311,18 @@ impl Buyers {
     fn loss_of(&self, view: &View, (code, call): (Prefix, &SampleCall), now: Wall, asked: &mut usize) -> Option<Loss> {
         let class = call.class(code);
         let mut routes = view.plan_index(&self.plan)?.matches(code);
-        let route = routes.find_map(|(_, routes)| openings::closest(routes.iter().rev(), class.origins))?;
+        let route = routes.find_map(|(_, routes)| origin_routes::closest(routes.iter().rev(), class.origins))?;
         let (account, deck) = (self.accounts.keys().next(), Some(&self.deck));
         let buyer =
             Buyer { account, deck, number: code, is_short: false, sold_as: None, caller: CallerId::default(), at: now };
         *asked += 1;
-        let mut trade = Trade::study(view, buyer, class).ok()?;
+        let mut trade = PricingContext::study(view, buyer, class).ok()?;
         let (sold, currency) = trade.sold()?;
         let mut best: Option<Decimal> = None;
         for trunk in route.trunks.iter().filter_map(|item| view.trunk(&item.trunk)) {
             let offers = trade.offers(&[trunk]);
             let Some((_, offer)) = offers.first() else { continue };
-            *asked += usize::from(!matches!(offer.doubt, Some(WhyNot::NoList)));
+            *asked += usize::from(!matches!(offer.doubt, Some(ExclusionReason::NoList)));
             let profit = offer.profit.map(|(profit, _)| profit);
             // One trunk without a loss is enough.
             if profit.is_some_and(|profit| profit >= Decimal::ZERO) {
@@ -389,9 +392,9 @@ fn decks_in_use(view: &View) -> BTreeSet<Name> {
 
 /// Warns about a deck with rates that expire soon and have no successor.
 fn ending(view: &View, name: &str, now: Wall) -> Option<String> {
-    let soon = Wall(now.0 + SOON_MS);
+    let soon = Wall(now.0 + EXPIRY_WARNING_MS);
     let deck = view.deck(name)?;
-    let every = deck.len() / SAMPLE + 1;
+    let every = deck.len() / SAMPLED_PREFIXES + 1;
     let is_open = |price: &schema::Price| {
         price.from.is_none_or(|from| from <= now) && price.to.is_some_and(|to| to > now && to <= soon)
     };

@@ -9,7 +9,7 @@ use super::{Origin, Plan, Query, Refusal, gate, planner};
 use crate::view::View;
 use primitives::clock::Wall;
 use schema::phone::normalised;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{AccountKind, Country, Destination, E164, Name, Number, NumberStatus, Prefix, Row, RowKey, Trunk};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -196,11 +196,11 @@ impl<'v> Prober<'v> {
         }
         let (to, account) = (scope::as_destination(&row.key())?, row.account().cloned());
         let first = |term| self.view.tables().numbers().find(term).find(|did| did.in_service()).cloned();
-        let direct = first(Term::LeadsTo(&to));
+        let direct = first(IndexTerm::LeadsTo(&to));
         if !matches!(row, Row::User(_)) && (direct.is_some() || account.is_none()) {
             return direct;
         }
-        let own = direct.or_else(|| first(Term::Account(row.account()?)));
+        let own = direct.or_else(|| first(IndexTerm::Account(row.account()?)));
         let number = own.map_or_else(E164::unassigned, |did| did.number);
         Some(Arc::new(Number { account, to: to.clone(), ..Number::bare(number, NumberStatus::Reserved) }))
     }

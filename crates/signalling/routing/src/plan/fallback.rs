@@ -5,7 +5,7 @@
 
 use super::{Attempt, MAX_NUMBERS, Target, gate};
 use crate::view::View;
-use schema::MAX_CHAIN;
+use schema::MAX_FORWARD_CHAIN;
 use schema::digits::E164;
 use schema::{Destination, Name, Number, User};
 use smallvec::SmallVec;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 /// Why a destination did not take a call.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Missed {
+pub enum MissedReason {
     /// Busy, or declined.
     Busy,
     /// It rang without answer.
@@ -26,7 +26,7 @@ pub enum Missed {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum Branch {
     To,
-    When(Missed),
+    When(MissedReason),
     Failure,
     /// The mailbox of the user, or of the DID's user.
     Mailbox,
@@ -43,7 +43,7 @@ enum Fork {
 type AttemptPath = SmallVec<[(Fork, Branch); 4]>;
 
 /// Maximum paths examined per attempt, since DIDs may lead to it many times.
-const MOST_WAYS: usize = 16;
+const MAX_PATHS: usize = 16;
 
 /// A DID's destinations with their conditions, in the order in which they are tried. A diversion replaces them all.
 pub(super) fn branches<'v>(view: &'v View, number: &'v Number) -> impl Iterator<Item = (Branch, &'v Destination)> {
@@ -52,9 +52,9 @@ pub(super) fn branches<'v>(view: &'v View, number: &'v Number) -> impl Iterator<
     let when = |missed, destination: Option<_>| Some((Branch::When(missed), destination?));
     [
         Some((Branch::To, diversion.unwrap_or(&number.to))),
-        when(Missed::Busy, by_reason.and_then(|by| by.busy.as_ref())),
-        when(Missed::NoAnswer, by_reason.and_then(|by| by.no_answer.as_ref())),
-        when(Missed::Unreachable, by_reason.and_then(|by| by.unreachable.as_ref())),
+        when(MissedReason::Busy, by_reason.and_then(|by| by.busy.as_ref())),
+        when(MissedReason::NoAnswer, by_reason.and_then(|by| by.no_answer.as_ref())),
+        when(MissedReason::Unreachable, by_reason.and_then(|by| by.unreachable.as_ref())),
         number.on_failure.as_ref().map(|destination| (Branch::Failure, destination)),
     ]
     .into_iter()
@@ -67,9 +67,9 @@ pub(super) fn user_branches(user: &User) -> impl Iterator<Item = (Branch, &Desti
     user.forwarding.iter().flat_map(|forwarding| {
         let all = [
             (Branch::To, &forwarding.forward_to),
-            (Branch::When(Missed::Busy), &forwarding.on_busy),
-            (Branch::When(Missed::NoAnswer), &forwarding.on_no_answer),
-            (Branch::When(Missed::Unreachable), &forwarding.on_unreachable),
+            (Branch::When(MissedReason::Busy), &forwarding.on_busy),
+            (Branch::When(MissedReason::NoAnswer), &forwarding.on_no_answer),
+            (Branch::When(MissedReason::Unreachable), &forwarding.on_unreachable),
         ];
         let count = if forwarding.forward_to.is_some() { 1 } else { all.len() };
         all.into_iter().take(count).filter_map(|(branch, to)| Some((branch, to.as_ref()?)))
@@ -88,13 +88,13 @@ pub(crate) fn stands_in(
     dialled: &str,
     failed: &Attempt,
     next: &Attempt,
-    why: Option<Missed>,
+    why: Option<MissedReason>,
 ) -> Option<bool> {
     if let (Some(member), Some(row)) = (&failed.member, &failed.forwarded_by) {
         if let Some(next) = next.member.as_ref().filter(|next| next.group == member.group) {
             return (next.index != member.index).then_some(true);
         }
-        if *member.group == *super::Member::CALLBACK_GROUP {
+        if *member.group == *super::GroupMember::CALLBACK_GROUP {
             return Some(true);
         }
         let fallback = view.tables().groups().get(&member.group).and_then(|group| group.on_failure.as_ref());
@@ -115,9 +115,14 @@ pub(crate) fn stands_in(
 }
 
 /// [`stands_in`], for the paths that `begin` finds to the failed attempt and to the next.
-fn decide(view: &View, attempts: [&Attempt; 2], why: Option<Missed>, begin: impl Fn(&mut Search<'_>)) -> Option<bool> {
+fn decide(
+    view: &View,
+    attempts: [&Attempt; 2],
+    why: Option<MissedReason>,
+    begin: impl Fn(&mut PathSearch<'_>),
+) -> Option<bool> {
     let [from, to] = attempts.map(|attempt| {
-        let mut search = Search::new(view, attempt);
+        let mut search = PathSearch::new(view, attempt);
         begin(&mut search);
         search.found
     });
@@ -129,7 +134,7 @@ fn decide(view: &View, attempts: [&Attempt; 2], why: Option<Missed>, begin: impl
 }
 
 /// Whether a DID or user falls back from one of its branches to another for this reason.
-fn fits(view: &View, fork: &Fork, from: Branch, to: Branch, why: Option<Missed>) -> bool {
+fn fits(view: &View, fork: &Fork, from: Branch, to: Branch, why: Option<MissedReason>) -> bool {
     let applies = |missed| {
         let Fork::Did(number) = fork else { return false };
         view.number(*number).is_some_and(|row| branches(view, row).any(|(branch, _)| branch == Branch::When(missed)))
@@ -138,7 +143,7 @@ fn fits(view: &View, fork: &Fork, from: Branch, to: Branch, why: Option<Missed>)
         (_, Branch::Mailbox) => true,
         (Branch::To, Branch::When(missed)) => why == Some(missed),
         // `on_failure` does not apply to busy.
-        (Branch::To, Branch::Failure) => why.is_some_and(|why| why != Missed::Busy && !applies(why)),
+        (Branch::To, Branch::Failure) => why.is_some_and(|why| why != MissedReason::Busy && !applies(why)),
         (Branch::When(_), Branch::Failure) => why.is_some(),
         (_, Branch::To) | (Branch::When(_) | Branch::Failure | Branch::Mailbox, _) => false,
     }
@@ -146,7 +151,7 @@ fn fits(view: &View, fork: &Fork, from: Branch, to: Branch, why: Option<Missed>)
 
 /// Whether an attempt results from a destination that the DID `row` leads to.
 pub(super) fn reaches(view: &View, row: &Number, destination: &Destination, attempt: &Attempt) -> bool {
-    let mut search = Search::new(view, attempt);
+    let mut search = PathSearch::new(view, attempt);
     search.follow(row, destination);
     !search.found.is_empty()
 }
@@ -157,13 +162,13 @@ pub(super) fn forwarded_by_user(view: &View, to: &Destination, attempt: &Attempt
     if matches!(&attempt.target, Target::User(user) if user.name == *name) {
         return None;
     }
-    let mut search = Search::new(view, attempt);
+    let mut search = PathSearch::new(view, attempt);
     search.through_user(view.user(name)?);
     Some(search.found.first()?.first()?.1)
 }
 
 /// A search for the paths to an attempt.
-struct Search<'s> {
+struct PathSearch<'s> {
     view: &'s View,
     attempt: &'s Attempt,
     way: AttemptPath,
@@ -172,7 +177,7 @@ struct Search<'s> {
     left: u32,
 }
 
-impl<'s> Search<'s> {
+impl<'s> PathSearch<'s> {
     fn new(view: &'s View, attempt: &'s Attempt) -> Self {
         Self { view, attempt, way: AttemptPath::new(), found: Vec::new(), left: MAX_NUMBERS }
     }
@@ -186,7 +191,7 @@ impl<'s> Search<'s> {
 
     /// Whether the path may continue through `fork`. Like the planner, it allows a chain of DIDs and one of users.
     fn enters(&mut self, fork: &Fork) -> bool {
-        self.way.len() <= 2 * MAX_CHAIN && self.way.iter().all(|(passed, _)| passed != fork) && self.step()
+        self.way.len() <= 2 * MAX_FORWARD_CHAIN && self.way.iter().all(|(passed, _)| passed != fork) && self.step()
     }
 
     fn take(&mut self, fork: &Fork, branch: Branch, go_on: impl FnOnce(&mut Self)) {
@@ -196,7 +201,7 @@ impl<'s> Search<'s> {
     }
 
     fn end_if(&mut self, is_end: bool) {
-        if is_end && self.found.len() < MOST_WAYS {
+        if is_end && self.found.len() < MAX_PATHS {
             self.found.push(self.way.clone());
         }
     }

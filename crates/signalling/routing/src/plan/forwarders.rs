@@ -3,10 +3,10 @@
 //! This is derived from the tables and the attempt, so the call stores nothing for it. A DID that routes to its own SIP
 //! user or trunk does not count as forwarding, but it stands for a user that forwards.
 
-use super::fallback::{self, Branch, Missed, branches};
+use super::fallback::{self, Branch, MissedReason, branches};
 use super::{Attempt, MAX_NUMBERS};
 use crate::view::View;
-use schema::MAX_CHAIN;
+use schema::MAX_FORWARD_CHAIN;
 use schema::digits::E164;
 use schema::{Destination, Number};
 use smallvec::SmallVec;
@@ -19,7 +19,7 @@ pub struct Forwarder {
     /// Whether the DID forwarded the call after a failure rather than unconditionally.
     pub on_failure: bool,
     /// The failure reason, if the DID has a destination specific to it.
-    pub missed: Option<Missed>,
+    pub missed: Option<MissedReason>,
 }
 
 /// The forwarding DIDs, most recent first, as Diversion lists them.
@@ -30,7 +30,7 @@ pub(crate) fn forwarders(view: &View, dialled: &str, attempt: &Attempt) -> Small
     // An extension leads to the DID of its user.
     let first = first.unwrap_or(last);
     let reached = first.reached_as(E164::dialled(dialled).filter(|it| first.covers(*it)).or_else(|| attempt.did()));
-    if follow(view, (&**first, reached), attempt, &mut found, MAX_CHAIN, &mut { MAX_NUMBERS }) {
+    if follow(view, (&**first, reached), attempt, &mut found, MAX_FORWARD_CHAIN, &mut { MAX_NUMBERS }) {
         found.retain(|forwarder| forwarder.number != E164::unassigned());
         return found;
     }

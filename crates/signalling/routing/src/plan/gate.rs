@@ -2,30 +2,30 @@
 //! screening, authorisation by the payer's sell deck, and its [`Restrictions`]. The planner applies them to each number
 //! that it follows.
 
+use super::lcr::{Buyer, PricingContext};
 pub(super) use super::restrictions::FRAUD_BLOCK;
-use super::restrictions::{Request, Restrictions};
-use super::trade::{Buyer, Trade};
+use super::restrictions::{LegRequest, Restrictions};
 use super::{Attempt, AttemptDetails, BillTo, Origin, Refusal};
 use crate::CallerId;
-use crate::called::{Called, Kind, NotANumber};
+use crate::called::{CalledNumber, CalledNumberError, NumberKind};
 use crate::view::View;
 use primitives::clock::Wall;
-use rating::{Quote, Role};
-use schema::tables::Term;
+use rating::{ChargeRole, Quote};
+use schema::tables::IndexTerm;
 use schema::{Destination, Name, Number, Ported, Prefix, Trunk};
 use std::sync::Arc;
 
-impl From<NotANumber> for Refusal {
-    fn from(why: NotANumber) -> Self {
+impl From<CalledNumberError> for Refusal {
+    fn from(why: CalledNumberError) -> Self {
         match why {
-            NotANumber::Name => Self::UnknownNumber,
-            NotANumber::Malformed => Self::InvalidNumber,
+            CalledNumberError::Name => Self::UnknownNumber,
+            CalledNumberError::Malformed => Self::InvalidNumber,
         }
     }
 }
 
 /// Applies the screens, then `deny` and `allow` of the trunk that asks for the leg.
-pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &Called) -> Result<(), Refusal> {
+pub(super) fn screen(view: &View, trunk: Option<&Trunk>, called: &CalledNumber) -> Result<(), Refusal> {
     for digits in called.screened() {
         check_blocklists(view, trunk, digits)?;
         let Some(ingress) = trunk.and_then(|trunk| trunk.ingress.as_ref()) else { continue };
@@ -74,7 +74,7 @@ pub fn is_domestic_lrn(ported: Ported) -> bool {
 pub(super) fn authorize(
     view: &View,
     payer: &BillTo,
-    called: &Called,
+    called: &CalledNumber,
     ported: Option<Ported>,
     caller: CallerId,
     at: Wall,
@@ -90,7 +90,7 @@ pub(super) fn authorize(
             view.quote(&deck, view.rated_digits(called, ported), caller.network(), at)
         }
         // A carrier has no sell deck, and must reach our DIDs whatever limits its account has.
-        None if account.is_limited() && !(payer.role == Role::Caller && is_to_did()) => Quote::Unknown,
+        None if account.is_limited() && !(payer.role == ChargeRole::Caller && is_to_did()) => Quote::Unknown,
         Some(_) | None => return Ok(()),
     };
     match quote {
@@ -131,11 +131,11 @@ pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str
     };
     let of_carrier = ingress.and_then(|trunk| {
         let deck = trunk.ingress.as_ref()?.buy_deck.as_ref()?;
-        Some(charge(Role::IngressVendor, trunk.account.clone().unwrap_or_default(), deck))
+        Some(charge(ChargeRole::IngressVendor, trunk.account.clone().unwrap_or_default(), deck))
     });
     let of_owner = owner(view, row).filter(|owner| ***owner != *caller).and_then(|owner| {
         let deck = view.account(owner)?.inbound_deck.as_ref()?;
-        Some(charge(Role::Called, owner.clone(), deck))
+        Some(charge(ChargeRole::Called, owner.clone(), deck))
     });
     [of_carrier, of_owner]
 }
@@ -143,7 +143,7 @@ pub(super) fn inbound_charges(view: &View, ingress: Option<&Trunk>, caller: &str
 /// The trunk on whose terms a DID forwards a call to `called`: the trunk to which the DID routes, and none if it routes
 /// to a SIP user. For any other DID it is a trunk of the owner that could dial the number itself, preferably one with a
 /// sell deck. If all of them forbid the number, one of those is returned. The owner's other DIDs need no trunk.
-pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -> Option<&'v Trunk> {
+pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &CalledNumber) -> Option<&'v Trunk> {
     if let Destination::Trunk(name) = &row.to {
         return view.trunk(name).map(|trunk| &**trunk);
     }
@@ -152,7 +152,7 @@ pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -
     if next.is_some_and(|next| self::owner(view, next) == Some(owner)) {
         return None;
     }
-    let trunks = view.tables().trunks().find(Term::Account(owner)).map(|trunk| &**trunk);
+    let trunks = view.tables().trunks().find(IndexTerm::Account(owner)).map(|trunk| &**trunk);
     trunks
         .filter(|trunk| trunk.ingress.as_ref().is_some_and(|ingress| ingress.plan.is_some()))
         .min_by_key(|trunk| (screen(view, Some(*trunk), called).is_err(), trunk.sell_deck().is_none()))
@@ -160,7 +160,7 @@ pub(super) fn home_trunk<'v>(view: &'v View, row: &'v Number, called: &Called) -
 
 /// The deck by which `owner` pays for a call that its DID forwards, unless it is the account's own. A trunk that the DID
 /// does not name lends its deck only to an account without one.
-pub(super) fn forwarding_deck(view: &View, row: &Number, owner: &Name, called: &Called) -> Option<Name> {
+pub(super) fn forwarding_deck(view: &View, row: &Number, owner: &Name, called: &CalledNumber) -> Option<Name> {
     if !matches!(row.to, Destination::Trunk(_)) && view.sell_deck(owner, None).is_some() {
         return None;
     }
@@ -171,15 +171,15 @@ impl View {
     /// The trunk whose limits apply to an attempt that a DID has forwarded at its owner's cost.
     #[must_use]
     pub fn forwarding_trunk<'v>(&'v self, attempt: &'v Attempt) -> Option<&'v Trunk> {
-        let payer = attempt.bill_to.as_ref().filter(|payer| payer.role == Role::Forwarder)?;
-        home_trunk(self, attempt.forwarded_by.as_ref()?, &Called::parse(&payer.number).ok()?)
+        let payer = attempt.bill_to.as_ref().filter(|payer| payer.role == ChargeRole::Forwarder)?;
+        home_trunk(self, attempt.forwarded_by.as_ref()?, &CalledNumber::parse(&payer.number).ok()?)
     }
 
     /// Whether a screen, or `deny` or `allow` of `origin`, forbids a routing number (RFC 4694). Only its leading digits
     /// count, because it need not be an E.164 number.
     #[must_use]
     pub fn blocks_routing_number(&self, origin: Origin<'_>, number: &str) -> bool {
-        let called = Called { kind: Kind::International, digits: Prefix::leading(number), number: None };
+        let called = CalledNumber { kind: NumberKind::International, digits: Prefix::leading(number), number: None };
         screen(self, origin.trunk(), &called).is_err()
     }
 
@@ -196,7 +196,7 @@ impl View {
         number: &str,
         at: Wall,
     ) -> Result<Attempt, Refusal> {
-        let called = Called::parse(number)?;
+        let called = CalledNumber::parse(number)?;
         let originator = origin.account().map_or("", |account| account);
         let sale = redirected.sale(originator, at);
         let forwarder = redirected.forwarded_by.as_ref().filter(|_| sale.payer != originator);
@@ -209,17 +209,17 @@ impl View {
             let account = self.account(sale.payer).map(|account| &**account);
             if let Some(restrictions) = Restrictions::of(self, account, origin, redirected.forwarded_by.as_deref()) {
                 let (payer, trunk) = (&BillTo { number: number.into(), ..bill_to.clone() }, Some(&**trunk));
-                let request = Request { payer, trunk, ported: redirected.ported, caller: redirected.caller, at };
+                let request = LegRequest { payer, trunk, ported: redirected.ported, caller: redirected.caller, at };
                 restrictions.check(request).map_err(|(refusal, _)| refusal)?;
             }
             let (digits, is_short) = self.rated_digits(&called, redirected.ported);
             let sold_as =
-                Called::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as, redirected.ported));
+                CalledNumber::parse(sale.sold_as).ok().map(|sold_as| self.rated_digits(&sold_as, redirected.ported));
             let (account, deck) = (Some(&bill_to.account), bill_to.deck.as_ref());
             let buyer = Buyer { account, deck, number: digits, is_short, sold_as, caller: redirected.caller, at };
             let plan = redirected.plan.as_deref().and_then(|plan| self.plan_index(plan));
-            let study = || Trade::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
-            let trade = plan.map_or_else(study, |plan| Trade::of(self, plan, plan.order, buyer));
+            let study = || PricingContext::study(self, buyer, self.classify(redirected.caller.network(), digits, at));
+            let trade = plan.map_or_else(study, |plan| PricingContext::of(self, plan, plan.order, buyer));
             let mut trade = trade.map_err(|_| Refusal::DeniedCalled("price list"))?;
             let mut offers = trade.offers(&[trunk]);
             trade.arrange(&mut offers);

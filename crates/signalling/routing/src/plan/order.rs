@@ -4,11 +4,11 @@ use schema::{Order, RouteTrunk};
 use smallvec::SmallVec;
 
 /// A route's trunks in the order in which they are tried.
-pub(super) type Ordered<'a> = SmallVec<[&'a RouteTrunk; 8]>;
+pub(super) type OrderedTrunks<'a> = SmallVec<[&'a RouteTrunk; 8]>;
 
 /// Orders trunks by ascending priority, with a weighted shuffle among equals. `weight` treats all as equal; `quality`
 /// uses this order until there are measurements, and `cost` uses it to break ties.
-pub(super) fn order(trunks: &[RouteTrunk], by: Order, seed: u64) -> Ordered<'_> {
+pub(super) fn order(trunks: &[RouteTrunk], by: Order, seed: u64) -> OrderedTrunks<'_> {
     let priority = |at: usize, item: &RouteTrunk| match by {
         Order::Weight => 0,
         Order::Priority | Order::Cost | Order::Quality => {

@@ -1,8 +1,8 @@
 //! The routing steps before a plan: emergency numbers, blocklists, DIDs and ported numbers.
 
+mod attempt_context;
 mod extensions;
 mod groups;
-mod led;
 mod routes;
 mod service;
 mod steering;
@@ -13,17 +13,17 @@ use super::fallback::{Branch, branches, user_of};
 use super::gate;
 use super::restrictions::Restrictions;
 use super::{
-    Answered, Attempt, AttemptDetails, BillTo, Candidate, Hints, MAX_NUMBERS, Member, Missed, Origin, Plan, Query,
-    Refusal, Target,
+    AnsweredLeg, Attempt, AttemptDetails, BillTo, Candidate, GroupMember, Hints, MAX_NUMBERS, MissedReason, Origin,
+    Plan, Query, Refusal, Target,
 };
 use crate::CallerId;
-use crate::called::Called;
+use crate::called::CalledNumber;
 use crate::view::View;
-use led::{Led, by_words, when};
-use rating::Role;
+use attempt_context::{AttemptContext, by_words, when};
+use rating::ChargeRole;
 use schema::country::Country;
 use schema::digits::{E164, Prefix};
-use schema::{Destination, Emergency, MAX_CHAIN, Name, Number, Ported, Trunk};
+use schema::{Destination, Emergency, MAX_FORWARD_CHAIN, Name, Number, Ported, Trunk};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -50,7 +50,7 @@ pub(crate) fn plan(
             planner.requests.push(BillTo {
                 account,
                 number: dialled.clone(),
-                role: Role::Caller,
+                role: ChargeRole::Caller,
                 deck,
                 previous: None,
             });
@@ -75,7 +75,7 @@ pub(crate) fn onward(
     query: &Query<'_>,
     caller: CallerId,
     hints: Hints<'_>,
-    answered: &Answered,
+    answered: &AnsweredLeg,
     to: &Destination,
 ) -> Result<Plan, Refusal> {
     after_answer(view, query, caller, hints, answered, |planner, row, led| planner.lead_to(row, to, led))
@@ -86,8 +86,8 @@ pub(super) fn forwarded(view: &View, query: &Query<'_>, row: &Arc<Number>, to: &
     let mut planner =
         Planner { is_redirect: true, reached: Some(row.number), ..Planner::new(view, query, CallerId::default()) };
     let (account, number) = (Name::default(), query.called.into());
-    planner.requests.push(BillTo { account, number, role: Role::Caller, deck: None, previous: None });
-    let outcome = planner.lead_to(row, to, Led { by: Some(row), ..Led::default() });
+    planner.requests.push(BillTo { account, number, role: ChargeRole::Caller, deck: None, previous: None });
+    let outcome = planner.lead_to(row, to, AttemptContext { by: Some(row), ..AttemptContext::default() });
     planner.finish(outcome).0
 }
 
@@ -97,14 +97,14 @@ fn after_answer<'a>(
     query: &'a Query<'a>,
     caller: CallerId,
     hints: Hints<'a>,
-    answered: &Answered,
-    route: impl FnOnce(&mut Planner<'a>, &'a Arc<Number>, Led<'a>) -> Result<(), Refusal>,
+    answered: &AnsweredLeg,
+    route: impl FnOnce(&mut Planner<'a>, &'a Arc<Number>, AttemptContext<'a>) -> Result<(), Refusal>,
 ) -> Result<Plan, Refusal> {
     let row = view.number(answered.number).ok_or(Refusal::UnknownNumber)?;
     let mut planner =
         Planner { hints, is_redirect: true, reached: Some(answered.number), ..Planner::new(view, query, caller) };
     planner.requests.push(answered.payer.clone());
-    let led = Led { by: Some(row), ..Led::default() };
+    let led = AttemptContext { by: Some(row), ..AttemptContext::default() };
     let outcome = planner.check_owner(row).and_then(|()| route(&mut planner, row, led));
     planner.finish(outcome).0
 }
@@ -119,9 +119,13 @@ pub(crate) fn ported(view: &View, query: &Query<'_>, attempt: &Attempt, ported: 
         ..Planner::new(view, query, attempt.caller)
     };
     planner.requests.push(attempt.payer(query.origin.account().map_or("", |account| account)));
-    let led = Led { by: attempt.forwarded_by.as_ref(), ring_seconds: attempt.ring_seconds, ..Led::default() };
+    let led = AttemptContext {
+        by: attempt.forwarded_by.as_ref(),
+        ring_seconds: attempt.ring_seconds,
+        ..AttemptContext::default()
+    };
     let plan = attempt.plan.as_deref().ok_or(Refusal::NoPlan)?;
-    let outcome = planner.by_plan(plan, &attempt.called, &Called::parse(&attempt.called)?, led);
+    let outcome = planner.by_plan(plan, &attempt.called, &CalledNumber::parse(&attempt.called)?, led);
     planner.finish(outcome).0
 }
 
@@ -139,7 +143,7 @@ struct Planner<'a> {
     plan: Plan,
     /// The number that is being routed, which is longer than that of its DID in a block.
     reached: Option<E164>,
-    chain: SmallVec<[E164; MAX_CHAIN]>,
+    chain: SmallVec<[E164; MAX_FORWARD_CHAIN]>,
     /// The number of DIDs examined.
     numbers: u32,
     /// The memory address of each attempt's target row.
@@ -154,7 +158,7 @@ struct Planner<'a> {
     /// Why a target that is out of service was skipped. It is the refusal if no other target remains.
     skipped: Option<Refusal>,
     /// The member of a ring group that is being planned.
-    member: Option<Arc<Member>>,
+    member: Option<Arc<GroupMember>>,
     /// The most attempts that the plan may have at this point.
     room: usize,
     /// The ring groups that have been planned.
@@ -224,13 +228,13 @@ impl<'a> Planner<'a> {
             return Err(self.blocked("caller not allowed"));
         }
         if let Some(user) = view.user_in(self.query.origin.account().map(|name| &**name), dialled) {
-            return self.push_user(&user.name, dialled, Led::default());
+            return self.push_user(&user.name, dialled, AttemptContext::default());
         }
         if let Some(colleague) = view.colleague(self.query.origin, dialled) {
             return self.call_colleague(colleague, dialled);
         }
         if let Some(user) = self.dialled_mailbox(dialled) {
-            return self.push_mailbox(user, dialled, Led::default());
+            return self.push_mailbox(user, dialled, AttemptContext::default());
         }
         if **dialled == *Trunk::ECHO_NUMBER && self.call_echo(dialled) {
             return Ok(());
@@ -248,7 +252,7 @@ impl<'a> Planner<'a> {
                 return Err(self.blocked("invalid caller ID"));
             }
         }
-        let called = Called::parse(dialled)?;
+        let called = CalledNumber::parse(dialled)?;
         // This also holds for a call to one of our DIDs.
         gate::screen(view, self.query.origin.trunk(), &called)?;
         self.reached = called.routed_number();
@@ -257,7 +261,9 @@ impl<'a> Planner<'a> {
                 self.plan.number = Some(row.clone());
                 self.through_number(row, None)
             }
-            None => self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, Led::default()),
+            None => {
+                self.by_plan(self.plan_of_origin().ok_or(Refusal::NoPlan)?, dialled, &called, AttemptContext::default())
+            }
         }
     }
 
@@ -272,7 +278,7 @@ impl<'a> Planner<'a> {
         let last = self.requester();
         let is_other = last.account != account && !last.account.is_empty();
         let previous = if is_other { Some(Arc::new(last.clone())) } else { last.previous.clone() };
-        self.requests.push(BillTo { account, number, role: Role::Forwarder, deck, previous });
+        self.requests.push(BillTo { account, number, role: ChargeRole::Forwarder, deck, previous });
     }
 
     /// The last account in the forwarding chain and the number that it called. Without forwarding, this is the caller.
@@ -308,7 +314,7 @@ impl<'a> Planner<'a> {
         let forwarder = user.or_else(|| view.number(*self.chain.last()?)).map(|row| &**row);
         let restrictions =
             Restrictions::of(view, view.account(account).map(|row| &**row), self.query.origin, forwarder);
-        let verdict = gate::authorize(view, payer, &Called::parse(number)?, None, self.caller, self.query.at);
+        let verdict = gate::authorize(view, payer, &CalledNumber::parse(number)?, None, self.caller, self.query.at);
         verdict.inspect_err(|refusal| {
             self.note(false, || (format!("number {}", row.number), String::new(), refusal.to_string()));
         })?;
@@ -354,7 +360,9 @@ impl<'a> Planner<'a> {
         let view = self.view;
         let mut trunks: SmallVec<[_; 8]> = emergency.trunks.iter().filter_map(|name| view.trunk(name)).collect();
         trunks.sort_by_key(|trunk| self.is_out_of_service(trunk));
-        trunks.into_iter().for_each(|trunk| self.push_known(trunk, &called, None, Prefix::EMPTY, Led::default()));
+        trunks
+            .into_iter()
+            .for_each(|trunk| self.push_known(trunk, &called, None, Prefix::EMPTY, AttemptContext::default()));
         if self.plan.attempts.is_empty() { Err(Refusal::NoRoute) } else { Ok(()) }
     }
 
@@ -362,14 +370,14 @@ impl<'a> Planner<'a> {
     fn through_number(&mut self, row: &'a Arc<Number>, ring_seconds: Option<u32>) -> Result<(), Refusal> {
         self.numbers += 1;
         let reached = row.reached_as(self.reached);
-        if self.chain.len() == MAX_CHAIN || self.chain.contains(&reached) || self.numbers > MAX_NUMBERS {
+        if self.chain.len() == MAX_FORWARD_CHAIN || self.chain.contains(&reached) || self.numbers > MAX_NUMBERS {
             self.note(false, || (format!("number {}", row.number), String::new(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
         self.check_owner(row)?;
         self.authorize_on_net(row)?;
         if let Some(to) = row.texts_to.as_deref().filter(|_| self.hints.is_direct) {
-            return self.lead_to(row, to, Led { by: Some(row), ..Led::default() });
+            return self.lead_to(row, to, AttemptContext { by: Some(row), ..AttemptContext::default() });
         }
         let charged = self.inbound.len();
         let ingress = self.query.origin.trunk().filter(|_| self.chain.is_empty() && !self.is_redirect);
@@ -390,14 +398,14 @@ impl<'a> Planner<'a> {
         let mailbox = self.reserve_mailbox(user_of(self.view, row));
         for (branch, destination) in branches(self.view, row) {
             // A destination that was not called cannot be busy or unanswered.
-            let may_follow =
-                first.is_ok() || matches!(branch, Branch::To | Branch::Failure | Branch::When(Missed::Unreachable));
+            let may_follow = first.is_ok()
+                || matches!(branch, Branch::To | Branch::Failure | Branch::When(MissedReason::Unreachable));
             // A member's own forwarding, for example to voicemail, would take the call from the other members.
             if !may_follow || (self.member.is_some() && branch != Branch::To) {
                 continue;
             }
             let rings = if branch == Branch::To { rings } else { None };
-            let led = Led { by: Some(row), when: when(branch), via: "", ring_seconds: rings, called: None };
+            let led = AttemptContext { by: Some(row), when: when(branch), via: "", ring_seconds: rings, called: None };
             let led = self.lead_to(row, destination, led);
             leads |= led.is_ok();
             if branch == Branch::To {
@@ -405,7 +413,7 @@ impl<'a> Planner<'a> {
             }
         }
         if let Some(user) = mailbox {
-            let led = Led { by: Some(row), ..Led::default() };
+            let led = AttemptContext { by: Some(row), ..AttemptContext::default() };
             leads |= self.end_at_mailbox(user, &reached.to_string().into(), led).is_ok();
         }
         self.chain.pop();
@@ -413,7 +421,12 @@ impl<'a> Planner<'a> {
         if leads { Ok(()) } else { first }
     }
 
-    fn lead_to(&mut self, row: &Arc<Number>, destination: &Destination, led: Led<'_>) -> Result<(), Refusal> {
+    fn lead_to(
+        &mut self,
+        row: &Arc<Number>,
+        destination: &Destination,
+        led: AttemptContext<'_>,
+    ) -> Result<(), Refusal> {
         let reached = row.reached_as(self.reached);
         let text = |number: E164| -> Arc<str> { led.called.cloned().unwrap_or_else(|| number.to_string().into()) };
         self.check_destination(row, destination, led)?;
@@ -447,11 +460,12 @@ impl<'a> Planner<'a> {
                 self.push(Target::Trunk(trunk.into()), &text(reached), None, Prefix::EMPTY, led);
                 Ok(())
             }
-            Destination::Plan(plan) => self
-                .forward(row, reached, |planner, text| planner.by_plan(plan, text, &Called::of_number(reached), led)),
+            Destination::Plan(plan) => self.forward(row, reached, |planner, text| {
+                planner.by_plan(plan, text, &CalledNumber::of_number(reached), led)
+            }),
             Destination::Number(number) => {
                 let number = &schema::phone::normalised(*number);
-                let called = Called::of_number(*number);
+                let called = CalledNumber::of_number(*number);
                 gate::screen(self.view, gate::home_trunk(self.view, row, &called), &called).inspect_err(|refusal| {
                     let by = || by_words(None, Prefix::EMPTY, led);
                     self.note(false, || (format!("number {number}"), by(), refusal.to_string()));
@@ -475,7 +489,7 @@ impl<'a> Planner<'a> {
         let depth = self.requests.len();
         let text: Arc<str> = number.to_string().into();
         if let Some(owner) = gate::owner(self.view, row) {
-            let deck = gate::forwarding_deck(self.view, row, owner, &Called::of_number(number));
+            let deck = gate::forwarding_deck(self.view, row, owner, &CalledNumber::of_number(number));
             self.request(owner.clone(), text.clone(), deck);
         }
         let before = self.reached.replace(number);
@@ -488,7 +502,7 @@ impl<'a> Planner<'a> {
     /// Whether a call would hairpin to its source: on the same trunk, or on another trunk of an account that is both
     /// customer and vendor. A company's PBXs may reach each other and its own carriers, and a call forwarded by a DID
     /// no longer counts as the caller's.
-    fn returns(&self, trunk: &Trunk, called: &Called, led: Led<'_>) -> bool {
+    fn returns(&self, trunk: &Trunk, called: &CalledNumber, led: AttemptContext<'_>) -> bool {
         let Origin::Trunk(from) = self.query.origin else { return false };
         if trunk.name == from.name {
             // A call that is forwarded to another number does not come back.
@@ -501,13 +515,27 @@ impl<'a> Planner<'a> {
 
     /// Adds the attempts for a trunk. A trunk that registers is called at its registered contact first, then at any
     /// gateways.
-    fn push_trunk(&mut self, name: &Name, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+    fn push_trunk(
+        &mut self,
+        name: &Name,
+        called: &Arc<str>,
+        plan: Option<&Name>,
+        prefix: Prefix,
+        led: AttemptContext<'_>,
+    ) {
         if let Some(trunk) = self.view.trunk(name) {
             self.push_known(trunk, called, plan, prefix, led);
         }
     }
 
-    fn push_known(&mut self, trunk: &Arc<Trunk>, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+    fn push_known(
+        &mut self,
+        trunk: &Arc<Trunk>,
+        called: &Arc<str>,
+        plan: Option<&Name>,
+        prefix: Prefix,
+        led: AttemptContext<'_>,
+    ) {
         if let Err(refusal) = self.check_trunk(trunk, plan, prefix, led) {
             self.skipped = Some(refusal);
             return;
@@ -536,7 +564,14 @@ impl<'a> Planner<'a> {
         }
     }
 
-    fn push(&mut self, target: Target, called: &Arc<str>, plan: Option<&Name>, prefix: Prefix, led: Led<'_>) {
+    fn push(
+        &mut self,
+        target: Target,
+        called: &Arc<str>,
+        plan: Option<&Name>,
+        prefix: Prefix,
+        led: AttemptContext<'_>,
+    ) {
         let attempts = &self.plan.attempts;
         if self.is_full() {
             return;

@@ -11,11 +11,11 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 /// Maximum route changes and customers listed, most frequent first.
-const MOST: usize = 10;
+const MAX_LISTED: usize = 10;
 
 /// A past call.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Made {
+pub struct PastCall {
     /// The trunk that the call came from.
     pub trunk: String,
     /// The normalised called number.
@@ -30,7 +30,7 @@ pub struct Made {
 
 /// The inputs for replaying calls against one version of the tables, either the current or the proposed one.
 #[derive(Clone, Copy, Debug)]
-pub struct Tried<'t> {
+pub struct ReplayContext<'t> {
     /// The tables.
     pub view: &'t View,
     /// The simulated time, which selects the rates in effect.
@@ -49,17 +49,17 @@ struct RatedTarget {
 }
 
 /// The values with the current and with the proposed tables.
-type Both = [Decimal; 2];
+type BeforeAndAfter = [Decimal; 2];
 
 /// The totals over all replayed calls.
 #[derive(Default)]
-struct Outcome {
+struct ReplayTotals {
     calls: u64,
     moved: BTreeMap<(String, String), u64>,
     refused: BTreeMap<String, u64>,
     let_through: u64,
-    costs: BTreeMap<Currency, Both>,
-    profits: BTreeMap<Currency, Both>,
+    costs: BTreeMap<Currency, BeforeAndAfter>,
+    profits: BTreeMap<Currency, BeforeAndAfter>,
     /// Customers whose calls would cost more than they pay: call count and total loss.
     losses: BTreeMap<(Name, Currency), (u64, Decimal)>,
 }
@@ -67,17 +67,21 @@ struct Outcome {
 /// Describes how many calls would change route, be newly rejected or be newly allowed, their cost and profit, and which
 /// customers would be sold below cost. Trunks that were busy or down at the time are not taken into account.
 #[must_use]
-pub fn replay(tables: [Tried<'_>; 2], calls: impl IntoIterator<Item = Made>) -> Vec<String> {
-    let (mut outcome, mut views) = (Outcome::default(), tables.map(|tried| tried.view.clone()));
+pub fn replay(tables: [ReplayContext<'_>; 2], calls: impl IntoIterator<Item = PastCall>) -> Vec<String> {
+    let (mut outcome, mut views) = (ReplayTotals::default(), tables.map(|tried| tried.view.clone()));
     for (call, seed) in calls.into_iter().zip(0..) {
         views.iter_mut().for_each(|view| view.replayed_at = Some(call.started));
         // Each call has its own seed for weighted trunks, the same for both tables.
-        outcome.count([0, 1].map(|side| way(Tried { view: &views[side], ..tables[side] }, &call, seed)));
+        outcome.count([0, 1].map(|side| way(ReplayContext { view: &views[side], ..tables[side] }, &call, seed)));
     }
     outcome.lines()
 }
 
-fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result<RatedTarget, Refusal> {
+fn way(
+    ReplayContext { view, at, quality }: ReplayContext<'_>,
+    call: &PastCall,
+    seed: u64,
+) -> Result<RatedTarget, Refusal> {
     let (origin, attempts) = route(view, call, (at, seed), Some(quality))?;
     let first = attempts.first().ok_or(Refusal::NoRoute)?;
     let sale = first.sale(origin.account().map_or("", |account| account), at);
@@ -93,7 +97,12 @@ fn way(Tried { view, at, quality }: Tried<'_>, call: &Made, seed: u64) -> Result
 }
 
 /// Adds an amount to the per-currency sums for the current or the proposed tables, as selected by `side`.
-fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Currency>, amount: Option<Decimal>) {
+fn add(
+    sums: &mut BTreeMap<Currency, BeforeAndAfter>,
+    side: usize,
+    currency: Option<Currency>,
+    amount: Option<Decimal>,
+) {
     if let Some((currency, amount)) = currency.zip(amount) {
         let sum = &mut sums.entry(currency).or_default()[side];
         *sum = sum.saturating_add(amount);
@@ -102,7 +111,7 @@ fn add(sums: &mut BTreeMap<Currency, Both>, side: usize, currency: Option<Curren
 
 fn route<'v>(
     view: &'v View,
-    call: &Made,
+    call: &PastCall,
     (at, seed): (Wall, u64),
     quality: Option<&Quality>,
 ) -> Result<(Origin<'v>, Vec<Attempt>), Refusal> {
@@ -126,19 +135,19 @@ impl Replayer {
     ///
     /// # Errors
     /// The call would be refused.
-    pub fn attempts(&mut self, call: &Made, at: Wall, seed: u64) -> Result<Vec<Attempt>, Refusal> {
+    pub fn attempts(&mut self, call: &PastCall, at: Wall, seed: u64) -> Result<Vec<Attempt>, Refusal> {
         self.0.replayed_at = Some(call.started);
         Some(route(&self.0, call, (at, seed), None)?.1).filter(|attempts| !attempts.is_empty()).ok_or(Refusal::NoRoute)
     }
 
     /// The tariffs of an attempt of the last call.
     #[must_use]
-    pub fn deal(&self, sale: &crate::view::Sale<'_>) -> Option<rating::Deal> {
+    pub fn deal(&self, sale: &crate::view::Sale<'_>) -> Option<rating::LegRating> {
         self.0.deal(sale)
     }
 }
 
-impl Outcome {
+impl ReplayTotals {
     fn count(&mut self, ways: [Result<RatedTarget, Refusal>; 2]) {
         self.calls += 1;
         for (side, way) in ways.iter().enumerate() {
@@ -176,14 +185,15 @@ impl Outcome {
         lines.push(format!("of {} calls {moved} would take another route", self.calls));
         let mut ways: Vec<_> = self.moved.into_iter().collect();
         ways.sort_by_key(|(_, calls)| Reverse(*calls));
-        lines
-            .extend(ways.into_iter().take(MOST).map(|((was, is), calls)| format!("{calls} via {is} instead of {was}")));
+        lines.extend(
+            ways.into_iter().take(MAX_LISTED).map(|((was, is), calls)| format!("{calls} via {is} instead of {was}")),
+        );
         lines.extend(self.refused.into_iter().map(|(why, calls)| format!("{calls} would be refused: {why}")));
         lines.extend(
             (self.let_through > 0).then(|| format!("{} that are now rejected would be allowed", self.let_through)),
         );
         for (what, sums) in [("cost", self.costs), ("profit", self.profits)] {
-            let sum = |(currency, [was, is]): (Currency, Both)| match was == is {
+            let sum = |(currency, [was, is]): (Currency, BeforeAndAfter)| match was == is {
                 true => format!("{what} {} {currency}, as before", is.normalize()),
                 false => format!("{what} {} {currency}, not {}", is.normalize(), was.normalize()),
             };
@@ -191,7 +201,7 @@ impl Outcome {
         }
         let mut losses: Vec<_> = self.losses.into_iter().collect();
         losses.sort_by_key(|(_, (calls, _))| Reverse(*calls));
-        lines.extend(losses.into_iter().take(MOST).map(|((payer, currency), (calls, loss))| {
+        lines.extend(losses.into_iter().take(MAX_LISTED).map(|((payer, currency), (calls, loss))| {
             format!(
                 "account {payer}: calls sold below cost: {calls}, with a total loss of {} {currency}",
                 loss.normalize()

@@ -3,7 +3,7 @@
 
 use super::{BillTo, Origin, Refusal};
 use crate::CallerId;
-use crate::called::{Called, Kind};
+use crate::called::{CalledNumber, NumberKind};
 use crate::view::{Sale, View};
 use fraud::Incident;
 use primitives::clock::Wall;
@@ -18,7 +18,7 @@ pub(super) const FRAUD_BLOCK: Refusal = Refusal::DeniedCalled("fraud control");
 const WELL_KNOWN_EMERGENCY: [&str; 6] = ["112", "911", "999", "000", "110", "119"];
 
 /// The most symbols of a service code that cannot hold a phone number.
-const LONGEST_CODE: usize = 7;
+const MAX_SERVICE_CODE_LEN: usize = 7;
 
 /// Whether a normalised number is an emergency number in some country, whether or not a screen lists it.
 #[must_use]
@@ -32,14 +32,14 @@ impl View {
     #[must_use]
     pub fn is_unlisted_emergency(&self, of: Origin<'_>, dialled: &str) -> bool {
         let is_national = || self.notation(of).country.is_some_and(|country| country.is_emergency(dialled));
-        dialled.len() <= LONGEST_CODE && (is_well_known_emergency(dialled) || is_national())
+        dialled.len() <= MAX_SERVICE_CODE_LEN && (is_well_known_emergency(dialled) || is_national())
     }
 }
 
 /// Whether a short code has the form of a public service: three digits, or Europe's 116 xxx. Decks seldom price them.
 /// Other short codes, such as directory enquiries, can be premium numbers.
-fn is_helpline(called: &Called) -> bool {
-    called.kind == Kind::Short
+fn is_helpline(called: &CalledNumber) -> bool {
+    called.kind == NumberKind::Short
         && (called.digits.len() <= 3
             || called.digits.to_string().starts_with("116")
             || called.digits == Prefix::leading("3114"))
@@ -47,7 +47,7 @@ fn is_helpline(called: &Called) -> bool {
 
 /// A leg that a payer asks for.
 #[derive(Clone, Copy)]
-pub(super) struct Request<'r> {
+pub(super) struct LegRequest<'r> {
     /// The payer, with the number to check.
     pub(super) payer: &'r BillTo,
     /// The carrier; `None` for one of our DIDs.
@@ -92,9 +92,9 @@ impl<'v> Restrictions<'v> {
     }
 
     /// Rejects a leg that breaks a restriction, unless it is an emergency call.
-    pub(super) fn check(&self, request: Request<'_>) -> Result<(), Denial> {
-        let Request { payer, trunk, ported, caller, at } = request;
-        let called = Called::parse(&payer.number).map_err(|_| (Refusal::InvalidNumber, String::new()))?;
+    pub(super) fn check(&self, request: LegRequest<'_>) -> Result<(), Denial> {
+        let LegRequest { payer, trunk, ported, caller, at } = request;
+        let called = CalledNumber::parse(&payer.number).map_err(|_| (Refusal::InvalidNumber, String::new()))?;
         if self.is_emergency(&called) {
             return Ok(());
         }
@@ -118,24 +118,26 @@ impl<'v> Restrictions<'v> {
     }
 
     /// Whether it is an emergency number that no screen lists, with or without the caller's country code.
-    fn is_emergency(&self, called: &Called) -> bool {
-        if called.digits.len() > LONGEST_CODE {
+    fn is_emergency(&self, called: &CalledNumber) -> bool {
+        if called.digits.len() > MAX_SERVICE_CODE_LEN {
             return false;
         }
         let (digits, country) = (called.digits.to_string(), self.view.notation(self.origin).country);
         let national = country.and_then(|country| digits.strip_prefix(country.code()));
-        let mut forms = national.filter(|_| called.kind == Kind::International).into_iter().chain([digits.as_str()]);
+        let mut forms =
+            national.filter(|_| called.kind == NumberKind::International).into_iter().chain([digits.as_str()]);
         forms.any(|form| self.view.is_unlisted_emergency(self.origin, form))
     }
 
-    fn check_country(&self, called: &Called) -> Result<(), Denial> {
+    fn check_country(&self, called: &CalledNumber) -> Result<(), Denial> {
         let number = called.number.map(schema::E164::digits);
-        let is_code = called.kind == Kind::ServiceCode && number.is_none() && called.digits.len() <= LONGEST_CODE;
+        let is_code =
+            called.kind == NumberKind::ServiceCode && number.is_none() && called.digits.len() <= MAX_SERVICE_CODE_LEN;
         // A number in an unknown format is in no country, so every list rejects it.
         let is_in = |country: Country| number.is_some_and(|number| country.has_number(number));
         // International freephone (ITU-T E.169.1) is in no country, and its callee pays.
         let is_freephone = number.is_some_and(|number| Prefix::leading("800").begins(number));
-        if called.kind == Kind::Short
+        if called.kind == NumberKind::Short
             || is_code
             || is_freephone
             || self.account.and_then(Account::country).is_some_and(is_in)
@@ -155,7 +157,7 @@ impl<'v> Restrictions<'v> {
         Ok(())
     }
 
-    fn check_rate(&self, sale: &Sale<'_>, called: &Called) -> Result<(), Denial> {
+    fn check_rate(&self, sale: &Sale<'_>, called: &CalledNumber) -> Result<(), Denial> {
         let limits = [self.account.and_then(|account| account.max_rate), self.user.and_then(|user| user.max_rate)];
         let Some(most) = limits.into_iter().flatten().min() else { return Ok(()) };
         let tariff = self.view.deal(sale).and_then(|deal| deal.sold.or(deal.bought));

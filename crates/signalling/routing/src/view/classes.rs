@@ -36,7 +36,7 @@ fn is_north_american(number: Prefix) -> bool {
 
 /// The indexes of the zones, states and bands.
 #[derive(Debug)]
-pub(super) struct Classes {
+pub(super) struct QualifierIndex {
     zones: PrefixIndex,
     /// For each prefix in `zones`, every zone that contains its numbers, most specific first.
     zone_lists: Vec<Box<[Label]>>,
@@ -47,13 +47,13 @@ pub(super) struct Classes {
     bands: Vec<(Label, Hours)>,
 }
 
-impl Default for Classes {
+impl Default for QualifierIndex {
     fn default() -> Self {
         Self::build(&Tables::default())
     }
 }
 
-impl Classes {
+impl QualifierIndex {
     pub(super) fn build(tables: &Tables) -> Self {
         let (zones, zone_lists) = index_zones(tables);
         let numbered = tables.states().values().zip(0u32..);

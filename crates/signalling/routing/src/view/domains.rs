@@ -1,8 +1,8 @@
 //! SIP domains: the digest realm of a request (RFC 3261 §22.1), and the user that a name means in it.
 
 use super::View;
-use schema::tables::Term;
-use schema::{Account, REALM, User};
+use schema::tables::IndexTerm;
+use schema::{Account, DEFAULT_REALM, User};
 use std::borrow::Cow;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ impl<'v> AuthDomain<'v> {
     /// The realm for challenges and credentials.
     #[must_use]
     pub fn realm(self) -> &'v str {
-        self.0.map_or(REALM, Account::digest_realm)
+        self.0.map_or(DEFAULT_REALM, Account::digest_realm)
     }
 
     /// The name that the tables have for the digest user name `login`.
@@ -38,7 +38,7 @@ impl View {
     #[must_use]
     pub fn domain_owner(&self, host: &str) -> Option<&Arc<Account>> {
         let (accounts, host) = (self.tables.accounts(), host.trim_end_matches('.').to_ascii_lowercase());
-        let name = accounts.find(Term::Domain(&host)).next()?.name.clone();
+        let name = accounts.find(IndexTerm::Domain(&host)).next()?.name.clone();
         accounts.get(&name)
     }
 

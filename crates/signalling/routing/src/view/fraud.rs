@@ -1,35 +1,35 @@
 //! Fraud control in routing: the legs that it counts, and the destinations that it blocks.
 
 use super::{Sale, View};
-use crate::called::{Called, Kind};
-use fraud::{Blocks, Incident, Leg};
+use crate::called::{CalledNumber, NumberKind};
+use fraud::{BlockIndex, Incident, Leg};
 use schema::Prefix;
 use std::sync::Arc;
 
 /// The fewest digits of a number that fraud control sees. Emergency numbers are shorter, even with a country code.
-const FEWEST_DIGITS: usize = 7;
+const MIN_DIGITS: usize = 7;
 
 /// The international number in `called`; `None` for short codes, which are never counted or blocked.
-fn international(called: &Called) -> Option<Prefix> {
+fn international(called: &CalledNumber) -> Option<Prefix> {
     let digits = called.number?.digits();
-    (called.kind != Kind::Short && digits.len() >= FEWEST_DIGITS).then_some(digits)
+    (called.kind != NumberKind::Short && digits.len() >= MIN_DIGITS).then_some(digits)
 }
 
 impl View {
     /// This view with other fraud blocks. They change without a new revision of the tables.
     #[must_use]
-    pub fn with_blocks(self, blocks: Blocks) -> Self {
+    pub fn with_blocks(self, blocks: BlockIndex) -> Self {
         Self { blocks: Arc::new(blocks), ..self }
     }
 
     /// The fraud incidents that block or end calls.
     #[must_use]
-    pub fn blocks(&self) -> &Blocks {
+    pub fn blocks(&self) -> &BlockIndex {
         &self.blocks
     }
 
     /// The fraud incident that blocks calls of `payer` to `called`.
-    pub(crate) fn fraud_block(&self, payer: &str, called: &Called) -> Option<&Incident> {
+    pub(crate) fn fraud_block(&self, payer: &str, called: &CalledNumber) -> Option<&Incident> {
         self.blocks.blocking(self.tables(), payer, international(called)?)
     }
 
@@ -37,7 +37,7 @@ impl View {
     #[must_use]
     pub fn fraud_leg(&self, sale: &Sale<'_>) -> Option<Leg> {
         let account = self.account(sale.payer).filter(|_| !sale.is_internal())?;
-        let (number, deal) = (international(&Called::parse(sale.called).ok()?)?, self.deal(sale));
+        let (number, deal) = (international(&CalledNumber::parse(sale.called).ok()?)?, self.deal(sale));
         // A carrier that delivers a call to one of our DIDs spends nothing.
         if sale.is_ours && deal.as_ref().is_none_or(|deal| deal.sold.is_none()) {
             return None;

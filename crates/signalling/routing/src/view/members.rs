@@ -4,7 +4,7 @@ use super::{View, pool_name};
 use crate::plan::Origin;
 use rustc_hash::FxHashMap;
 use schema::Destination;
-use schema::tables::{Tables, Term};
+use schema::tables::{IndexTerm, Tables};
 use schema::{CowMap, Extension, Name, Trunk, User};
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -28,8 +28,8 @@ type Caller<'t> = (Origin<'t>, &'t Name, Option<&'t Name>);
 
 /// The per-account indexes.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Accounts {
-    pub(super) members: CowMap<Name, Arc<Members>>,
+pub(super) struct AccountIndex {
+    pub(super) members: CowMap<Name, Arc<AccountMembers>>,
     /// One pseudo-trunk per account with channel or CPS limits, which holds only those limits.
     pub(super) pools: CowMap<Name, Arc<Trunk>>,
     /// The extensions of each account's queues and rooms.
@@ -44,7 +44,7 @@ pub(super) struct Accounts {
 
 /// One account's SIP users and extensions.
 #[derive(Debug)]
-pub(super) struct Members {
+pub(super) struct AccountMembers {
     /// The account's SIP users, ordered by name.
     pub(super) users: Vec<Arc<User>>,
     /// The positions of the users with whom a further `plan` first appears. Usually all have that of the first user.
@@ -55,7 +55,7 @@ pub(super) struct Members {
     shapes: Box<[(u8, usize)]>,
 }
 
-impl Accounts {
+impl AccountIndex {
     /// Updates the per-account indexes, which were built for the tables `before`, to match `after`.
     pub(super) fn updated(&self, before: &Tables, after: &Tables) -> Self {
         let (mut next, mut stale) = (self.clone(), BTreeSet::new());
@@ -76,7 +76,7 @@ impl Accounts {
             stale.extend(with_extensions.filter_map(|trunk| trunk.account.as_ref()));
         });
         for account in stale {
-            match Members::of(after, account) {
+            match AccountMembers::of(after, account) {
                 Some(members) => next.members.insert(account.clone(), members.into()),
                 None => next.members.remove(account),
             };
@@ -129,7 +129,7 @@ impl Accounts {
     fn callers<'t>(&'t self, tables: &'t Tables, account: &'t str) -> impl Iterator<Item = Caller<'t>> {
         let row = tables.accounts().get(account);
         let (plan, deck) = (row.and_then(|row| row.plan.as_ref()), row.and_then(|row| row.sell_deck.as_ref()));
-        let trunks = tables.trunks().find(Term::Account(account)).filter_map(move |trunk| {
+        let trunks = tables.trunks().find(IndexTerm::Account(account)).filter_map(move |trunk| {
             Some((Origin::Trunk(trunk), trunk.ingress.as_ref()?.plan.as_ref()?, trunk.sell_deck().or(deck)))
         });
         let users = self.members.get(account).into_iter().flat_map(|members| members.one_per_plan());
@@ -170,11 +170,11 @@ fn shape(number: &str) -> Option<(u8, usize)> {
     Some((number.bytes().next()?, number.len()))
 }
 
-impl Members {
+impl AccountMembers {
     fn of(tables: &Tables, account: &str) -> Option<Self> {
-        let users: Vec<Arc<User>> = tables.users().find(Term::Account(account)).cloned().collect();
+        let users: Vec<Arc<User>> = tables.users().find(IndexTerm::Account(account)).cloned().collect();
         let line = |user: &Arc<User>| Some((user.extension.as_ref()?.as_str().into(), user.name.clone()));
-        let ranges = tables.trunks().find(Term::Account(account));
+        let ranges = tables.trunks().find(IndexTerm::Account(account));
         let ranges: Vec<_> =
             ranges.flat_map(|trunk| trunk.extensions.iter().map(|range| (range.clone(), trunk.name.clone()))).collect();
         let lines = users.iter().filter_map(line).collect();

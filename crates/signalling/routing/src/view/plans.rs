@@ -5,7 +5,7 @@ use rust_decimal::Decimal;
 use rustc_hash::FxHashMap;
 use schema::RoutePolicy;
 use schema::digits::Prefix;
-use schema::tables::{Opening, PlanRows};
+use schema::tables::{PlanRows, RouteVariant};
 use schema::{Name, Order, PlanHead};
 use std::sync::Arc;
 
@@ -47,13 +47,13 @@ pub(crate) struct PlanIndex {
     /// The duration in milliseconds of a short call that must also earn the margin.
     pub(crate) short_call_ms: Option<u64>,
     index: PrefixIndex,
-    lists: Vec<Arc<[Opening]>>,
+    lists: Vec<Arc<[RouteVariant]>>,
 }
 
 impl PlanIndex {
     pub(crate) fn build(rows: &PlanRows) -> Self {
-        let mut lists: Vec<Arc<[Opening]>> = Vec::new();
-        let mut places: FxHashMap<*const Opening, u32> = FxHashMap::default();
+        let mut lists: Vec<Arc<[RouteVariant]>> = Vec::new();
+        let mut places: FxHashMap<*const RouteVariant, u32> = FxHashMap::default();
         let entries = rows.routes().iter().map(|(prefix, openings)| {
             let place = *places.entry(openings.as_ptr()).or_insert_with(|| {
                 lists.push(openings.clone());
@@ -82,7 +82,7 @@ impl PlanIndex {
     }
 
     /// The policy that applies to one of the plan's routes.
-    pub(crate) fn policy_of(&self, route: &Opening) -> RoutePolicy {
+    pub(crate) fn policy_of(&self, route: &RouteVariant) -> RoutePolicy {
         route.policy.as_ref().map_or(self.policy, |own| own.or(self.policy))
     }
 
@@ -93,7 +93,7 @@ impl PlanIndex {
     }
 
     /// The matching prefixes of `number`, longest first, each with its trunk lists by opening hours.
-    pub(crate) fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[Opening])> {
+    pub(crate) fn matches(&self, number: Prefix) -> impl Iterator<Item = (Prefix, &[RouteVariant])> {
         self.index.matches(number).map(|(prefix, place)| (prefix, &*self.lists[place as usize]))
     }
 }

@@ -2,15 +2,15 @@
 
 use super::{Sale, View};
 use crate::CallerId;
-use crate::called::Called;
+use crate::called::CalledNumber;
 use primitives::clock::Wall;
-use rating::{Charge, Role};
+use rating::{Charge, ChargeRole};
 use schema::qualifier::{INVALID_ORIGIN, Label};
-use schema::tables::{DeckChain, Matched};
+use schema::tables::{DeckChain, MatchedRate};
 use schema::{CallClass, Prefix, Price};
 
 /// The most rates listed as passed over for one charge.
-const MAX_PASSED: usize = 6;
+const MAX_SKIPPED_RATES: usize = 6;
 
 fn listed(labels: &[Label]) -> String {
     labels.iter().map(|label| label.as_str()).collect::<Vec<_>>().join(", ")
@@ -29,7 +29,7 @@ impl View {
     #[must_use]
     pub fn describe_class(&self, caller: CallerId, called: &str, at: Wall) -> Vec<String> {
         let (tables, caller) = (self.tables(), caller.network());
-        let digits = Called::parse(called).map_or(Prefix::EMPTY, |called| self.rated_digits(&called, None).0);
+        let digits = CalledNumber::parse(called).map_or(Prefix::EMPTY, |called| self.rated_digits(&called, None).0);
         let class = self.classify(caller, digits, at);
         let mut lines = Vec::new();
         if self.has_qualifiers || !tables.zones().is_empty() {
@@ -60,12 +60,12 @@ impl View {
     pub fn describe_rate(&self, sale: &Sale<'_>, charge: &Charge) -> Vec<String> {
         let chain =
             self.tables().deck_chain(&charge.deck).filter(|chain| chain.is_qualified() || chain.decks().len() > 1);
-        let Some((chain, called)) = chain.zip(Called::parse(&charge.number).ok()) else { return Vec::new() };
-        let caller = if charge.role == Role::Vendor { self.vendor_caller(sale) } else { sale.caller.network() };
+        let Some((chain, called)) = chain.zip(CalledNumber::parse(&charge.number).ok()) else { return Vec::new() };
+        let caller = if charge.role == ChargeRole::Vendor { self.vendor_caller(sale) } else { sale.caller.network() };
         let digits = self.rated_digits(&called, sale.ported).0;
         let class = self.classify(caller, digits, sale.at);
         let Some(selection) = chain.select(digits, sale.at, &class) else { return Vec::new() };
-        let found = |Matched { deck, price }: Matched<'_>| match *deck == charge.deck {
+        let found = |MatchedRate { deck, price }: MatchedRate<'_>| match *deck == charge.deck {
             true => named(&price),
             false => format!("{}, from base deck {deck}", named(&price)),
         };
@@ -83,7 +83,7 @@ impl View {
 /// Lists the other rates in effect whose prefix is at least as long as the chosen one's, with the reason.
 fn passed_over(
     chain: &DeckChain<'_>,
-    chosen: Matched<'_>,
+    chosen: MatchedRate<'_>,
     number: Prefix,
     at: Wall,
     class: &CallClass<'_>,
@@ -105,5 +105,5 @@ fn passed_over(
         };
         format!("not prefix {}: {why}", named(&price))
     };
-    rivals.take(MAX_PASSED).map(line).collect()
+    rivals.take(MAX_SKIPPED_RATES).map(line).collect()
 }

@@ -8,14 +8,14 @@ use schema::{Emergency, Redress, Screen};
 use std::collections::BTreeSet;
 
 /// Well-known emergency numbers that people dial in any country.
-pub(super) const KNOWN_ABROAD: [&str; 3] = ["112", "911", "999"];
+pub(super) const GLOBAL_EMERGENCY_NUMBERS: [&str; 3] = ["112", "911", "999"];
 /// The usual prefixes for an outside line, which a PBX may fail to remove.
 const OUTSIDE_LINE: [char; 2] = ['9', '0'];
 /// The most characters before an emergency number: `+` and a country code.
-const LONGEST_LEAD: usize = 4;
+const MAX_EMERGENCY_PREFIX_LEN: usize = 4;
 /// The sub-services of `urn:service:sos` (RFC 5031 §4.2) that have their own numbers in some countries.
-const SERVICES: [&str; 3] = ["police", "fire", "ambulance"];
-/// The numbers of [`SERVICES`]. They depend on the country: 112 is the fire service in Germany, the police in Korea.
+const SOS_SERVICES: [&str; 3] = ["police", "fire", "ambulance"];
+/// The numbers of [`SOS_SERVICES`]. They depend on the country: 112 is the fire service in Germany, the police in Korea.
 const SERVICE_NUMBERS: [(&str, [&str; 3]); 7] = [
     ("BR", ["190", "193", "192"]),
     ("CH", ["117", "118", "144"]),
@@ -35,7 +35,7 @@ pub(crate) struct Screening {
     /// The contacts of the first screen that has any.
     pub(crate) redress: Option<Box<Redress>>,
     emergency: Vec<Emergency>,
-    /// [`KNOWN_ABROAD`] on the trunks of the first entry without a country, for callers whom no listed number suits.
+    /// [`GLOBAL_EMERGENCY_NUMBERS`] on the trunks of the first entry without a country, for callers whom no listed number suits.
     fallbacks: Vec<Emergency>,
 }
 
@@ -49,7 +49,7 @@ impl Screening {
         let global = screens().flat_map(|screen| &screen.emergency).find(|it| it.country.is_none() && !it.test);
         let fallback = |number| Some(Emergency { number: Prefix::leading(number), ..global?.clone() });
         Self {
-            fallbacks: KNOWN_ABROAD.into_iter().filter_map(fallback).collect(),
+            fallbacks: GLOBAL_EMERGENCY_NUMBERS.into_iter().filter_map(fallback).collect(),
             called: index(|screen| &screen.block_called),
             caller: index(|screen| &screen.block_caller),
             blocks_invalid_callers: screens().any(|screen| screen.block_invalid_callers),
@@ -79,7 +79,7 @@ impl Screening {
     /// Rules out most numbers by their length, before the caller's country is looked up.
     pub(crate) fn is_too_long_for_emergency(&self, called: &str) -> bool {
         !called.starts_with(['u', 'U'])
-            && self.emergency.iter().all(|entry| called.len() > entry.number.len() + LONGEST_LEAD)
+            && self.emergency.iter().all(|entry| called.len() > entry.number.len() + MAX_EMERGENCY_PREFIX_LEN)
     }
 
     /// Matches `called` against the emergency numbers for a caller's country, or `urn:service:sos` (RFC 5031 §4.2) with
@@ -122,15 +122,15 @@ impl Screening {
         };
         let own = || {
             let (_, numbers) = SERVICE_NUMBERS.iter().find(|(name, _)| country.map(Country::as_str) == Some(*name))?;
-            listed(&[numbers[SERVICES.iter().position(|known| known.eq_ignore_ascii_case(service))?]])
+            listed(&[numbers[SOS_SERVICES.iter().position(|known| known.eq_ignore_ascii_case(service))?]])
         };
-        own().or_else(|| listed(&KNOWN_ABROAD))
+        own().or_else(|| listed(&GLOBAL_EMERGENCY_NUMBERS))
     }
 
     /// The entry that a caller means by an unlisted number: another country's emergency number, or its own after the
     /// prefix for an outside line or the North American 1.
     pub(crate) fn implied_emergency(&self, called: &str, country: Option<Country>) -> Option<&Emergency> {
-        if KNOWN_ABROAD.contains(&called.strip_prefix('+').unwrap_or(called)) {
+        if GLOBAL_EMERGENCY_NUMBERS.contains(&called.strip_prefix('+').unwrap_or(called)) {
             return self.default_for(Some(country?));
         }
         let rest = called.strip_prefix(OUTSIDE_LINE).unwrap_or(called);

@@ -12,7 +12,7 @@ fn prefix() -> impl Strategy<Value = String> {
 
 proptest! {
     #[test]
-    fn the_index_finds_what_a_search_finds(
+    fn index_matches_a_linear_search(
         prefixes in prop::collection::vec(prefix(), 0..200),
         numbers in prop::collection::vec(prefix(), 1..50),
     ) {

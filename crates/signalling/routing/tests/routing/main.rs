@@ -5,22 +5,22 @@ mod essential;
 mod gate;
 mod index;
 mod interventions;
+mod lcr;
 mod market;
 mod memory;
 mod menus;
-mod money;
 mod month;
 mod numbering;
 mod planning;
 mod qualifiers;
 mod restrictions;
 mod steering;
-mod thefts;
+mod toll_fraud;
 mod vendors;
 mod view;
 
 use routing::View;
-use schema::{Change, Document, Error, Scope, Tables};
+use schema::{ApplyScope, Change, Document, Error, Tables};
 
 /// Reads one file named `t.toml`.
 pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
@@ -31,13 +31,13 @@ pub(crate) fn read(text: &str) -> Result<Document, Vec<Error>> {
 pub(crate) fn complaints(text: &str) -> Vec<String> {
     let errors = match read(text) {
         Err(errors) => errors,
-        Ok(document) => Tables::default().plan_change(&document, Scope::Declare).err().unwrap_or_default(),
+        Ok(document) => Tables::default().plan_change(&document, ApplyScope::Declare).err().unwrap_or_default(),
     };
     errors.iter().map(ToString::to_string).collect()
 }
 
 /// The change that a document asks of some tables.
-pub(crate) fn change_of(tables: &Tables, text: &str, scope: Scope) -> Change {
+pub(crate) fn change_of(tables: &Tables, text: &str, scope: ApplyScope) -> Change {
     let document = read(text).expect("the document reads");
     tables.plan_change(&document, scope).expect("the document is valid")
 }
@@ -45,7 +45,7 @@ pub(crate) fn change_of(tables: &Tables, text: &str, scope: Scope) -> Change {
 /// Tables of one document.
 pub(crate) fn tables_of(text: &str) -> Tables {
     let mut tables = Tables::default();
-    let change = change_of(&tables, text, Scope::Declare);
+    let change = change_of(&tables, text, ApplyScope::Declare);
     tables.apply(&change).expect("what was planned applies");
     tables
 }

@@ -5,7 +5,7 @@
 use crate::view_of;
 use primitives::clock::Wall;
 use primitives::splitmix::mix;
-use routing::health::{CallTimes, CustomerId, Observation, Outcome, Verdict};
+use routing::health::{AttemptOutcome, CallTimes, CustomerId, HealthVerdict, Observation};
 use routing::{Origin, Quality, Query, View};
 use schema::{Name, Prefix};
 use std::collections::{BTreeMap, BTreeSet};
@@ -182,7 +182,7 @@ impl Market {
                 due.first_entry().filter(|next| matches!(next.key(), (at, _, _) if *at <= call.at_ms))
             {
                 let ((at_ms, _, vendor), (destination, observation)): ((u32, u32, u32), _) = next.remove_entry();
-                if let Some(Verdict::Demoted(..)) = quality.health.observe(Wall(at_ms.into()), &observation) {
+                if let Some(HealthVerdict::Demoted(..)) = quality.health.observe(Wall(at_ms.into()), &observation) {
                     demoted.insert((vendor, destination));
                 }
             }
@@ -213,8 +213,8 @@ impl Market {
                     || 1_000 + self.below("fails", [call.id, vendor, 0], 30_000),
                     |(times, _)| times.answer_ms,
                 );
-                let ended = answer.map(|(times, _)| (delay_ms + times.talk_ms, Outcome::Ended(times)));
-                let outcomes = [(delay_ms, Outcome::Completed { is_answered: answer.is_some(), pdd_ms: None })]
+                let ended = answer.map(|(times, _)| (delay_ms + times.talk_ms, AttemptOutcome::Ended(times)));
+                let outcomes = [(delay_ms, AttemptOutcome::Completed { is_answered: answer.is_some(), pdd_ms: None })]
                     .into_iter()
                     .chain(ended);
                 for (delay_ms, outcome) in outcomes.filter(|_| router == Router::Health) {

@@ -4,7 +4,7 @@
 #![allow(unsafe_code, reason = "a global allocator that counts cannot be written otherwise")]
 
 use primitives::clock::Wall;
-use routing::{Touched, View};
+use routing::{RebuildScope, View};
 use rust_decimal::Decimal;
 use schema::{Breakout, Change, E164, Row, Tables};
 use schema::{Deck, Ported, Price};
@@ -12,14 +12,14 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    static LIVE: Cell<isize> = const { Cell::new(0) };
+    static LIVE_BYTES: Cell<isize> = const { Cell::new(0) };
 }
 
 struct Counting;
 
 fn count(bytes: usize, sign: isize) {
     let bytes = isize::try_from(bytes).unwrap_or(isize::MAX) * sign;
-    let _ = LIVE.try_with(|live| live.set(live.get() + bytes));
+    let _ = LIVE_BYTES.try_with(|live| live.set(live.get() + bytes));
 }
 
 // SAFETY: every call goes to the system's allocator unchanged.
@@ -38,22 +38,22 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static ALLOCATOR: Counting = Counting;
 
 const RATES: u64 = 1_000_000;
 /// Of what is put in no order, which takes longer.
-const SOME: u64 = 200_000;
+const UNORDERED_ROWS: u64 = 200_000;
 
 /// The bytes per row that `make` leaves allocated.
 fn weight<T>(rows: u64, make: impl FnOnce() -> T) -> (T, f64) {
-    let before = LIVE.get();
+    let before = LIVE_BYTES.get();
     let made = make();
-    (made, (LIVE.get() - before) as f64 / rows as f64)
+    (made, (LIVE_BYTES.get() - before) as f64 / rows as f64)
 }
 
-/// Visits every number below [`SOME`] once: the multiplier has no factor in common with it.
+/// Visits every number below [`UNORDERED_ROWS`] once: the multiplier has no factor in common with it.
 fn shuffled(at: u64) -> u64 {
-    at * 618_033 % SOME
+    at * 618_033 % UNORDERED_ROWS
 }
 
 fn price(at: u64) -> Price {
@@ -97,7 +97,7 @@ fn a_rate_weighs_at_most_sixty_bytes_with_the_view() {
             (tables, view)
         })
     };
-    let (_, in_no_order) = load(SOME, shuffled);
+    let (_, in_no_order) = load(UNORDERED_ROWS, shuffled);
     let ((tables, view), in_order) = load(RATES, |at| at);
     assert_eq!(tables.decks()["d"].len() as u64, RATES);
     println!("a rate: {in_order:.1} bytes in order, {in_no_order:.1} in no order");
@@ -109,7 +109,7 @@ fn a_rate_weighs_at_most_sixty_bytes_with_the_view() {
         let change = Change { put: vec![row(500_000), row(2_000_000)], delete: vec![row(7).key()] };
         let mut after = tables.clone();
         after.apply(&change).expect("it applies");
-        let view = View::rebuild(&view, &after, &Touched::by(&change), 2);
+        let view = View::rebuild(&view, &after, &RebuildScope::by(&change), 2);
         (after, view)
     });
     println!("a change of three rates: {beside} bytes");
@@ -120,9 +120,9 @@ fn a_rate_weighs_at_most_sixty_bytes_with_the_view() {
 fn a_ported_number_weighs_at_most_twenty_four_bytes_with_the_view() {
     let number = |at: u64| -> E164 { format!("+44{}", 1_000_000 + at).parse().expect("it reads") };
     let fill = |order: fn(u64) -> u64| {
-        weight(SOME, || {
+        weight(UNORDERED_ROWS, || {
             let mut tables = Tables::default();
-            (0..SOME).map(order).for_each(|at| {
+            (0..UNORDERED_ROWS).map(order).for_each(|at| {
                 tables.put(Row::Ported(Ported { number: number(at), lrn: number(at % 100).into() }));
             });
             let view = View::build(&tables, 1);
@@ -130,7 +130,7 @@ fn a_ported_number_weighs_at_most_twenty_four_bytes_with_the_view() {
         })
     };
     let ((tables, view), in_order) = fill(|at| at);
-    assert_eq!((tables.ported().len() as u64, view.lrn(number(5))), (SOME, Some(number(5).into())));
+    assert_eq!((tables.ported().len() as u64, view.lrn(number(5))), (UNORDERED_ROWS, Some(number(5).into())));
     let (_, in_no_order) = fill(shuffled);
     assert!(in_order <= 17.0, "{in_order} bytes a number put in order");
     assert!(in_no_order <= 24.0, "{in_no_order} bytes a number put in no order");

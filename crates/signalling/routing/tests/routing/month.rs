@@ -4,12 +4,12 @@
 //! 20,000 calls are always rated, or as many as `MONTH_CALLS` specifies. A whole month has 1,000,000.
 
 use crate::tables_of;
-use importer::{Deleted, List, RateOptions, Rates};
-use ledger::credit::{Book, Day, Entry};
+use importer::{DeletionPolicy, ImportList, RateOptions, Rates};
+use ledger::credit::{AccountBook, BalanceOperation, Day};
 use ledger::{ApplyContext, Change, Ledger};
 use placement::Cluster;
 use primitives::clock::Wall;
-use rating::{Bill, Deal};
+use rating::{Bill, LegRating};
 use routing::{Sale, View};
 use rust_decimal::Decimal;
 use schema::Tables;
@@ -21,10 +21,10 @@ const CUSTOMERS: u64 = 20;
 const CARRIERS: u64 = 50;
 const CURRENCIES: [&str; 3] = ["EUR", "USD", "GBP"];
 /// Each customer's prepayment, in units of its currency.
-const PAID: i128 = 25_000;
+const PREPAYMENT: i128 = 25_000;
 /// 2026-03-01. Prices and the dollar change two weeks later.
-const BEGIN: u64 = 1_772_323_200_000;
-const CHANGE: u64 = BEGIN + 14 * DAY;
+const MONTH_START_MS: u64 = 1_772_323_200_000;
+const PRICE_CHANGE_MS: u64 = MONTH_START_MS + 14 * DAY;
 const DAY: u64 = 86_400_000;
 
 /// A line of a price list, money in units of 10^-4.
@@ -60,7 +60,7 @@ fn sheet(rng: &mut SeededRng) -> Sheet {
         codes.extend(areas.filter(|_| rng.below(12) == 0));
         codes.retain(|_| rng.below(30) > 0);
         for code in codes {
-            let begins = if rng.below(3) == 0 { vec![0, CHANGE] } else { vec![0] };
+            let begins = if rng.below(3) == 0 { vec![0, PRICE_CHANGE_MS] } else { vec![0] };
             let lines = sheet.entry(code).or_default();
             lines.extend(begins.into_iter().map(|from| {
                 let (initial, next) = [(60, 60), (30, 6), (1, 1), (60, 1), (0, 10)][rng.below(5) as usize];
@@ -93,8 +93,8 @@ fn import(tables: &mut Tables, deck: &str, sheet: &Sheet) {
         replace: false,
         dates: None,
         decimal: None,
-        deleted: Deleted::Closed,
-        now: Wall(BEGIN),
+        deleted: DeletionPolicy::Closed,
+        now: Wall(MONTH_START_MS),
     };
     let mut reader = Rates::new(Path::new(deck), options);
     reader.feed(written(sheet).as_bytes());
@@ -119,7 +119,7 @@ fn charge(line: &Line, seconds: u64) -> (u64, i128) {
 
 /// By hand: what one unit is worth in another currency, in units of 10^-10.
 fn worth(from: usize, to: usize, at: u64) -> i128 {
-    let in_euros = |currency: usize| [10_000, if at < CHANGE { 9_213 } else { 9_350 }, 11_742][currency];
+    let in_euros = |currency: usize| [10_000, if at < PRICE_CHANGE_MS { 9_213 } else { 9_350 }, 11_742][currency];
     divided(in_euros(from) * 10_i128.pow(10), in_euros(to))
 }
 
@@ -142,15 +142,16 @@ struct Balances<'t> {
 
 impl<'t> Balances<'t> {
     fn new(tables: &'t Tables) -> Self {
-        Self { ledger: Ledger::default(), tables, by_hand: vec![PAID * 1_000_000; CUSTOMERS as usize] }
+        Self { ledger: Ledger::default(), tables, by_hand: vec![PREPAYMENT * 1_000_000; CUSTOMERS as usize] }
     }
 
     /// Charges a call as the ledger does for a final CDR. The reference calculation uses the exchange rate at the
     /// call's start, and never charges less than the cost.
-    fn charge(&mut self, customer: usize, (deal, sold): (Option<&Deal>, i128), talked_ms: u64, at: u64) {
+    fn charge(&mut self, customer: usize, (deal, sold): (Option<&LegRating>, i128), talked_ms: u64, at: u64) {
         if let Some((_, amount)) = deal.and_then(|deal| ledger::costs(self.tables, deal, talked_ms, Wall(at)).next()) {
             let account = format!("customer{customer}").into();
-            let charge = Change::Enter(vec![Entry::Charge { account, run: None, day: Day::default(), amount }]);
+            let charge =
+                Change::Enter(vec![BalanceOperation::Charge { account, run: None, day: Day::default(), amount }]);
             self.ledger.apply(&charge, ApplyContext { tables: self.tables, cluster: &Cluster::default() }, &[]);
         }
         let whole = 10_i128.pow(10);
@@ -159,7 +160,7 @@ impl<'t> Balances<'t> {
 
     fn agree(&self) {
         for (customer, by_hand) in self.by_hand.iter().enumerate() {
-            let balance = self.ledger.books().book(&format!("customer{customer}")).map(Book::balance);
+            let balance = self.ledger.books().book(&format!("customer{customer}")).map(AccountBook::balance);
             assert_eq!(balance.map(|balance| i128::from(balance.0)), Some(*by_hand), "customer{customer}");
         }
     }
@@ -175,7 +176,7 @@ fn tables(sold: &[Sheet], bought: &[Sheet]) -> Tables {
     for at in 0..sold.len() {
         text += &deck(format!("sell{at}"), at);
         let currency = CURRENCIES[kept_in(at)];
-        let money = format!("currency = \"{currency}\"\nbilling = \"prepaid\"\nbalance = \"{PAID}\"");
+        let money = format!("currency = \"{currency}\"\nbilling = \"prepaid\"\nbalance = \"{PREPAYMENT}\"");
         let _ = write!(text, "[[account]]\nname = \"customer{at}\"\n{money}\nsell_deck = \"sell{at}\"\n");
     }
     for at in 0..bought.len() {
@@ -202,7 +203,7 @@ fn a_month_of_calls_matches_integer_arithmetic() {
     for call in 0..calls {
         let (customer, carrier) = (rng.below(CUSTOMERS) as usize, rng.below(CARRIERS) as usize);
         let number = format!("{}{:09}", 20 + rng.below(60), rng.below(1_000_000_000));
-        let (at, talked_ms) = (BEGIN + rng.below(31 * DAY), 1 + rng.below(3_600_000));
+        let (at, talked_ms) = (MONTH_START_MS + rng.below(31 * DAY), 1 + rng.below(3_600_000));
         let (payer, called) = (format!("customer{customer}"), format!("+{number}"));
         let trunk = view.trunk(&format!("carrier{carrier}")).expect("a carrier");
         let sale = Sale {

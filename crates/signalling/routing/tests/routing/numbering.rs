@@ -2,7 +2,7 @@
 
 use crate::{complaints, view_of};
 use primitives::clock::Wall;
-use routing::{Missed, Origin, Plan, Query, Refusal, View};
+use routing::{MissedReason, Origin, Plan, Query, Refusal, View};
 
 const TABLES: &str = r#"
 [[account]]
@@ -168,7 +168,7 @@ fn emergency_number_never_becomes_that_of_another_country() {
 }
 
 #[test]
-fn a_route_for_911_does_not_take_delhi_along() {
+fn route_for_911_does_not_match_delhi_numbers() {
     let view = view_of(TABLES);
     assert_eq!(tries(&view, "old", "+911123456789"), ["trunk delhi +911123456789"]);
     assert_eq!(tries(&view, "old", "911"), ["trunk carrier 911"]);
@@ -199,18 +199,18 @@ fn a_missed_call_is_forwarded_by_its_reason() {
         };
         (failed + 1..plan.attempts.len()).find(stands_in)
     };
-    assert_eq!(next(0, Some(Missed::Busy)), Some(1));
-    assert_eq!(next(0, Some(Missed::NoAnswer)), Some(2));
-    assert_eq!(next(0, Some(Missed::Unreachable)), Some(3));
+    assert_eq!(next(0, Some(MissedReason::Busy)), Some(1));
+    assert_eq!(next(0, Some(MissedReason::NoAnswer)), Some(2));
+    assert_eq!(next(0, Some(MissedReason::Unreachable)), Some(3));
     assert_eq!(next(0, None), None, "what is refused for another reason is refused");
-    assert_eq!(next(1, Some(Missed::Unreachable)), Some(4), "who stands in is not there either");
-    assert_eq!(next(4, Some(Missed::Unreachable)), None);
+    assert_eq!(next(1, Some(MissedReason::Unreachable)), Some(4), "who stands in is not there either");
+    assert_eq!(next(4, Some(MissedReason::Unreachable)), None);
     // Another number that leads there has its own word for those that are busy.
     let plan = self::plan(&view, "old", "+442071230102").expect("a plan");
     let last = plan.attempts.last().expect("one");
     assert_eq!(last.target.to_string(), "trunk british");
-    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(Missed::Busy)), Some(true));
-    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(Missed::NoAnswer)), Some(false));
+    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(MissedReason::Busy)), Some(true));
+    assert_eq!(view.stands_in("+442071230102", &plan.attempts[0], last, Some(MissedReason::NoAnswer)), Some(false));
 }
 
 #[track_caller]
@@ -251,7 +251,7 @@ fn rules_that_contradict_each_other_are_refused_with_both_lines() {
 }
 
 #[test]
-fn what_means_nothing_without_a_country_is_refused() {
+fn settings_that_need_a_country_are_rejected_without_one() {
     let account = ACCOUNT.replace("country = \"US\"", "");
     for (line, field) in
         [("area_code = \"20\"", "area_code"), ("called = \"national\"", "called"), ("dials = [\"nsn\"]", "dials")]

@@ -190,7 +190,7 @@ fn the_longest_prefix_wins() {
 }
 
 #[test]
-fn nothing_that_matches_is_no_route() {
+fn unmatched_number_has_no_route() {
     let view = view_of(TABLES);
     assert_eq!(call(&view, "pbx").to("+4930123456").unwrap_err(), Refusal::NoRoute);
     assert_eq!(Refusal::NoRoute.sip_code(), 404);
@@ -221,7 +221,7 @@ fn a_call_does_not_go_back_where_it_came_from() {
 }
 
 #[test]
-fn a_number_of_ours_goes_where_it_leads() {
+fn did_is_routed_to_its_destination() {
     let view = view_of(TABLES);
     let call = call(&view, "carrier");
     assert_eq!(
@@ -243,7 +243,7 @@ fn a_number_of_ours_goes_where_it_leads() {
 }
 
 #[test]
-fn numbers_that_stand_in_for_each_other_end() {
+fn circular_did_fallbacks_terminate() {
     let view = view_of(TABLES);
     let tries = call(&view, "carrier").tries("+442071230004");
     assert_eq!(tries, ["user alice +442071230004", "user bob +442071230005"]);
@@ -256,7 +256,7 @@ fn numbers_that_stand_in_for_each_other_end() {
 }
 
 #[test]
-fn a_call_sent_out_again_goes_by_the_plan_of_who_owns_the_number() {
+fn forwarded_call_uses_the_plan_of_the_dids_owner() {
     let view = view_of(TABLES);
     let tries = call(&view, "carrier").tries("+442071230006");
     assert_eq!(tries, ["user bob +442071230006", "trunk beta +447011111111"]);
@@ -276,14 +276,14 @@ fn an_origin_without_a_plan_reaches_only_our_numbers() {
 }
 
 #[test]
-fn a_line_calls_by_its_plan_or_that_of_its_account() {
+fn user_calls_by_its_own_plan_or_that_of_its_account() {
     let view = view_of(TABLES);
     assert_eq!(call(&view, "alice").tries("+442012345678").len(), 2);
     assert_eq!(call(&view, "bob").tries("+442012345678"), ["trunk gamma +442012345678"]);
 }
 
 #[test]
-fn lines_of_one_account_call_each_other_by_name() {
+fn users_of_one_account_call_each_other_by_name() {
     let view = view_of(TABLES);
     assert_eq!(call(&view, "alice").tries("bob"), ["user bob bob"]);
     assert_eq!(call(&view, "pbx").tries("bob"), ["user bob bob"]);
@@ -301,7 +301,7 @@ fn a_ported_number_is_routed_by_its_routing_number() {
 }
 
 #[test]
-fn what_is_forbidden_is_refused() {
+fn blocked_calls_are_rejected() {
     let view = view_of(TABLES);
     assert_eq!(call(&view, "pbx").to("+448712345678").unwrap_err(), Refusal::DeniedCalled("deny"));
     assert_eq!(call(&view, "carrier").to("+12125550123").unwrap_err(), Refusal::DeniedCalled("allow"));
@@ -313,7 +313,7 @@ fn what_is_forbidden_is_refused() {
 }
 
 #[test]
-fn emergency_calls_pass_whatever_else_holds() {
+fn emergency_calls_bypass_all_restrictions() {
     let view = view_of(TABLES);
     let caller = Call { caller: "+6661234", ..call(&view, "carrier") };
     let plan = caller.to("112").unwrap();

@@ -3,9 +3,9 @@
 use crate::affected::advice;
 use crate::{complaints, read, tables_of, view_of};
 use importer::date;
-use routing::plan::{Made, Tried, replay};
-use routing::{CallerId, Origin, Plan, Quality, Query, Refusal, Touched, View};
-use schema::{Change, Kind, RowKey, Scope, Tables};
+use routing::plan::{PastCall, ReplayContext, replay};
+use routing::{CallerId, Origin, Plan, Quality, Query, RebuildScope, Refusal, View};
+use schema::{ApplyScope, Change, Kind, RowKey, Tables};
 
 const FRANCE: &str = "+33142685300";
 const GERMANY: &str = "+493012345678";
@@ -216,9 +216,9 @@ fn routes_are_chosen_by_origin_and_follow_a_changed_zone() {
         ["flat 0.05", "alpha 0.01", "alpha 0.01, flat 0.05", "flat 0.05"]
     );
     let mut tables = view.tables().clone();
-    let change = crate::change_of(&tables, "zone = [{ name = \"eea\", prefixes = [\"233\"] }]", Scope::Merge);
+    let change = crate::change_of(&tables, "zone = [{ name = \"eea\", prefixes = [\"233\"] }]", ApplyScope::Merge);
     tables.apply(&change).expect("it applies");
-    assert_eq!(route(&View::rebuild(&view, &tables, &Touched::by(&change), 2), GHANA), "flat 0.05");
+    assert_eq!(route(&View::rebuild(&view, &tables, &RebuildScope::by(&change), 2), GHANA), "flat 0.05");
 }
 
 #[test]
@@ -258,14 +258,15 @@ fn warnings_and_replay_see_a_loss_on_one_origin() {
     let changes = lines.collect::<Vec<_>>().join("\n");
     assert!(changes.contains("that fall: 1 (43)") && changes.contains("account acme"), "{changes}");
     let quality = Quality::default();
-    let made = |caller: &str| Made {
+    let made = |caller: &str| PastCall {
         trunk: "pbx".into(),
         called: VIENNA.into(),
         caller: caller.into(),
         started: at,
         talked_ms: 60_000,
     };
-    let lines = replay([&before, &after].map(|view| Tried { view, at, quality: &quality }), [FRANCE, GHANA].map(made));
+    let lines =
+        replay([&before, &after].map(|view| ReplayContext { view, at, quality: &quality }), [FRANCE, GHANA].map(made));
     assert!(lines.concat().contains("calls sold below cost: 1, with a total loss of 0.005 EUR"), "{lines:?}");
 }
 
@@ -275,10 +276,16 @@ fn replay_prices_each_call_in_the_band_of_its_start() {
     let (quality, at) = (Quality::default(), date(MONDAY).expect("a time"));
     let made = |started: &str| {
         let started = date(started).expect("a time");
-        Made { trunk: "pbx".into(), called: "+442071230000".into(), caller: FRANCE.into(), started, talked_ms: 60_000 }
+        PastCall {
+            trunk: "pbx".into(),
+            called: "+442071230000".into(),
+            caller: FRANCE.into(),
+            started,
+            talked_ms: 60_000,
+        }
     };
     let calls = ["2027-01-04T02:00:00Z", "2027-01-04T11:00:00Z"].map(made);
-    let lines = replay([&before, &after].map(|view| Tried { view, at, quality: &quality }), calls);
+    let lines = replay([&before, &after].map(|view| ReplayContext { view, at, quality: &quality }), calls);
     assert!(lines.concat().contains("calls sold below cost: 1, with a total loss of 0.005 EUR"), "{lines:?}");
 }
 

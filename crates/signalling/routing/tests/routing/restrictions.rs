@@ -4,10 +4,10 @@ use crate::{read, view_of};
 use primitives::clock::Wall;
 use routing::{CallerId, Origin, Plan, Query, Refusal, View};
 
-const AT: Wall = Wall(1_795_258_800_000);
+const CALL_TIME: Wall = Wall(1_795_258_800_000);
 const PARIS: &str = "+33123456789";
-const COUNTRIES: Option<Refusal> = Some(Refusal::DeniedCalled("allowed countries"));
-const RATE: Option<Refusal> = Some(Refusal::DeniedCalled("maximum rate"));
+const COUNTRY_REFUSAL: Option<Refusal> = Some(Refusal::DeniedCalled("allowed countries"));
+const RATE_REFUSAL: Option<Refusal> = Some(Refusal::DeniedCalled("maximum rate"));
 const TABLES: &str = r#"
 plan = [{ name = "all", route = [{ prefix = "", trunks = ["carrier"] }, { prefix = "277", trunks = ["carrier"] }] }]
 screen = [{ name = "s", emergency = [{ number = "999", country = "GB", trunks = ["carrier"] }] }]
@@ -51,7 +51,7 @@ fn tables(account: &str, user: &str) -> String {
 fn query<'a>(view: &'a View, from: &str, called: &'a str) -> Query<'a> {
     let trunk = view.trunk(from).map(|trunk| Origin::Trunk(trunk));
     let origin = trunk.unwrap_or_else(|| Origin::User(view.user(from).expect("a user")));
-    Query { origin, called, caller: "", at: AT, seed: 1, explain: false, quality: None }
+    Query { origin, called, caller: "", at: CALL_TIME, seed: 1, explain: false, quality: None }
 }
 
 fn plan(view: &View, from: &str, called: &str) -> Result<Plan, Refusal> {
@@ -62,11 +62,11 @@ fn plan(view: &View, from: &str, called: &str) -> Result<Plan, Refusal> {
 fn every_kind_of_leg_is_restricted() {
     for (account, user, refusal) in [
         ("countries = ['FR']\nmax_rate = '0.10'", "countries = ['FR', 'DE']", None),
-        ("countries = ['DE']\ncustomer_countries = ['FR']", "", COUNTRIES),
-        ("countries = ['FR']\ncustomer_countries = ['DE']", "", COUNTRIES),
-        ("countries = ['FR']", "countries = ['GB']", COUNTRIES),
-        ("max_rate = '0.09'", "", RATE),
-        ("max_rate = '1'", "max_rate = '0.09'", RATE),
+        ("countries = ['DE']\ncustomer_countries = ['FR']", "", COUNTRY_REFUSAL),
+        ("countries = ['FR']\ncustomer_countries = ['DE']", "", COUNTRY_REFUSAL),
+        ("countries = ['FR']", "countries = ['GB']", COUNTRY_REFUSAL),
+        ("max_rate = '0.09'", "", RATE_REFUSAL),
+        ("max_rate = '1'", "max_rate = '0.09'", RATE_REFUSAL),
     ] {
         let view = view_of(&tables(account, user));
         let domestic = plan(&view, "ann", "+441632960001").expect("its own country is allowed");
@@ -88,7 +88,7 @@ fn every_kind_of_leg_is_restricted() {
                 )
                 .err(),
             ),
-            ("carrier's 3xx", view.carrier_redirect(ann.origin, &domestic.attempts[0], PARIS, AT).err()),
+            ("carrier's 3xx", view.carrier_redirect(ann.origin, &domestic.attempts[0], PARIS, CALL_TIME).err()),
         ] {
             assert_eq!(outcome, refusal, "{way}: {account} {user}");
         }
@@ -102,13 +102,13 @@ fn every_kind_of_leg_is_restricted() {
 fn unusual_numbers_and_rates_do_not_evade_restrictions() {
     for (account, called, refusal) in [
         ("countries = ['US']", "+12025550123", None),
-        ("countries = ['US']", "+18765550123", COUNTRIES),
-        ("countries = ['US']", "+88216012345", COUNTRIES),
+        ("countries = ['US']", "+18765550123", COUNTRY_REFUSAL),
+        ("countries = ['US']", "+88216012345", COUNTRY_REFUSAL),
         ("countries = ['US']", "118500", None),
         ("countries = ['US']", "+80012345678", None),
-        ("countries = ['US']", "+80812345678", COUNTRIES),
+        ("countries = ['US']", "+80812345678", COUNTRY_REFUSAL),
         ("max_rate = '1'", "+80012345678", Some(Refusal::Unpriced)),
-        ("max_rate = '1'", "+4930123456", RATE),
+        ("max_rate = '1'", "+4930123456", RATE_REFUSAL),
         ("max_rate = '1'", "111", None),
         ("max_rate = '1'", "116123", None),
         ("max_rate = '1'", "118500", Some(Refusal::Unpriced)),

@@ -3,7 +3,7 @@
 
 use crate::view_of;
 use primitives::clock::Wall;
-use routing::health::{CallTimes, Observation, Outcome};
+use routing::health::{AttemptOutcome, CallTimes, Observation};
 use routing::volumes::Volume;
 use routing::{Origin, Plan, Quality, Query, Refusal, View};
 use schema::Prefix;
@@ -11,8 +11,8 @@ use schema::Prefix;
 const GHANA: &str = "+233241234567";
 const BRITAIN: &str = "+442079460000";
 const DAY_MS: u64 = 24 * 3_600_000;
-const GOOD: CallTimes = CallTimes { answer_ms: 9_000, ringing_ms: 6_000, talk_ms: 120_000 };
-const FALSE: CallTimes = CallTimes { answer_ms: 300, ringing_ms: 0, talk_ms: 3_000 };
+const GENUINE_ANSWER: CallTimes = CallTimes { answer_ms: 9_000, ringing_ms: 6_000, talk_ms: 120_000 };
+const FALSE_ANSWER: CallTimes = CallTimes { answer_ms: 300, ringing_ms: 0, talk_ms: 3_000 };
 
 struct Switch {
     view: View,
@@ -47,11 +47,11 @@ impl Switch {
             let trunk = self.plan(from, called, false).unwrap().attempts[0].target.trunk().unwrap().name.clone();
             let (answer, customer) =
                 (answers[usize::from(*trunk == *"beta")], Origin::Trunk(self.view.trunk(from).unwrap()).customer());
-            let completed = Outcome::Completed {
+            let completed = AttemptOutcome::Completed {
                 is_answered: answer.is_some(),
                 pdd_ms: answer.map(|it| it.answer_ms - it.ringing_ms),
             };
-            for outcome in [completed].into_iter().chain(answer.map(Outcome::Ended)) {
+            for outcome in [completed].into_iter().chain(answer.map(AttemptOutcome::Ended)) {
                 let (destination, number) =
                     (routing::quality::destination(Prefix::EMPTY, called), Prefix::leading(called));
                 self.quality
@@ -70,40 +70,42 @@ impl Switch {
 
 #[test]
 fn faulty_vendor_loses_one_destination_keeps_a_trickle_and_returns() {
-    let timed = CallTimes { talk_ms: 4_000, ..GOOD };
-    let [short, slow] = [CallTimes { talk_ms: 20_000, ..GOOD }, CallTimes { answer_ms: 20_000, ..GOOD }];
+    let timed = CallTimes { talk_ms: 4_000, ..GENUINE_ANSWER };
+    let [short, slow] =
+        [CallTimes { talk_ms: 20_000, ..GENUINE_ANSWER }, CallTimes { answer_ms: 20_000, ..GENUINE_ANSWER }];
     for (route, alpha, reason) in [
         ("health = true", None, "less than half"),
-        ("health = true", Some(FALSE), "false answers"),
+        ("health = true", Some(FALSE_ANSWER), "false answers"),
         ("health = true", Some(timed), "false answers"),
         ("min_acd_seconds = 60", Some(short), "ACD of 20 s"),
         ("max_pdd_seconds = 8", Some(slow), "PDD of 14.0 s"),
     ] {
         let mut switch = Switch::new(route, "");
-        assert!(switch.calls("acme", GHANA, [alpha, Some(GOOD)]) < 30, "{reason}");
+        assert!(switch.calls("acme", GHANA, [alpha, Some(GENUINE_ANSWER)]) < 30, "{reason}");
         assert!(switch.explanation().contains(reason), "{}", switch.explanation());
         assert!(
-            (1..25).contains(&(0..3).map(|_| switch.calls("acme", GHANA, [alpha, Some(GOOD)])).sum::<usize>()),
+            (1..25)
+                .contains(&(0..3).map(|_| switch.calls("acme", GHANA, [alpha, Some(GENUINE_ANSWER)])).sum::<usize>()),
             "{reason}"
         );
         assert_eq!(switch.plan("acme", GHANA, false).unwrap().attempts.len(), 2);
-        assert_eq!(switch.calls("acme", BRITAIN, [Some(GOOD); 2]), 100);
-        assert!((0..12).any(|_| switch.calls("acme", GHANA, [Some(GOOD); 2]) == 100), "{reason}");
+        assert_eq!(switch.calls("acme", BRITAIN, [Some(GENUINE_ANSWER); 2]), 100);
+        assert!((0..12).any(|_| switch.calls("acme", GHANA, [Some(GENUINE_ANSWER); 2]) == 100), "{reason}");
     }
 }
 
 #[test]
 fn plan_without_health_never_learns() {
-    assert_eq!(Switch::new("", "").calls("acme", GHANA, [None, Some(GOOD)]), 100);
+    assert_eq!(Switch::new("", "").calls("acme", GHANA, [None, Some(GENUINE_ANSWER)]), 100);
 }
 
 #[test]
 fn bad_numbers_or_short_calls_of_one_customer_move_no_other() {
-    for traffic in [None, Some(FALSE)] {
+    for traffic in [None, Some(FALSE_ANSWER)] {
         let mut switch = Switch::new("min_asr = 30\nmin_acd_seconds = 60", "");
         for _ in 0..5 {
             switch.calls("dialler", GHANA, [traffic; 2]);
-            assert_eq!(switch.calls("acme", GHANA, [Some(GOOD); 2]), 100);
+            assert_eq!(switch.calls("acme", GHANA, [Some(GENUINE_ANSWER); 2]), 100);
         }
     }
 }
@@ -111,8 +113,10 @@ fn bad_numbers_or_short_calls_of_one_customer_move_no_other() {
 #[test]
 fn percentages_apply_only_to_healthy_trunks() {
     let mut switch = Switch::new("health = true\ntrunks = [{ trunk = 'alpha', percent = 20 }, 'beta']", "");
-    assert!((160..240).contains(&(0..10).map(|_| switch.calls("acme", GHANA, [Some(GOOD); 2])).sum::<usize>()));
-    assert!(switch.calls("acme", GHANA, [Some(GOOD), None]) > 70);
+    assert!(
+        (160..240).contains(&(0..10).map(|_| switch.calls("acme", GHANA, [Some(GENUINE_ANSWER); 2])).sum::<usize>())
+    );
+    assert!(switch.calls("acme", GHANA, [Some(GENUINE_ANSWER), None]) > 70);
 }
 
 #[test]
@@ -128,7 +132,7 @@ fn trunk_goes_first_while_behind_its_commitment_and_is_skipped_at_its_cap() {
 #[test]
 fn pin_overrides_health_and_a_block_spares_emergency_calls() {
     let mut pinned = Switch::new("health = true", "pinned_prefixes = ['233'],");
-    assert_eq!([GHANA, BRITAIN].map(|called| pinned.calls("acme", called, [Some(GOOD), None])), [0, 100]);
+    assert_eq!([GHANA, BRITAIN].map(|called| pinned.calls("acme", called, [Some(GENUINE_ANSWER), None])), [0, 100]);
     let blocked = Switch::new("trunks = ['beta']", "blocked_prefixes = ['233', '1'],");
     assert_eq!(
         blocked.plan("acme", GHANA, false).unwrap_err().to_string(),

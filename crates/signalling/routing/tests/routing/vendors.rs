@@ -3,9 +3,9 @@
 #[path = "../../benches/vendors/world.rs"]
 mod world;
 
-use rating::{Quote, USUAL_MS};
+use rating::{Quote, TYPICAL_CALL_MS};
 use schema::Prefix;
-use world::{AT, CALLERS, SeededRng, call, qualified, view};
+use world::{CALL_TIME, CALLERS, SeededRng, call, qualified, view};
 
 #[test]
 fn of_many_vendors_the_cheapest_come_first() {
@@ -16,7 +16,11 @@ fn of_many_vendors_the_cheapest_come_first() {
         let plan = view.plan(&call(&view, &called, rng.0)).expect("a plan");
         let cost = |trunk: &str| {
             let deck = view.deck(&trunk.replace('t', "d")).expect("its list");
-            Quote::of(deck, Prefix::leading(&called), false, AT).tariff().expect("a price").charge(USUAL_MS).amount
+            Quote::of(deck, Prefix::leading(&called), false, CALL_TIME)
+                .tariff()
+                .expect("a price")
+                .charge(TYPICAL_CALL_MS)
+                .amount
         };
         let mut costs: Vec<_> = (0..VENDORS).map(|vendor| cost(&format!("t{vendor}"))).collect();
         costs.sort_unstable();
@@ -33,8 +37,8 @@ fn vendors_with_qualified_rates_are_ordered_by_what_they_will_bill() {
         let called = rng.number();
         let plan = view.plan(&routing::Query { caller, ..call(&view, &called, 1) }).expect("a plan");
         let cost = |attempt: &routing::Attempt| {
-            let deal = view.deal(&attempt.sale("acme", AT)).expect("a deal");
-            deal.bought.expect("a cost").charge(USUAL_MS).amount
+            let deal = view.deal(&attempt.sale("acme", CALL_TIME)).expect("a deal");
+            deal.bought.expect("a cost").charge(TYPICAL_CALL_MS).amount
         };
         assert!(plan.attempts.len() == 8 && plan.attempts.iter().map(cost).is_sorted(), "{caller} to {called}");
     }

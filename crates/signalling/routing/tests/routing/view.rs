@@ -2,10 +2,10 @@
 
 use crate::{change_of, tables_of};
 use primitives::clock::Wall;
-use routing::{Origin, Query, Touched, View};
-use schema::{Prefix, Scope};
+use routing::{Origin, Query, RebuildScope, View};
+use schema::{ApplyScope, Prefix};
 
-const TEXT: &str = r#"
+const TABLES: &str = r#"
 [[account]]
 name = "a"
 currency = "EUR"
@@ -32,7 +32,7 @@ to = "user:u"
 
 #[test]
 fn a_view_finds_trunks_and_owners() {
-    let view = View::build(&tables_of(TEXT), 7);
+    let view = View::build(&tables_of(TABLES), 7);
     assert_eq!(view.revision, 7);
     let from = |address: &str| {
         view.trunks_from(address.parse().unwrap()).iter().map(|trunk| trunk.name.to_string()).collect::<Vec<_>>()
@@ -50,22 +50,22 @@ fn a_view_finds_trunks_and_owners() {
 
 #[test]
 fn a_view_rebuilt_shows_what_changed() {
-    let before = tables_of(TEXT);
+    let before = tables_of(TABLES);
     let view = View::build(&before, 1);
     let more = "[[trunk]]\nname = \"new\"\n[trunk.ingress]\nfrom = [\"10.1.1.1\"]\n\
                 [[user]]\nname = \"v\"\naccount = \"a\"\npassword = \"p\"\n\
                 [[screen]]\nname = \"s\"\nblock_called = [\"44\"]\n\
                 [[plan]]\nname = \"p\"\n";
-    let change = change_of(&before, more, Scope::Merge);
+    let change = change_of(&before, more, ApplyScope::Merge);
     let mut after = before.clone();
     after.apply(&change).unwrap();
-    let rebuilt = View::rebuild(&view, &after, &Touched::by(&change), 2);
+    let rebuilt = View::rebuild(&view, &after, &RebuildScope::by(&change), 2);
     assert_eq!(rebuilt.revision, 2);
     assert_eq!(&*rebuilt.trunks_from("10.1.1.1".parse().unwrap())[0].name, "new");
     assert_eq!(rebuilt.users_of_account("a").len(), 2);
     assert!(rebuilt.trunk("new").is_some());
     assert!(view.trunk("new").is_none(), "the view that calls still hold stays as it was");
-    let back = View::rebuild(&rebuilt, &before, &Touched::by(&change.inverse(&before)), 3);
+    let back = View::rebuild(&rebuilt, &before, &RebuildScope::by(&change.inverse(&before)), 3);
     assert!(back.trunk("new").is_none());
     assert_eq!(back.users_of_account("a").len(), 1);
 }
@@ -84,9 +84,9 @@ fn a_plan_that_changes_is_indexed_again_and_its_trunks_are_read_afresh() {
     };
     assert_eq!((channels(&view, "+4420123"), channels(&view, "+4930123")), (Some(1), None));
     for text in [plan.replace("44", "49"), trunks.replace("channels = 1", "channels = 2")] {
-        let change = change_of(&tables, &text, Scope::Merge);
+        let change = change_of(&tables, &text, ApplyScope::Merge);
         tables.apply(&change).unwrap();
-        view = View::rebuild(&view, &tables, &Touched::by(&change), view.revision + 1);
+        view = View::rebuild(&view, &tables, &RebuildScope::by(&change), view.revision + 1);
     }
     assert_eq!((channels(&view, "+4420123"), channels(&view, "+4930123")), (None, Some(2)));
 }

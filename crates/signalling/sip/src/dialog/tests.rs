@@ -48,7 +48,7 @@ fn the_uas_side_mirrors_the_request() {
 }
 
 #[test]
-fn the_uac_side_reverses_the_routes_and_counts_on() {
+fn uac_reverses_the_route_set_and_continues_the_cseq() {
     let response = answer(200, ";tag=t", "Record-Route: <sip:p1;lr>, <sip:p2;lr>\r\nContact: <sip:b@192.0.2.2>\r\n");
     let mut dialog = Dialog::uac(&invite(""), &response).expect("a dialog");
     let update = next(&mut dialog, Method::Update);
@@ -114,7 +114,7 @@ fn requests_out_of_order_are_refused() {
 }
 
 #[test]
-fn what_forms_no_dialog() {
+fn missing_contact_or_unsuitable_response_forms_no_dialog() {
     let no_contact = message(
         "INVITE sip:b@us SIP/2.0\r\nFrom: <sip:a@h>;tag=1\r\nTo: <sip:b@us>\r\nCall-ID: c\r\nCSeq: 1 INVITE\r\n\r\n",
     );
@@ -126,7 +126,7 @@ fn what_forms_no_dialog() {
 }
 
 #[test]
-fn a_node_that_takes_over_repeats_no_number() {
+fn takeover_repeats_no_cseq() {
     let mut dialog = Dialog::uas(&invite(""), "near").expect("a dialog");
     let mut checkpoint = dialog.clone();
     for _ in 0..3 * RESERVED_SEQS {
@@ -151,7 +151,7 @@ fn sips_makes_a_secure_dialog() {
 }
 
 #[test]
-fn no_number_is_shown() {
+fn debug_output_has_no_uri_or_address() {
     let shown = format!("{:?}", Dialog::uas(&invite(""), "near").expect("a dialog"));
     assert!(!shown.contains("sip:") && !shown.contains("192.0.2.1"), "{shown}");
 }

@@ -2,7 +2,7 @@
 
 use super::credentials::{Credentials, TIME_DIGITS, issued};
 use super::params::quoted;
-use super::response::{Input, same_digest};
+use super::response::{DigestInput, same_digest};
 use crate::uri::Uri;
 use primitives::clock::Wall;
 use primitives::secret::{Algorithm, Ha1};
@@ -13,7 +13,7 @@ use std::time::Duration;
 /// The number of bytes of the challenged request's hash in a nonce.
 const SALT_BYTES: usize = 4;
 /// The number of hexadecimal digits of the HMAC in a nonce.
-const PROOF_DIGITS: usize = 32;
+const HMAC_DIGITS: usize = 32;
 
 /// Issues and verifies digest challenges statelessly: any node with the same secret accepts the nonce.
 #[derive(Clone)]
@@ -101,7 +101,7 @@ impl Challenger {
         }
         let Some(algorithm) = credentials.known_algorithm() else { return Verdict::Wrong };
         let Some(secret) = ha1.under(algorithm) else { return Verdict::Wrong };
-        let input = Input { nonce: credentials.nonce, qop, method, uri: credentials.uri };
+        let input = DigestInput { nonce: credentials.nonce, qop, method, uri: credentials.uri };
         if !same_digest(&input.digest(algorithm, secret), credentials.response) {
             return Verdict::Wrong;
         }
@@ -130,11 +130,11 @@ impl Challenger {
     /// When a nonce was issued, in seconds since 1970; `None` if it is not ours. Also accepts the unsalted nonces of
     /// earlier releases.
     fn made_at(&self, nonce: &str) -> Option<u64> {
-        let (signed, proof) = nonce.split_at_checked(nonce.len().checked_sub(PROOF_DIGITS)?)?;
+        let (signed, proof) = nonce.split_at_checked(nonce.len().checked_sub(HMAC_DIGITS)?)?;
         issued(signed).filter(|_| same_digest(&self.proof(signed), proof))
     }
 
-    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, truncated to [`PROOF_DIGITS`] hexadecimal digits.
+    /// HMAC-SHA-256 (RFC 2104) over time, salt and realm, truncated to [`HMAC_DIGITS`] hexadecimal digits.
     fn proof(&self, signed: &str) -> String {
         let pad = |byte: u8| {
             let mut block = [byte; 64];
@@ -146,7 +146,7 @@ impl Challenger {
         let inner = Sha256::new().chain_update(pad(0x36)).chain_update(signed).chain_update(&*self.realm).finalize();
         let outer = Sha256::new().chain_update(pad(0x5c)).chain_update(inner).finalize();
         let mut proof = primitives::secret::hex(&outer);
-        proof.truncate(PROOF_DIGITS);
+        proof.truncate(HMAC_DIGITS);
         proof
     }
 }

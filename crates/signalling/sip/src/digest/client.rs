@@ -1,7 +1,7 @@
 //! The client side, which answers a 401 or 407.
 
 use super::params::{digest_params, pairs, quoted};
-use super::response::Input;
+use super::response::DigestInput;
 use crate::message::Message;
 use crate::name::Name;
 use crate::param::split_outside_quotes;
@@ -132,7 +132,7 @@ impl Challenge {
         let mut cnonce = Algorithm::Sha256.hex(format!("{cnonce_seed:x}:{}", self.nonce).as_bytes());
         cnonce.truncate(16);
         let qop = self.qop.then_some((&*nc, &*cnonce));
-        let input = Input { nonce: &self.nonce, qop, method, uri };
+        let input = DigestInput { nonce: &self.nonce, qop, method, uri };
         let digest = input.digest(self.algorithm, ha1.under(self.algorithm).unwrap_or(""));
         let mut value = format!(
             "Digest username=\"{}\", realm=\"{}\", nonce=\"{}\", uri=\"{uri}\", response=\"{digest}\", algorithm={}",

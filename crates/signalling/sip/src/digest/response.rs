@@ -3,7 +3,7 @@
 use primitives::secret::Algorithm;
 
 /// Everything but the secret that goes into a digest, as raw text.
-pub(super) struct Input<'a> {
+pub(super) struct DigestInput<'a> {
     pub(super) nonce: &'a str,
     /// `nc` and `cnonce` when `qop=auth` is used.
     pub(super) qop: Option<(&'a str, &'a str)>,
@@ -11,7 +11,7 @@ pub(super) struct Input<'a> {
     pub(super) uri: &'a str,
 }
 
-impl Input<'_> {
+impl DigestInput<'_> {
     /// The lower-case hexadecimal digest for the secret `ha1`.
     pub(super) fn digest(&self, algorithm: Algorithm, ha1: &str) -> String {
         let ha2 = algorithm.hex(format!("{}:{}", self.method, self.uri).as_bytes());

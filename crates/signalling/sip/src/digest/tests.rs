@@ -41,13 +41,13 @@ fn verify_least(wall: Wall, value: &str, password: &str, method: &str, uri: &str
 
 /// The worked example of RFC 7616 §3.9.1, under both algorithms.
 #[test]
-fn the_digests_of_the_rfc() {
+fn digests_match_the_rfc_examples() {
     for (algorithm, expected) in [
         (Algorithm::Md5, "8ca523f5e9506fed4657c9700eebdbec"),
         (Algorithm::Sha256, "753927fa0e85d155564e2e272a28d1802ca10daf4496794697cf8db5856cb6c1"),
     ] {
         let ha1 = Ha1::of_password("Mufasa", "http-auth@example.org", "Circle of Life");
-        let input = response::Input {
+        let input = response::DigestInput {
             nonce: "7ypf/xlj9XXwfDPEoM4URrv/xwf94BcCAzFZH4GiTo0v",
             qop: Some(("00000001", "f2/wE4q74E6zIJEtWaHKaf5wv/H5QzzpXusqGemxURZJ")),
             method: "GET",
@@ -75,7 +75,7 @@ fn both_sides_agree_under_either_algorithm() {
 }
 
 #[test]
-fn who_knows_both_algorithms_takes_the_stronger_wherever_it_stands() {
+fn client_picks_the_stronger_algorithm_in_any_order() {
     let wall = Wall(1_000_000_000);
     let mut values = [Algorithm::Md5, Algorithm::Sha256].map(|one| challenger().challenge(wall, one, false));
     for _ in 0..2 {
@@ -86,7 +86,7 @@ fn who_knows_both_algorithms_takes_the_stronger_wherever_it_stands() {
 }
 
 #[test]
-fn a_right_digest_of_a_weaker_algorithm_than_wanted_is_asked_for_again() {
+fn valid_digest_with_a_too_weak_algorithm_is_challenged_again() {
     let wall = Wall(1_000_000_000);
     let [md5, sha256] = [Algorithm::Md5, Algorithm::Sha256].map(|one| proof(&challenger(), wall, one));
     let check = |value: &str, password| verify_least(wall, value, password, "REGISTER", URI, Algorithm::Sha256);
@@ -96,7 +96,7 @@ fn a_right_digest_of_a_weaker_algorithm_than_wanted_is_asked_for_again() {
 }
 
 #[test]
-fn a_part_of_the_digest_is_not_the_digest() {
+fn truncated_digest_is_rejected() {
     assert!(response::same_digest("0Af", "0aF"));
     for other in ["", "0", "0a", "0af0", "1af", "0ae"] {
         assert!(!response::same_digest("0af", other) && !response::same_digest(other, "0af"), "{other}");
@@ -104,7 +104,7 @@ fn a_part_of_the_digest_is_not_the_digest() {
 }
 
 #[test]
-fn an_old_nonce_is_stale_only_for_who_knows_the_secret() {
+fn expired_nonce_is_stale_only_with_the_right_password() {
     let wall = Wall(1_000_000_000);
     let value = proof(&challenger(), wall, Algorithm::Sha256);
     let later = Wall(wall.0 + 301_000);
@@ -115,7 +115,7 @@ fn an_old_nonce_is_stale_only_for_who_knows_the_secret() {
 }
 
 #[test]
-fn a_nonce_that_we_did_not_make_proves_nothing() {
+fn foreign_nonce_is_rejected() {
     let wall = Wall(1_000_000_000);
     let other = Challenger::new([8; 32], challenger().realm(), Duration::from_secs(300));
     let value = proof(&other, wall, Algorithm::Md5);
@@ -157,7 +157,7 @@ fn each_realm_that_asks_is_answered() {
 }
 
 #[test]
-fn values_that_make_no_sense_together() {
+fn invalid_qop_nc_or_cnonce_is_malformed() {
     let wall = Wall(1_000_000_000);
     let value = proof(&challenger(), wall, Algorithm::Sha256);
     for (from, to) in [
@@ -187,7 +187,7 @@ fn a_client_without_qop_is_understood() {
 }
 
 #[test]
-fn the_client_counts_and_repeats_what_is_opaque() {
+fn client_increments_nc_and_echoes_opaque() {
     let challenge = "Digest realm=\"r\", nonce=\"n,\\\"x\", opaque=\"o\", qop=\"auth-int, auth\", stale=TRUE";
     let response = Message::parse(
         crate::Builder::status(407)

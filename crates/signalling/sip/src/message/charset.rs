@@ -1,13 +1,13 @@
 //! Converts display names in ISO 8859-1, which older European exchanges send although RFC 3261 §7.3.1 requires UTF-8.
 //! They are only for display, so the call continues with the converted name.
 
-use super::{Field, MAX_MESSAGE};
+use super::{Field, MAX_MESSAGE_BYTES};
 use crate::name::Name;
 use bytes::Bytes;
 
 /// The original From and To, which a response must echo byte for byte (RFC 3261 §8.2.6.2).
 #[derive(Clone, Debug)]
-pub(super) struct Written {
+pub(super) struct OriginalAddresses {
     pub(super) from: Bytes,
     pub(super) to: Bytes,
 }
@@ -31,7 +31,7 @@ const fn names_people(name: Name) -> bool {
 
 /// The message with its display names converted to UTF-8; `None` if no name is in another character set, or the message
 /// would become too large.
-pub(super) fn in_utf8(bytes: &Bytes, fields: &[Field]) -> Option<(Bytes, Box<Written>)> {
+pub(super) fn in_utf8(bytes: &Bytes, fields: &[Field]) -> Option<(Bytes, Box<OriginalAddresses>)> {
     let foreign = |field: &&Field| names_people(field.name) && std::str::from_utf8(field.value.of(bytes)).is_err();
     let mut out = Vec::new();
     let mut copied = 0;
@@ -48,6 +48,6 @@ pub(super) fn in_utf8(bytes: &Bytes, fields: &[Field]) -> Option<(Bytes, Box<Wri
         let field = fields.iter().find(|field| field.name == name);
         field.map_or_else(Bytes::new, |field| bytes.slice(field.value.range()))
     };
-    let written = Written { from: written(Name::From), to: written(Name::To) };
-    (copied > 0 && out.len() <= MAX_MESSAGE).then(|| (out.into(), Box::new(written)))
+    let written = OriginalAddresses { from: written(Name::From), to: written(Name::To) };
+    (copied > 0 && out.len() <= MAX_MESSAGE_BYTES).then(|| (out.into(), Box::new(written)))
 }

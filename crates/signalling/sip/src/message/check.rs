@@ -1,7 +1,7 @@
 //! Validates a message against RFC 3261 before it is processed.
 
-use super::text::Text;
-use super::{Field, Message, Start, bit};
+use super::text::MessageText;
+use super::{Field, Message, StartLine, bit};
 use crate::addr::NameAddr;
 use crate::method::Method;
 use crate::name::Name;
@@ -52,7 +52,7 @@ fn lines(message: &Message) -> Result<(), Reject> {
     if message.has_lone_cr {
         return Err(reject(400, "Malformed header line"));
     }
-    if matches!(message.text, Text::Whole(_)) {
+    if matches!(message.text, MessageText::Whole(_)) {
         return Ok(());
     }
     // `Message::lines` skips non-UTF-8 values, so no significant header may be hidden that way.
@@ -125,10 +125,10 @@ fn sequence(message: &Message) -> Result<(), Reject> {
         written == message.method_text()
     };
     match message.start {
-        Start::Request { method } if cseq.method != method || (method == Method::Other && !text_agrees()) => {
+        StartLine::Request { method } if cseq.method != method || (method == Method::Other && !text_agrees()) => {
             Err(reject(400, "CSeq method does not match"))
         }
-        Start::Request { .. } | Start::Response { .. } => Ok(()),
+        StartLine::Request { .. } | StartLine::Response { .. } => Ok(()),
     }
 }
 

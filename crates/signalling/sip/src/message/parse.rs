@@ -1,9 +1,9 @@
 //! Indexes a message's bytes: start line, header lines and body.
 
-use super::charset::{self, Written};
-use super::known::Known;
-use super::text::Text;
-use super::{Field, MAX_FIELDS, MAX_MESSAGE, Message, Span, Start, bit};
+use super::charset::{self, OriginalAddresses};
+use super::header_cache::HeaderCache;
+use super::text::MessageText;
+use super::{Field, MAX_FIELDS, MAX_MESSAGE_BYTES, Message, Span, StartLine, bit};
 use crate::method::Method;
 use crate::name::Name;
 use crate::param::decimal;
@@ -11,7 +11,7 @@ use bytes::{Buf as _, Bytes};
 use memchr::memchr;
 
 /// Initial capacity for header lines.
-const USUAL_FIELDS: usize = 20;
+const INITIAL_FIELD_CAPACITY: usize = 20;
 
 /// Why the bytes are not a message that can be answered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
@@ -19,7 +19,7 @@ pub enum ParseError {
     /// Only line breaks: a keepalive (RFC 5626 §3.5.1) rather than an error.
     #[error("the data is a keep-alive, not a SIP message")]
     KeepAlive,
-    /// Larger than [`MAX_MESSAGE`].
+    /// Larger than [`MAX_MESSAGE_BYTES`].
     #[error("the SIP message is too large")]
     TooLarge,
     /// The first line is neither a request line nor a status line.
@@ -34,7 +34,7 @@ pub enum ParseError {
 }
 
 pub(super) fn parse(bytes: Bytes) -> Result<Message, ParseError> {
-    if bytes.len() > MAX_MESSAGE {
+    if bytes.len() > MAX_MESSAGE_BYTES {
         return Err(ParseError::TooLarge);
     }
     let mut bytes = bytes;
@@ -50,18 +50,18 @@ pub(super) fn parse(bytes: Bytes) -> Result<Message, ParseError> {
             index(&bytes)?.ok_or(ParseError::Headers)?
         }
     };
-    let text = Text::of(bytes);
-    if let Text::Parts(bytes) = &text
+    let text = MessageText::of(bytes);
+    if let MessageText::Parts(bytes) = &text
         && let Some((bytes, written)) = charset::in_utf8(bytes, &found.fields)
     {
         let found = index(&bytes)?.ok_or(ParseError::Headers)?;
-        return Ok(whole(found, Text::of(bytes), Some(written)));
+        return Ok(whole(found, MessageText::of(bytes), Some(written)));
     }
     Ok(whole(found, text, None))
 }
 
 /// Builds the message from its index and bytes.
-fn whole(index: Index, text: Text, written: Option<Box<Written>>) -> Message {
+fn whole(index: HeaderIndex, text: MessageText, written: Option<Box<OriginalAddresses>>) -> Message {
     let bytes = text.bytes();
     let available = bytes.len() - index.body;
     let length =
@@ -78,7 +78,7 @@ fn whole(index: Index, text: Text, written: Option<Box<Written>>) -> Message {
         present: index.present,
         repeated: index.repeated,
         has_lone_cr,
-        known: Known::default(),
+        known: HeaderCache::default(),
         body: span(index.body, index.body + length),
         declared_body: index.declared,
         available_body: u16::try_from(available).unwrap_or(u16::MAX),
@@ -87,13 +87,13 @@ fn whole(index: Index, text: Text, written: Option<Box<Written>>) -> Message {
         written,
         text,
     };
-    message.known = Known::of(&message);
+    message.known = HeaderCache::of(&message);
     message
 }
 
 /// The result of one pass over the header section.
-struct Index {
-    start: (Start, Span, Span, Span),
+struct HeaderIndex {
+    start: (StartLine, Span, Span, Span),
     fields: Vec<Field>,
     present: u64,
     repeated: u64,
@@ -107,11 +107,11 @@ struct Index {
 
 /// Indexes the start line and the header lines. Returns `None` if a line is folded, so that the message must be
 /// unfolded first.
-fn index(bytes: &[u8]) -> Result<Option<Index>, ParseError> {
+fn index(bytes: &[u8]) -> Result<Option<HeaderIndex>, ParseError> {
     let mut lines = Lines { bytes, at: 0, line_ends: 0 };
     let line = lines.next().ok_or(ParseError::StartLine)?;
     let start = start_line(bytes, line)?;
-    let mut fields = Vec::with_capacity(USUAL_FIELDS);
+    let mut fields = Vec::with_capacity(INITIAL_FIELD_CAPACITY);
     let (mut present, mut repeated, mut declared) = (0, 0, None);
     // A datagram truncated in its headers ends the section like an empty line; `check` then reports what is missing.
     while let Some(line) = lines.next() {
@@ -135,7 +135,7 @@ fn index(bytes: &[u8]) -> Result<Option<Index>, ParseError> {
     if fields.is_empty() {
         return Err(ParseError::Headers);
     }
-    Ok(Some(Index { start, fields, present, repeated, declared, line_ends: lines.line_ends, body: lines.at }))
+    Ok(Some(HeaderIndex { start, fields, present, repeated, declared, line_ends: lines.line_ends, body: lines.at }))
 }
 
 fn span(start: usize, end: usize) -> Span {
@@ -200,7 +200,7 @@ fn folds(bytes: &[u8]) -> impl Iterator<Item = usize> {
     })
 }
 
-fn start_line(bytes: &[u8], line: Span) -> Result<(Start, Span, Span, Span), ParseError> {
+fn start_line(bytes: &[u8], line: Span) -> Result<(StartLine, Span, Span, Span), ParseError> {
     let text = line.of(bytes);
     let base = usize::from(line.start);
     let first_end = memchr(b' ', text).ok_or(ParseError::StartLine)?;
@@ -211,7 +211,7 @@ fn start_line(bytes: &[u8], line: Span) -> Result<(Start, Span, Span, Span), Par
         let code: u16 = code.filter(|c| (100..700).contains(c)).ok_or(ParseError::StartLine)?;
         let reason = base + first_end + 1 + (code_end + 1).min(rest.len());
         let version = span(base, base + first_end);
-        return Ok((Start::Response { code }, version, span(reason, usize::from(line.end)), version));
+        return Ok((StartLine::Response { code }, version, span(reason, usize::from(line.end)), version));
     }
     let method = &text[..first_end];
     if method.is_empty() || !method.iter().all(|b| is_token(*b)) {
@@ -224,7 +224,7 @@ fn start_line(bytes: &[u8], line: Span) -> Result<(Start, Span, Span, Span), Par
     if version.len() < 4 || !version[..4].eq_ignore_ascii_case(b"SIP/") {
         return Err(ParseError::StartLine);
     }
-    let start = Start::Request { method: Method::of(method) };
+    let start = StartLine::Request { method: Method::of(method) };
     Ok((
         start,
         span(base, base + first_end),
@@ -235,10 +235,10 @@ fn start_line(bytes: &[u8], line: Span) -> Result<(Start, Span, Span, Span), Par
 
 /// Whether a byte is allowed in a token (RFC 3261 §25.1).
 pub(crate) const fn is_token(byte: u8) -> bool {
-    TOKEN[byte as usize]
+    TOKEN_CHARS[byte as usize]
 }
 
-const TOKEN: [bool; 256] = {
+const TOKEN_CHARS: [bool; 256] = {
     let mut table = [false; 256];
     let mut byte = 0_u8;
     while byte < 128 {
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_one_can_answer() {
+    fn unanswerable_input_is_a_parse_error() {
         let parse = |text: &'static str| parse(Bytes::from_static(text.as_bytes())).map(|_| ());
         assert_eq!(parse("\r\n\r\n"), Err(ParseError::KeepAlive));
         assert_eq!(parse("hello\r\n"), Err(ParseError::StartLine));

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use bytestring::ByteString;
 
 #[derive(Clone)]
-pub(super) enum Text {
+pub(super) enum MessageText {
     /// The whole message is valid UTF-8.
     Whole(ByteString),
     /// Part of the message is not valid UTF-8.
     Parts(Bytes),
 }
 
-impl Text {
+impl MessageText {
     pub(super) fn of(bytes: Bytes) -> Self {
         if !bytes.is_ascii() && std::str::from_utf8(&bytes).is_err() {
             return Self::Parts(bytes);

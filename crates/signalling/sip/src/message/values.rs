@@ -85,7 +85,7 @@ mod tests {
     }
 
     #[test]
-    fn the_least_interval_is_read_without_its_parameters() {
+    fn min_se_is_read_without_its_parameters() {
         assert_eq!(message("Min-SE: 100;p\r\n").min_se(), Some(100));
     }
 }

@@ -14,7 +14,7 @@ const VALIDITY_MS: u32 = 1_000;
 
 /// What a 503 tells the sender of a request.
 #[derive(Clone, Copy, Debug)]
-pub struct Rejection<'a> {
+pub struct OverloadRejection<'a> {
     /// The To tag. It must be the same for every retransmission of the request.
     pub tag: &'a str,
     /// Retry-After, for a peer without overload control.
@@ -28,14 +28,14 @@ pub struct Rejection<'a> {
 impl Peek<'_> {
     /// The 503 for this request and the flow to send it on; `None` without a readable Via.
     #[must_use]
-    pub fn reject(&self, mut flow: Flow, rejection: Rejection<'_>) -> Option<(Bytes, Flow)> {
+    pub fn reject(&self, mut flow: Flow, rejection: OverloadRejection<'_>) -> Option<(Bytes, Flow)> {
         let top = std::str::from_utf8(self.value(VIA)).ok()?;
         let (top, others) = top.split_at(find_outside_quotes(top, b',').unwrap_or(top.len()));
         let via = Via::parse(top)?;
         let mut out = Vec::with_capacity(512);
         out.extend_from_slice(b"SIP/2.0 503 Service Unavailable\r\nVia: ");
         out.extend_from_slice(top.split(';').next()?.trim_end().as_bytes());
-        let Offers { rport, loss } = copy_params(&mut out, &via);
+        let ViaExtensions { rport, loss } = copy_params(&mut out, &via);
         // Writing to a vector cannot fail.
         let _ = write!(out, ";received={}", flow.remote.ip().to_canonical());
         if rport {
@@ -80,15 +80,15 @@ impl Peek<'_> {
 }
 
 /// The extensions that a Via asks for.
-struct Offers {
+struct ViaExtensions {
     rport: bool,
     loss: bool,
 }
 
 /// Copies a Via's parameters, except those that the response fills in.
-fn copy_params(out: &mut Vec<u8>, via: &Via<'_>) -> Offers {
+fn copy_params(out: &mut Vec<u8>, via: &Via<'_>) -> ViaExtensions {
     // Every client that sends `oc` must support the loss-based scheme, whatever else it lists (RFC 7339 §4.2).
-    let offers = Offers { rport: via.params.has("rport"), loss: via.params.has("oc") };
+    let offers = ViaExtensions { rport: via.params.has("rport"), loss: via.params.has("oc") };
     let filled_in = ["received", "rport", "oc", "oc-algo", "oc-validity", "oc-seq"];
     for (name, value) in via.params.iter() {
         if !filled_in.iter().any(|known| known.eq_ignore_ascii_case(name)) {
@@ -110,7 +110,8 @@ mod tests {
              Call-ID: c\r\nCSeq: 7 INVITE\r\nContact: <sip:a@h>\r\n\r\nTo: body\r\n"
         );
         let flow = Flow::new(Transport::Udp, "192.0.2.1:5060".parse().unwrap(), "192.0.2.2:4000".parse().unwrap());
-        let rejection = Rejection { tag: "t", retry_after_s: 3, loss_percent: 80, now: Wall(1_800_000_000_042) };
+        let rejection =
+            OverloadRejection { tag: "t", retry_after_s: 3, loss_percent: 80, now: Wall(1_800_000_000_042) };
         let (response, flow) = Peek::of(request.as_bytes()).unwrap().reject(flow, rejection)?;
         assert!(Message::parse(response.clone()).unwrap().check().is_ok());
         Some((String::from_utf8(response.to_vec()).unwrap(), flow.remote.port()))

@@ -108,7 +108,7 @@ pub(super) fn refuse_as(out: &mut Vec<u8>, media: &Media<'_>, proto: &str) {
 mod tests {
     use super::*;
 
-    const HEAD: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.1\r\ns=-\r\nc=IN IP4 192.0.2.1\r\nt=0 0\r\n";
+    const SESSION_LINES: &str = "v=0\r\no=- 1 1 IN IP4 192.0.2.1\r\ns=-\r\nc=IN IP4 192.0.2.1\r\nt=0 0\r\n";
     const AUDIO: &str = "m=audio 4000 RTP/AVP 0\r\na=ptime:20\r\n";
     const VIDEO: &str = "m=video 4002 RTP/AVP 96\r\na=rtpmap:96 H264/90000\r\n";
     const FAX: &str = "m=image 4004 udptl t38\r\n";
@@ -117,12 +117,12 @@ mod tests {
     const NO_FAX: &str = "m=image 0 udptl t38\r\n";
 
     fn session(medias: &[&str]) -> Session {
-        Session::parse([HEAD, &medias.concat()].concat().as_bytes()).unwrap()
+        Session::parse([SESSION_LINES, &medias.concat()].concat().as_bytes()).unwrap()
     }
 
     fn answered(offer: &[&str], answer: &[&str]) -> Result<String, Error> {
         let answer = answering(&session(offer), session(answer))?;
-        Ok(String::from_utf8(answer.body()[HEAD.len()..].to_vec()).unwrap())
+        Ok(String::from_utf8(answer.body()[SESSION_LINES.len()..].to_vec()).unwrap())
     }
 
     #[test]
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_to_something_else_is_none() {
+    fn answer_with_unrelated_media_cannot_be_aligned() {
         assert_eq!(answered(&[FAX], &[AUDIO]), Err(Error::MediaCount { offer: 1, answer: 1 }));
         assert_eq!(answered(&[AUDIO], &[]), Err(Error::MediaCount { offer: 1, answer: 0 }));
     }
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn only_lines_count() {
+    fn media_count_counts_only_m_lines() {
         assert_eq!(media_count(b"v=0\r\ns=m=audio\r\nm=audio 4 RTP/AVP 0\r\na=x:m=\nm=video 0 RTP/AVP 96"), 2);
         assert_eq!((media_count(b""), media_count(b"m=audio")), (0, 1));
     }

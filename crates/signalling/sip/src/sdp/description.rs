@@ -2,7 +2,7 @@
 
 use super::Error;
 use super::direction::Direction;
-use super::held::with_directions;
+use super::hold::with_directions;
 use super::origin::Origin;
 use super::plan::Rewrite;
 use super::rewrite::rewrite;
@@ -121,14 +121,14 @@ impl LocalDescription {
 
 #[cfg(test)]
 mod tests {
-    use super::super::plan::{MediaAddress, Target};
+    use super::super::plan::{MediaAddress, MediaTarget};
     use super::super::samples::{BARESIP, PJSIP};
     use super::*;
 
     const RELAY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 1));
 
-    fn relay(port: u16) -> [Target; 1] {
-        [Target::Relay(MediaAddress { rtp: (RELAY, port).into(), rtcp: None })]
+    fn relay(port: u16) -> [MediaTarget; 1] {
+        [MediaTarget::Relay(MediaAddress { rtp: (RELAY, port).into(), rtcp: None })]
     }
 
     fn version(body: &Bytes) -> u64 {
@@ -182,7 +182,7 @@ mod tests {
         assert!(local.rewrite_last(RELAY, &plan).is_none());
         local.write(&Session::parse(BARESIP.as_bytes()).unwrap(), RELAY, &plan).unwrap();
         let elsewhere: IpAddr = "198.51.100.1".parse().unwrap();
-        let media = [Target::Relay(MediaAddress { rtp: (elsewhere, 30000).into(), rtcp: None })];
+        let media = [MediaTarget::Relay(MediaAddress { rtp: (elsewhere, 30000).into(), rtcp: None })];
         let moved = local.rewrite_last(elsewhere, &Rewrite { media: &media, ..Rewrite::default() }).unwrap().unwrap();
         let session = Session::parse(&moved).unwrap();
         assert_eq!((version(&moved), session.media(0).unwrap().rtp_address()), (2, Some((elsewhere, 30000).into())));

@@ -12,7 +12,7 @@ use super::keying::Keying;
 use super::media::Media;
 use super::origin::Origin;
 use super::payload::Payload;
-use super::plan::{DtlsLeg, Rewrite, Target};
+use super::plan::{DtlsLeg, MediaTarget, Rewrite};
 use super::policy;
 use super::session::Session;
 use bytes::Bytes;
@@ -29,10 +29,10 @@ const WEBRTC_CODECS: [&str; 5] = ["opus", "G722", "PCMU", "PCMA", "telephone-eve
 /// because SRTP forbids encrypting a packet's index a second time.
 const VIDEO_FEEDBACK: [&str; 3] = ["nack pli", "ccm fir", "goog-remb"];
 /// Payload types that RFC 3551 §6 reserves. Phones use 2 for G.726 and 19 for comfort noise; browsers reject them.
-const RESERVED: [u8; 3] = [1, 2, 19];
+const RESERVED_PAYLOAD_TYPES: [u8; 3] = [1, 2, 19];
 /// Payload types that look like RTCP on a shared port (RFC 5761 §4).
-const LIKE_RTCP: RangeInclusive<u8> = 64..=95;
-const DYNAMIC: RangeInclusive<u8> = 96..=127;
+const RTCP_CONFLICT_TYPES: RangeInclusive<u8> = 64..=95;
+const DYNAMIC_PAYLOAD_TYPES: RangeInclusive<u8> = 96..=127;
 
 type Payloads<'a> = SmallVec<[Payload<'a>; 8]>;
 
@@ -110,7 +110,9 @@ impl<'a> DtlsLeg<'a> {
         plan: &Rewrite<'a>,
         beside: &[Payload<'a>],
     ) -> Option<Stream<'a>> {
-        let Some(Target::Relay(address)) = plan.media.get(index).filter(|_| !source.is_rejected()) else { return None };
+        let Some(MediaTarget::Relay(address)) = plan.media.get(index).filter(|_| !source.is_rejected()) else {
+            return None;
+        };
         let keying = plan.keying.get(index)?.as_ref()?;
         let formats = plan.codecs.map_or_else(|| source.formats().collect(), |allowed| policy::apply(&source, allowed));
         let mut listed: Payloads<'a> = formats.iter().filter_map(|format| source.payload(format)).collect();
@@ -147,13 +149,15 @@ impl<'a> DtlsLeg<'a> {
         }
         let mut payloads = Payloads::new();
         for payload in usable {
-            let is_reserved = |number: &u8| LIKE_RTCP.contains(number) || (self.is_webrtc && RESERVED.contains(number));
+            let is_reserved = |number: &u8| {
+                RTCP_CONFLICT_TYPES.contains(number) || (self.is_webrtc && RESERVED_PAYLOAD_TYPES.contains(number))
+            };
             let is_free = |number: &u8| {
                 let means_another = |other: &Payload<'_>| other.number == *number && !other.same_codec(&payload);
                 !is_reserved(number) && !known.iter().chain(listed).chain(beside).any(means_another)
             };
             let own = payload.counterpart(&known).map(|own| own.number);
-            let unused = DYNAMIC.filter(|number| payloads.iter().all(|taken| taken.number != *number));
+            let unused = DYNAMIC_PAYLOAD_TYPES.filter(|number| payloads.iter().all(|taken| taken.number != *number));
             let number = std::iter::once(payload.number).chain(own).chain(unused).find(is_free);
             if let Some(number) = number {
                 push_new(&mut payloads, Payload { number, ..payload });

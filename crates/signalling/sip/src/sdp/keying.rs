@@ -98,9 +98,9 @@ impl Keying {
 /// Attributes that negotiate encryption with one peer: SDES (RFC 4568), MIKEY (RFC 4567), ZRTP (RFC 6189), encrypted
 /// header extensions (RFC 6904, RFC 9335), and capability negotiation, which can offer any of these (RFC 5939).
 pub(super) fn is_keying(name: &str, value: &str) -> bool {
-    const NAMES: [&str; 11] =
+    const KEYING_ATTRIBUTES: [&str; 11] =
         ["crypto", "key-mgmt", "zrtp-hash", "cryptex", "acap", "tcap", "pcfg", "acfg", "lcfg", "csup", "creq"];
-    NAMES.iter().any(|known| known.eq_ignore_ascii_case(name))
+    KEYING_ATTRIBUTES.iter().any(|known| known.eq_ignore_ascii_case(name))
         || (name == "extmap" && value.contains("rtp-hdrext:encrypt"))
 }
 
@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_session_parameter_asks_for_is_not_taken_for_granted() {
+    fn crypto_line_with_restrictive_session_parameters_is_not_plain() {
         for parameters in ["KDR=1", "UNENCRYPTED_SRTCP", "WSH=64 UNAUTHENTICATED_SRTP", "FEC_ORDER=FEC_SRTP"] {
             let line = format!("1 AES_CM_128_HMAC_SHA1_80 inline:a {parameters}");
             assert!(!Crypto::parse(&line).unwrap().is_plain(), "{parameters}");

@@ -17,12 +17,12 @@ pub struct Media<'a> {
     /// The session-level lines, before the first `m=`.
     of_all: &'a [Line],
     lines: &'a [Line],
-    head: Head,
+    head: MediaLine,
 }
 
 /// A parsed `m=` line: `audio 4000[/2] RTP/AVP 0 8`. Offsets are relative to its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Head {
+pub(super) struct MediaLine {
     /// The index of the `m=` line among the lines of the SDP body.
     pub(super) line: u16,
     kind: (u16, u16),
@@ -41,7 +41,7 @@ impl fmt::Debug for Media<'_> {
     }
 }
 
-impl Head {
+impl MediaLine {
     /// Parses the value of an `m=` line. `number` is its line number, counted from 1, for errors.
     pub(super) fn read(value: &str, number: u16) -> Result<Self, Error> {
         let bad = Error::Media { line: number };
@@ -69,7 +69,7 @@ fn read_port(word: &str) -> Option<(u16, u16)> {
 }
 
 impl<'a> Media<'a> {
-    pub(super) const fn new(body: &'a [u8], of_all: &'a [Line], lines: &'a [Line], head: Head) -> Self {
+    pub(super) const fn new(body: &'a [u8], of_all: &'a [Line], lines: &'a [Line], head: MediaLine) -> Self {
         Self { body, of_all, lines, head }
     }
 
@@ -354,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_is_left_to_the_caller() {
+    fn host_name_is_returned_unresolved() {
         let mixed = session(MIXED);
         assert_eq!(mixed.media(0).unwrap().rtp_address(), None);
         assert_eq!(mixed.media(0).unwrap().connection(), Some(Host::Name("media.example.net")));

@@ -6,7 +6,7 @@ use smallvec::SmallVec;
 
 /// One codec that both sides named.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct Common<'a> {
+pub struct CommonCodec<'a> {
     /// The codec in the offer. The answerer sends with this payload type.
     pub offer: Payload<'a>,
     /// The codec in the answer. The offerer sends with this payload type.
@@ -15,7 +15,7 @@ pub struct Common<'a> {
 
 /// The negotiated parameters of one stream; `a` made the offer, `b` the answer.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Negotiated<'a> {
+pub struct NegotiatedStream<'a> {
     /// Media may flow from the offerer to the answerer.
     pub a_to_b: bool,
     /// Media may flow from the answerer to the offerer.
@@ -23,28 +23,28 @@ pub struct Negotiated<'a> {
     /// Both want RTCP on the RTP port (RFC 5761 §5.1.1).
     pub rtcp_mux: bool,
     /// The codecs in common, in the order of the answer; empty for media that is not RTP.
-    pub payloads: SmallVec<[Common<'a>; 4]>,
+    pub payloads: SmallVec<[CommonCodec<'a>; 4]>,
 }
 
-impl<'a> Negotiated<'a> {
+impl<'a> NegotiatedStream<'a> {
     /// The codec that both sides are expected to use: the first common one that is not auxiliary, such as DTMF.
     #[must_use]
-    pub fn codec(&self) -> Option<&Common<'a>> {
+    pub fn codec(&self) -> Option<&CommonCodec<'a>> {
         self.payloads.iter().find(|common| !common.answer.is_auxiliary())
     }
 }
 
 /// The negotiated parameters of the stream at `index`; `None` if either SDP lacks or rejects it.
 #[must_use]
-pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> Option<Negotiated<'a>> {
+pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> Option<NegotiatedStream<'a>> {
     let (a, b) = (offer.media(index)?, answer.media(index)?);
     if a.is_rejected() || b.is_rejected() {
         return None;
     }
     let (from_a, from_b) = (a.direction(), b.direction());
     let offered: SmallVec<[Payload<'a>; 16]> = a.payloads().collect();
-    let pair = |answer: Payload<'a>| answer.counterpart(&offered).map(|offer| Common { offer, answer });
-    Some(Negotiated {
+    let pair = |answer: Payload<'a>| answer.counterpart(&offered).map(|offer| CommonCodec { offer, answer });
+    Some(NegotiatedStream {
         a_to_b: from_a.sends() && from_b.receives(),
         b_to_a: from_b.sends() && from_a.receives(),
         rtcp_mux: a.rtcp_mux() && b.rtcp_mux(),
@@ -52,7 +52,7 @@ pub fn negotiated<'a>(offer: &'a Session, answer: &'a Session, index: usize) -> 
     })
 }
 
-/// The answerer's side of [`Negotiated::codec`], without computing the rest.
+/// The answerer's side of [`NegotiatedStream::codec`], without computing the rest.
 #[must_use]
 pub fn common_codec<'a>(offer: &Session, answer: &'a Session, index: usize) -> Option<Payload<'a>> {
     let (a, b) = (offer.media(index)?, answer.media(index)?);
@@ -91,13 +91,13 @@ mod tests {
     }
 
     #[test]
-    fn the_codec_alone_is_that_of_the_whole() {
+    fn common_codec_agrees_with_full_negotiation() {
         for offer in [ASTERISK, BARESIP, PJSIP, T38, WEBRTC] {
             for answer in [ASTERISK, BARESIP, PJSIP, T38, WEBRTC] {
                 let (offer, answer) = (session(offer), session(answer));
                 for index in 0..3 {
                     let whole = negotiated(&offer, &answer, index);
-                    let codec = whole.as_ref().and_then(Negotiated::codec).map(|common| common.answer);
+                    let codec = whole.as_ref().and_then(NegotiatedStream::codec).map(|common| common.answer);
                     assert_eq!(common_codec(&offer, &answer, index), codec);
                 }
             }
@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn numbers_may_differ_between_the_sides() {
+    fn payload_types_may_differ_between_the_sides() {
         let (offer, answer) = (session(WEBRTC), session(ASTERISK));
         let agreed = negotiated(&offer, &answer, 0).unwrap();
         let numbers: Vec<_> =
@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn hold_is_seen_in_both_dialects() {
+    fn hold_is_detected_by_direction_and_by_zero_address() {
         assert!(!hold(&session(BARESIP)));
         assert!(hold(&session(&BARESIP.replace("sendrecv", "sendonly"))));
         assert!(hold(&session(&BARESIP.replace("sendrecv", "inactive"))));

@@ -12,7 +12,7 @@ use smallvec::SmallVec;
 
 /// Which side has an offer pending.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub enum State {
+pub enum OfferState {
     /// No offer is open.
     #[default]
     Stable,
@@ -24,7 +24,7 @@ pub enum State {
 
 /// How an answer from the other side relates to earlier answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Answered {
+pub enum AnswerKind {
     /// The first answer to this offer.
     New,
     /// The same answer again, as a 200 repeats that of a 183.
@@ -35,7 +35,7 @@ pub enum Answered {
 
 /// An SDP answer that came before the final response, and the fork that sent it.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-struct Early {
+struct EarlyAnswer {
     tag: Box<str>,
     body: Bytes,
 }
@@ -43,7 +43,7 @@ struct Early {
 /// The offer/answer state of one leg. Bodies are shared, not copied. It is stored in the call's checkpoint.
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 pub struct OfferAnswer {
-    state: State,
+    state: OfferState,
     /// Our negotiated SDP.
     local: Option<Bytes>,
     /// The peer's negotiated SDP.
@@ -51,7 +51,7 @@ pub struct OfferAnswer {
     /// The offer that is pending or may still get early answers.
     offer: Option<Bytes>,
     /// Answers of forks before the final response.
-    early: SmallVec<[Early; 1]>,
+    early: SmallVec<[EarlyAnswer; 1]>,
 }
 
 impl OfferAnswer {
@@ -63,7 +63,7 @@ impl OfferAnswer {
 
     /// Which side has an offer pending.
     #[must_use]
-    pub const fn state(&self) -> State {
+    pub const fn state(&self) -> OfferState {
         self.state
     }
 
@@ -82,7 +82,7 @@ impl OfferAnswer {
     /// The pending offer, from either side.
     #[must_use]
     pub fn open_offer(&self) -> Option<&Bytes> {
-        self.offer.as_ref().filter(|_| self.state != State::Stable)
+        self.offer.as_ref().filter(|_| self.state != OfferState::Stable)
     }
 
     /// The early answer of one fork.
@@ -97,9 +97,9 @@ impl OfferAnswer {
     /// [`Error::Glare`] if the other side's offer is open, [`Error::Unanswered`] if one of ours is.
     pub fn local_offer(&mut self, body: Bytes) -> Result<(), Error> {
         match self.state {
-            State::Stable => self.open(State::LocalOffer, body),
-            State::LocalOffer => return Err(Error::Unanswered),
-            State::RemoteOffer => return Err(Error::Glare),
+            OfferState::Stable => self.open(OfferState::LocalOffer, body),
+            OfferState::LocalOffer => return Err(Error::Unanswered),
+            OfferState::RemoteOffer => return Err(Error::Glare),
         }
         Ok(())
     }
@@ -111,9 +111,9 @@ impl OfferAnswer {
     /// theirs is.
     pub fn remote_offer(&mut self, body: Bytes) -> Result<(), Error> {
         match self.state {
-            State::Stable => self.open(State::RemoteOffer, body),
-            State::LocalOffer => return Err(Error::Glare),
-            State::RemoteOffer => return Err(Error::Unanswered),
+            OfferState::Stable => self.open(OfferState::RemoteOffer, body),
+            OfferState::LocalOffer => return Err(Error::Glare),
+            OfferState::RemoteOffer => return Err(Error::Unanswered),
         }
         Ok(())
     }
@@ -123,7 +123,7 @@ impl OfferAnswer {
     /// # Errors
     /// [`Error::NoOffer`], or [`Error::MediaCount`] if the answer and the offer have different numbers of `m=` lines.
     pub fn local_answer(&mut self, body: Bytes) -> Result<(), Error> {
-        let offer = self.offer_in(State::RemoteOffer)?;
+        let offer = self.offer_in(OfferState::RemoteOffer)?;
         same_count(&offer, &body)?;
         self.settle(body, offer);
         self.offer = None;
@@ -136,7 +136,7 @@ impl OfferAnswer {
     ///
     /// # Errors
     /// [`Error::NoOffer`], or [`Error::MediaCount`].
-    pub fn remote_answer(&mut self, tag: &str, body: Bytes) -> Result<Answered, Error> {
+    pub fn remote_answer(&mut self, tag: &str, body: Bytes) -> Result<AnswerKind, Error> {
         let answered = self.note(tag, &body)?;
         self.finish(body);
         Ok(answered)
@@ -148,14 +148,14 @@ impl OfferAnswer {
     ///
     /// # Errors
     /// [`Error::NoOffer`], [`Error::MediaCount`], or [`Error::TooManyForks`].
-    pub fn early_answer(&mut self, tag: &str, body: Bytes, reliable: bool) -> Result<Answered, Error> {
+    pub fn early_answer(&mut self, tag: &str, body: Bytes, reliable: bool) -> Result<AnswerKind, Error> {
         let answered = self.note(tag, &body)?;
         let Some(offer) = self.offer.clone() else { return Ok(answered) };
         if !self.early.iter().any(|early| &*early.tag == tag) && self.early.len() == MAX_FORKS {
             return Err(Error::TooManyForks);
         }
         self.early.retain(|early| &*early.tag != tag);
-        self.early.push(Early { tag: tag.into(), body: body.clone() });
+        self.early.push(EarlyAnswer { tag: tag.into(), body: body.clone() });
         if reliable {
             self.settle(offer, body);
         }
@@ -172,7 +172,7 @@ impl OfferAnswer {
             Some(body) => self.finish(body),
             // The offer may still be stored after another fork answered it reliably. That answer does not apply to this
             // fork.
-            None if self.offer.is_some() && self.state != State::RemoteOffer => return Err(Error::NoOffer),
+            None if self.offer.is_some() && self.state != OfferState::RemoteOffer => return Err(Error::NoOffer),
             None => {}
         }
         Ok(())
@@ -181,7 +181,7 @@ impl OfferAnswer {
     /// The pending offer was rejected or its request failed; the previously negotiated SDP stays active (RFC 6337
     /// §3.4).
     pub fn reject(&mut self) {
-        self.state = State::Stable;
+        self.state = OfferState::Stable;
         self.offer = None;
         self.early.clear();
     }
@@ -192,30 +192,30 @@ impl OfferAnswer {
         self.local.is_some() && self.remote.is_some()
     }
 
-    fn open(&mut self, state: State, body: Bytes) {
+    fn open(&mut self, state: OfferState, body: Bytes) {
         self.state = state;
         self.offer = Some(body);
         self.early.clear();
     }
 
-    fn offer_in(&self, state: State) -> Result<Bytes, Error> {
+    fn offer_in(&self, state: OfferState) -> Result<Bytes, Error> {
         self.offer.clone().filter(|_| self.state == state).ok_or(Error::NoOffer)
     }
 
     /// Validates an answer to our offer and compares it with earlier ones.
-    fn note(&self, tag: &str, body: &Bytes) -> Result<Answered, Error> {
-        if self.state == State::Stable && self.offer.is_none() {
+    fn note(&self, tag: &str, body: &Bytes) -> Result<AnswerKind, Error> {
+        if self.state == OfferState::Stable && self.offer.is_none() {
             // A 2xx that repeats the answer after the exchange ended is a retransmission, not an error.
             let repeated = self.remote.as_ref() == Some(body);
-            return if repeated { Ok(Answered::Repeated) } else { Err(Error::NoOffer) };
+            return if repeated { Ok(AnswerKind::Repeated) } else { Err(Error::NoOffer) };
         }
-        let offer = self.offer.as_ref().filter(|_| self.state != State::RemoteOffer).ok_or(Error::NoOffer)?;
+        let offer = self.offer.as_ref().filter(|_| self.state != OfferState::RemoteOffer).ok_or(Error::NoOffer)?;
         same_count(offer, body)?;
         Ok(match self.early(tag) {
-            Some(early) if early == body => Answered::Repeated,
-            Some(_) => Answered::Changed,
-            None if self.early.is_empty() => Answered::New,
-            None => Answered::Changed,
+            Some(early) if early == body => AnswerKind::Repeated,
+            Some(_) => AnswerKind::Changed,
+            None if self.early.is_empty() => AnswerKind::New,
+            None => AnswerKind::Changed,
         })
     }
 
@@ -228,7 +228,7 @@ impl OfferAnswer {
     }
 
     fn settle(&mut self, local: Bytes, remote: Bytes) {
-        self.state = State::Stable;
+        self.state = OfferState::Stable;
         self.local = Some(local);
         self.remote = Some(remote);
     }
@@ -253,9 +253,12 @@ mod tests {
     fn an_offer_and_its_answer_are_agreed() {
         let mut leg = OfferAnswer::new();
         leg.remote_offer(body("o", 1)).unwrap();
-        assert_eq!((leg.state(), leg.is_agreed()), (State::RemoteOffer, false));
+        assert_eq!((leg.state(), leg.is_agreed()), (OfferState::RemoteOffer, false));
         leg.local_answer(body("a", 1)).unwrap();
-        assert_eq!((leg.state(), leg.local(), leg.remote()), (State::Stable, Some(&body("a", 1)), Some(&body("o", 1))));
+        assert_eq!(
+            (leg.state(), leg.local(), leg.remote()),
+            (OfferState::Stable, Some(&body("a", 1)), Some(&body("o", 1)))
+        );
         assert_eq!(leg.open_offer(), None);
     }
 
@@ -279,8 +282,8 @@ mod tests {
         leg.local_offer(body("o", 2)).unwrap();
         assert_eq!(leg.local_answer(body("a", 2)), Err(Error::NoOffer));
         assert_eq!(leg.remote_answer("t", body("a", 1)), Err(Error::MediaCount { offer: 2, answer: 1 }));
-        assert_eq!(leg.state(), State::LocalOffer);
-        assert_eq!(leg.remote_answer("t", body("a", 2)), Ok(Answered::New));
+        assert_eq!(leg.state(), OfferState::LocalOffer);
+        assert_eq!(leg.remote_answer("t", body("a", 2)), Ok(AnswerKind::New));
     }
 
     #[test]
@@ -291,7 +294,10 @@ mod tests {
         leg.local_offer(body("hold", 1)).unwrap();
         assert_eq!(leg.open_offer(), Some(&body("hold", 1)));
         leg.reject();
-        assert_eq!((leg.state(), leg.local(), leg.remote()), (State::Stable, Some(&body("o", 1)), Some(&body("a", 1))));
+        assert_eq!(
+            (leg.state(), leg.local(), leg.remote()),
+            (OfferState::Stable, Some(&body("o", 1)), Some(&body("a", 1)))
+        );
         leg.remote_offer(body("again", 1)).unwrap();
     }
 
@@ -308,12 +314,12 @@ mod tests {
     fn a_preview_leaves_the_offer_open_and_the_2xx_decides() {
         let mut leg = OfferAnswer::new();
         leg.local_offer(body("o", 1)).unwrap();
-        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(Answered::New));
-        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(Answered::Repeated));
-        assert_eq!(leg.early_answer("two", body("2", 1), false), Ok(Answered::Changed));
-        assert_eq!((leg.state(), leg.remote()), (State::LocalOffer, None));
-        assert_eq!(leg.remote_answer("one", body("1", 1)), Ok(Answered::Repeated));
-        assert_eq!((leg.state(), leg.remote(), leg.early("two")), (State::Stable, Some(&body("1", 1)), None));
+        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(AnswerKind::New));
+        assert_eq!(leg.early_answer("one", body("1", 1), false), Ok(AnswerKind::Repeated));
+        assert_eq!(leg.early_answer("two", body("2", 1), false), Ok(AnswerKind::Changed));
+        assert_eq!((leg.state(), leg.remote()), (OfferState::LocalOffer, None));
+        assert_eq!(leg.remote_answer("one", body("1", 1)), Ok(AnswerKind::Repeated));
+        assert_eq!((leg.state(), leg.remote(), leg.early("two")), (OfferState::Stable, Some(&body("1", 1)), None));
     }
 
     #[test]
@@ -321,12 +327,12 @@ mod tests {
         let mut leg = OfferAnswer::new();
         leg.local_offer(body("o", 1)).unwrap();
         leg.early_answer("one", body("1", 1), true).unwrap();
-        assert_eq!((leg.state(), leg.remote()), (State::Stable, Some(&body("1", 1))));
+        assert_eq!((leg.state(), leg.remote()), (OfferState::Stable, Some(&body("1", 1))));
         leg.early_answer("two", body("2", 1), true).unwrap();
         assert_eq!(leg.confirm("three"), Err(Error::NoOffer));
         leg.confirm("two").unwrap();
         assert_eq!((leg.local(), leg.remote()), (Some(&body("o", 1)), Some(&body("2", 1))));
-        assert_eq!(leg.remote_answer("two", body("2", 1)), Ok(Answered::Repeated));
+        assert_eq!(leg.remote_answer("two", body("2", 1)), Ok(AnswerKind::Repeated));
         assert_eq!(leg.remote_answer("two", body("9", 1)), Err(Error::NoOffer));
     }
 
@@ -349,6 +355,6 @@ mod tests {
             leg.early_answer(&fork.to_string(), body("a", 1), false).unwrap();
         }
         assert_eq!(leg.early_answer("one more", body("a", 1), false), Err(Error::TooManyForks));
-        assert_eq!(leg.early_answer("0", body("b", 1), false), Ok(Answered::Changed));
+        assert_eq!(leg.early_answer("0", body("b", 1), false), Ok(AnswerKind::Changed));
     }
 }

@@ -42,8 +42,8 @@ impl<'a> Payload<'a> {
     /// True for formats that carry no speech or picture of their own: DTMF, comfort noise, redundancy.
     #[must_use]
     pub fn is_auxiliary(&self) -> bool {
-        const AUXILIARY: [&str; 7] = ["telephone-event", "tone", "CN", "red", "rtx", "ulpfec", "flexfec-03"];
-        AUXILIARY.iter().any(|name| name.eq_ignore_ascii_case(self.name))
+        const AUXILIARY_FORMATS: [&str; 7] = ["telephone-event", "tone", "CN", "red", "rtx", "ulpfec", "flexfec-03"];
+        AUXILIARY_FORMATS.iter().any(|name| name.eq_ignore_ascii_case(self.name))
     }
 }
 

@@ -18,7 +18,7 @@ pub struct MediaAddress {
 
 /// How one media description is handled.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum Target {
+pub enum MediaTarget {
     /// The stream goes through the relay.
     Relay(MediaAddress),
     /// The stream bypasses the relay, with all its lines unchanged.
@@ -32,7 +32,7 @@ pub enum Target {
 pub struct Rewrite<'a> {
     /// The handling of each media description, by index. One without an entry is rejected, as is one that its sender
     /// rejected.
-    pub media: &'a [Target],
+    pub media: &'a [MediaTarget],
     /// The codecs that may pass, in order of preference; `None` lets all pass.
     pub codecs: Option<&'a [Arc<str>]>,
     /// Overrides the direction of every live stream, for our own hold and resume.

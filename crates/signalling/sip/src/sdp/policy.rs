@@ -2,7 +2,7 @@
 
 use super::media::Media;
 use super::payload::Payload;
-use primitives::codec::{NO_DIGITS, codec_name};
+use primitives::codec::{NO_TELEPHONE_EVENT, codec_name};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
@@ -10,10 +10,10 @@ use std::sync::Arc;
 pub(super) type Formats<'a> = SmallVec<[&'a str; 16]>;
 
 /// The formats of an RTP media description that `allowed` permits, in the policy's order. Empty if no codec remains,
-/// since DTMF or comfort noise alone cannot carry a call. DTMF is kept, after the codecs, unless [`NO_DIGITS`] is
+/// since DTMF or comfort noise alone cannot carry a call. DTMF is kept, after the codecs, unless [`NO_TELEPHONE_EVENT`] is
 /// listed, because IVRs, voicemail and PINs need it.
 pub(super) fn apply<'a>(media: &Media<'a>, allowed: &[Arc<str>]) -> Formats<'a> {
-    let has_digits = !allowed.iter().any(|entry| **entry == *NO_DIGITS);
+    let has_digits = !allowed.iter().any(|entry| **entry == *NO_TELEPHONE_EVENT);
     let mut kept: SmallVec<[(usize, &'a str, bool); 16]> = SmallVec::new();
     for format in media.formats() {
         let Some(payload) = media.payload(format) else { continue };
@@ -41,7 +41,7 @@ fn names(entry: &str, payload: &Payload<'_>) -> bool {
 
 /// The format that an attribute applies to, if it is format-specific.
 pub(super) fn format_of<'a>(name: &str, value: &'a str) -> Option<&'a str> {
-    const OF_ONE_FORMAT: [&str; 6] = ["rtpmap", "fmtp", "rtcp-fb", "imageattr", "framesize", "gpmd"];
+    const PER_FORMAT_ATTRIBUTES: [&str; 6] = ["rtpmap", "fmtp", "rtcp-fb", "imageattr", "framesize", "gpmd"];
     let format = value.split_ascii_whitespace().next()?;
-    (OF_ONE_FORMAT.contains(&name) && format != "*").then_some(format)
+    (PER_FORMAT_ATTRIBUTES.contains(&name) && format != "*").then_some(format)
 }

@@ -18,7 +18,7 @@ const FIRST_OFFER: &str = "a=curr:qos local sendrecv\r\na=curr:qos remote none\r
 
 /// The precondition attributes that replace those of a description.
 #[derive(Clone, Copy, Debug)]
-pub enum Status<'a> {
+pub enum PreconditionStatus<'a> {
     /// No attributes.
     Omitted,
     /// Those of the first offer to a peer.
@@ -30,7 +30,7 @@ pub enum Status<'a> {
 }
 
 /// One `a=des` attribute with its current status, from its sender's point of view.
-struct Desired<'a> {
+struct DesiredStatus<'a> {
     strength: &'a str,
     /// `local`, `remote` or `e2e`.
     segment: &'a str,
@@ -38,7 +38,7 @@ struct Desired<'a> {
     current: Direction,
 }
 
-impl Desired<'_> {
+impl DesiredStatus<'_> {
     /// The directions that are reserved once our part is counted. End to end, each party reserves what it sends.
     fn reserved(&self) -> Direction {
         match self.segment {
@@ -55,14 +55,14 @@ impl Desired<'_> {
     }
 }
 
-fn desired<'a>(stream: &Media<'a>) -> Vec<Desired<'a>> {
+fn desired<'a>(stream: &Media<'a>) -> Vec<DesiredStatus<'a>> {
     let direction = |word: &str| DIRECTIONS.into_iter().find(|(known, _)| *known == word).map(|(_, it)| it);
-    let (mut all, mut states) = (Vec::<Desired<'a>>::new(), Vec::<(&str, Direction)>::new());
+    let (mut all, mut states) = (Vec::<DesiredStatus<'a>>::new(), Vec::<(&str, Direction)>::new());
     for (name, value) in stream.attributes().filter(|_| !stream.is_rejected()) {
         match (name, &*Vec::from_iter(value.split_ascii_whitespace())) {
             ("des", &["qos", strength, segment, word]) => {
                 let current = Direction::Inactive;
-                all.extend(direction(word).map(|wanted| Desired { strength, segment, wanted, current }));
+                all.extend(direction(word).map(|wanted| DesiredStatus { strength, segment, wanted, current }));
             }
             ("curr", &["qos", segment, word]) => states.extend(direction(word).map(|current| (segment, current))),
             _ => {}
@@ -83,14 +83,14 @@ pub fn are_in(body: &[u8]) -> bool {
 /// Whether the sender of `session` still has to make a mandatory reservation.
 #[must_use]
 pub fn are_unmet(session: &Session) -> bool {
-    session.medias().any(|stream| desired(&stream).iter().any(Desired::is_unmet))
+    session.medias().any(|stream| desired(&stream).iter().any(DesiredStatus::is_unmet))
 }
 
 /// `session` with our `status` in place of its own preconditions; `None` if it needs no change or would be too long.
 #[must_use]
-pub fn replaced(session: &Session, status: Status<'_>) -> Option<Session> {
+pub fn replaced(session: &Session, status: PreconditionStatus<'_>) -> Option<Session> {
     let body = session.body();
-    if matches!(status, Status::Omitted) && !are_in(body) {
+    if matches!(status, PreconditionStatus::Omitted) && !are_in(body) {
         return None;
     }
     let mut out = Vec::with_capacity(body.len() + FIRST_OFFER.len());
@@ -99,11 +99,11 @@ pub fn replaced(session: &Session, status: Status<'_>) -> Option<Session> {
         let kept = stream.lines().iter().filter(|it| !matches!(it.attribute(body), Some(("curr" | "des" | "conf", _))));
         kept.for_each(|line| push(&mut out, line.whole(body)));
         match status {
-            Status::Omitted => {}
-            Status::FirstOffer => out.extend_from_slice(FIRST_OFFER.as_bytes()),
-            Status::Offer(peer) | Status::Answer(peer) => {
+            PreconditionStatus::Omitted => {}
+            PreconditionStatus::FirstOffer => out.extend_from_slice(FIRST_OFFER.as_bytes()),
+            PreconditionStatus::Offer(peer) | PreconditionStatus::Answer(peer) => {
                 let theirs = peer.media(index).map(|stream| desired(&stream)).unwrap_or_default();
-                mirror(&mut out, &theirs, matches!(status, Status::Answer(_)));
+                mirror(&mut out, &theirs, matches!(status, PreconditionStatus::Answer(_)));
             }
         }
     }
@@ -111,7 +111,7 @@ pub fn replaced(session: &Session, status: Status<'_>) -> Option<Session> {
 }
 
 /// Writes a peer's preconditions from our point of view (RFC 3312 §5.2).
-fn mirror(out: &mut Vec<u8>, theirs: &[Desired<'_>], asks_to_confirm: bool) {
+fn mirror(out: &mut Vec<u8>, theirs: &[DesiredStatus<'_>], asks_to_confirm: bool) {
     let word = |of_peer: Direction| DIRECTIONS.into_iter().find(|it| it.1 == of_peer.reversed()).map_or("", |it| it.0);
     let [mut current, mut wanted, mut confirm]: [Vec<String>; 3] = Default::default();
     for (segment, ours) in [("remote", "local"), ("local", "remote"), ("e2e", "e2e")] {
@@ -155,7 +155,7 @@ mod tests {
             ),
         ] {
             let offer = session(offer);
-            let written = replaced(&session("des:qos optional e2e send"), Status::Answer(&offer)).unwrap();
+            let written = replaced(&session("des:qos optional e2e send"), PreconditionStatus::Answer(&offer)).unwrap();
             assert_eq!(written.body(), session(answer).body());
             assert_eq!(are_unmet(&offer), answer.contains("conf"));
         }

@@ -55,7 +55,7 @@ mod tests {
     }
 
     #[test]
-    fn a_protocol_is_known_by_its_words_and_its_keys() {
+    fn protocol_is_classified_by_its_name_and_keying_attributes() {
         let fingerprint = "a=fingerprint:sha-256 AB\r\n";
         assert_eq!((of("RTP/AVP", ""), of("rtp/avpf", fingerprint)), (Protocol::Rtp, Protocol::Rtp));
         assert_eq!(of("RTP/SAVP", "a=crypto:1 AES_CM_128_HMAC_SHA1_80 inline:k\r\n"), Protocol::Srtp);

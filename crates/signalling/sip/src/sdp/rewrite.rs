@@ -14,7 +14,7 @@ use super::line::Line;
 use super::media::Media;
 use super::origin::Origin;
 use super::payload;
-use super::plan::{MediaAddress, Rewrite, Target};
+use super::plan::{MediaAddress, MediaTarget, Rewrite};
 use super::policy::{self, Formats};
 use super::protocol::Protocol;
 use super::session::Session;
@@ -35,16 +35,16 @@ pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result
     let actions: SmallVec<[MediaAction<'_>; 4]> =
         session.medias().enumerate().map(|(index, media)| MediaAction::of(&media, index, plan)).collect();
     let is_live = session.medias().any(|media| !media.is_rejected());
-    if is_live && actions.iter().all(|action| action.target == Target::Reject) {
+    if is_live && actions.iter().all(|action| action.target == MediaTarget::Reject) {
         return Err(Error::NoCommonCodec);
     }
-    let mut writer = Writer { session, origin, plan, out: Vec::with_capacity(session.body().len() + 128) };
+    let mut writer = SdpWriter { session, origin, plan, out: Vec::with_capacity(session.body().len() + 128) };
     writer.session_part();
     for (media, action) in session.medias().zip(&actions) {
         match action.target {
-            Target::Pass => writer.passed(&media),
-            Target::Relay(address) => writer.media_part(&media, action, address),
-            Target::Reject => writer.refused(&media, action),
+            MediaTarget::Pass => writer.passed(&media),
+            MediaTarget::Relay(address) => writer.media_part(&media, action, address),
+            MediaTarget::Reject => writer.refused(&media, action),
         }
     }
     Ok(writer.out.into())
@@ -52,7 +52,7 @@ pub fn rewrite(session: &Session, origin: &Origin, plan: &Rewrite<'_>) -> Result
 
 /// How one media description is rewritten.
 struct MediaAction<'a> {
-    target: Target,
+    target: MediaTarget,
     /// The remaining formats, if a codec policy applied.
     formats: Option<Formats<'a>>,
     /// The direction that the offer allows.
@@ -62,12 +62,12 @@ struct MediaAction<'a> {
 
 impl<'a> MediaAction<'a> {
     fn of(media: &Media<'a>, index: usize, plan: &Rewrite<'a>) -> Self {
-        let target = plan.media.get(index).copied().unwrap_or(Target::Reject);
+        let target = plan.media.get(index).copied().unwrap_or(MediaTarget::Reject);
         let offered = plan.offer.and_then(|offer| offer.media(index));
         let allows = offered.map_or(Direction::SendRecv, |offered| offered.direction().reversed());
         let keying = plan.keying.get(index).and_then(Option::as_ref);
-        if media.is_rejected() || target == Target::Reject {
-            return Self { target: Target::Reject, formats: None, allows, keying };
+        if media.is_rejected() || target == MediaTarget::Reject {
+            return Self { target: MediaTarget::Reject, formats: None, allows, keying };
         }
         let allowed = plan.codecs.filter(|_| media.is_rtp());
         let mut formats = allowed.map(|allowed| policy::apply(media, allowed));
@@ -77,20 +77,20 @@ impl<'a> MediaAction<'a> {
             formats.retain(|format| media.payload(format).is_some_and(|payload| is_webrtc_video(payload.name)));
         }
         match formats {
-            Some(formats) if formats.is_empty() => Self { target: Target::Reject, formats: None, allows, keying },
+            Some(formats) if formats.is_empty() => Self { target: MediaTarget::Reject, formats: None, allows, keying },
             formats => Self { target, formats, allows, keying },
         }
     }
 }
 
-struct Writer<'a, 'p> {
+struct SdpWriter<'a, 'p> {
     session: &'a Session,
     origin: &'p Origin,
     plan: &'p Rewrite<'p>,
     out: Vec<u8>,
 }
 
-impl<'a> Writer<'a, '_> {
+impl<'a> SdpWriter<'a, '_> {
     /// Writes the session-level lines before the first `m=`, adding the mandatory ones that some user agents omit.
     fn session_part(&mut self) {
         let body = self.session.body();

@@ -153,9 +153,9 @@ pub(super) const MIXED: &str = "v=0\r\n\
 pub(super) const ALL: [&str; 8] = [PJSIP, BARESIP, LINPHONE, ASTERISK, WEBRTC, T38, IPV6, MIXED];
 
 /// A small generator for property tests: the same seed gives the same run.
-pub(super) struct Random(pub(super) u64);
+pub(super) struct SeededRng(pub(super) u64);
 
-impl Random {
+impl SeededRng {
     /// A number below `limit`.
     pub(super) fn below(&mut self, limit: usize) -> usize {
         // xorshift64*, good enough for generating test inputs.

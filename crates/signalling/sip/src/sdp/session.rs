@@ -3,7 +3,7 @@
 use super::address::Host;
 use super::direction::Direction;
 use super::line::{self, Line};
-use super::media::{Head, Media};
+use super::media::{Media, MediaLine};
 use super::protocol::Protocol;
 use super::{Error, MAX_MEDIA};
 use bytes::Bytes;
@@ -19,7 +19,7 @@ pub struct Session {
     body: Bytes,
     lines: Vec<Line>,
     /// Each `m=` line.
-    media: SmallVec<[Head; 2]>,
+    media: SmallVec<[MediaLine; 2]>,
 }
 
 /// A peer's `o=` line (RFC 8866 §5.2). Identifiers are kept as text, because some exceed 64 bits.
@@ -84,7 +84,7 @@ impl Session {
             let number = u16::try_from(index + 1).unwrap_or(u16::MAX);
             match line.letter {
                 b'm' if media.len() == MAX_MEDIA => return Err(Error::TooManyMedia),
-                b'm' => media.push(Head::read(line.text(&body), number)?),
+                b'm' => media.push(MediaLine::read(line.text(&body), number)?),
                 b'c' if Host::parse(line.text(&body)).is_none() => return Err(Error::Connection { line: number }),
                 _ => {}
             }
@@ -203,11 +203,11 @@ impl Session {
 
 #[cfg(test)]
 mod tests {
-    use super::super::samples::{ALL, BARESIP, Random};
+    use super::super::samples::{ALL, BARESIP, SeededRng};
     use super::*;
 
     #[test]
-    fn what_cannot_be_read_is_refused_with_its_line() {
+    fn parse_error_reports_its_line() {
         let refused = |body: &str| Session::parse(body.as_bytes()).unwrap_err();
         assert_eq!(refused(""), Error::Version);
         assert_eq!(refused("s=-\r\nv=0\r\n"), Error::Version);
@@ -232,7 +232,7 @@ mod tests {
 
     #[test]
     fn arbitrary_bytes_never_panic() {
-        let mut random = Random(7);
+        let mut random = SeededRng(7);
         for round in 0..20_000 {
             let mut body = ALL[round % ALL.len()].as_bytes().to_vec();
             for _ in 0..1 + random.below(6) {

@@ -39,11 +39,11 @@ fn an_interval_is_lowered_to_ours_but_not_below_their_minimum() {
 }
 
 #[test]
-fn too_short_is_refused_only_where_the_other_side_understands() {
+fn short_interval_is_rejected_only_if_the_peer_supports_timers() {
     let policy = Policy { seconds: 1_800, min_seconds: 300 };
     let short = "Session-Expires: 120\r\n";
     let refused = policy.answer(at(0), &message(&format!("Supported: timer\r\n{short}")));
-    assert_eq!(refused, Err(TooSmall { min_seconds: 300 }));
+    assert_eq!(refused, Err(IntervalTooSmallError { min_seconds: 300 }));
     assert_eq!(policy.answer(at(0), &message(short)).map(|agreed| agreed.session_expires.seconds), Ok(300));
     let least = Policy { seconds: 10, min_seconds: 1 };
     assert_eq!(least.offer(), (SessionExpires { seconds: 90, refresher: None }, 90));
@@ -72,19 +72,19 @@ fn the_uac_follows_the_2xx() {
 fn the_refresher_refreshes_at_half_and_gives_up_before_the_end() {
     let mut timer = SessionTimer::new(at(0), 1_800, true);
     assert_eq!(timer.poll_timeout(), Some(at(900)));
-    assert_eq!(timer.handle_timeout(at(899)), Expiry::Nothing);
-    assert_eq!(timer.handle_timeout(at(900)), Expiry::Refresh);
+    assert_eq!(timer.handle_timeout(at(899)), SessionTimerAction::Nothing);
+    assert_eq!(timer.handle_timeout(at(900)), SessionTimerAction::Refresh);
     timer.retry_after(at(901), Duration::from_secs(3));
     assert_eq!(timer.poll_timeout(), Some(at(904)));
-    assert_eq!(timer.handle_timeout(at(904)), Expiry::Refresh);
+    assert_eq!(timer.handle_timeout(at(904)), SessionTimerAction::Refresh);
     assert_eq!(timer.poll_timeout(), Some(at(1_768)));
-    assert_eq!(timer.handle_timeout(at(1_768)), Expiry::Expired);
+    assert_eq!(timer.handle_timeout(at(1_768)), SessionTimerAction::Expired);
 }
 
 #[test]
-fn the_other_side_only_waits() {
+fn non_refresher_only_waits_for_expiry() {
     let mut timer = SessionTimer::new(at(0), 90, false);
     assert_eq!(timer.poll_timeout(), Some(at(60)));
-    assert_eq!(timer.handle_timeout(at(59)), Expiry::Nothing);
-    assert_eq!(timer.handle_timeout(at(60)), Expiry::Expired);
+    assert_eq!(timer.handle_timeout(at(59)), SessionTimerAction::Nothing);
+    assert_eq!(timer.handle_timeout(at(60)), SessionTimerAction::Expired);
 }

@@ -1,7 +1,7 @@
 //! Retransmissions by the UAS core: a 2xx until its ACK (RFC 3261 §13.3.1.4), and a reliable provisional response until
 //! its PRACK (RFC 3262 §3). Both also apply to reliable transports, since a later hop may be unreliable.
 
-use super::resend::{Due, Resend};
+use super::resend::{Retransmission, RetransmitAction};
 use super::{Action, Timers};
 use crate::header::{CSeq, RAck};
 use bytes::Bytes;
@@ -11,14 +11,14 @@ use primitives::clock::Instant;
 #[derive(Clone, Debug)]
 pub struct AnswerRetransmit {
     cseq: u32,
-    resend: Option<Resend>,
+    resend: Option<Retransmission>,
 }
 
 impl AnswerRetransmit {
     /// Starts the retransmission timer for a 2xx, sent now, to the INVITE with CSeq `cseq`.
     #[must_use]
     pub fn new(now: Instant, response: Bytes, cseq: u32, timers: &Timers) -> Self {
-        Self { cseq, resend: Some(Resend::new(now, response, false, timers, timers.t2_ms)) }
+        Self { cseq, resend: Some(Retransmission::new(now, response, false, timers, timers.t2_ms)) }
     }
 
     /// The 2xx, until its ACK arrives or the retransmissions end.
@@ -35,7 +35,7 @@ impl AnswerRetransmit {
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.resend.as_ref().map(Resend::poll_timeout)
+        self.resend.as_ref().map(Retransmission::poll_timeout)
     }
 
     /// Handles a timer expiry. Returns [`Action::Timeout`] after 64·T1 without ACK; the dialog is then established and
@@ -56,7 +56,7 @@ impl AnswerRetransmit {
 pub struct ReliableProvisional {
     rseq: u32,
     cseq: CSeq,
-    resend: Option<Resend>,
+    resend: Option<Retransmission>,
 }
 
 impl ReliableProvisional {
@@ -64,7 +64,7 @@ impl ReliableProvisional {
     #[must_use]
     pub fn new(now: Instant, response: Bytes, rseq: u32, cseq: CSeq, timers: &Timers) -> Self {
         // RFC 3262 §3 sets no cap on the interval.
-        Self { rseq, cseq, resend: Some(Resend::new(now, response, false, timers, u32::MAX)) }
+        Self { rseq, cseq, resend: Some(Retransmission::new(now, response, false, timers, u32::MAX)) }
     }
 
     /// The response's RSeq; the next one in the transaction is one higher.
@@ -81,7 +81,7 @@ impl ReliableProvisional {
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        self.resend.as_ref().map(Resend::poll_timeout)
+        self.resend.as_ref().map(Retransmission::poll_timeout)
     }
 
     /// Handles a timer expiry. Returns [`Action::Timeout`] after 64·T1 without PRACK; the INVITE is then rejected with
@@ -97,13 +97,13 @@ impl ReliableProvisional {
     }
 }
 
-fn expire(resend: &mut Option<Resend>, now: Instant) -> Action {
+fn expire(resend: &mut Option<Retransmission>, now: Instant) -> Action {
     match resend.as_mut().map(|resend| resend.handle_timeout(now)) {
-        Some(Due::Send(bytes)) => Action::Send(bytes),
-        Some(Due::GiveUp) => {
+        Some(RetransmitAction::Send(bytes)) => Action::Send(bytes),
+        Some(RetransmitAction::GiveUp) => {
             *resend = None;
             Action::Timeout
         }
-        Some(Due::Nothing) | None => Action::Nothing,
+        Some(RetransmitAction::Nothing) | None => Action::Nothing,
     }
 }

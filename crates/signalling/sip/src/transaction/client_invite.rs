@@ -1,6 +1,6 @@
 //! The INVITE client transaction (RFC 3261 §17.1.1, RFC 6026 §7.2).
 
-use super::resend::{Due, Resend};
+use super::resend::{Retransmission, RetransmitAction};
 use super::{Action, Timers, ack_for, cancel_for};
 use crate::message::Message;
 use bytes::Bytes;
@@ -10,15 +10,15 @@ use std::time::Duration;
 /// One INVITE that we sent.
 #[derive(Clone, Debug)]
 pub struct ClientInvite {
-    state: State,
+    state: ClientInviteState,
     timers: Timers,
     reliable: bool,
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum ClientInviteState {
     /// No response yet: timers A and B.
-    Calling(Resend),
+    Calling(Retransmission),
     /// A provisional response arrived. The request is kept for ACK and CANCEL; `give_up` is set once we cancel.
     Proceeding {
         request: Bytes,
@@ -41,13 +41,13 @@ impl ClientInvite {
     #[must_use]
     pub fn new(now: Instant, request: Bytes, reliable: bool, timers: &Timers) -> Self {
         // Timer A doubles without a cap until timer B fires.
-        let state = State::Calling(Resend::new(now, request, reliable, timers, u32::MAX));
+        let state = ClientInviteState::Calling(Retransmission::new(now, request, reliable, timers, u32::MAX));
         Self { state, timers: *timers, reliable }
     }
 
     /// Extends timer B (RFC 3261 §17.1.1.2), for a peer that is expected to reconnect.
     pub fn prolong(&mut self, by: Duration) {
-        if let State::Calling(resend) = &mut self.state {
+        if let ClientInviteState::Calling(resend) = &mut self.state {
             resend.prolong(by);
         }
     }
@@ -60,17 +60,19 @@ impl ClientInvite {
     pub fn handle_response(&mut self, now: Instant, response: &Message) -> Action {
         let code = response.code().unwrap_or(0);
         match &mut self.state {
-            State::Calling(resend) => {
+            ClientInviteState::Calling(resend) => {
                 let request = resend.bytes.clone();
                 self.advance(now, code, request, None, response)
             }
-            State::Proceeding { request, give_up } => {
+            ClientInviteState::Proceeding { request, give_up } => {
                 let (request, give_up) = (request.clone(), *give_up);
                 self.advance(now, code, request, give_up, response)
             }
-            State::Completed { ack, .. } if code >= 300 => Action::Send(ack.clone()),
-            State::Accepted { .. } if (200..300).contains(&code) => Action::Deliver,
-            State::Completed { .. } | State::Accepted { .. } | State::Over => Action::Nothing,
+            ClientInviteState::Completed { ack, .. } if code >= 300 => Action::Send(ack.clone()),
+            ClientInviteState::Accepted { .. } if (200..300).contains(&code) => Action::Deliver,
+            ClientInviteState::Completed { .. } | ClientInviteState::Accepted { .. } | ClientInviteState::Over => {
+                Action::Nothing
+            }
         }
     }
 
@@ -84,24 +86,24 @@ impl ClientInvite {
     ) -> Action {
         match code {
             100..200 => {
-                self.state = State::Proceeding { request, give_up };
+                self.state = ClientInviteState::Proceeding { request, give_up };
                 Action::Deliver
             }
             200..300 => {
-                self.state = State::Accepted { until: now + self.timers.give_up() };
+                self.state = ClientInviteState::Accepted { until: now + self.timers.give_up() };
                 Action::Deliver
             }
             300..700 => {
                 let Ok(request) = Message::parse(request) else {
-                    self.state = State::Over;
+                    self.state = ClientInviteState::Over;
                     return Action::Deliver;
                 };
                 let ack = ack_for(&request, response);
                 // Over a reliable transport timer D is zero: nothing will be retransmitted to us.
                 self.state = if self.reliable {
-                    State::Over
+                    ClientInviteState::Over
                 } else {
-                    State::Completed { ack: ack.clone(), until: now + self.timers.d() }
+                    ClientInviteState::Completed { ack: ack.clone(), until: now + self.timers.d() }
                 };
                 Action::SendAndDeliver(ack)
             }
@@ -116,7 +118,7 @@ impl ClientInvite {
     #[must_use]
     pub fn cancel(&mut self, now: Instant, reason: Option<&str>) -> Option<Bytes> {
         let until = now + self.timers.give_up();
-        let State::Proceeding { request, give_up } = &mut self.state else { return None };
+        let ClientInviteState::Proceeding { request, give_up } = &mut self.state else { return None };
         let cancel = cancel_for(&Message::parse(request.clone()).ok()?, reason);
         give_up.get_or_insert(until);
         Some(cancel)
@@ -125,55 +127,58 @@ impl ClientInvite {
     /// Whether a provisional response came and no final one: CANCEL may go out.
     #[must_use]
     pub fn is_proceeding(&self) -> bool {
-        matches!(self.state, State::Proceeding { .. })
+        matches!(self.state, ClientInviteState::Proceeding { .. })
     }
 
     /// Whether no response at all came yet.
     #[must_use]
     pub fn is_calling(&self) -> bool {
-        matches!(self.state, State::Calling(_))
+        matches!(self.state, ClientInviteState::Calling(_))
     }
 
     /// When [`Self::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         match &self.state {
-            State::Calling(resend) => Some(resend.poll_timeout()),
-            State::Proceeding { give_up, .. } => *give_up,
-            State::Completed { until, .. } | State::Accepted { until } => Some(*until),
-            State::Over => None,
+            ClientInviteState::Calling(resend) => Some(resend.poll_timeout()),
+            ClientInviteState::Proceeding { give_up, .. } => *give_up,
+            ClientInviteState::Completed { until, .. } | ClientInviteState::Accepted { until } => Some(*until),
+            ClientInviteState::Over => None,
         }
     }
 
     /// Handles a timer expiry. Safe to call when nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &mut self.state {
-            State::Calling(resend) => match resend.handle_timeout(now) {
-                Due::Nothing => Action::Nothing,
-                Due::Send(bytes) => Action::Send(bytes),
-                Due::GiveUp => self.end(Action::Timeout),
+            ClientInviteState::Calling(resend) => match resend.handle_timeout(now) {
+                RetransmitAction::Nothing => Action::Nothing,
+                RetransmitAction::Send(bytes) => Action::Send(bytes),
+                RetransmitAction::GiveUp => self.end(Action::Timeout),
             },
-            State::Proceeding { give_up: Some(until), .. } if now >= *until => self.end(Action::Timeout),
-            State::Completed { until, .. } | State::Accepted { until } if now >= *until => self.end(Action::Over),
-            State::Proceeding { .. } | State::Completed { .. } | State::Accepted { .. } | State::Over => {
-                Action::Nothing
+            ClientInviteState::Proceeding { give_up: Some(until), .. } if now >= *until => self.end(Action::Timeout),
+            ClientInviteState::Completed { until, .. } | ClientInviteState::Accepted { until } if now >= *until => {
+                self.end(Action::Over)
             }
+            ClientInviteState::Proceeding { .. }
+            | ClientInviteState::Completed { .. }
+            | ClientInviteState::Accepted { .. }
+            | ClientInviteState::Over => Action::Nothing,
         }
     }
 
     /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
-        self.state = State::Over;
+        self.state = ClientInviteState::Over;
     }
 
     fn end(&mut self, action: Action) -> Action {
-        self.state = State::Over;
+        self.state = ClientInviteState::Over;
         action
     }
 
     /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        matches!(self.state, State::Over)
+        matches!(self.state, ClientInviteState::Over)
     }
 }

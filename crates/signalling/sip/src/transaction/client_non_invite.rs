@@ -1,6 +1,6 @@
 //! The non-INVITE client transaction (RFC 3261 §17.1.2).
 
-use super::resend::{Due, Resend};
+use super::resend::{Retransmission, RetransmitAction};
 use super::{Action, Timers};
 use bytes::Bytes;
 use primitives::clock::Instant;
@@ -9,15 +9,15 @@ use std::time::Duration;
 /// One request that we sent, neither INVITE nor ACK.
 #[derive(Clone, Debug)]
 pub struct ClientNonInvite {
-    state: State,
+    state: ClientNonInviteState,
     t4_ms: u32,
     reliable: bool,
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum ClientNonInviteState {
     /// No final response yet (the Trying and Proceeding states): timers E and F run.
-    Waiting(Resend),
+    Waiting(Retransmission),
     /// The final response has arrived. Its retransmissions are ignored until timer K fires.
     Completed {
         until: Instant,
@@ -29,21 +29,21 @@ impl ClientNonInvite {
     /// Starts the transaction for a request that is sent now.
     #[must_use]
     pub fn new(now: Instant, request: Bytes, reliable: bool, timers: &Timers) -> Self {
-        let state = State::Waiting(Resend::new(now, request, reliable, timers, timers.t2_ms));
+        let state = ClientNonInviteState::Waiting(Retransmission::new(now, request, reliable, timers, timers.t2_ms));
         Self { state, t4_ms: timers.t4_ms, reliable }
     }
 
     /// Times out earlier than RFC 3261 §17.1.2.2 specifies, so that an upstream party with the same timeout gets a
     /// response first.
     pub fn hurry(&mut self, by: Duration) {
-        if let State::Waiting(resend) = &mut self.state {
+        if let ClientNonInviteState::Waiting(resend) = &mut self.state {
             resend.hurry(by);
         }
     }
 
     /// Extends timer F (RFC 3261 §17.1.2.2), for a peer that is expected to reconnect.
     pub fn prolong(&mut self, by: Duration) {
-        if let State::Waiting(resend) = &mut self.state {
+        if let ClientNonInviteState::Waiting(resend) = &mut self.state {
             resend.prolong(by);
         }
     }
@@ -51,15 +51,15 @@ impl ClientNonInvite {
     /// Handles a response with our branch and method.
     pub fn handle_response(&mut self, now: Instant, code: u16) -> Action {
         match (&mut self.state, code) {
-            (State::Waiting(resend), 100..200) => {
+            (ClientNonInviteState::Waiting(resend), 100..200) => {
                 resend.slow_down();
                 Action::Deliver
             }
-            (State::Waiting(_), 200..700) => {
+            (ClientNonInviteState::Waiting(_), 200..700) => {
                 self.state = if self.reliable {
-                    State::Over
+                    ClientNonInviteState::Over
                 } else {
-                    State::Completed { until: now + Duration::from_millis(u64::from(self.t4_ms)) }
+                    ClientNonInviteState::Completed { until: now + Duration::from_millis(u64::from(self.t4_ms)) }
                 };
                 Action::Deliver
             }
@@ -71,8 +71,8 @@ impl ClientNonInvite {
     #[must_use]
     pub fn request(&self) -> Option<&Bytes> {
         match &self.state {
-            State::Waiting(resend) => Some(&resend.bytes),
-            State::Completed { .. } | State::Over => None,
+            ClientNonInviteState::Waiting(resend) => Some(&resend.bytes),
+            ClientNonInviteState::Completed { .. } | ClientNonInviteState::Over => None,
         }
     }
 
@@ -80,44 +80,44 @@ impl ClientNonInvite {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         match &self.state {
-            State::Waiting(resend) => Some(resend.poll_timeout()),
-            State::Completed { until } => Some(*until),
-            State::Over => None,
+            ClientNonInviteState::Waiting(resend) => Some(resend.poll_timeout()),
+            ClientNonInviteState::Completed { until } => Some(*until),
+            ClientNonInviteState::Over => None,
         }
     }
 
     /// Handles a timer expiry. Safe to call when nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &mut self.state {
-            State::Waiting(resend) => match resend.handle_timeout(now) {
-                Due::Nothing => Action::Nothing,
-                Due::Send(bytes) => Action::Send(bytes),
-                Due::GiveUp => self.end(Action::Timeout),
+            ClientNonInviteState::Waiting(resend) => match resend.handle_timeout(now) {
+                RetransmitAction::Nothing => Action::Nothing,
+                RetransmitAction::Send(bytes) => Action::Send(bytes),
+                RetransmitAction::GiveUp => self.end(Action::Timeout),
             },
-            State::Completed { until } if now >= *until => self.end(Action::Over),
-            State::Completed { .. } | State::Over => Action::Nothing,
+            ClientNonInviteState::Completed { until } if now >= *until => self.end(Action::Over),
+            ClientNonInviteState::Completed { .. } | ClientNonInviteState::Over => Action::Nothing,
         }
     }
 
     /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
-        self.state = State::Over;
+        self.state = ClientNonInviteState::Over;
     }
 
     fn end(&mut self, action: Action) -> Action {
-        self.state = State::Over;
+        self.state = ClientNonInviteState::Over;
         action
     }
 
     /// Whether the final response has arrived, or the transaction has terminated.
     #[must_use]
     pub fn is_answered(&self) -> bool {
-        !matches!(self.state, State::Waiting(_))
+        !matches!(self.state, ClientNonInviteState::Waiting(_))
     }
 
     /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        matches!(self.state, State::Over)
+        matches!(self.state, ClientNonInviteState::Over)
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 /// A message that is retransmitted until it is dropped or times out.
 #[derive(Clone, Debug)]
-pub(super) struct Resend {
+pub(super) struct Retransmission {
     pub(super) bytes: Bytes,
     /// The next retransmission time; `None` over a reliable transport.
     next: Option<Instant>,
@@ -17,14 +17,14 @@ pub(super) struct Resend {
     give_up: Instant,
 }
 
-/// The result of a [`Resend`] timer expiry.
-pub(super) enum Due {
+/// The result of a [`Retransmission`] timer expiry.
+pub(super) enum RetransmitAction {
     Nothing,
     Send(Bytes),
     GiveUp,
 }
 
-impl Resend {
+impl Retransmission {
     /// Starts the timers for a message that is sent now. `doubling_to` is the longest retransmission interval, in
     /// milliseconds.
     pub(super) fn new(now: Instant, bytes: Bytes, reliable: bool, timers: &Timers, doubling_to: u32) -> Self {
@@ -52,9 +52,9 @@ impl Resend {
         self.next.map_or(self.give_up, |next| next.min(self.give_up))
     }
 
-    pub(super) fn handle_timeout(&mut self, now: Instant) -> Due {
+    pub(super) fn handle_timeout(&mut self, now: Instant) -> RetransmitAction {
         if now >= self.give_up {
-            return Due::GiveUp;
+            return RetransmitAction::GiveUp;
         }
         match self.next {
             Some(next) if now >= next => {
@@ -64,9 +64,9 @@ impl Resend {
                 let interval = Duration::from_millis(u64::from(self.interval_ms));
                 let due = next + interval;
                 self.next = Some(if due > now { due } else { now + interval });
-                Due::Send(self.bytes.clone())
+                RetransmitAction::Send(self.bytes.clone())
             }
-            Some(_) | None => Due::Nothing,
+            Some(_) | None => RetransmitAction::Nothing,
         }
     }
 }

@@ -1,6 +1,6 @@
 //! The INVITE server transaction (RFC 3261 §17.2.1, RFC 6026 §7.1).
 
-use super::resend::{Due, Resend};
+use super::resend::{Retransmission, RetransmitAction};
 use super::{Action, Timers};
 use crate::method::Method;
 use bytes::Bytes;
@@ -9,19 +9,19 @@ use primitives::clock::Instant;
 /// One INVITE that came to us.
 #[derive(Clone, Debug)]
 pub struct ServerInvite {
-    state: State,
+    state: ServerInviteState,
     timers: Timers,
     reliable: bool,
 }
 
 #[derive(Clone, Debug)]
-enum State {
+enum ServerInviteState {
     /// No final response yet. A retransmitted INVITE is answered with the last provisional response.
     Proceeding {
         last: Option<Bytes>,
     },
     /// A failure was sent and is not acknowledged: timers G and H.
-    Completed(Resend),
+    Completed(Retransmission),
     /// The ACK of a failure response has arrived. Further ACKs are ignored until timer I fires.
     Confirmed {
         until: Instant,
@@ -37,7 +37,7 @@ impl ServerInvite {
     /// Starts the transaction for a newly received INVITE.
     #[must_use]
     pub fn new(reliable: bool, timers: &Timers) -> Self {
-        Self { state: State::Proceeding { last: None }, timers: *timers, reliable }
+        Self { state: ServerInviteState::Proceeding { last: None }, timers: *timers, reliable }
     }
 
     /// Handles an INVITE or ACK with the same branch.
@@ -46,16 +46,16 @@ impl ServerInvite {
     /// to RFC 3261 §13.2.2.4.
     pub fn handle_request(&mut self, now: Instant, method: Method) -> Action {
         match (&mut self.state, method) {
-            (State::Proceeding { last: Some(bytes) }, Method::Invite) => Action::Send(bytes.clone()),
-            (State::Completed(resend), Method::Invite) => Action::Send(resend.bytes.clone()),
-            (State::Completed(_), Method::Ack) => {
+            (ServerInviteState::Proceeding { last: Some(bytes) }, Method::Invite) => Action::Send(bytes.clone()),
+            (ServerInviteState::Completed(resend), Method::Invite) => Action::Send(resend.bytes.clone()),
+            (ServerInviteState::Completed(_), Method::Ack) => {
                 if self.reliable {
                     return self.end(Action::Over);
                 }
-                self.state = State::Confirmed { until: now + self.timers.t4() };
+                self.state = ServerInviteState::Confirmed { until: now + self.timers.t4() };
                 Action::Nothing
             }
-            (State::Accepted { .. }, Method::Ack) => Action::Deliver,
+            (ServerInviteState::Accepted { .. }, Method::Ack) => Action::Deliver,
             _ => Action::Nothing,
         }
     }
@@ -63,21 +63,21 @@ impl ServerInvite {
     /// Sends a response. Returns [`Action::Send`], or [`Action::Nothing`] if the state no longer allows it.
     pub fn respond(&mut self, now: Instant, code: u16, bytes: Bytes) -> Action {
         match (&mut self.state, code) {
-            (State::Proceeding { last }, 100..200) => {
+            (ServerInviteState::Proceeding { last }, 100..200) => {
                 *last = Some(bytes.clone());
                 Action::Send(bytes)
             }
-            (State::Proceeding { .. }, 200..300) => {
-                self.state = State::Accepted { until: now + self.timers.give_up() };
+            (ServerInviteState::Proceeding { .. }, 200..300) => {
+                self.state = ServerInviteState::Accepted { until: now + self.timers.give_up() };
                 Action::Send(bytes)
             }
-            (State::Proceeding { .. }, 300..700) => {
+            (ServerInviteState::Proceeding { .. }, 300..700) => {
                 // Timer G runs over unreliable transports only, timer H over all.
-                let resend = Resend::new(now, bytes.clone(), self.reliable, &self.timers, self.timers.t2_ms);
-                self.state = State::Completed(resend);
+                let resend = Retransmission::new(now, bytes.clone(), self.reliable, &self.timers, self.timers.t2_ms);
+                self.state = ServerInviteState::Completed(resend);
                 Action::Send(bytes)
             }
-            (State::Accepted { .. }, 200..300) => Action::Send(bytes),
+            (ServerInviteState::Accepted { .. }, 200..300) => Action::Send(bytes),
             _ => Action::Nothing,
         }
     }
@@ -86,9 +86,9 @@ impl ServerInvite {
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
         match &self.state {
-            State::Completed(resend) => Some(resend.poll_timeout()),
-            State::Confirmed { until } | State::Accepted { until } => Some(*until),
-            State::Proceeding { .. } | State::Over => None,
+            ServerInviteState::Completed(resend) => Some(resend.poll_timeout()),
+            ServerInviteState::Confirmed { until } | ServerInviteState::Accepted { until } => Some(*until),
+            ServerInviteState::Proceeding { .. } | ServerInviteState::Over => None,
         }
     }
 
@@ -96,37 +96,40 @@ impl ServerInvite {
     /// nothing is due.
     pub fn handle_timeout(&mut self, now: Instant) -> Action {
         match &mut self.state {
-            State::Completed(resend) => match resend.handle_timeout(now) {
-                Due::Nothing => Action::Nothing,
-                Due::Send(bytes) => Action::Send(bytes),
-                Due::GiveUp => self.end(Action::Timeout),
+            ServerInviteState::Completed(resend) => match resend.handle_timeout(now) {
+                RetransmitAction::Nothing => Action::Nothing,
+                RetransmitAction::Send(bytes) => Action::Send(bytes),
+                RetransmitAction::GiveUp => self.end(Action::Timeout),
             },
-            State::Confirmed { until } | State::Accepted { until } if now >= *until => self.end(Action::Over),
-            State::Proceeding { .. } | State::Confirmed { .. } | State::Accepted { .. } | State::Over => {
-                Action::Nothing
+            ServerInviteState::Confirmed { until } | ServerInviteState::Accepted { until } if now >= *until => {
+                self.end(Action::Over)
             }
+            ServerInviteState::Proceeding { .. }
+            | ServerInviteState::Confirmed { .. }
+            | ServerInviteState::Accepted { .. }
+            | ServerInviteState::Over => Action::Nothing,
         }
     }
 
     /// Whether no final response was sent yet: a CANCEL still has an effect (RFC 3261 §9.2).
     #[must_use]
     pub fn is_proceeding(&self) -> bool {
-        matches!(self.state, State::Proceeding { .. })
+        matches!(self.state, ServerInviteState::Proceeding { .. })
     }
 
     /// Terminates immediately, because the transport failed or the owner no longer needs the transaction.
     pub fn abandon(&mut self) {
-        self.state = State::Over;
+        self.state = ServerInviteState::Over;
     }
 
     fn end(&mut self, action: Action) -> Action {
-        self.state = State::Over;
+        self.state = ServerInviteState::Over;
         action
     }
 
     /// Whether the transaction has terminated and can be dropped.
     #[must_use]
     pub fn is_over(&self) -> bool {
-        matches!(self.state, State::Over)
+        matches!(self.state, ServerInviteState::Over)
     }
 }

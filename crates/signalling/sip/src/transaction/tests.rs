@@ -128,14 +128,14 @@ fn a_request_other_than_invite_is_repeated_up_to_t2_until_timer_f() {
 }
 
 #[test]
-fn after_a_provisional_response_it_is_repeated_at_t2() {
+fn non_invite_is_retransmitted_at_t2_after_a_provisional_response() {
     let mut machine = ClientNonInvite::new(at(0), bytes("x"), false, &Timers::default());
     assert_eq!(machine.handle_response(at(100), 100), Action::Deliver);
     assert_eq!(sends(&run!(machine)), [500, 4_500, 8_500, 12_500, 16_500, 20_500, 24_500, 28_500]);
 }
 
 #[test]
-fn its_final_response_is_delivered_once_and_absorbed_until_timer_k() {
+fn non_invite_final_response_is_delivered_once_and_absorbed_until_timer_k() {
     let mut machine = ClientNonInvite::new(at(0), bytes("x"), false, &Timers::default());
     assert_eq!(machine.handle_response(at(100), 200), Action::Deliver);
     assert_eq!(machine.handle_response(at(200), 200), Action::Nothing);

@@ -9,7 +9,7 @@ use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 thread_local! {
-    static COUNT: Cell<u32> = const { Cell::new(0) };
+    static ALLOCATIONS: Cell<u32> = const { Cell::new(0) };
 }
 
 struct Counting;
@@ -17,7 +17,7 @@ struct Counting;
 // SAFETY: every call goes to the system's allocator unchanged.
 unsafe impl GlobalAlloc for Counting {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        let _ = COUNT.try_with(|count| count.set(count.get() + 1));
+        let _ = ALLOCATIONS.try_with(|count| count.set(count.get() + 1));
         // SAFETY: the caller keeps the contract of `alloc`.
         unsafe { System.alloc(layout) }
     }
@@ -29,12 +29,12 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static COUNTING: Counting = Counting;
+static ALLOCATOR: Counting = Counting;
 
 fn allocations<T>(what: impl FnOnce() -> T) -> (u32, T) {
-    let before = COUNT.get();
+    let before = ALLOCATIONS.get();
     let result = what();
-    (COUNT.get() - before, result)
+    (ALLOCATIONS.get() - before, result)
 }
 
 /// As a carrier sends it: 15 headers, a body with a session description.

@@ -175,7 +175,7 @@ proptest! {
     }
 
     #[test]
-    fn lawful_messages_are_understood_and_peek_agrees(bytes in lawful()) {
+    fn valid_messages_parse_and_peek_agrees(bytes in lawful()) {
         let message = Message::parse(Bytes::copy_from_slice(&bytes)).expect("a message");
         prop_assert_eq!(message.check(), Ok(()), "{}", String::from_utf8_lossy(&bytes));
         let peek = Peek::of(&bytes).expect("a message");
@@ -192,7 +192,7 @@ proptest! {
     }
 
     #[test]
-    fn what_is_copied_parses_back_the_same(bytes in lawful()) {
+    fn copied_headers_parse_back_unchanged(bytes in lawful()) {
         let message = Message::parse(Bytes::from(bytes)).expect("a message");
         let mut copy = Builder::request_as("COPY", "sip:h");
         for field in message.fields().iter().filter(|field| !matches!(field.name, Name::ContentLength | Name::ContentType)) {
@@ -229,7 +229,7 @@ proptest! {
     }
 
     #[test]
-    fn what_the_client_answers_the_server_accepts(
+    fn server_accepts_the_clients_digest_response(
         username in "[ -~é]{1,12}", password in "\\PC{0,12}", secret in any::<[u8; 32]>(), method in token(), uri in uri(), seed in any::<u64>(),
         algorithm in prop_oneof![Just(Algorithm::Md5), Just(Algorithm::Sha256)],
     ) {

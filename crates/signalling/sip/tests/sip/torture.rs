@@ -1,9 +1,9 @@
 //! The torture tests of RFC 4475 and RFC 5118, each as a message of our own. Valid messages are checked value by value,
 //! and invalid ones are rejected as the RFC specifies.
 
+mod invalid;
 mod ipv6;
-mod refused;
-mod understood;
+mod valid;
 
 use bytes::Bytes;
 use sip::Message;

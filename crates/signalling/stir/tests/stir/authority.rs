@@ -5,7 +5,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, CustomExtension, DistinguishedName, DnType, IsCa, KeyPair,
     date_time_ymd,
 };
-use stir::{List, ListKind, Service, Trust};
+use stir::{ListKind, Service, TrustList, TrustStore};
 
 /// A time in 2027.
 pub(crate) const NOW: Wall = Wall(1_800_000_000_000);
@@ -13,7 +13,7 @@ pub(crate) const URL: &str = "https://cr.example/1.pem";
 /// A TNAuthList with the service provider code 1234.
 pub(crate) const SPC: &[u8] = b"\x30\x08\xa0\x06\x16\x041234";
 
-pub(crate) struct Authority {
+pub(crate) struct TestCa {
     root: String,
     /// Its name is the root's followed by ` intermediate`, and its serial number is 2.
     intermediate: CertifiedIssuer<'static, KeyPair>,
@@ -28,7 +28,7 @@ fn named(name: &str, serial: u8, is_ca: bool) -> CertificateParams {
     params
 }
 
-impl Authority {
+impl TestCa {
     pub(crate) fn new(name: &str) -> Self {
         let key = || KeyPair::generate().expect("a key");
         let root = CertifiedIssuer::self_signed(named(name, 1, true), key()).expect("signed");
@@ -46,10 +46,10 @@ impl Authority {
         (key.serialize_pem(), certificate.pem() + &self.intermediate.pem())
     }
 
-    pub(crate) fn trust(&self, crl: Option<&[u8]>) -> Trust {
-        let mut trust = Trust::from_pem(self.root.as_bytes()).expect("a CA");
+    pub(crate) fn trust(&self, crl: Option<&[u8]>) -> TrustStore {
+        let mut trust = TrustStore::from_pem(self.root.as_bytes()).expect("a CA");
         if let Some(crl) = crl {
-            trust.add(&List::parse(ListKind::Revocations, crl).expect("a CRL"));
+            trust.add(&TrustList::parse(ListKind::Revocations, crl).expect("a CRL"));
         }
         trust
     }

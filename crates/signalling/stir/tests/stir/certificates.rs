@@ -5,10 +5,10 @@ use crate::pki::{SIGNS_CERTIFICATES, SIGNS_CRLS, Subject, critical, der, name, p
 use primitives::clock::Wall;
 use rustls_pki_types::CertificateDer;
 use rustls_pki_types::pem::PemObject as _;
-use stir::{Service, Trust};
+use stir::{Service, TrustStore};
 
 /// What is wrong with a chain; empty if it is valid.
-pub(crate) fn fault_under(trust: Trust, chain: &[u8], at: Wall) -> String {
+pub(crate) fn fault_under(trust: TrustStore, chain: &[u8], at: Wall) -> String {
     let service = Service::default();
     service.configure([].into(), trust);
     let failure = service.store(&URL.into(), Some(chain), at).err();
@@ -16,7 +16,7 @@ pub(crate) fn fault_under(trust: Trust, chain: &[u8], at: Wall) -> String {
 }
 
 fn fault(roots: &str, chain: impl AsRef<[u8]>) -> String {
-    fault_under(Trust::from_pem(roots.as_bytes()).expect("CAs"), chain.as_ref(), NOW)
+    fault_under(TrustStore::from_pem(roots.as_bytes()).expect("CAs"), chain.as_ref(), NOW)
 }
 
 const ROOT: usize = 0;
@@ -51,7 +51,7 @@ fn every_key_type_and_hash_verifies_and_detects_a_forgery() {
         *chain[0].last_mut().unwrap() ^= u8::from(is_forged);
         let chain: String = chain.iter().map(|der| pem("CERTIFICATE", der)).collect();
         // In 2096, which is within their validity whenever they are generated again.
-        fault_under(Trust::from_pem(&all[root]).unwrap(), chain.as_bytes(), Wall(4_000_000_000_000))
+        fault_under(TrustStore::from_pem(&all[root]).unwrap(), chain.as_bytes(), Wall(4_000_000_000_000))
     };
     assert_eq!((all.len(), &*fault(0, false)), (15, ""));
     for root in 0..all.len() - 1 {

@@ -4,16 +4,16 @@ use crate::authority::NOW;
 use crate::certificates::fault_under;
 use crate::pki::{SIGNER_URL, SIGNS_CRLS, SIGNS_DATA, Subject, critical, pem, policies, usage};
 use primitives::clock::Wall;
-use stir::{List, ListKind, Trust, Unusable};
+use stir::{ListKind, LoadError, TrustList, TrustStore};
 
 const TOMORROW: u64 = NOW.0 / 1000 + 86_400;
 
-fn authorities(file: &str) -> List {
-    List::parse(ListKind::Authorities, file.as_bytes()).expect("CAs")
+fn authorities(file: &str) -> TrustList {
+    TrustList::parse(ListKind::Authorities, file.as_bytes()).expect("CAs")
 }
 
-fn revocations(file: &[u8]) -> List {
-    List::parse(ListKind::Revocations, file).expect("a CRL")
+fn revocations(file: &[u8]) -> TrustList {
+    TrustList::parse(ListKind::Revocations, file).expect("a CRL")
 }
 
 #[test]
@@ -30,8 +30,8 @@ fn administrator_revokes_for_any_ca_and_a_ca_only_for_itself() {
     assert_eq!(verdict(&signer, administrator.issue(&signer), "ca"), Ok(()));
     assert_eq!(verdict(&root, String::new(), "root"), Ok(()));
     assert_eq!(verdict(&ca, root.issue(&ca), "ca"), Ok(()));
-    assert_eq!(verdict(&Subject::ca("STI-PA CRL"), administrator.issue(&signer), "ca"), Err(Unusable::Signature));
-    assert_eq!(verdict(&Subject::ca("root"), String::new(), "root"), Err(Unusable::Signature));
+    assert_eq!(verdict(&Subject::ca("STI-PA CRL"), administrator.issue(&signer), "ca"), Err(LoadError::Signature));
+    assert_eq!(verdict(&Subject::ca("root"), String::new(), "root"), Err(LoadError::Signature));
     for (what, subject, issuer) in [
         ("self-signed", &signer, &signer),
         ("under a CA", &signer, &root),
@@ -40,7 +40,7 @@ fn administrator_revokes_for_any_ca_and_a_ca_only_for_itself() {
         ("a provider", &Subject::provider("ca"), &administrator),
         ("a provider with its CA's name", &Subject::provider("ca"), &root),
     ] {
-        assert_eq!(verdict(subject, issuer.issue(subject), "ca"), Err(Unusable::UnknownSigner), "{what}");
+        assert_eq!(verdict(subject, issuer.issue(subject), "ca"), Err(LoadError::UnknownSigner), "{what}");
     }
 }
 
@@ -50,7 +50,7 @@ fn revocation_applies_however_the_name_and_serial_number_are_written() {
     let own = root.issue(&Subject { serial: 0x80, ..Subject::provider("signer") });
     let list = revocations(&Subject::ca("STI-PA").crl(27, ("root  ca,US", &[0, 0x80]), &[]));
     assert_eq!((list.signer_url(), list.next_update()), (Some(SIGNER_URL), Some(Wall(1_830_297_600_000))));
-    let mut trust = Trust::from_pem(root.self_signed().as_bytes()).unwrap();
+    let mut trust = TrustStore::from_pem(root.self_signed().as_bytes()).unwrap();
     trust.add(&list);
     assert_eq!(fault_under(trust, own.as_bytes(), NOW), "is revoked");
 }
@@ -63,14 +63,14 @@ fn signed_list_of_cas_needs_the_administrators_signature() {
     let [token, forged] = [&signer, &root].map(|by| by.ca_list(5, TOMORROW, &["damaged", &root.self_signed()]));
     let wrapped = format!(r#"{{"status": "success", "caList": "{token}"}}"#);
     for (file, is_genuine) in [(token, true), (wrapped, true), (forged, false)] {
-        let (mut list, mut trust) = (authorities(&file), Trust::default());
-        assert_eq!(list.verify(Some(&signers), Some(&cas), Some(NOW)), Err(Unusable::UnknownSigner));
+        let (mut list, mut trust) = (authorities(&file), TrustStore::default());
+        assert_eq!(list.verify(Some(&signers), Some(&cas), Some(NOW)), Err(LoadError::UnknownSigner));
         list.attach(administrator.issue(&signer).as_bytes());
         assert_eq!(list.verify(Some(&signers), Some(&cas), Some(NOW)).is_ok(), is_genuine);
         trust.add(&list);
         assert_eq!(fault_under(trust, &root.issue_der(&Subject::provider("signer")), NOW), "");
     }
-    assert!(List::parse(ListKind::Authorities, signer.ca_list(6, TOMORROW, &[]).as_bytes()).is_err());
+    assert!(TrustList::parse(ListKind::Authorities, signer.ca_list(6, TOMORROW, &[]).as_bytes()).is_err());
 }
 
 #[test]
@@ -78,14 +78,14 @@ fn older_postdated_or_partial_list_replaces_nothing() {
     let root = Subject::ca("root");
     let crl = |year, extension: &[u8]| revocations(&root.crl(year, ("root", &[7]), extension));
     let verdicts = [24, 25, 27, 28].map(|year| crl(year, &[]).may_replace(Some(&crl(25, &[])), NOW));
-    assert_eq!(verdicts, [Err(Unusable::Superseded), Ok(()), Ok(()), Err(Unusable::NotCurrent)]);
-    assert_eq!(crl(27, &critical(27, &[2, 1, 1])).may_replace(None, NOW), Err(Unusable::Delta));
+    assert_eq!(verdicts, [Err(LoadError::Superseded), Ok(()), Ok(()), Err(LoadError::NotCurrent)]);
+    assert_eq!(crl(27, &critical(27, &[2, 1, 1])).may_replace(None, NOW), Err(LoadError::Delta));
 
     let list = |sequence, exp| authorities(&root.ca_list(sequence, exp, &[&root.self_signed()]));
     let (current, expired, unsigned) = (list(5, TOMORROW), list(9, 1), authorities(&root.self_signed()));
     let verdicts = [4, 5, 6].map(|sequence| list(sequence, TOMORROW).may_replace(Some(&current), NOW));
-    assert_eq!(verdicts, [Err(Unusable::Superseded), Ok(()), Ok(())]);
-    assert_eq!(expired.may_replace(None, NOW), Err(Unusable::NotCurrent));
-    assert_eq!(unsigned.may_replace(Some(&expired), NOW), Err(Unusable::Superseded));
+    assert_eq!(verdicts, [Err(LoadError::Superseded), Ok(()), Ok(())]);
+    assert_eq!(expired.may_replace(None, NOW), Err(LoadError::NotCurrent));
+    assert_eq!(unsigned.may_replace(Some(&expired), NOW), Err(LoadError::Superseded));
     assert_eq!(current.may_replace(Some(&expired), NOW), Ok(()), "the sequence has restarted");
 }

@@ -6,11 +6,11 @@ mod lists;
 mod passports;
 mod pki;
 
-use authority::{Authority, NOW, SPC, URL};
+use authority::{NOW, SPC, TestCa, URL};
 use primitives::clock::Wall;
 use std::hint::black_box;
 use std::time::{Duration, Instant};
-use stir::{Call, Failure, Key, Passports, Service, Trust, Unusable};
+use stir::{Call, Failure, Key, LoadError, Passports, Service, TrustStore};
 
 const CALLER: &str = "12025550111";
 const CALLED: &str = "13035550122";
@@ -24,8 +24,8 @@ const fn seconds(offset: i64) -> Wall {
 }
 
 /// A service that has cached the certificate of the returned key.
-fn trusting() -> (Service, Key, Authority) {
-    let authority = Authority::new("root");
+fn trusting() -> (Service, Key, TestCa) {
+    let authority = TestCa::new("root");
     let (key, pem) = authority.issue(7, Some(SPC), 2040);
     let service = authority.service(None);
     assert_eq!(service.store(&URL.into(), Some(pem.as_bytes()), NOW), Ok(()));
@@ -95,13 +95,13 @@ fn diversions_lead_from_the_signed_number_to_the_called_one() {
 
 #[test]
 fn certificate_must_be_trusted_current_unrevoked_and_for_a_provider() {
-    let authority = Authority::new("root");
+    let authority = TestCa::new("root");
     let verdict = |crl: Option<&[u8]>, pem: &str| {
         authority.service(crl).store(&URL.into(), Some(pem.as_bytes()), NOW).map_err(|failure| failure.to_string())
     };
     let fails = |crl, pem: &str, why: &str| assert_eq!(verdict(crl, pem), Err(format!("signer's certificate {why}")));
     let good = authority.issue(7, Some(SPC), 2040).1;
-    fails(None, &Authority::new("other").issue(7, Some(SPC), 2040).1, "is from an unknown CA");
+    fails(None, &TestCa::new("other").issue(7, Some(SPC), 2040).1, "is from an unknown CA");
     fails(None, &authority.issue(7, Some(SPC), 2020).1, "has expired");
     fails(None, &authority.issue(7, None, 2040).1, "has no service provider code");
     fails(None, &authority.issue(7, Some(b"\x30\x07\xa2\x05\x16\x03123"), 2040).1, "has no service provider code");
@@ -126,7 +126,7 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
     assert_eq!((service.verify(&chain, seconds(3600)), [3659, 3660].map(is_missing)), (Ok(()), [false, true]));
     assert_eq!(service.verify(&chain, seconds(500_000_000)).map_err(Failure::code), Err(437), "expired meanwhile");
 
-    let under = |trust: Trust| {
+    let under = |trust: TrustStore| {
         service.configure([].into(), trust);
         verify(&service, &[&identity], &CALL).map_err(Failure::code)
     };
@@ -135,7 +135,7 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
     assert_eq!((under(revoking(7)), is_missing(0)), (Err(437), true));
     assert_eq!(service.store(&URL.into(), None, NOW), Err(Failure::Unavailable));
     assert_eq!(verify(&service, &[&identity], &CALL).map_err(Failure::code), Err(437), "an outage does not undo it");
-    assert_eq!(under(Authority::new("root").trust(None)), Err(437), "its CA was removed");
+    assert_eq!(under(TestCa::new("root").trust(None)), Err(437), "its CA was removed");
     for (offset, expected) in [(0, Ok(())), (-1, Err(437))] {
         let mut trust = authority.trust(None);
         trust.deadline = Some(seconds(offset));
@@ -145,14 +145,14 @@ fn cached_certificate_outlasts_an_outage_but_not_a_revocation() {
 
 #[test]
 fn unusable_files_are_named() {
-    let authority = Authority::new("root");
+    let authority = TestCa::new("root");
     let ((key, pem), (other, plain)) = (authority.issue(7, Some(SPC), 2040), authority.issue(8, None, 2040));
     let fault = |key: &str, pem: &str| Key::from_pem(key.as_bytes(), pem.as_bytes(), URL).err();
-    assert_eq!(fault(&other, &pem), Some(Unusable::Key));
-    assert_eq!(fault(&other, &plain), Some(Unusable::NotShaken));
-    assert_eq!(fault(&key, &key), Some(Unusable::Certificate));
-    assert_eq!(Trust::from_pem(key.as_bytes()).err(), Some(Unusable::Certificate));
-    assert_eq!(stir::List::parse(stir::ListKind::Revocations, pem.as_bytes()).err(), Some(Unusable::Crl));
+    assert_eq!(fault(&other, &pem), Some(LoadError::Key));
+    assert_eq!(fault(&other, &plain), Some(LoadError::NotShaken));
+    assert_eq!(fault(&key, &key), Some(LoadError::Certificate));
+    assert_eq!(TrustStore::from_pem(key.as_bytes()).err(), Some(LoadError::Certificate));
+    assert_eq!(stir::TrustList::parse(stir::ListKind::Revocations, pem.as_bytes()).err(), Some(LoadError::Crl));
 }
 
 #[test]

@@ -3,9 +3,9 @@
 use std::net::SocketAddr;
 
 /// The largest payload of a UDP datagram over IPv4.
-const DATAGRAM: usize = 65_507;
+const MAX_DATAGRAM_BYTES: usize = 65_507;
 /// The size of the HEP3 header, which holds the magic bytes and the packet length.
-const HEADER: usize = 6;
+const HEADER_BYTES: usize = 6;
 
 /// The payload of a HEP packet.
 pub(super) enum Payload<'a> {
@@ -39,7 +39,7 @@ mod chunk {
     pub(super) const TO_PORT: u16 = 8;
     pub(super) const SECONDS: u16 = 9;
     pub(super) const MICROS: u16 = 10;
-    pub(super) const KIND: u16 = 11;
+    pub(super) const PAYLOAD_TYPE: u16 = 11;
     pub(super) const AGENT: u16 = 12;
     pub(super) const PASSWORD: u16 = 14;
     pub(super) const PAYLOAD: u16 = 15;
@@ -82,13 +82,13 @@ pub(super) fn write(out: &mut Vec<u8>, packet: &Packet<'_>) -> bool {
     put(out, chunk::TO_PORT, &to.port().to_be_bytes());
     put(out, chunk::SECONDS, &u32::try_from(packet.unix_us / 1_000_000).unwrap_or(u32::MAX).to_be_bytes());
     put(out, chunk::MICROS, &u32::try_from(packet.unix_us % 1_000_000).unwrap_or_default().to_be_bytes());
-    put(out, chunk::KIND, &[kind]);
+    put(out, chunk::PAYLOAD_TYPE, &[kind]);
     put(out, chunk::AGENT, &packet.agent.to_be_bytes());
     if let Some(password) = packet.password {
         put(out, chunk::PASSWORD, password.as_bytes());
     }
     put(out, chunk::CORRELATION, packet.correlation.as_bytes());
-    if out.len() + HEADER + payload.len() > DATAGRAM {
+    if out.len() + HEADER_BYTES + payload.len() > MAX_DATAGRAM_BYTES {
         return false;
     }
     put(out, chunk::PAYLOAD, payload);
@@ -100,7 +100,7 @@ pub(super) fn write(out: &mut Vec<u8>, packet: &Packet<'_>) -> bool {
 /// Appends a chunk: vendor, type, length (including this six-byte header) and value.
 fn put(out: &mut Vec<u8>, kind: u16, value: &[u8]) {
     // Nothing longer than a datagram is written.
-    let length = u16::try_from(value.len() + HEADER).unwrap_or(u16::MAX);
+    let length = u16::try_from(value.len() + HEADER_BYTES).unwrap_or(u16::MAX);
     out.extend_from_slice(&[0, 0]);
     out.extend_from_slice(&kind.to_be_bytes());
     out.extend_from_slice(&length.to_be_bytes());
@@ -172,7 +172,7 @@ mod tests {
     }
 
     #[test]
-    fn addresses_of_both_families_and_of_one_written_as_the_other() {
+    fn ipv4_ipv6_and_mapped_addresses_are_encoded() {
         let mut out = Vec::new();
         assert!(write(&mut out, &packet("[2001:db8::1]:5060", "[2001:db8::2]:5060", b"x")));
         assert_eq!(chunks(&out)[..2], [(1, vec![10]), (5, b" \x01\r\xb8\0\0\0\0\0\0\0\0\0\0\0\x01".to_vec())]);
@@ -183,7 +183,7 @@ mod tests {
     }
 
     #[test]
-    fn what_no_datagram_holds_is_not_written() {
+    fn packet_too_large_for_a_datagram_is_not_written() {
         let mut out = Vec::new();
         assert!(!write(&mut out, &packet("192.0.2.1:5060", "192.0.2.2:5080", &[b'x'; 65_500])));
         assert!(write(&mut out, &packet("192.0.2.1:5060", "192.0.2.2:5080", &[b'x'; 65_000])));

@@ -4,11 +4,11 @@
 const SENDER_REPORT: u8 = 200;
 const RECEIVER_REPORT: u8 = 201;
 /// The size of an RTCP report's header: type, length and SSRC.
-const HEADER: usize = 8;
+const HEADER_BYTES: usize = 8;
 /// Size of the sender info that follows in a sender report.
-const SENDER: usize = 20;
+const SENDER_INFO_BYTES: usize = 20;
 /// Size of one report block.
-const BLOCK: usize = 24;
+const REPORT_BLOCK_BYTES: usize = 24;
 
 /// Converts the first report of a compound packet, including the blocks of further reports if its sender receives more
 /// than 31 sources. Returns `None` if there is no report or a length is invalid.
@@ -24,7 +24,8 @@ pub(super) fn json(mut compound: &[u8]) -> Option<String> {
     }
     let Report { kind, ssrc, sender, .. } = *reports.first()?;
     let of_sender = reports.iter().filter(|report| report.ssrc == ssrc);
-    let blocks: Vec<String> = of_sender.flat_map(|report| report.blocks.chunks_exact(BLOCK)).map(block).collect();
+    let blocks: Vec<String> =
+        of_sender.flat_map(|report| report.blocks.chunks_exact(REPORT_BLOCK_BYTES)).map(block).collect();
     let sender = sender.map(sender_information).unwrap_or_default();
     let (count, blocks) = (blocks.len(), blocks.join(","));
     Some(format!(r#"{{{sender}"ssrc":{ssrc},"type":{kind},"report_count":{count},"report_blocks":[{blocks}]}}"#))
@@ -45,10 +46,11 @@ struct Report<'a> {
 impl<'a> Report<'a> {
     fn read(packet: &'a [u8]) -> Option<Self> {
         let (kind, count) = (packet[1], usize::from(packet[0] & 0x1f));
-        let (header, rest) = packet.split_at_checked(HEADER)?;
-        let (sender, rest) = if kind == SENDER_REPORT { rest.split_at_checked(SENDER)? } else { (&[][..], rest) };
+        let (header, rest) = packet.split_at_checked(HEADER_BYTES)?;
+        let (sender, rest) =
+            if kind == SENDER_REPORT { rest.split_at_checked(SENDER_INFO_BYTES)? } else { (&[][..], rest) };
         let sender = Some(sender).filter(|sender| !sender.is_empty());
-        Some(Self { kind, ssrc: word(header, 1), sender, blocks: rest.get(..count * BLOCK)? })
+        Some(Self { kind, ssrc: word(header, 1), sender, blocks: rest.get(..count * REPORT_BLOCK_BYTES)? })
     }
 }
 
@@ -85,28 +87,29 @@ mod tests {
         packet
     }
 
-    const HEARD: [u32; 6] = [9, 0x4000_0003, 70_000, 12, 0xaabb_ccdd, 65_536];
-    const HEARD_JSON: &str = r#"{"source_ssrc":9,"fraction_lost":64,"packets_lost":3,"highest_seq_no":70000,"ia_jitter":12,"lsr":2864434397,"dlsr":65536}"#;
+    const REPORT_BLOCK: [u32; 6] = [9, 0x4000_0003, 70_000, 12, 0xaabb_ccdd, 65_536];
+    const REPORT_BLOCK_JSON: &str = r#"{"source_ssrc":9,"fraction_lost":64,"packets_lost":3,"highest_seq_no":70000,"ia_jitter":12,"lsr":2864434397,"dlsr":65536}"#;
 
     #[test]
     fn a_sender_report_is_exported_without_the_names_behind_it() {
-        let mut compound = packet(200, 1, &[&[7, 3_900_000_000, 5, 16_000, 100, 16_000], &HEARD[..]].concat());
+        let mut compound = packet(200, 1, &[&[7, 3_900_000_000, 5, 16_000, 100, 16_000], &REPORT_BLOCK[..]].concat());
         compound.extend(packet(202, 1, &[7, 0x0103_6162, 0x6300_0000]));
         let expected = format!(
-            r#"{{"sender_information":{{"ntp_timestamp_sec":3900000000,"ntp_timestamp_usec":5,"rtp_timestamp":16000,"packets":100,"octets":16000}},"ssrc":7,"type":200,"report_count":1,"report_blocks":[{HEARD_JSON}]}}"#
+            r#"{{"sender_information":{{"ntp_timestamp_sec":3900000000,"ntp_timestamp_usec":5,"rtp_timestamp":16000,"packets":100,"octets":16000}},"ssrc":7,"type":200,"report_count":1,"report_blocks":[{REPORT_BLOCK_JSON}]}}"#
         );
         assert_eq!(json(&compound), Some(expected));
     }
 
     #[test]
-    fn receiver_reports_of_one_party_are_one_and_a_loss_below_nought_is_none() {
+    fn receiver_reports_are_merged_and_negative_loss_becomes_zero() {
         let other = [5, 0x00ff_fffe, 1, 1, 1, 1];
-        let mut compound = packet(201, 1, &[&[7], &HEARD[..]].concat());
+        let mut compound = packet(201, 1, &[&[7], &REPORT_BLOCK[..]].concat());
         compound.extend(packet(201, 1, &[&[7], &other[..]].concat()));
-        compound.extend(packet(201, 1, &[&[8], &HEARD[..]].concat()));
+        compound.extend(packet(201, 1, &[&[8], &REPORT_BLOCK[..]].concat()));
         let other =
             r#"{"source_ssrc":5,"fraction_lost":0,"packets_lost":0,"highest_seq_no":1,"ia_jitter":1,"lsr":1,"dlsr":1}"#;
-        let expected = format!(r#"{{"ssrc":7,"type":201,"report_count":2,"report_blocks":[{HEARD_JSON},{other}]}}"#);
+        let expected =
+            format!(r#"{{"ssrc":7,"type":201,"report_count":2,"report_blocks":[{REPORT_BLOCK_JSON},{other}]}}"#);
         assert_eq!(json(&compound), Some(expected));
         let empty = r#"{"ssrc":7,"type":201,"report_count":0,"report_blocks":[]}"#;
         assert_eq!(json(&packet(201, 0, &[7])).as_deref(), Some(empty));
@@ -114,10 +117,10 @@ mod tests {
 
     #[test]
     fn a_packet_without_a_report_or_with_a_wrong_length_is_ignored() {
-        let report = packet(201, 1, &[&[7], &HEARD[..]].concat());
+        let report = packet(201, 1, &[&[7], &REPORT_BLOCK[..]].concat());
         (0..report.len()).for_each(|length| assert_eq!(json(&report[..length]), None, "{length}"));
         assert_eq!((json(&packet(203, 1, &[7])), json(&packet(203, 0, &[7]))), (None, None), "BYE");
-        assert_eq!(json(&packet(201, 2, &[&[7], &HEARD[..]].concat())), None, "more blocks than bytes");
+        assert_eq!(json(&packet(201, 2, &[&[7], &REPORT_BLOCK[..]].concat())), None, "more blocks than bytes");
         assert_eq!(json(&packet(200, 0, &[7, 1, 2])), None);
         for first in 0..=255 {
             for kind in [200, 201, 255] {

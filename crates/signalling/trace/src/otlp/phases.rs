@@ -3,14 +3,14 @@
 //! Each phase is exported when it ends, since a failed node's data cannot be sent by others. No phone numbers,
 //! addresses or SIP user names are stored here, so none can leak.
 
-use super::Queue;
-use crate::entry::{Fault, MessageDirection, MoveReason, Reply};
+use super::SpanQueue;
+use crate::entry::{GatewayFault, MessageDirection, MoveReason, TakeoverReply};
 use call::CallId;
 use call::Summary;
 use call::effect::MediaSide;
 use call::input::MediaStats;
-use call::note::{By, Note, Party};
-use call::record::{EndedBy, Record, Row};
+use call::note::{IdentificationMethod, Note, Party};
+use call::record::{CdrOperation, CdrRow, EndedBy};
 use placement::NodeId;
 use primitives::clock::{Instant, Now, Wall};
 use sip::Method;
@@ -19,7 +19,7 @@ use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Maximum events per phase; further events are only counted.
-const EVENTS: usize = 64;
+const MAX_EVENTS: usize = 64;
 
 /// A completed phase of a call, such as routing or an attempt, which is exported as one span.
 #[derive(Clone, PartialEq, Debug)]
@@ -31,7 +31,7 @@ pub(crate) struct Phase {
     pub(crate) ended_us: u64,
     pub(crate) what: PhaseKind,
     /// The phase's events, in chronological order.
-    pub(crate) events: Vec<Event>,
+    pub(crate) events: Vec<TimedEvent>,
     /// Number of events dropped over the limit.
     pub(crate) dropped: u32,
 }
@@ -48,7 +48,7 @@ pub(crate) enum PhaseKind {
     /// From the call's arrival on this node until it ended or moved.
     Carried { over: bool, figures: Option<Box<MediaStats>> },
     /// The whole call from INVITE to end, exported by the node that ends it.
-    Call(Box<Whole>),
+    Call(Box<CallSummary>),
 }
 
 /// An attempt, or the conversation that followed it.
@@ -64,7 +64,7 @@ pub(crate) struct Leg {
 
 /// A summary of the call's final CDR row, without the parties.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Whole {
+pub(crate) struct CallSummary {
     pub(crate) ingress: Arc<str>,
     pub(crate) egress: Arc<str>,
     pub(crate) attempt: u32,
@@ -84,7 +84,7 @@ pub(crate) struct Whole {
 
 /// A timestamped span event.
 #[derive(Clone, PartialEq, Debug)]
-pub(crate) struct Event {
+pub(crate) struct TimedEvent {
     /// The time of the event, in Unix microseconds.
     pub(crate) at_us: u64,
     pub(crate) happened: SpanEvent,
@@ -102,7 +102,7 @@ pub(crate) enum SpanEvent {
     /// The caller was identified. The trunk is empty for a SIP user.
     Recognised {
         trunk: Arc<str>,
-        by: By,
+        by: IdentificationMethod,
     },
     TurnedAway {
         code: u16,
@@ -116,7 +116,7 @@ pub(crate) enum SpanEvent {
     },
     Gateway {
         trunk: Arc<str>,
-        fault: Fault,
+        fault: GatewayFault,
     },
     Heard(MediaSide),
     Came {
@@ -126,7 +126,7 @@ pub(crate) enum SpanEvent {
     Went {
         to: Option<NodeId>,
     },
-    Followed(Reply),
+    Followed(TakeoverReply),
 }
 
 /// An attempt in progress.
@@ -146,7 +146,7 @@ pub(crate) struct Phases {
     routed: bool,
     /// Attempts in progress. The next can begin before the previous one's CDR row is written.
     attempts: SmallVec<[Attempt; 1]>,
-    events: Vec<Event>,
+    events: Vec<TimedEvent>,
     dropped: u32,
     figures: Option<Box<MediaStats>>,
     over: bool,
@@ -176,11 +176,11 @@ impl Phases {
         if self.over {
             return;
         }
-        if self.events.len() >= EVENTS {
+        if self.events.len() >= MAX_EVENTS {
             self.dropped = self.dropped.saturating_add(1);
             return;
         }
-        self.events.push(Event { at_us: self.at(now.mono), happened });
+        self.events.push(TimedEvent { at_us: self.at(now.mono), happened });
     }
 
     /// Records a request, or a response if `code` is set.
@@ -196,7 +196,7 @@ impl Phases {
     }
 
     /// Records a decision.
-    pub(crate) fn decided(&mut self, queue: &Queue, now: Now, note: &Note) {
+    pub(crate) fn decided(&mut self, queue: &SpanQueue, now: Now, note: &Note) {
         match note {
             Note::Recognised { from, by } => {
                 self.happened(now, SpanEvent::Recognised { trunk: trunk_of(from), by: *by });
@@ -215,23 +215,23 @@ impl Phases {
         }
     }
 
-    fn attempted(&mut self, queue: &Queue, now: Now, number: u32, trunk: Arc<str>) {
+    fn attempted(&mut self, queue: &SpanQueue, now: Now, number: u32, trunk: Arc<str>) {
         let now_us = self.at(now.mono);
         self.end_routing(queue, now_us);
         self.attempts.push(Attempt { number: Some(number), began_us: Some(now_us), trunk });
     }
 
     /// Handles the opening or closing of a CDR row.
-    pub(crate) fn recorded(&mut self, queue: &Queue, now: Now, record: &Record) {
+    pub(crate) fn recorded(&mut self, queue: &SpanQueue, now: Now, record: &CdrOperation) {
         if self.over {
             return;
         }
         let now_us = self.at(now.mono);
         match record {
             // An attempt answered on another node is exported by that node.
-            Record::Open(row) if row.is_final => self.end_attempt(queue, now_us, row),
-            Record::Open(_) | Record::End(_) | Record::Revise(_) => {}
-            Record::Close(row) => {
+            CdrOperation::Open(row) if row.is_final => self.end_attempt(queue, now_us, row),
+            CdrOperation::Open(_) | CdrOperation::End(_) | CdrOperation::Revise(_) => {}
+            CdrOperation::Close(row) => {
                 if row.answered.is_some() {
                     self.end_conversation(queue, row);
                 } else {
@@ -244,14 +244,14 @@ impl Phases {
         }
     }
 
-    fn end_routing(&mut self, queue: &Queue, now_us: u64) {
+    fn end_routing(&mut self, queue: &SpanQueue, now_us: u64) {
         if !std::mem::replace(&mut self.routed, true) {
             self.export(queue, self.started_us, now_us, PhaseKind::Routing);
         }
     }
 
     /// Ends the row's attempt, if it was in progress on this node.
-    fn end_attempt(&mut self, queue: &Queue, now_us: u64, row: &Row) {
+    fn end_attempt(&mut self, queue: &SpanQueue, now_us: u64, row: &CdrRow) {
         let of_row = |attempt: &Attempt| attempt.number.is_none_or(|number| number == row.attempt);
         if let Some(index) = self.attempts.iter().position(of_row) {
             let Attempt { began_us, trunk, .. } = self.attempts.remove(index);
@@ -261,14 +261,14 @@ impl Phases {
     }
 
     /// Ends the abandoned attempts, which have no CDR row.
-    fn leave_attempts(&mut self, queue: &Queue, now_us: u64) {
+    fn leave_attempts(&mut self, queue: &SpanQueue, now_us: u64) {
         for Attempt { number, began_us, trunk } in std::mem::take(&mut self.attempts) {
             let leg = Leg { attempt: number.unwrap_or_default(), trunk, code: 0 };
             self.export(queue, began_us.unwrap_or_else(|| micros(self.began.wall)), now_us, PhaseKind::Attempt(leg));
         }
     }
 
-    fn end_conversation(&mut self, queue: &Queue, row: &Row) {
+    fn end_conversation(&mut self, queue: &SpanQueue, row: &CdrRow) {
         let leg = Leg { attempt: row.attempt, trunk: Arc::clone(&row.egress_trunk), code: row.sip_code };
         let began_us = row.answered.map_or(self.started_us, micros);
         let events = std::mem::take(&mut self.events);
@@ -277,15 +277,15 @@ impl Phases {
     }
 
     /// Ends all phases when the call ends.
-    fn end(&mut self, queue: &Queue, now_us: u64, row: &Row) {
+    fn end(&mut self, queue: &SpanQueue, now_us: u64, row: &CdrRow) {
         self.end_routing(queue, now_us);
         self.leave_attempts(queue, now_us);
         self.end_carried(queue, now_us, true);
-        let whole = PhaseKind::Call(Box::new(Whole::of(row)));
+        let whole = PhaseKind::Call(Box::new(CallSummary::of(row)));
         self.export(queue, self.started_us, micros(row.ended), whole);
     }
 
-    fn end_carried(&mut self, queue: &Queue, now_us: u64, over: bool) {
+    fn end_carried(&mut self, queue: &SpanQueue, now_us: u64, over: bool) {
         let figures = self.figures.take();
         self.export(queue, micros(self.began.wall), now_us, PhaseKind::Carried { over, figures });
         self.over = true;
@@ -297,7 +297,7 @@ impl Phases {
     }
 
     /// Records that the call moved to another node.
-    pub(crate) fn went(&mut self, queue: &Queue, now: Now, to: Option<NodeId>) {
+    pub(crate) fn went(&mut self, queue: &SpanQueue, now: Now, to: Option<NodeId>) {
         if !self.over {
             self.happened(now, SpanEvent::Went { to });
             self.end_carried(queue, self.at(now.mono), false);
@@ -306,7 +306,7 @@ impl Phases {
 
     /// Handles the call leaving this node. A call that was never routed is not exported. One that has not ended has
     /// moved to another node or is lost.
-    pub(crate) fn gone(&mut self, queue: &Queue, now: Instant) {
+    pub(crate) fn gone(&mut self, queue: &SpanQueue, now: Instant) {
         if !self.over && self.routed {
             let now_us = self.at(now);
             self.leave_attempts(queue, now_us);
@@ -316,7 +316,7 @@ impl Phases {
     }
 
     /// Queues a phase for export, with the events since the previous phase.
-    fn export(&mut self, queue: &Queue, began_us: u64, ended_us: u64, what: PhaseKind) {
+    fn export(&mut self, queue: &SpanQueue, began_us: u64, ended_us: u64, what: PhaseKind) {
         let (events, dropped) = (std::mem::take(&mut self.events), std::mem::take(&mut self.dropped));
         // The end can precede the start: node clocks differ, and CDR rows have millisecond resolution.
         queue.offer(Phase { id: self.id, began_us, ended_us: ended_us.max(began_us), what, events, dropped });
@@ -328,8 +328,8 @@ impl Phases {
     }
 }
 
-impl Whole {
-    fn of(row: &Row) -> Self {
+impl CallSummary {
+    fn of(row: &CdrRow) -> Self {
         Self {
             ingress: Arc::clone(&row.ingress_trunk),
             egress: Arc::clone(&row.egress_trunk),

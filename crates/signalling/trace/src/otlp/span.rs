@@ -1,12 +1,12 @@
 //! Converts phases to OTLP spans. All IDs derive from the call ID, so spans from several nodes form one trace with the
 //! same parent.
 
-use super::phases::{Event, Leg, Phase, PhaseKind, SpanEvent, Whole};
-use crate::entry::{Fault, MessageDirection, MoveReason, Reply};
+use super::phases::{CallSummary, Leg, Phase, PhaseKind, SpanEvent, TimedEvent};
+use crate::entry::{GatewayFault, MessageDirection, MoveReason, TakeoverReply};
 use call::CallId;
 use call::effect::MediaSide;
 use call::input::MediaStats;
-use call::note::By;
+use call::note::IdentificationMethod;
 use call::record::EndedBy;
 use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::common::v1::{AnyValue, InstrumentationScope, KeyValue};
@@ -18,20 +18,20 @@ use placement::NodeId;
 use primitives::splitmix::mix;
 
 /// The W3C Trace Context flag that marks a trace as sampled.
-const SAMPLED: u32 = 1;
+const SAMPLED_FLAG: u32 = 1;
 /// The lowest status code that counts as our failure rather than the callee's response.
 const SERVER_ERROR: u16 = 500;
 
 /// The key of the root span of a call. In a span key, the upper 32 bits are the kind, the lower 32 a counter.
-const ROOT: u64 = 0;
-const ROUTING: u64 = 1 << 32;
-const ATTEMPT: u64 = 2 << 32;
-const CONVERSATION: u64 = 3 << 32;
-const CARRIED: u64 = 4 << 32;
+const ROOT_SPAN: u64 = 0;
+const ROUTING_SPAN: u64 = 1 << 32;
+const ATTEMPT_SPAN: u64 = 2 << 32;
+const CONVERSATION_SPAN: u64 = 3 << 32;
+const CARRIED_SPAN: u64 = 4 << 32;
 
 /// The node that the spans come from.
 #[derive(Clone, Debug)]
-pub struct Origin {
+pub struct OriginNode {
     /// The node name.
     pub node: String,
     /// The site name.
@@ -41,7 +41,7 @@ pub struct Origin {
 }
 
 /// Converts a batch of phases to OTLP spans. `name_of` resolves node names.
-pub(super) fn batch(origin: &Origin, phases: &[Phase], name_of: &dyn Fn(NodeId) -> String) -> ResourceSpans {
+pub(super) fn batch(origin: &OriginNode, phases: &[Phase], name_of: &dyn Fn(NodeId) -> String) -> ResourceSpans {
     let version = env!("CARGO_PKG_VERSION");
     let attributes = vec![
         text("service.name", "tandem"),
@@ -59,17 +59,19 @@ pub(super) fn batch(origin: &Origin, phases: &[Phase], name_of: &dyn Fn(NodeId) 
     }
 }
 
-fn span(origin: &Origin, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> Span {
+fn span(origin: &OriginNode, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> Span {
     let Phase { id, began_us, ended_us, what, events, dropped } = phase;
     let (name, which, kind) = match what {
-        PhaseKind::Call(_) => ("call", ROOT, SpanKind::Server),
-        PhaseKind::Routing => ("routing", ROUTING, SpanKind::Internal),
-        PhaseKind::Attempt(leg) => ("attempt", ATTEMPT | u64::from(leg.attempt), SpanKind::Client),
-        PhaseKind::Conversation(leg) => ("conversation", CONVERSATION | u64::from(leg.attempt), SpanKind::Internal),
+        PhaseKind::Call(_) => ("call", ROOT_SPAN, SpanKind::Server),
+        PhaseKind::Routing => ("routing", ROUTING_SPAN, SpanKind::Internal),
+        PhaseKind::Attempt(leg) => ("attempt", ATTEMPT_SPAN | u64::from(leg.attempt), SpanKind::Client),
+        PhaseKind::Conversation(leg) => {
+            ("conversation", CONVERSATION_SPAN | u64::from(leg.attempt), SpanKind::Internal)
+        }
         // A node may have the same call more than once.
-        PhaseKind::Carried { .. } => ("carried", CARRIED ^ mix(origin.number) ^ began_us, SpanKind::Internal),
+        PhaseKind::Carried { .. } => ("carried", CARRIED_SPAN ^ mix(origin.number) ^ began_us, SpanKind::Internal),
     };
-    let parent = if which == ROOT { Vec::new() } else { span_id(*id, ROOT).to_vec() };
+    let parent = if which == ROOT_SPAN { Vec::new() } else { span_id(*id, ROOT_SPAN).to_vec() };
     let mut attributes = vec![text("call.id", &id.to_string())];
     let code = describe(what, &mut attributes);
     let is_error = match what {
@@ -82,7 +84,7 @@ fn span(origin: &Origin, phase: &Phase, name_of: &dyn Fn(NodeId) -> String) -> S
         trace_id: trace_id(*id).to_vec(),
         span_id: span_id(*id, which).to_vec(),
         parent_span_id: parent,
-        flags: SAMPLED,
+        flags: SAMPLED_FLAG,
         name: name.to_owned(),
         kind: kind.into(),
         start_time_unix_nano: began_us.saturating_mul(1_000),
@@ -117,7 +119,7 @@ fn describe(what: &PhaseKind, attributes: &mut Vec<KeyValue>) -> u16 {
     }
 }
 
-fn describe_whole(whole: &Whole, attributes: &mut Vec<KeyValue>) {
+fn describe_whole(whole: &CallSummary, attributes: &mut Vec<KeyValue>) {
     attributes.extend([
         text("trunk.ingress", &whole.ingress),
         text("trunk.egress", &whole.egress),
@@ -153,7 +155,7 @@ fn sides(stats: &MediaStats) -> impl Iterator<Item = KeyValue> {
     side("a", MediaSide::A).into_iter().chain(side("b", MediaSide::B))
 }
 
-fn event_of(event: &Event, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
+fn event_of(event: &TimedEvent, name_of: &dyn Fn(NodeId) -> String) -> span::Event {
     let node = |key: &str, node: NodeId| text(key, &name_of(node));
     let (name, attributes) = match &event.happened {
         SpanEvent::Message { way, method, code } => {
@@ -218,13 +220,13 @@ const fn way_of(way: MessageDirection) -> &'static str {
     }
 }
 
-const fn by_of(by: By) -> &'static str {
+const fn by_of(by: IdentificationMethod) -> &'static str {
     match by {
-        By::Address => "address",
-        By::TechPrefix => "tech_prefix",
-        By::Digest => "digest",
-        By::Certificate => "certificate",
-        By::Api => "api",
+        IdentificationMethod::Address => "address",
+        IdentificationMethod::TechPrefix => "tech_prefix",
+        IdentificationMethod::Digest => "digest",
+        IdentificationMethod::Certificate => "certificate",
+        IdentificationMethod::Api => "api",
     }
 }
 
@@ -236,11 +238,11 @@ const fn ended_by(by: EndedBy) -> &'static str {
     }
 }
 
-const fn fault_of(fault: Fault) -> &'static str {
+const fn fault_of(fault: GatewayFault) -> &'static str {
     match fault {
-        Fault::Unavailable(_) => "unavailable",
-        Fault::Silent => "silent",
-        Fault::Unreachable | Fault::Tls(_) => "unreachable",
+        GatewayFault::Unavailable(_) => "unavailable",
+        GatewayFault::Silent => "silent",
+        GatewayFault::Unreachable | GatewayFault::Tls(_) => "unreachable",
     }
 }
 
@@ -258,11 +260,11 @@ const fn why_of(why: MoveReason) -> &'static str {
     }
 }
 
-const fn reply_of(reply: Reply) -> &'static str {
+const fn reply_of(reply: TakeoverReply) -> &'static str {
     match reply {
-        Reply::Follows => "yes",
-        Reply::Busy => "not_now",
-        Reply::Silent => "nothing",
-        Reply::Refuses => "no",
+        TakeoverReply::Follows => "yes",
+        TakeoverReply::Busy => "not_now",
+        TakeoverReply::Silent => "nothing",
+        TakeoverReply::Refuses => "no",
     }
 }

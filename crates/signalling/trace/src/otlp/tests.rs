@@ -18,8 +18,8 @@ fn id(call: u64) -> CallId {
     CallId { shard: 0x3ff, epoch: 7, call }
 }
 
-fn options(percent: u8) -> Options {
-    Options { endpoint: "http://127.0.0.1:4317".to_owned(), percent }
+fn options(percent: u8) -> OtlpOptions {
+    OtlpOptions { endpoint: "http://127.0.0.1:4317".to_owned(), percent }
 }
 
 fn phase(call: u64, what: PhaseKind) -> Phase {
@@ -28,24 +28,24 @@ fn phase(call: u64, what: PhaseKind) -> Phase {
 
 #[test]
 fn a_queue_that_is_full_drops_and_never_waits() {
-    let queue = Queue::new(options(100));
-    (0..2 * WAITING as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
+    let queue = SpanQueue::new(options(100));
+    (0..2 * QUEUE_CAPACITY as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
     let kept: Vec<u64> = queue.waiting.drain().iter().map(|one| one.id.call).collect();
-    assert_eq!(kept, (0..WAITING as u64).collect::<Vec<_>>());
+    assert_eq!(kept, (0..QUEUE_CAPACITY as u64).collect::<Vec<_>>());
 }
 
 #[test]
-fn the_same_calls_are_chosen_as_for_copies_of_messages() {
-    let queue = Queue::new(options(30));
+fn otlp_samples_the_same_calls_as_hep() {
+    let queue = SpanQueue::new(options(30));
     assert!((0..200).all(|call| queue.wants(id(call)) == is_chosen(id(call), 30)));
     assert_eq!((0..200).filter(|call| queue.wants(id(*call))).count(), 60);
 }
 
 #[test]
-fn every_node_names_a_trace_and_its_root_alike_and_its_own_part_by_itself() {
+fn nodes_share_trace_and_root_ids_but_have_their_own_span_ids() {
     let carried = || PhaseKind::Carried { over: true, figures: None };
     let spans = |number: NodeId, call: u64, what: PhaseKind| {
-        let origin = Origin { node: format!("n{number}"), site: "lab".to_owned(), number };
+        let origin = OriginNode { node: format!("n{number}"), site: "lab".to_owned(), number };
         let batch = span::batch(&origin, &[phase(call, what)], &|node| node.to_string());
         batch.scope_spans[0].spans[0].clone()
     };
@@ -100,22 +100,24 @@ impl TraceService for Counter {
 }
 
 #[tokio::test]
-async fn what_waits_at_the_end_of_a_node_is_sent() {
-    const SPANS: usize = BATCH + 20;
+async fn queued_spans_are_flushed_at_shutdown() {
+    const SPANS: usize = MAX_BATCH_SPANS + 20;
     let listener = tokio::net::TcpListener::bind(("127.0.0.1", 0)).await.expect("a port");
     let endpoint = format!("http://{}", listener.local_addr().expect("bound"));
     let counter = Counter::default();
     let service = TraceServiceServer::new(counter.clone());
     let serving = Server::builder().add_service(service).serve_with_incoming(TcpIncoming::from(listener));
     let serving = tokio::spawn(serving);
-    let queue = Queue::new(Options { endpoint, percent: 100 });
-    let origin = Origin { node: "n1".to_owned(), site: "lab".to_owned(), number: 1 };
+    let queue = SpanQueue::new(OtlpOptions { endpoint, percent: 100 });
+    let origin = OriginNode { node: "n1".to_owned(), site: "lab".to_owned(), number: 1 };
     let collector = Collector::new(&queue.options, origin).expect("an address");
     (0..SPANS as u64).for_each(|call| queue.offer(phase(call, PhaseKind::Routing)));
     let mut waiting = queue.waiting.take().await;
     let (end, ended) = oneshot::channel();
     end.send(()).expect("it is heard");
-    timeout(GATHER, export(collector, &|node| node.to_string(), waiting.receiver(), ended)).await.expect("at once");
+    timeout(BATCH_TIMEOUT, export(collector, &|node| node.to_string(), waiting.receiver(), ended))
+        .await
+        .expect("at once");
     assert_eq!(counter.0.load(Ordering::Relaxed), SPANS);
     serving.abort();
 }
@@ -142,10 +144,10 @@ fn cost(traces: &Traces, calls: u64) -> u128 {
 #[test]
 #[ignore = "it measures; `cargo test --release -p trace what_traces_cost -- --ignored --nocapture`"]
 #[allow(clippy::print_stdout, reason = "what it measures is for whoever runs it")]
-fn figure_what_traces_cost_a_call() {
+fn figure_tracing_cost_per_call() {
     let none = crate::Options { messages: 0, ..crate::Options::default() };
     for (name, percent) in [("without", None), ("not chosen", Some(0)), ("chosen", Some(100))] {
-        let queue = percent.map(|percent| Queue::new(options(percent)));
+        let queue = percent.map(|percent| SpanQueue::new(options(percent)));
         let traces = Traces::new(none, None, queue);
         let least = (0..5).map(|_| cost(&traces, 50_000)).min().unwrap_or_default();
         println!("{name}: {least} ns a call of 12 messages");

@@ -1,9 +1,9 @@
 //! DNS queries for [`sip::locate`], distinguishing server failure from non-existence.
 
-use super::memory::{Look, Memory, OutcomeChange, Question, Records};
-use super::servers::Servers;
+use super::cache::{CacheLookup, DnsCache, OutcomeChange, Question, Records};
+use super::servers::NameServers;
 use hickory_resolver::proto::rr::{Name, RData, RecordType};
-use sip::locate::{Answer, Naptr, Query, Srv};
+use sip::locate::{DnsAnswer, DnsQuery, Naptr, Srv};
 use std::net::{IpAddr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
@@ -11,53 +11,53 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How long to wait for a fresh answer when a stale one is cached.
-const NEWER: Duration = Duration::from_millis(500);
+const REFRESH_WAIT: Duration = Duration::from_millis(500);
 /// NAPTR timeout. It is short because SRV records name the same servers, and some name servers drop NAPTR queries.
-const NAPTR: Duration = Duration::from_millis(700);
+const NAPTR_TIMEOUT: Duration = Duration::from_millis(700);
 /// How long to wait for the AAAA records once the A records have arrived, or vice versa (RFC 8305 §3): some name
 /// servers never answer AAAA (RFC 4074).
-const OTHER: Duration = Duration::from_millis(50);
+const OTHER_FAMILY_WAIT: Duration = Duration::from_millis(50);
 
 /// A caching DNS client.
 #[derive(Clone)]
 pub(super) struct Dns {
-    servers: Arc<Servers>,
-    memory: Arc<Memory>,
-    families: Families,
+    servers: Arc<NameServers>,
+    memory: Arc<DnsCache>,
+    families: AddressFamilies,
 }
 
 /// The IP address families (IPv4, IPv6) that this node can send to. Addresses of other families are not looked up.
 #[derive(Clone, Copy)]
-pub(super) struct Families {
+pub(super) struct AddressFamilies {
     pub(super) v4: bool,
     pub(super) v6: bool,
 }
 
 impl Dns {
     /// Creates a client that uses `servers`, or the system's if empty.
-    pub(super) fn new(servers: &[SocketAddr], families: Families) -> Self {
-        Self::of(Servers::new(servers), families)
+    pub(super) fn new(servers: &[SocketAddr], families: AddressFamilies) -> Self {
+        Self::of(NameServers::new(servers), families)
     }
 
-    pub(super) fn of(servers: Servers, families: Families) -> Self {
+    pub(super) fn of(servers: NameServers, families: AddressFamilies) -> Self {
         Self { servers: Arc::new(servers), memory: Arc::default(), families }
     }
 
     /// Answers a query, waiting no later than `until`. Cached answers return immediately.
-    pub(super) async fn ask(&self, query: &Query, until: Instant) -> Answer {
+    pub(super) async fn ask(&self, query: &DnsQuery, until: Instant) -> DnsAnswer {
         match query {
-            Query::Naptr(domain) => {
-                let until = until.min(Instant::now() + NAPTR);
+            DnsQuery::Naptr(domain) => {
+                let until = until.min(Instant::now() + NAPTR_TIMEOUT);
                 let found = self.find(domain, RecordType::NAPTR, until).await;
-                found.map_or(Answer::Unknown, |found| Answer::Naptr(found.iter().filter_map(naptr).collect()))
+                found.map_or(DnsAnswer::Unknown, |found| DnsAnswer::Naptr(found.iter().filter_map(naptr).collect()))
             }
-            Query::Srv(name) => {
+            DnsQuery::Srv(name) => {
                 let found = self.find(name, RecordType::SRV, until).await;
                 // A name in the hosts file must work without name servers.
                 let found = found.or_else(|| self.is_listed(name).then(Arc::default));
-                found.map_or(Answer::Unknown, |found| Answer::Srv(found.iter().filter_map(srv).collect()))
+                found.map_or(DnsAnswer::Unknown, |found| DnsAnswer::Srv(found.iter().filter_map(srv).collect()))
             }
-            Query::Host(name) => self.addresses(name, until).await,
+            DnsQuery::Host(name) => self.addresses(name, until).await,
         }
     }
 
@@ -82,12 +82,12 @@ impl Dns {
     }
 
     /// Resolves a host's addresses, IPv6 first if this node supports it.
-    async fn addresses(&self, host: &str, until: Instant) -> Answer {
+    async fn addresses(&self, host: &str, until: Instant) -> DnsAnswer {
         let listed = rooted(host).map(|name| self.servers.host(&name)).unwrap_or_default();
         if !listed.is_empty() {
-            return Answer::Host(listed);
+            return DnsAnswer::Host(listed);
         }
-        let Families { v4, v6 } = self.families;
+        let AddressFamilies { v4, v6 } = self.families;
         let (six, four) =
             (self.find_if(v6, host, RecordType::AAAA, until), self.find_if(v4, host, RecordType::A, until));
         let (mut six, mut four) = (pin!(six), pin!(four));
@@ -98,9 +98,9 @@ impl Dns {
         let addresses: Vec<IpAddr> =
             [&six, &four].into_iter().flatten().flat_map(|found| found.iter()).filter_map(RData::ip_addr).collect();
         if addresses.is_empty() && (six.is_none() || four.is_none()) {
-            Answer::Unknown
+            DnsAnswer::Unknown
         } else {
-            Answer::Host(addresses)
+            DnsAnswer::Host(addresses)
         }
     }
 
@@ -115,10 +115,10 @@ impl Dns {
         let Some(name) = rooted(name) else { return Some(Arc::default()) };
         let question = (name, kind);
         let (old, mut done) = match self.begin(&question) {
-            Look::Known(known) => return known,
-            Look::Asked { old, done } | Look::Ask { old, done, .. } => (old, done),
+            CacheLookup::Known(known) => return known,
+            CacheLookup::Asked { old, done } | CacheLookup::Ask { old, done, .. } => (old, done),
         };
-        let until = if old.is_some() { until.min(Instant::now() + NEWER) } else { until };
+        let until = if old.is_some() { until.min(Instant::now() + REFRESH_WAIT) } else { until };
         // The channel carries no values; it closes when the query ends.
         let _ = timeout_at(until, done.changed()).await;
         self.memory.last(&question, Instant::now())
@@ -126,22 +126,22 @@ impl Dns {
 
     /// Checks the cache and starts a query if none is running. The query outlives its requester, so its answer is
     /// cached.
-    fn begin(&self, question: &Question) -> Look {
+    fn begin(&self, question: &Question) -> CacheLookup {
         match self.memory.look(question, Instant::now()) {
-            Look::Ask { old, done, asking } => {
+            CacheLookup::Ask { old, done, asking } => {
                 let (dns, question) = (self.clone(), question.clone());
                 supervise::spawn(async move {
                     let reply = dns.servers.ask(&question.0, question.1).await;
                     dns.note(&question, reply);
                     drop(asking);
                 });
-                Look::Asked { old, done }
+                CacheLookup::Asked { old, done }
             }
-            look @ (Look::Known(_) | Look::Asked { .. }) => look,
+            look @ (CacheLookup::Known(_) | CacheLookup::Asked { .. }) => look,
         }
     }
 
-    fn note(&self, question: &Question, reply: Option<super::servers::Reply>) {
+    fn note(&self, question: &Question, reply: Option<super::servers::DnsReply>) {
         if reply.is_none() {
             metrics::counter!("tandem_dns_failures_total").increment(1);
         }
@@ -162,7 +162,7 @@ impl Dns {
     }
 }
 
-impl Families {
+impl AddressFamilies {
     fn records(self) -> impl Iterator<Item = RecordType> {
         [(self.v6, RecordType::AAAA), (self.v4, RecordType::A)]
             .into_iter()
@@ -174,7 +174,7 @@ impl Families {
 /// Waits for the other address family's records, only briefly if the first family has some.
 async fn behind(first: &Option<Records>, other: impl Future<Output = Option<Records>>) -> Option<Records> {
     let has_some = first.as_ref().is_some_and(|found| !found.is_empty());
-    if has_some { timeout(OTHER, other).await.unwrap_or_default() } else { other.await }
+    if has_some { timeout(OTHER_FAMILY_WAIT, other).await.unwrap_or_default() } else { other.await }
 }
 
 /// Converts to a fully qualified name; `None` if it is not a valid DNS name.

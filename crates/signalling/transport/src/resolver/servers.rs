@@ -17,66 +17,66 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 /// Timeout per server. It is longer than a call waits, so that a late answer is cached for the next call.
-const SERVER: Duration = Duration::from_secs(5);
+const SERVER_TIMEOUT: Duration = Duration::from_secs(5);
 /// Delay before the next server is also queried. A failure triggers the next query immediately.
-const TURN: Duration = Duration::from_millis(300);
+const NEXT_SERVER_DELAY: Duration = Duration::from_millis(300);
 /// How long to wait for another name server to return records after one has answered that there are none. Most carriers
 /// lack some record types, and calls wait this long for each if a server is down.
-const DOUBT: Duration = Duration::from_millis(250);
+const NEGATIVE_ANSWER_WAIT: Duration = Duration::from_millis(250);
 /// Interval for checking resolv.conf and the hosts file for changes.
-const LOOK: Duration = Duration::from_secs(1);
+const CONFIG_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum length of a CNAME chain.
-const ALIASES: usize = 8;
+const MAX_CNAME_CHAIN: usize = 8;
 /// Bounds of the negative TTL.
-const NEGATIVE: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
+const NEGATIVE_TTL_BOUNDS: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(60));
 /// Bounds of the positive TTL.
-const POSITIVE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(86_400));
+const POSITIVE_TTL_BOUNDS: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(86_400));
 
 type Pool = NameServerPool<TokioRuntimeProvider>;
 
 /// The records of the requested type, possibly none, and their TTL.
-pub(super) struct Reply {
+pub(super) struct DnsReply {
     pub(super) records: Vec<RData>,
     pub(super) good_for: Duration,
 }
 
 /// The current name servers and hosts table.
-pub(super) struct Servers {
+pub(super) struct NameServers {
     /// The system's configuration files; `None` if servers were configured explicitly.
-    system: Option<System>,
-    now: Mutex<Known>,
+    system: Option<ResolverPaths>,
+    now: Mutex<LoadedConfig>,
 }
 
 /// The paths of resolv.conf and the hosts file.
-struct System {
+struct ResolverPaths {
     resolv_conf: PathBuf,
     hosts: PathBuf,
 }
 
 /// The configuration as last read.
-struct Known {
+struct LoadedConfig {
     looked: Instant,
-    marks: [Option<Mark>; 2],
+    marks: [Option<FileStamp>; 2],
     pools: Arc<[Pool]>,
     hosts: Arc<Hosts>,
 }
 
 /// A file's modification time and size, to detect changes.
-type Mark = (SystemTime, u64);
+type FileStamp = (SystemTime, u64);
 
-impl Servers {
+impl NameServers {
     /// Uses the `named` servers, or the system's if empty.
     pub(super) fn new(named: &[SocketAddr]) -> Self {
         let pools =
             named.iter().copied().filter_map(|address| pool(server(address), ResolverOpts::default())).collect();
-        let known = Known { looked: Instant::now(), marks: [None; 2], pools, hosts: Arc::default() };
+        let known = LoadedConfig { looked: Instant::now(), marks: [None; 2], pools, hosts: Arc::default() };
         if !named.is_empty() {
             return Self { system: None, now: Mutex::new(known) };
         }
-        Self::of(System { resolv_conf: "/etc/resolv.conf".into(), hosts: "/etc/hosts".into() })
+        Self::of(ResolverPaths { resolv_conf: "/etc/resolv.conf".into(), hosts: "/etc/hosts".into() })
     }
 
-    fn of(system: System) -> Self {
+    fn of(system: ResolverPaths) -> Self {
         Self { now: Mutex::new(system.read()), system: Some(system) }
     }
 
@@ -84,7 +84,7 @@ impl Servers {
     fn current(&self) -> (Arc<[Pool]>, Arc<Hosts>) {
         let mut known = self.now.lock();
         if let Some(system) = &self.system
-            && known.looked.elapsed() >= LOOK
+            && known.looked.elapsed() >= CONFIG_CHECK_INTERVAL
         {
             known.looked = Instant::now();
             if known.marks != system.marks() {
@@ -104,13 +104,15 @@ impl Servers {
     }
 
     /// Queries the servers; `None` if none gives an answer.
-    pub(super) async fn ask(&self, name: &Name, kind: RecordType) -> Option<Reply> {
+    pub(super) async fn ask(&self, name: &Name, kind: RecordType) -> Option<DnsReply> {
         let (pools, _) = self.current();
-        let (mut name, mut good_for) = (name.clone(), POSITIVE.1);
-        for _ in 0..ALIASES {
+        let (mut name, mut good_for) = (name.clone(), POSITIVE_TTL_BOUNDS.1);
+        for _ in 0..MAX_CNAME_CHAIN {
             let answers = match first(&pools, &Query::query(name.clone(), kind)).await? {
                 ServerAnswer::Records(answers) => answers,
-                ServerAnswer::Nothing(ttl) => return Some(Reply { records: Vec::new(), good_for: ttl.min(good_for) }),
+                ServerAnswer::Nothing(ttl) => {
+                    return Some(DnsReply { records: Vec::new(), good_for: ttl.min(good_for) });
+                }
             };
             let (end, ttl) = follow(&answers, &name);
             good_for = good_for.min(ttl);
@@ -118,8 +120,8 @@ impl Servers {
                 answers.iter().filter(|record| record.name == end && record.record_type() == kind).collect();
             if !found.is_empty() {
                 let ttl = found.iter().map(|record| record.ttl).min().unwrap_or_default();
-                let good_for = good_for.min(seconds(ttl)).max(POSITIVE.0);
-                return Some(Reply { records: found.iter().map(|record| record.data.clone()).collect(), good_for });
+                let good_for = good_for.min(seconds(ttl)).max(POSITIVE_TTL_BOUNDS.0);
+                return Some(DnsReply { records: found.iter().map(|record| record.data.clone()).collect(), good_for });
             }
             // The server returned only the CNAME, so query its target.
             name = end;
@@ -128,8 +130,8 @@ impl Servers {
     }
 }
 
-impl System {
-    fn marks(&self) -> [Option<Mark>; 2] {
+impl ResolverPaths {
+    fn marks(&self) -> [Option<FileStamp>; 2] {
         [&self.resolv_conf, &self.hosts].map(|path| {
             let file = std::fs::metadata(path).ok()?;
             Some((file.modified().ok()?, file.len()))
@@ -137,7 +139,7 @@ impl System {
     }
 
     /// Reads both files. Falls back to localhost if resolv.conf is missing or lists no servers (resolv.conf(5)).
-    fn read(&self) -> Known {
+    fn read(&self) -> LoadedConfig {
         let marks = self.marks();
         let named = std::fs::read(&self.resolv_conf).map_err(NetError::from).and_then(system_conf::parse_resolv_conf);
         let (servers, options) = match named {
@@ -152,7 +154,7 @@ impl System {
             tracing::debug!(%error, "dns: failed to read the hosts file");
         }
         let pools = servers.into_iter().filter_map(|server| pool(server, options.clone())).collect();
-        Known { looked: Instant::now(), marks, pools, hosts: Arc::new(hosts) }
+        LoadedConfig { looked: Instant::now(), marks, pools, hosts: Arc::new(hosts) }
     }
 }
 
@@ -166,7 +168,7 @@ fn server(address: SocketAddr) -> NameServerConfig {
 
 /// A pool with a single server. With several, the library would take the first response even if it is an error.
 fn pool(server: NameServerConfig, mut options: ResolverOpts) -> Option<Pool> {
-    options.timeout = SERVER;
+    options.timeout = SERVER_TIMEOUT;
     let context = PoolContext::new(options, TlsConfig::new().ok()?);
     Some(NameServerPool::from_config([server], Arc::new(context), TokioRuntimeProvider::default()))
 }
@@ -191,12 +193,12 @@ async fn first(pools: &[Pool], query: &Query) -> Option<ServerAnswer> {
         }
         let answered = match pools.len() {
             0 => asked.join_next().await,
-            _ => timeout(TURN, asked.join_next()).await.unwrap_or_default(),
+            _ => timeout(NEXT_SERVER_DELAY, asked.join_next()).await.unwrap_or_default(),
         };
         match answered {
             Some(Ok(Some(ServerAnswer::Nothing(ttl)))) => {
                 pools.for_each(|pool| drop(asked.spawn(one(pool.clone(), query.clone()))));
-                let known = timeout(DOUBT, with_records(asked)).await.unwrap_or_default();
+                let known = timeout(NEGATIVE_ANSWER_WAIT, with_records(asked)).await.unwrap_or_default();
                 return Some(known.unwrap_or(ServerAnswer::Nothing(ttl)));
             }
             Some(Ok(Some(reply))) => return Some(reply),
@@ -226,13 +228,13 @@ async fn one(pool: Pool, query: Query) -> Option<ServerAnswer> {
             let is_asked_for =
                 |record: &Record| record.name == name && [kind, RecordType::CNAME].contains(&record.record_type());
             let has_any = answers.iter().any(is_asked_for);
-            Some(if has_any { ServerAnswer::Records(answers) } else { ServerAnswer::Nothing(NEGATIVE.0) })
+            Some(if has_any { ServerAnswer::Records(answers) } else { ServerAnswer::Nothing(NEGATIVE_TTL_BOUNDS.0) })
         }
         Err(NetError::Dns(DnsError::NoRecordsFound(none)))
             if matches!(none.response_code, ResponseCode::NXDomain | ResponseCode::NoError) =>
         {
-            let ttl = none.negative_ttl.map_or(NEGATIVE.0, seconds);
-            Some(ServerAnswer::Nothing(ttl.clamp(NEGATIVE.0, NEGATIVE.1)))
+            let ttl = none.negative_ttl.map_or(NEGATIVE_TTL_BOUNDS.0, seconds);
+            Some(ServerAnswer::Nothing(ttl.clamp(NEGATIVE_TTL_BOUNDS.0, NEGATIVE_TTL_BOUNDS.1)))
         }
         Err(error) => {
             tracing::debug!(%error, "dns: a name server failed to answer");
@@ -244,8 +246,8 @@ async fn one(pool: Pool, query: Query) -> Option<ServerAnswer> {
 /// Follows the CNAME chain within `records`. Returns the final name and the chain's smallest TTL.
 #[allow(clippy::wildcard_enum_match_arm, reason = "only one type of record is an alias")]
 fn follow(records: &[Record], name: &Name) -> (Name, Duration) {
-    let (mut name, mut ttl) = (name.clone(), POSITIVE.1);
-    for _ in 0..ALIASES {
+    let (mut name, mut ttl) = (name.clone(), POSITIVE_TTL_BOUNDS.1);
+    for _ in 0..MAX_CNAME_CHAIN {
         let next = records.iter().find_map(|record| match &record.data {
             RData::CNAME(to) if record.name == name => Some((to.0.clone(), seconds(record.ttl))),
             _ => None,
@@ -263,8 +265,8 @@ fn seconds(ttl: u32) -> Duration {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::resolver::dns::{Dns, Families};
-    use sip::locate::{Answer, Query as Asked};
+    use crate::resolver::dns::{AddressFamilies, Dns};
+    use sip::locate::{DnsAnswer, DnsQuery as Asked};
 
     #[tokio::test]
     async fn a_name_in_the_table_of_hosts_needs_no_name_server() {
@@ -273,19 +275,20 @@ mod tests {
         // No server listens at this address.
         std::fs::write(&resolv_conf, "nameserver 127.0.53.250\n").expect("writes");
         std::fs::write(&hosts, "192.0.2.7 gw.carrier.test\n").expect("writes");
-        let dns = Dns::of(Servers::of(System { resolv_conf, hosts }), Families { v4: true, v6: false });
+        let dns =
+            Dns::of(NameServers::of(ResolverPaths { resolv_conf, hosts }), AddressFamilies { v4: true, v6: false });
         let ask = async |query: Asked| dns.ask(&query, Instant::now() + Duration::from_millis(300)).await;
         let service = |domain: &str| Asked::Srv(format!("_sip._udp.{domain}"));
-        assert_eq!(ask(service("gw.carrier.test")).await, Answer::Srv(Vec::new()), "the domain is a host");
-        assert_eq!(ask(Asked::Host("gw.carrier.test".into())).await, Answer::Host(vec![[192, 0, 2, 7].into()]));
-        assert_eq!(ask(service("carrier.test")).await, Answer::Unknown);
+        assert_eq!(ask(service("gw.carrier.test")).await, DnsAnswer::Srv(Vec::new()), "the domain is a host");
+        assert_eq!(ask(Asked::Host("gw.carrier.test".into())).await, DnsAnswer::Host(vec![[192, 0, 2, 7].into()]));
+        assert_eq!(ask(service("carrier.test")).await, DnsAnswer::Unknown);
     }
 
     #[tokio::test]
     async fn the_files_of_the_system_may_be_missing_and_may_change() {
         let folder = tempfile::tempdir().expect("a folder");
         let [resolv_conf, hosts] = ["resolv.conf", "hosts"].map(|name| folder.path().join(name));
-        let servers = Servers::of(System { resolv_conf: resolv_conf.clone(), hosts: hosts.clone() });
+        let servers = NameServers::of(ResolverPaths { resolv_conf: resolv_conf.clone(), hosts: hosts.clone() });
         assert_eq!(servers.current().0.len(), 1, "the one on this machine");
         let name = Name::from_ascii("gw.carrier.test.").expect("a name");
         assert!(servers.host(&name).is_empty());
@@ -293,7 +296,7 @@ mod tests {
         std::fs::write(hosts, "192.0.2.7 gw.carrier.test\n").expect("writes");
         assert!(servers.host(&name).is_empty(), "nobody looks at them for each call");
         tokio::time::pause();
-        tokio::time::advance(LOOK).await;
+        tokio::time::advance(CONFIG_CHECK_INTERVAL).await;
         assert_eq!(servers.host(&name), [IpAddr::from([192, 0, 2, 7])]);
         assert_eq!(servers.current().0.len(), 2);
     }

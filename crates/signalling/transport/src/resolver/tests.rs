@@ -47,7 +47,7 @@ impl Server {
                 let (socket, late) = (Arc::clone(&socket), name_of(query).contains("late."));
                 supervise::spawn(async move {
                     if late {
-                        tokio::time::sleep(LATE).await;
+                        tokio::time::sleep(LATE_ANSWER_DELAY).await;
                     }
                     let _ = socket.send_to(&reply.to_vec().expect("encodes"), from).await;
                 });
@@ -66,7 +66,7 @@ impl Server {
 }
 
 /// The delay for names that begin with `late.`, as for a recursive lookup.
-const LATE: Duration = Duration::from_millis(900);
+const LATE_ANSWER_DELAY: Duration = Duration::from_millis(900);
 
 fn listeners(transports: &[Transport], bound: &[&str]) -> Vec<(Transport, SocketAddr)> {
     let bound: Vec<SocketAddr> = bound.iter().map(|at| at.parse().expect("an address")).collect();
@@ -195,13 +195,13 @@ async fn naptr_leads_to_srv_and_srv_to_addresses() {
 }
 
 /// The targets over UDP of a host, with a port or without.
-async fn over_udp(resolver: &Resolver, host: &str, seed: u64) -> Result<Vec<Target>, Unresolved> {
+async fn over_udp(resolver: &Resolver, host: &str, seed: u64) -> Result<Vec<Target>, ResolveError> {
     let (host, port) = host.split_once(':').map_or((host, None), |(host, port)| (host, port.parse().ok()));
     resolver.targets(host, port, Some(Transport::Udp), seed).await
 }
 
 #[tokio::test]
-async fn who_names_the_transport_is_asked_for_no_naptr_and_who_names_the_port_for_no_srv() {
+async fn explicit_transport_skips_naptr_and_explicit_port_skips_srv() {
     let server = Server::start(zone()).await;
     let resolver = server.resolver(&[Transport::Udp, Transport::Tcp]);
     assert_eq!(remotes(&resolver, "carrier.test").await, ["127.0.54.1:5083"]);
@@ -237,29 +237,29 @@ async fn a_literal_address_needs_no_query() {
 }
 
 #[tokio::test]
-async fn what_does_not_exist_is_asked_once() {
+async fn negative_answer_is_cached() {
     let server = Server::start(zone()).await;
     let resolver = server.resolver(&[Transport::Udp]);
-    assert_eq!(over_udp(&resolver, "nowhere.test", 1).await, Err(Unresolved::Nowhere));
+    assert_eq!(over_udp(&resolver, "nowhere.test", 1).await, Err(ResolveError::Nowhere));
     let asked = server.asked.lock().len();
-    assert_eq!(over_udp(&resolver, "nowhere.test", 2).await, Err(Unresolved::Nowhere));
+    assert_eq!(over_udp(&resolver, "nowhere.test", 2).await, Err(ResolveError::Nowhere));
     assert_eq!(server.asked.lock().len(), asked, "negative answers are kept");
 }
 
 #[tokio::test]
-async fn a_silent_zone_costs_seconds_and_never_more() {
+async fn resolution_in_an_unresponsive_zone_times_out() {
     let server = Server::start(zone()).await;
     let resolver = server.resolver(&[Transport::Udp]);
     let begun = tokio::time::Instant::now();
-    assert_eq!(over_udp(&resolver, "silent.test", 1).await, Err(Unresolved::Unanswered));
-    testenv::timing::within("a silent zone", begun.elapsed(), TIMEOUT + Duration::from_secs(1));
+    assert_eq!(over_udp(&resolver, "silent.test", 1).await, Err(ResolveError::Unanswered));
+    testenv::timing::within("a silent zone", begun.elapsed(), RESOLVE_TIMEOUT + Duration::from_secs(1));
 }
 
 #[tokio::test]
 async fn targets_are_bounded() {
     let server = Server::start(zone()).await;
     let targets = over_udp(&server.resolver(&[Transport::Udp]), "wide.test", 1).await.expect("found");
-    assert_eq!(targets.len(), TARGETS);
+    assert_eq!(targets.len(), MAX_TARGETS);
     assert_eq!(targets[0].address.port(), 6000);
 }
 
@@ -269,7 +269,7 @@ async fn remotes(resolver: &Resolver, host: &str) -> Vec<String> {
 }
 
 #[tokio::test]
-async fn only_where_there_is_no_srv_record_the_domain_is_a_host_itself() {
+async fn domain_is_used_as_a_host_only_without_srv_records() {
     let server = Server::start(zone()).await;
     let resolver = server.resolver(&[Transport::Udp]);
     assert_eq!(remotes(&resolver, "late.test").await, ["127.0.54.2:5071"], "a late answer is one");
@@ -304,13 +304,13 @@ async fn the_last_good_addresses_outlive_the_name_servers() {
         tokio::time::resume();
         let begun = Instant::now();
         assert_eq!(remotes(&resolver, "carrier.test").await, known, "{behaviour:?}");
-        testenv::timing::within("a stale answer", begun.elapsed(), TIMEOUT / 2);
+        testenv::timing::within("a stale answer", begun.elapsed(), RESOLVE_TIMEOUT / 2);
     }
     assert!(remotes(&resolver, "b.carrier.test:5060").await.is_empty(), "what was never known is not known");
 }
 
 #[tokio::test]
-async fn name_servers_stand_in_for_each_other() {
+async fn name_servers_fail_over() {
     let (first, second) = (Server::start(zone()).await, Server::start(zone()).await);
     for behaviour in [Behaviour::Broken, Behaviour::Silent, Behaviour::Lying, Behaviour::Unrelated] {
         *first.behaviour.lock() = behaviour;

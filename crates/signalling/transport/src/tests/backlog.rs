@@ -10,7 +10,7 @@ struct Echo {
 }
 
 impl Inbox for Echo {
-    fn receive(&self, bytes: &[u8], flow: Flow, _: Handling, waited: Duration) {
+    fn receive(&self, bytes: &[u8], flow: Flow, _: DispatchMode, waited: Duration) {
         if waited.is_zero() {
             self.transports.send(Bytes::copy_from_slice(bytes), &flow, None);
         } else {
@@ -19,7 +19,7 @@ impl Inbox for Echo {
         }
     }
 
-    fn unreachable(&self, _: Sender, _: Option<TlsFault>) {}
+    fn unreachable(&self, _: SenderToken, _: Option<TlsFault>) {}
 
     fn names_of(&self, _: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>> {
         Box::pin(std::future::ready(Vec::new()))
@@ -34,7 +34,7 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
         ("[::1]:0", "::1", "[::1]:0"),
     ] {
         let options = Options { udp: vec![bound.parse().expect("an address")], workers: 1, ..Options::default() };
-        let transports = Transports::bind(options, &System).expect("a port");
+        let transports = Transports::bind(options, &SystemNet).expect("a port");
         let node = SocketAddr::new(contacted.parse().expect("an address"), transports.locals()[0].1.port());
         // The backlog is there before the read loop starts.
         let requests: Vec<_> = (0..80).map(|nth| format!("{nth:02}{}", "x".repeat(nth % 3))).collect();
@@ -50,7 +50,7 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
         for peer in &peers {
             let (mut responses, mut buffer) = (Vec::new(), [0; 1_000]);
             while responses.len() < requests.len() {
-                let received = timeout(TIMEOUT, peer.recv_from(&mut buffer)).await;
+                let received = timeout(TEST_TIMEOUT, peer.recv_from(&mut buffer)).await;
                 let (length, source) = received.expect("every request gets a response").expect("receives");
                 assert_eq!(source, node);
                 responses.push(String::from_utf8_lossy(&buffer[..length]).into_owned());
@@ -67,7 +67,7 @@ async fn batched_responses_arrive_one_by_one_from_the_address_that_was_contacted
 async fn a_peer_that_reads_late_gets_every_response() {
     const REQUESTS: usize = 20_000;
     let options = Options { tcp: vec!["127.0.61.1:0".parse().expect("an address")], ..Options::default() };
-    let transports = Transports::bind(options, &System).expect("a port");
+    let transports = Transports::bind(options, &SystemNet).expect("a port");
     let inbox: Arc<dyn Inbox> = Arc::new(Echo { transports: Arc::clone(&transports), batched: AtomicUsize::new(0) });
     let (root, _) = Actor::spawn(None, Supervisor, plan(&transports, &inbox)).await.expect("starts");
     let mut peer = TcpStream::connect(transports.locals()[0].1).await.expect("connects");
@@ -78,7 +78,7 @@ async fn a_peer_that_reads_late_gets_every_response() {
     while let Ok(Ok(1..)) = timeout(Duration::from_millis(200), peer.write_buf(&mut unsent)).await {}
     let (mut reader, mut writer) = peer.split();
     let both = async { tokio::try_join!(writer.write_all(unsent), reader.read_exact(&mut responses)) };
-    timeout(6 * TIMEOUT, both).await.expect("no response is lost").expect("the connection stays open");
+    timeout(6 * TEST_TIMEOUT, both).await.expect("no response is lost").expect("the connection stays open");
     root.stop_and_wait(None, None).await.expect("stops");
 }
 
@@ -91,7 +91,7 @@ struct Busy {
 }
 
 impl Inbox for Busy {
-    fn receive(&self, _: &[u8], flow: Flow, _: Handling, waited: Duration) {
+    fn receive(&self, _: &[u8], flow: Flow, _: DispatchMode, waited: Duration) {
         if flow.transport != Transport::Udp {
             let _ = self.waits.send(waited);
         } else if self.left.fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1)).is_ok() {
@@ -101,7 +101,7 @@ impl Inbox for Busy {
         }
     }
 
-    fn unreachable(&self, _: Sender, _: Option<TlsFault>) {}
+    fn unreachable(&self, _: SenderToken, _: Option<TlsFault>) {}
 
     fn names_of(&self, _: SocketAddr) -> Pin<Box<dyn Future<Output = Vec<Box<str>>> + Send + '_>> {
         Box::pin(std::future::ready(Vec::new()))
@@ -112,7 +112,7 @@ impl Inbox for Busy {
 async fn a_request_on_a_connection_shares_the_delay_of_the_udp_sockets_while_it_lasts() {
     let (at, long) = ("127.0.61.1:0".parse().expect("an address"), Duration::from_millis(100));
     let options = Options { udp: vec![at], tcp: vec![at], workers: 1, ..Options::default() };
-    let transports = Transports::bind(options, &System).expect("ports");
+    let transports = Transports::bind(options, &SystemNet).expect("ports");
     let [(_, udp, _), (_, tcp, _)] = transports.locals()[..] else { panic!("two listeners") };
     let (flood, (waits, mut waited)) = (std::net::UdpSocket::bind(at).expect("a port"), mpsc::unbounded_channel());
     for _ in 0..200 {
@@ -131,7 +131,7 @@ async fn a_request_on_a_connection_shares_the_delay_of_the_udp_sockets_while_it_
                 }
             }
         };
-        timeout(TIMEOUT, seen).await.unwrap_or_else(|_| panic!("no request with a long delay: {is_long}"));
+        timeout(TEST_TIMEOUT, seen).await.unwrap_or_else(|_| panic!("no request with a long delay: {is_long}"));
         busy.left.store(0, Relaxed);
     }
     root.stop_and_wait(None, None).await.expect("stops");

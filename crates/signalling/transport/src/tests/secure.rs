@@ -1,7 +1,7 @@
 //! Handshakes of TLS between two edges, with certificates that are made for the test.
 
 use super::*;
-use crate::tls::Files;
+use crate::tls::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, ServerName};
@@ -10,12 +10,12 @@ use std::path::PathBuf;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-pub(super) struct Authority {
+pub(super) struct TestCa {
     folder: tempfile::TempDir,
     issuer: Issuer<'static, KeyPair>,
 }
 
-impl Authority {
+impl TestCa {
     pub(super) fn new() -> Self {
         let (folder, key) = (tempfile::tempdir().expect("a folder"), KeyPair::generate().expect("a key"));
         let mut parameters = CertificateParams::default();
@@ -30,7 +30,7 @@ impl Authority {
     }
 
     /// A certificate as public authorities sign them: for servers alone.
-    pub(super) fn sign(&self, holder: &str, name: &str) -> Files {
+    pub(super) fn sign(&self, holder: &str, name: &str) -> TlsFiles {
         let key = KeyPair::generate().expect("a key");
         let mut parameters = CertificateParams::new(vec![name.to_owned()]).expect("a name");
         parameters.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
@@ -38,7 +38,7 @@ impl Authority {
         let [cert, own] = ["pem", "key"].map(|end| self.file(&format!("{holder}.{end}")));
         std::fs::write(&cert, certificate.pem()).expect("writes");
         std::fs::write(&own, key.serialize_pem()).expect("writes");
-        Files { cert, key: own, client_ca: Some(self.file("ca.pem")), ..Files::default() }
+        TlsFiles { cert, key: own, client_ca: Some(self.file("ca.pem")), ..TlsFiles::default() }
     }
 
     pub(super) fn certificates(&self, holder: &str, name: &str) -> Certificates {
@@ -81,21 +81,21 @@ pub(super) fn names(bench: &Bench, flow: &Flow) -> String {
 
 async fn is_refused(from: &mut Bench, to: &Bench) -> bool {
     let flow = between(from, to);
-    assert_eq!(from.transports.send(message("").into(), &flow, Some(sender(7))), Sent::Handed);
-    timeout(TIMEOUT, from.unreachable.recv()).await.expect("in time") == Some(sender(7))
+    assert_eq!(from.transports.send(message("").into(), &flow, Some(sender(7))), SendOutcome::Handed);
+    timeout(TEST_TIMEOUT, from.unreachable.recv()).await.expect("in time") == Some(sender(7))
 }
 
 #[tokio::test]
-async fn both_ends_prove_who_they_are_and_speak_both_ways_over_one_connection() {
-    let authority = Authority::new();
+async fn mutual_tls_carries_both_directions_over_one_connection() {
+    let authority = TestCa::new();
     let mut carrier = edge("127.0.61.21:0", authority.certificates("carrier", "SIP.carrier.test"), "").await;
     let mut own = edge("127.0.61.22:0", authority.certificates("own", "own.test"), "sip.carrier.test").await;
     let to = between(&own, &carrier);
-    assert_eq!(own.transports.send(message("question").into(), &to, Some(sender(1))), Sent::Handed);
+    assert_eq!(own.transports.send(message("question").into(), &to, Some(sender(1))), SendOutcome::Handed);
     let (bytes, came) = carrier.next().await;
     assert_eq!((&bytes[..], came.transport), (&message("question")[..], Transport::Tls));
     assert_eq!(names(&carrier, &came), "own.test", "though its certificate is none for clients");
-    assert_eq!(carrier.transports.send(message("answer").into(), &came, None), Sent::Handed);
+    assert_eq!(carrier.transports.send(message("answer").into(), &came, None), SendOutcome::Handed);
     let (bytes, back) = own.next().await;
     assert_eq!((&bytes[..], names(&own, &back)), (&message("answer")[..], "sip.carrier.test".to_owned()));
     assert_eq!(own.transports.connections.count(to.remote.ip()).0, 1);
@@ -105,8 +105,8 @@ async fn both_ends_prove_who_they_are_and_speak_both_ways_over_one_connection() 
 }
 
 #[tokio::test]
-async fn who_is_not_the_one_of_the_tables_gets_no_message() {
-    let (authority, foreign) = (Authority::new(), Authority::new());
+async fn peer_that_fails_certificate_verification_gets_no_message() {
+    let (authority, foreign) = (TestCa::new(), TestCa::new());
     let carrier = edge("127.0.61.23:0", authority.certificates("carrier", "sip.carrier.test"), "").await;
     for (at, of, peer) in [
         ("127.0.61.24:0", &authority, "sip.other.test"),
@@ -124,14 +124,14 @@ async fn who_is_not_the_one_of_the_tables_gets_no_message() {
 async fn hears(peer: &mut TcpStream) -> Vec<u8> {
     let mut heard = Vec::new();
     let began = tokio::time::Instant::now();
-    timeout(TIMEOUT, peer.read_to_end(&mut heard)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, peer.read_to_end(&mut heard)).await.expect("in time").expect("reads");
     testenv::timing::within("closing the connection", began.elapsed(), Duration::from_secs(1));
     heard
 }
 
 #[tokio::test]
 async fn a_peer_with_the_wrong_protocol_is_disconnected_at_once() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let bench = edge("127.0.61.27:0", authority.certificates("own", "own.test"), "").await;
     let mut plain = TcpStream::connect(bench.local(Transport::Tls)).await.expect("connects");
     plain.write_all(&message("")).await.expect("writes");
@@ -149,7 +149,7 @@ async fn a_peer_with_the_wrong_protocol_is_disconnected_at_once() {
 
 #[tokio::test]
 async fn stalled_handshakes_block_no_others_and_end() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let mut carrier = edge("127.0.61.28:0", authority.certificates("carrier", "sip.carrier.test"), "").await;
     let own = edge("127.0.61.29:0", authority.certificates("own", "own.test"), "sip.carrier.test").await;
     let mut stalled = Vec::new();
@@ -161,7 +161,7 @@ async fn stalled_handshakes_block_no_others_and_end() {
         }
         stalled.push(peer);
     }
-    assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), Sent::Handed);
+    assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), SendOutcome::Handed);
     let began = tokio::time::Instant::now();
     carrier.next().await;
     testenv::timing::within("a handshake beside stalled ones", began.elapsed(), Duration::from_secs(1));
@@ -173,13 +173,13 @@ async fn stalled_handshakes_block_no_others_and_end() {
 }
 
 #[tokio::test]
-async fn a_handshake_waits_until_others_are_signed() {
-    let authority = Authority::new();
+async fn handshake_waits_for_a_signing_permit() {
+    let authority = TestCa::new();
     let mut carrier = edge("127.0.61.35:0", authority.certificates("carrier", "sip.carrier.test"), "").await;
     let own = edge("127.0.61.36:0", authority.certificates("own", "own.test"), "sip.carrier.test").await;
     let transports = Arc::clone(&carrier.transports);
     let another = transports.signing.acquire().await.expect("nobody closes it");
-    assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), Sent::Handed);
+    assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), SendOutcome::Handed);
     assert!(timeout(Duration::from_millis(300), carrier.next()).await.is_err(), "its turn has not come");
     drop(another);
     carrier.next().await;
@@ -189,7 +189,7 @@ async fn a_handshake_waits_until_others_are_signed() {
 
 #[tokio::test]
 async fn a_new_certificate_is_shown_without_a_restart() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let certificates = authority.certificates("carrier", "old.test");
     let mut carrier = edge("127.0.61.30:0", certificates.clone(), "").await;
     let mut own = edge("127.0.61.31:0", authority.certificates("own", "own.test"), "new.test").await;
@@ -204,15 +204,15 @@ async fn a_new_certificate_is_shown_without_a_restart() {
     );
     std::fs::write(&files.key, key).expect("writes");
     certificates.renew().expect("loads");
-    assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), Sent::Handed);
+    assert_eq!(own.transports.send(message("").into(), &between(&own, &carrier), None), SendOutcome::Handed);
     carrier.next().await;
     own.stop().await;
     carrier.stop().await;
 }
 
 #[tokio::test]
-async fn who_connects_from_an_address_gets_nothing_that_is_for_that_address() {
-    let authority = Authority::new();
+async fn inbound_tls_connection_is_not_reused_for_requests_to_its_address() {
+    let authority = TestCa::new();
     let mut own = edge("127.0.61.34:0", authority.certificates("own", "own.test"), "sip.carrier.test").await;
     let stream = TcpStream::connect(own.local(Transport::Tls)).await.expect("connects");
     let mut peer = authority.tls_1_2(stream, "own.test").await;
@@ -220,18 +220,18 @@ async fn who_connects_from_an_address_gets_nothing_that_is_for_that_address() {
     let (_, came) = own.next().await;
     let to_address = Flow { connection: 0, ..came };
     own.transports.send(message("secret").into(), &to_address, Some(sender(3)));
-    assert_eq!(timeout(TIMEOUT, own.unreachable.recv()).await.expect("in time"), Some(sender(3)));
-    assert_eq!(own.transports.send(Bytes::from_static(b"answer"), &came, None), Sent::Handed);
+    assert_eq!(timeout(TEST_TIMEOUT, own.unreachable.recv()).await.expect("in time"), Some(sender(3)));
+    assert_eq!(own.transports.send(Bytes::from_static(b"answer"), &came, None), SendOutcome::Handed);
     let mut got = [0; 6];
-    timeout(TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
+    timeout(TEST_TIMEOUT, peer.read_exact(&mut got)).await.expect("in time").expect("reads");
     assert_eq!(&got, b"answer", "its own connection is its own");
     own.stop().await;
 }
 
 #[tokio::test]
 async fn peers_get_a_name_only_if_the_certificate_has_it() {
-    let authority = Authority::new();
-    let named = |name: &str| Files { name: Some(name.to_owned()), ..authority.sign("own", "*.own.test") };
+    let authority = TestCa::new();
+    let named = |name: &str| TlsFiles { name: Some(name.to_owned()), ..authority.sign("own", "*.own.test") };
     let wrong = Certificates::load(named("sip.other.test")).expect_err("it is another").to_string();
     assert!(wrong.contains("own.pem is for *.own.test, not for `sip.other.test`"), "{wrong}");
     let bench = edge("127.0.61.33:0", Certificates::load(named("sip.own.test")).expect("a wildcard"), "").await;
@@ -244,7 +244,7 @@ async fn peers_get_a_name_only_if_the_certificate_has_it() {
 
 #[tokio::test]
 async fn a_peer_of_tls_1_2_without_a_certificate_is_let_in_and_has_no_name() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let mut carrier = edge("127.0.61.32:0", authority.certificates("carrier", "sip.carrier.test"), "").await;
     let stream = TcpStream::connect(carrier.local(Transport::Tls)).await.expect("connects");
     let mut peer = authority.tls_1_2(stream, "sip.carrier.test").await;

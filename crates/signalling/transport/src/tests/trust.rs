@@ -1,21 +1,21 @@
 //! Which certificates are trusted, which listeners request one, and the reported cause of a failure.
 
-use super::secure::{Authority, between, edge, edge_of, names};
+use super::secure::{TestCa, between, edge, edge_of, names};
 use super::*;
-use crate::tls::Files;
+use crate::tls::TlsFiles;
 use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, KeyPair, SanType};
 use std::path::Path;
 use std::process::Command;
 
 /// A self-signed certificate with `CA:TRUE`, as `openssl req -x509` makes it.
-fn self_signed(folder: &Path, holder: &str, change: impl FnOnce(&mut CertificateParams)) -> Files {
+fn self_signed(folder: &Path, holder: &str, change: impl FnOnce(&mut CertificateParams)) -> TlsFiles {
     let (key, mut parameters) = (KeyPair::generate().expect("a key"), CertificateParams::default());
     parameters.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
     change(&mut parameters);
-    let files = Files {
+    let files = TlsFiles {
         cert: folder.join(format!("{holder}.pem")),
         key: folder.join(format!("{holder}.key")),
-        ..Files::default()
+        ..TlsFiles::default()
     };
     std::fs::write(&files.cert, parameters.self_signed(&key).expect("signs").pem()).expect("writes");
     std::fs::write(&files.key, key.serialize_pem()).expect("writes");
@@ -23,7 +23,7 @@ fn self_signed(folder: &Path, holder: &str, change: impl FnOnce(&mut Certificate
 }
 
 /// Sends one message to a gateway named `pbx.test`; the names that the gateway sees, or why TLS failed.
-async fn call(own: Files, gateway: Files) -> Result<String, TlsFault> {
+async fn call(own: TlsFiles, gateway: TlsFiles) -> Result<String, TlsFault> {
     let mut gateway = edge("127.0.61.51:0", Certificates::load(gateway).expect("loads"), "").await;
     let own = edge("127.0.61.52:0", Certificates::load(own).expect("loads"), "pbx.test").await;
     let to = between(&own, &gateway);
@@ -51,8 +51,9 @@ async fn self_signed_gateway_is_trusted_if_listed_and_named_or_if_pinned() {
     let by_cn = make("cn", &|to| to.distinguished_name.push(DnType::CommonName, "PBX.test"));
     let nameless = make("nameless", &|to| to.distinguished_name.push(DnType::CommonName, "localhost"));
     let expired = make("expired", &|to| to.not_after = rcgen::date_time_ymd(2001, 1, 1));
-    let listing = |gateway: &Files| Files { gateway_ca: Some(gateway.cert.clone()), ..own.clone() };
-    let pinning = |host: &str, to: &Files| Files { pinned: [(host.to_owned(), to.cert.clone())].into(), ..own.clone() };
+    let listing = |gateway: &TlsFiles| TlsFiles { gateway_ca: Some(gateway.cert.clone()), ..own.clone() };
+    let pinning =
+        |host: &str, to: &TlsFiles| TlsFiles { pinned: [(host.to_owned(), to.cert.clone())].into(), ..own.clone() };
     for (own, gateway, expected) in [
         (own.clone(), &by_dns, Err(TlsFault::Untrusted)),
         (listing(&by_dns), &by_dns, Ok(())),
@@ -63,7 +64,7 @@ async fn self_signed_gateway_is_trusted_if_listed_and_named_or_if_pinned() {
         (pinning("PBX.test", &nameless), &nameless, Ok(())),
         (pinning("other.test", &by_dns), &by_dns, Err(TlsFault::Untrusted)),
         (
-            Files { gateway_ca: Some(by_dns.cert.clone()), ..pinning("pbx.test", &nameless) },
+            TlsFiles { gateway_ca: Some(by_dns.cert.clone()), ..pinning("pbx.test", &nameless) },
             &by_dns,
             Err(TlsFault::Untrusted),
         ),
@@ -74,14 +75,14 @@ async fn self_signed_gateway_is_trusted_if_listed_and_named_or_if_pinned() {
 
 #[tokio::test]
 async fn only_client_ca_and_pins_identify_a_client_and_only_on_listeners_that_ask() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let (own, pbx) = (authority.sign("own", "own.test"), authority.sign("pbx", "pbx.test"));
-    let without_ca = Files { client_ca: None, ..pbx.clone() };
+    let without_ca = TlsFiles { client_ca: None, ..pbx.clone() };
     for (gateway, expected) in [
         (pbx.clone(), "own.test"),
-        (Files { request_certificate: Some(Vec::new()), ..pbx.clone() }, ""),
-        (Files { gateway_ca: Some(authority.file("ca.pem")), ..without_ca.clone() }, ""),
-        (Files { pinned: [("pin.test".to_owned(), own.cert.clone())].into(), ..without_ca }, "pin.test"),
+        (TlsFiles { request_certificate: Some(Vec::new()), ..pbx.clone() }, ""),
+        (TlsFiles { gateway_ca: Some(authority.file("ca.pem")), ..without_ca.clone() }, ""),
+        (TlsFiles { pinned: [("pin.test".to_owned(), own.cert.clone())].into(), ..without_ca }, "pin.test"),
     ] {
         assert_eq!(call(own.clone(), gateway.clone()).await.as_deref(), Ok(expected), "{gateway:?}");
     }
@@ -89,7 +90,7 @@ async fn only_client_ca_and_pins_identify_a_client_and_only_on_listeners_that_as
 
 #[tokio::test]
 async fn secure_websocket_requests_no_certificate() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let certificates = Some(authority.certificates("own", "own.test"));
     let at = || vec!["127.0.61.53:0".parse().expect("an address")];
     let bench = edge_of(Options { tls: at(), wss: at(), certificates, ..Options::default() }, "").await;
@@ -106,12 +107,13 @@ async fn secure_websocket_requests_no_certificate() {
 
 #[tokio::test]
 async fn phone_with_a_weak_certificate_connects_and_is_never_identified_by_it() {
-    let authority = Authority::new();
+    let authority = TestCa::new();
     let [cert, key] = ["weak.pem", "weak.key"].map(|name| authority.file(name));
     let mut make = Command::new("openssl");
     make.args(["req", "-x509", "-newkey", "rsa:1024", "-nodes", "-subj", "/CN=phone.test", "-out"]).arg(&cert);
     assert!(make.arg("-keyout").arg(&key).output().expect("openssl runs").status.success());
-    let files = Files { pinned: [("phone.test".to_owned(), cert.clone())].into(), ..authority.sign("own", "own.test") };
+    let files =
+        TlsFiles { pinned: [("phone.test".to_owned(), cert.clone())].into(), ..authority.sign("own", "own.test") };
     let mut bench = edge("127.0.61.54:0", Certificates::load(files).expect("loads"), "").await;
     let mut phone = tokio::process::Command::new("openssl");
     phone

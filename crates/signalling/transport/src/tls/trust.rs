@@ -1,7 +1,7 @@
 //! Which peer certificates are trusted, and for which names (RFC 5922 §7).
 
-use super::{Files, Names};
-use net::certificates::{Named, Unfit};
+use super::{CertificateNames, TlsFiles};
+use net::certificates::{ConfiguredFile, PemFileError};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
@@ -15,43 +15,43 @@ use x509_parser::public_key::PublicKey;
 
 /// The trust settings of `[sip.tls]`.
 #[derive(Debug)]
-pub(super) struct Trust {
+pub(super) struct TrustStore {
     /// `client_ca`: identifies peers by their certificates.
-    clients: Anchors,
+    clients: TrustAnchors,
     /// `client_ca`, `gateway_ca` and the system's CAs: verifies gateways that this node connects to.
-    gateways: Anchors,
+    gateways: TrustAnchors,
     /// Host name or address in lower case, and a certificate that is trusted for it alone.
     pinned: Vec<(Box<str>, CertificateDer<'static>)>,
     algorithms: WebPkiSupportedAlgorithms,
 }
 
 #[derive(Clone, Debug)]
-struct Anchors {
+struct TrustAnchors {
     roots: RootCertStore,
     /// The certificates of the configured files. A peer may present one of them as its own, as self-signed PBXs do.
     listed: Vec<CertificateDer<'static>>,
 }
 
-impl Anchors {
-    fn add(&mut self, key: &'static str, path: Option<&PathBuf>) -> Result<(), Unfit> {
+impl TrustAnchors {
+    fn add(&mut self, key: &'static str, path: Option<&PathBuf>) -> Result<(), PemFileError> {
         let Some(path) = path else { return Ok(()) };
-        let file = Named { section: "sip.tls", key, path };
+        let file = ConfiguredFile { section: "sip.tls", key, path };
         self.roots.roots.extend(file.authorities()?.roots);
         self.listed.extend(file.certificates()?);
         Ok(())
     }
 }
 
-impl Trust {
-    pub(super) fn load(files: &Files, algorithms: WebPkiSupportedAlgorithms) -> Result<Self, Unfit> {
-        let mut clients = Anchors { roots: RootCertStore::empty(), listed: Vec::new() };
+impl TrustStore {
+    pub(super) fn load(files: &TlsFiles, algorithms: WebPkiSupportedAlgorithms) -> Result<Self, PemFileError> {
+        let mut clients = TrustAnchors { roots: RootCertStore::empty(), listed: Vec::new() };
         clients.add("client_ca", files.client_ca.as_ref())?;
         let mut gateways = clients.clone();
         gateways.add("gateway_ca", files.gateway_ca.as_ref())?;
         gateways.roots.add_parsable_certificates(net::certificates::trust::system());
         let mut pinned = Vec::new();
         for (host, path) in &files.pinned {
-            let file = Named { section: "sip.tls", key: "pinned", path };
+            let file = ConfiguredFile { section: "sip.tls", key: "pinned", path };
             // Several certificates in one file let a peer renew without an outage.
             let host = host.trim_matches(['[', ']']).to_ascii_lowercase();
             pinned.extend(file.certificates()?.into_iter().map(|certificate| (host.as_str().into(), certificate)));
@@ -60,15 +60,15 @@ impl Trust {
     }
 
     /// The names that identify a peer that presented `chain`; empty if it presented none.
-    pub(super) fn peer_names(&self, chain: &[CertificateDer<'_>]) -> Result<Names, Error> {
-        let Some((own, intermediates)) = chain.split_first() else { return Ok(Names::default()) };
+    pub(super) fn peer_names(&self, chain: &[CertificateDer<'_>]) -> Result<CertificateNames, Error> {
+        let Some((own, intermediates)) = chain.split_first() else { return Ok(CertificateNames::default()) };
         let parsed = parse(own)?;
         // `ClientVerifier` did not check the handshake signature of such a key.
         if !self.supports_key(&parsed) {
             return Err(unsupported_key());
         }
         let pins = self.pinned.iter().filter(|(_, pinned)| pinned == own);
-        let pins: Names = pins.map(|(host, _)| host.clone()).collect();
+        let pins: CertificateNames = pins.map(|(host, _)| host.clone()).collect();
         if !pins.is_empty() {
             return Ok(pins);
         }
@@ -105,7 +105,7 @@ impl Trust {
 
     fn verify_chain(
         &self,
-        anchors: &Anchors,
+        anchors: &TrustAnchors,
         (own, parsed): (&CertificateDer<'_>, &X509Certificate<'_>),
         intermediates: &[CertificateDer<'_>],
         usage: KeyUsage,

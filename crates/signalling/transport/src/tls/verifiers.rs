@@ -1,19 +1,19 @@
-//! Connects [`Trust`] to the TLS library's handshake callbacks.
+//! Connects [`TrustStore`] to the TLS library's handshake callbacks.
 
-use super::trust::Trust;
+use super::trust::TrustStore;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-type Signature = Result<HandshakeSignatureValid, Error>;
+type SignatureResult = Result<HandshakeSignatureValid, Error>;
 
 /// Requests a client certificate and accepts any or none: phones present factory certificates that are not trusted, and
-/// then authenticate by digest. [`Trust::peer_names`] decides after the handshake whether the certificate identifies
+/// then authenticate by digest. [`TrustStore::peer_names`] decides after the handshake whether the certificate identifies
 /// the peer.
 #[derive(Debug)]
-pub(super) struct ClientVerifier(pub(super) Arc<Trust>);
+pub(super) struct ClientVerifier(pub(super) Arc<TrustStore>);
 
 impl ClientCertVerifier for ClientVerifier {
     fn client_auth_mandatory(&self) -> bool {
@@ -40,7 +40,7 @@ impl ClientCertVerifier for ClientVerifier {
         message: &[u8],
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
-    ) -> Signature {
+    ) -> SignatureResult {
         if self.0.is_verifiable(own) { self.0.verify_tls12(message, own, signed) } else { Ok(anonymous()) }
     }
 
@@ -49,7 +49,7 @@ impl ClientCertVerifier for ClientVerifier {
         message: &[u8],
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
-    ) -> Signature {
+    ) -> SignatureResult {
         if self.0.is_verifiable(own) { self.0.verify_tls13(message, own, signed) } else { Ok(anonymous()) }
     }
 
@@ -58,7 +58,7 @@ impl ClientCertVerifier for ClientVerifier {
     }
 }
 
-/// Accepts a signature unchecked. Safe only for a certificate that [`Trust::peer_names`] rejects.
+/// Accepts a signature unchecked. Safe only for a certificate that [`TrustStore::peer_names`] rejects.
 fn anonymous() -> HandshakeSignatureValid {
     HandshakeSignatureValid::assertion()
 }
@@ -66,7 +66,7 @@ fn anonymous() -> HandshakeSignatureValid {
 /// Accepts a gateway whose certificate is valid for one of `names`.
 #[derive(Debug)]
 pub(super) struct GatewayVerifier {
-    pub(super) trust: Arc<Trust>,
+    pub(super) trust: Arc<TrustStore>,
     pub(super) names: Vec<ServerName<'static>>,
 }
 
@@ -87,7 +87,7 @@ impl ServerCertVerifier for GatewayVerifier {
         message: &[u8],
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
-    ) -> Signature {
+    ) -> SignatureResult {
         self.trust.verify_tls12(message, own, signed)
     }
 
@@ -96,7 +96,7 @@ impl ServerCertVerifier for GatewayVerifier {
         message: &[u8],
         own: &CertificateDer<'_>,
         signed: &DigitallySignedStruct,
-    ) -> Signature {
+    ) -> SignatureResult {
         self.trust.verify_tls13(message, own, signed)
     }
 

@@ -1,7 +1,7 @@
 //! The gateways of one trunk, and in what order a call tries them. It never resolves their names.
 
 use super::{Effect, Gateway};
-use crate::seed::Seed;
+use crate::rng::SplitMix;
 use primitives::clock::Instant;
 
 /// The gateways of one trunk, in configured order.
@@ -22,7 +22,7 @@ impl GatewaySet {
     /// Applies new rows. A gateway with the same address and transport keeps its health state.
     pub fn reconfigure(&mut self, rows: &[schema::Gateway], now: Instant, seed: u64) {
         let mut known = std::mem::take(&mut self.gateways);
-        let mut seed = Seed(seed);
+        let mut seed = SplitMix(seed);
         for row in rows {
             let gateway = match known.iter().position(|gateway| is_same(&gateway.row, row)) {
                 Some(index) => {
@@ -132,13 +132,13 @@ fn arranged(rows: &[&schema::Gateway], usable: impl Fn(usize) -> bool, seed: u64
     let fit: Vec<usize> = (0..rows.len()).filter(|index| usable(*index)).collect();
     let mut pool = if fit.is_empty() { (0..rows.len()).collect() } else { fit };
     pool.sort_by_key(|index| rows[*index].priority);
-    let mut seed = Seed(seed);
+    let mut seed = SplitMix(seed);
     let equal = |a: &usize, b: &usize| rows[*a].priority == rows[*b].priority;
     pool.chunk_by(equal).flat_map(|group| shuffled(rows, group, &mut seed)).collect()
 }
 
 /// Weighted random order without replacement; weight 0 comes last (RFC 2782).
-fn shuffled(rows: &[&schema::Gateway], group: &[usize], seed: &mut Seed) -> Vec<usize> {
+fn shuffled(rows: &[&schema::Gateway], group: &[usize], seed: &mut SplitMix) -> Vec<usize> {
     let weight = |index: usize| u64::from(rows[index].weight);
     let mut left = group.to_vec();
     let mut order = Vec::with_capacity(left.len());

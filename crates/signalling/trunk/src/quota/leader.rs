@@ -9,8 +9,8 @@ mod ledger;
 mod sharing;
 
 use super::{Limits, Peer, Reply, Request, Term};
-use crate::bucket::Bucket;
-use ledger::{Entry, Key, Settling};
+use crate::bucket::TokenBucket;
+use ledger::{MemberKey, MemberRecord, RecountRound};
 use primitives::clock::Instant;
 use std::collections::{BTreeMap, VecDeque};
 
@@ -55,9 +55,9 @@ pub struct Leader {
     node: u64,
     term: Term,
     limits: Limits,
-    members: BTreeMap<Key, Entry>,
+    members: BTreeMap<MemberKey, MemberRecord>,
     /// The nodes whose quota requests await a reply, in order.
-    queue: VecDeque<Key>,
+    queue: VecDeque<MemberKey>,
     /// The number of the latest round in which this leader asked the nodes about their quota (their share of the
     /// trunk's limits). The first rounds find out what each node holds; every later one asks for unused quota back.
     round: u64,
@@ -66,12 +66,12 @@ pub struct Leader {
     counting: bool,
     /// Set after a node failed with unknown channel usage: no quota is granted before this time.
     unsettled_until: Option<Instant>,
-    settling: Option<Settling>,
+    settling: Option<RecountRound>,
     /// Whether it is certain that no call started on the trunk in the last second before this leader finished
     /// collecting the nodes' usage.
     rested: bool,
     /// The CPS bucket; `None` until all members have reported their quota.
-    bucket: Option<Bucket>,
+    bucket: Option<TokenBucket>,
     over: bool,
     retry_at: Option<Instant>,
     superseded: bool,
@@ -91,7 +91,7 @@ impl Leader {
             round: 1,
             counting: !limits.is_none(),
             unsettled_until: None,
-            settling: (!limits.is_none()).then_some(Settling::FIRST),
+            settling: (!limits.is_none()).then_some(RecountRound::FIRST),
             rested: true,
             bucket: None,
             over: false,
@@ -146,7 +146,7 @@ impl Leader {
     /// When [`Leader::handle_timeout`] is due.
     #[must_use]
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let settling = self.members.values().filter_map(Entry::settles_at).min();
+        let settling = self.members.values().filter_map(MemberRecord::settles_at).min();
         let missed = self.members.values().filter_map(|entry| entry.missed_until).min();
         // Requests for CPS tokens can be answered once other members' tokens expire.
         let expiry = self.members.values().filter(|entry| entry.lent > 0).map(|entry| entry.lent_until).min();
@@ -192,7 +192,8 @@ impl Leader {
             let newer = members.iter().any(|other| other.node == peer.node && other.incarnation > peer.incarnation);
             // After the initial count, only this leader can have granted quota to a new incarnation, so it holds none.
             let answered = if self.counting { 0 } else { self.round };
-            let entry = self.members.entry((peer.node, peer.incarnation)).or_insert_with(|| Entry::new(answered));
+            let entry =
+                self.members.entry((peer.node, peer.incarnation)).or_insert_with(|| MemberRecord::new(answered));
             let alive = peer.alive && !newer;
             if alive && !entry.alive || self.counting {
                 entry.asked = self.round;

@@ -6,10 +6,13 @@
 mod isolated;
 mod requests;
 
-use super::{Amount, IDLE, Limits, MAX_WAIT, MAX_WAITING, REPORT_DELAY, RETRY, Refusal, Reply, Request, Term, VALID};
-use isolated::Alone;
+use super::{
+    Amount, IDLE_RETURN_DELAY, Limits, MAX_WAIT, MAX_WAITING, REPORT_DELAY, RETRY_INTERVAL, Refusal, Reply, Request,
+    TOKEN_LIFETIME, Term,
+};
+use isolated::IsolatedLimits;
 use primitives::clock::Instant;
-use requests::Open;
+use requests::OutstandingRequest;
 use schema::WithoutLeader;
 use std::collections::VecDeque;
 
@@ -20,7 +23,7 @@ pub struct Ticket(u64);
 /// The result of [`Member::try_acquire`].
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[must_use]
-pub enum Acquire {
+pub enum AcquireOutcome {
     /// The call has its channel.
     Taken,
     /// The call is rejected.
@@ -81,7 +84,7 @@ pub struct Member {
     lost: bool,
     /// The reduced limits that apply while this node is cut off from the cluster. They are set when the first call
     /// arrives after the node has lost its lease.
-    alone: Option<Alone>,
+    alone: Option<IsolatedLimits>,
     /// The leader has reported that the nodes together hold more channels than the trunk's limit allows.
     over: bool,
     /// The channels of calls taken over from another node that no leader has counted yet. They may exceed the limit.
@@ -97,7 +100,7 @@ pub struct Member {
     tickets: u64,
     sequence: u64,
     round: u64,
-    open: Option<Open>,
+    open: Option<OutstandingRequest>,
     /// When to report this node's quota to the leader, even if it needs no more.
     report_at: Option<Instant>,
     /// This node requests no reserve of channels or CPS tokens before this time, because the trunk's leader had none
@@ -144,28 +147,28 @@ impl Member {
 
     /// Acquires a channel and a CPS token for a new call. For a node that holds its cluster lease; an isolated node
     /// uses `try_alone`.
-    pub fn try_acquire(&mut self, now: Instant) -> Acquire {
+    pub fn try_acquire(&mut self, now: Instant) -> AcquireOutcome {
         self.alone = None;
         let cut_off = self.is_cut_off();
         if cut_off && self.policy == WithoutLeader::Refuse {
-            return Acquire::Refused(Refusal::Leader);
+            return AcquireOutcome::Refused(Refusal::Leader);
         }
         if self.waiting.is_empty() && self.can_take(now) {
             self.take(now);
             self.settle(now);
-            return Acquire::Taken;
+            return AcquireOutcome::Taken;
         }
         if cut_off {
-            return Acquire::Refused(Refusal::Leader);
+            return AcquireOutcome::Refused(Refusal::Leader);
         }
         if self.waiting.len() >= MAX_WAITING {
-            return Acquire::Refused(Refusal::Crowded);
+            return AcquireOutcome::Refused(Refusal::Crowded);
         }
         self.tickets += 1;
         let ticket = Ticket(self.tickets);
         self.waiting.push_back(Waiter { ticket, until: now + MAX_WAIT });
         self.settle(now);
-        Acquire::Ask(ticket)
+        AcquireOutcome::Ask(ticket)
     }
 
     /// Cancels a waiting call. Returns `false` if it was already granted or denied a channel.
@@ -373,7 +376,7 @@ impl Member {
             && asking
         {
             // The outstanding request relies on the quota held.
-            *until = now + RETRY;
+            *until = now + RETRY_INTERVAL;
         } else if let Some((until, least)) = self.idle
             && until <= now
         {
@@ -387,13 +390,13 @@ impl Member {
         if self.limits.channels.is_none() || self.free() <= stock {
             self.idle = None;
         } else if self.idle.is_none() {
-            self.idle = Some((now + IDLE, self.free()));
+            self.idle = Some((now + IDLE_RETURN_DELAY, self.free()));
         }
     }
 
     /// When unspent CPS tokens are returned, early enough for the leader to grant them to another member.
     fn starts_back_at(&self) -> Instant {
-        let early = u64::try_from((VALID / 2).as_micros()).unwrap_or(u64::MAX);
+        let early = u64::try_from((TOKEN_LIFETIME / 2).as_micros()).unwrap_or(u64::MAX);
         Instant::from_micros(self.starts_until.as_micros().saturating_sub(early))
     }
 

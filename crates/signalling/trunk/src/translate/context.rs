@@ -3,16 +3,16 @@
 //! A context is not always a prefix of the number: it names the area in which the digits can be dialled. So they are
 //! read by that country's rules. A domain name says nothing about those, and short numbers have no international form.
 
-use super::{MIN_INTERNATIONAL, called_by_rule, dialled, emergency_in_plain, plain, without_own_prefix};
+use super::{MIN_INTERNATIONAL_DIGITS, called_by_rule, dialled, emergency_in_plain, plain, without_own_prefix};
 use routing::{Origin, View};
 use schema::country::Country;
-use schema::notation::SHORTEST_LOCAL;
+use schema::notation::MIN_NATIONAL_DIGITS;
 use schema::{Dials, E164, Notation, Numbering};
 
 /// The country codes of satellite and international networks, which have no dialling rules.
-const NETWORKS: [&str; 4] = ["870", "881", "882", "883"];
+const NON_GEOGRAPHIC_CODES: [&str; 4] = ["870", "881", "882", "883"];
 /// The fewest digits of a subscriber's number within its area.
-const MIN_SUBSCRIBER: usize = 5;
+const MIN_SUBSCRIBER_DIGITS: usize = 5;
 
 /// The international form of `number` in `context`. `None` if the context adds nothing to the sender's `notation`, or
 /// if the digits are no number there.
@@ -26,8 +26,9 @@ pub fn in_context(number: &str, context: &str, notation: &Notation) -> Option<St
     if notation.country.is_some() && own.as_ref().is_some_and(|own| own.starts_with(&*context)) {
         return None;
     }
-    let global = if NETWORKS.iter().any(|code| prefix.starts_with(code)) {
-        Some([&*context, digits].concat()).filter(|_| digits.len() >= MIN_INTERNATIONAL && !digits.starts_with('0'))
+    let global = if NON_GEOGRAPHIC_CODES.iter().any(|code| prefix.starts_with(code)) {
+        Some([&*context, digits].concat())
+            .filter(|_| digits.len() >= MIN_INTERNATIONAL_DIGITS && !digits.starts_with('0'))
     } else {
         Country::all().find_map(|country| in_area(digits, country, prefix.strip_prefix(country.code())?))
     };
@@ -36,10 +37,10 @@ pub fn in_context(number: &str, context: &str, notation: &Notation) -> Option<St
 
 /// Reads digits that are dialled in `country`, and in its `area` unless that is empty.
 fn in_area(digits: &str, country: Country, area: &str) -> Option<String> {
-    let (is_short, length) = (digits.len() < MIN_INTERNATIONAL, area.len() + digits.len());
-    let is_service = is_short && (digits.starts_with('1') || digits.len() < MIN_SUBSCRIBER);
+    let (is_short, length) = (digits.len() < MIN_INTERNATIONAL_DIGITS, area.len() + digits.len());
+    let is_service = is_short && (digits.starts_with('1') || digits.len() < MIN_SUBSCRIBER_DIGITS);
     let is_subscriber = !area.is_empty() && !digits.starts_with('0') && !is_service;
-    if is_subscriber && length >= SHORTEST_LOCAL && country.has_length(length) {
+    if is_subscriber && length >= MIN_NATIONAL_DIGITS && country.has_length(length) {
         return Some(["+", country.code(), area, digits].concat());
     }
     let dials = vec![Dials::International, Dials::National, Dials::Nsn];

@@ -10,11 +10,11 @@ fn of(country: &str, area_code: &str, dials: &[Dials]) -> Notation {
     Notation::of(Some(&Numbering { country, area_code, dials: dials.to_vec(), ..Numbering::default() }), None)
 }
 
-fn read(dialled: &str, notation: &Notation) -> Result<String, Unread> {
+fn read(dialled: &str, notation: &Notation) -> Result<String, DiallingError> {
     dialled::read(&plain(dialled), notation).map(|read| read.number)
 }
 
-fn anywhere(dialled: &str) -> Result<String, Unread> {
+fn anywhere(dialled: &str) -> Result<String, DiallingError> {
     read(dialled, &Notation::default())
 }
 
@@ -50,13 +50,13 @@ fn a_trunk_prefix_after_the_country_code_is_dropped() {
 #[test]
 fn a_second_service_code_is_not_taken_for_a_country_code() {
     let code = |text: &str| dialled::service_code(text, &Notation::default()).map(|read| read.number);
-    assert_eq!(code("*82*670025261234567"), Err(Unread::ServiceCode));
+    assert_eq!(code("*82*670025261234567"), Err(DiallingError::ServiceCode));
     assert_eq!(code("*21*00442071230000#").as_deref(), Ok("*21*+442071230000#"));
     assert_eq!(code("*67442071230000").as_deref(), Ok("*67+442071230000"));
 }
 
 #[test]
-fn what_is_no_international_number_stays() {
+fn non_international_numbers_are_unchanged() {
     for dialled in ["112", "*21", "alice", "a.b-c", "02071230000", "+", "", "0", "1234567890123456", "+0123456"] {
         assert_eq!(anywhere(dialled).as_deref(), Ok(dialled));
     }
@@ -65,7 +65,7 @@ fn what_is_no_international_number_stays() {
 
 #[test]
 fn ten_american_digits_are_never_taken_for_another_country() {
-    assert_eq!(anywhere("2025550199"), Err(Unread::American));
+    assert_eq!(anywhere("2025550199"), Err(DiallingError::American));
     assert_eq!(anywhere("4533123456").as_deref(), Ok("+4533123456"), "a number of Denmark");
     let wholesale = Notation::of(Some(&Numbering { dials: vec![Dials::E164], ..Numbering::default() }), None);
     assert_eq!(read("2025550199", &wholesale).as_deref(), Ok("+2025550199"), "whoever says so is believed");
@@ -97,7 +97,7 @@ fn each_country_dials_in_its_own_way() {
 }
 
 #[test]
-fn what_fits_no_rule_is_refused_with_the_rule() {
+fn number_that_fits_no_rule_is_rejected_with_the_rule() {
     for (country, area_code, dialled) in [
         ("GB", "", "2071230000"),
         ("GB", "", "33123456789"),
@@ -108,7 +108,10 @@ fn what_fits_no_rule_is_refused_with_the_rule() {
         ("US", "", "0442071230000"),
         ("ES", "", "442071230000"),
     ] {
-        assert!(matches!(read(dialled, &of(country, area_code, &[])), Err(Unread::Rule(_))), "{country} {dialled}");
+        assert!(
+            matches!(read(dialled, &of(country, area_code, &[])), Err(DiallingError::Rule(_))),
+            "{country} {dialled}"
+        );
     }
     let why = read("2071230000", &of("GB", "", &[])).expect_err("no number").to_string();
     for part in
@@ -119,7 +122,7 @@ fn what_fits_no_rule_is_refused_with_the_rule() {
 }
 
 #[test]
-fn further_ways_are_understood_where_they_are_written() {
+fn extra_dialling_formats_are_accepted_if_configured() {
     let wholesale = of("GB", "", &[Dials::E164]);
     assert_eq!(read("33123456789", &wholesale).as_deref(), Ok("+33123456789"));
     assert!(read("02071230000", &wholesale).is_err() && read("0033123456789", &wholesale).is_err());
@@ -127,7 +130,7 @@ fn further_ways_are_understood_where_they_are_written() {
 }
 
 #[test]
-fn short_numbers_are_nobodys_local_ones() {
+fn short_numbers_are_not_expanded_as_local_numbers() {
     let berlin = of("DE", "30", &[]);
     for short in ["110", "116117", "22833", "*21", "alice"] {
         assert_eq!(read(short, &berlin).as_deref(), Ok(short));
@@ -213,7 +216,7 @@ proptest! {
     }
 
     #[test]
-    fn what_goes_out_comes_back(digits in "[1-9][0-9]{6,14}", prefix in "[0-9#]{0,6}", format in 0..5usize, country in 0..3usize) {
+    fn formatted_numbers_parse_back_unchanged(digits in "[1-9][0-9]{6,14}", prefix in "[0-9#]{0,6}", format in 0..5usize, country in 0..3usize) {
         let format = [Format::Plus, Format::E164, Format::International, Format::National, Format::Nsn][format];
         let notation = wants(["GB", "US", "ES"][country], format);
         let number = format!("+{digits}");

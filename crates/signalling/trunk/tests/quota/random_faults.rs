@@ -4,7 +4,7 @@ use crate::world::{Impairments, MILLI, SECOND, SeededRng, World};
 use schema::WithoutLeader;
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::time::Duration;
-use trunk::quota::{Limits, MAX_WAIT, Refusal, SETTLE};
+use trunk::quota::{Limits, MAX_WAIT, Refusal, SETTLE_TIME};
 
 /// Runs a scenario for many seeds and reports the one that failed.
 fn seeds(story: fn(u64)) {
@@ -101,13 +101,13 @@ fn rush(world: &mut World) -> usize {
 }
 
 #[test]
-fn the_limit_holds_on_a_bad_day_and_all_of_it_is_there_afterwards() {
+fn limit_holds_under_random_faults_and_is_fully_available_afterwards() {
     seeds(|seed| {
         let mut world = world(seed);
         bad_day(&mut world, 6 * SECOND);
         calm_down(&mut world);
         // The quota of failed nodes stays counted for this long.
-        world.after(SETTLE);
+        world.after(SETTLE_TIME);
         let least = world.limits.channels.into_iter().chain(world.limits.cps).min().unwrap();
         assert_eq!(rush(&mut world), usize::try_from(least).unwrap());
         world.check_rate();
@@ -124,7 +124,7 @@ fn the_limit_holds_on_a_bad_day_and_all_of_it_is_there_afterwards() {
 
 /// The node cannot tell whether the others continue without it or have failed.
 #[test]
-fn a_node_that_is_left_alone_serves_its_share_and_all_is_settled_when_the_others_are_back() {
+fn isolated_node_serves_its_share_and_quota_is_reconciled_on_rejoin() {
     seeds(|seed| {
         let mut world = world(seed);
         bad_day(&mut world, 2 * SECOND);
@@ -149,7 +149,7 @@ fn a_node_that_is_left_alone_serves_its_share_and_all_is_settled_when_the_others
         world.duration = 200 * MILLI..2 * SECOND;
         calm_down(&mut world);
         world.allowed = world.limits.channels.unwrap_or(u32::MAX);
-        world.after(SETTLE);
+        world.after(SETTLE_TIME);
         let least = world.limits.channels.into_iter().chain(world.limits.cps).min().unwrap();
         assert_eq!(rush(&mut world), usize::try_from(least).unwrap());
         world.after(Duration::from_secs(12));

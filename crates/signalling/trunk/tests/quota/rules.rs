@@ -5,13 +5,13 @@ use primitives::clock::Instant;
 use schema::WithoutLeader;
 use std::time::Duration;
 use trunk::quota::{
-    Acquire, Amount, Leader, Limits, MAX_WAITING, MISSED, Member, Notice, Peer, RETRY, Refusal, Reply, Request, SETTLE,
-    TIMEOUT, Term, VALID, leader, member,
+    AcquireOutcome, Amount, LEADER_TIMEOUT, Leader, Limits, MAX_WAITING, Member, Notice, Peer, RETRY_INTERVAL, Refusal,
+    Reply, Request, SETTLE_TIME, TOKEN_LIFETIME, Term, UNREACHABLE_MEMBER_WAIT, leader, member,
 };
 
 const T0: Instant = Instant::from_micros(SECOND);
 const TERM: Term = Term { epoch: 7, incarnation: 1 };
-const TEN: Limits = Limits { channels: Some(10), cps: None };
+const TEN_CHANNELS: Limits = Limits { channels: Some(10), cps: None };
 
 fn world(nodes: u64, limits: Limits) -> World {
     let mut world = World::new(1, nodes, limits, WithoutLeader::Spend);
@@ -50,7 +50,7 @@ fn answer(member: &mut Member, now: Instant, sequence: u64, granted: (u32, u32),
 
 /// Offers a call that has to wait, answers its request, and returns the call's result.
 fn granted(member: &mut Member, channels: u32) {
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(member).pop().unwrap().sequence;
     answer(member, T0, sequence, (channels, 0), None);
     assert_eq!((member.used(), member.granted()), (1, channels));
@@ -116,7 +116,7 @@ fn given(notices: &[(u64, Notice)], node: u64) -> Option<u32> {
 
 #[test]
 fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes_a_hundred_times_in_a_row() {
-    let mut world = world(3, TEN);
+    let mut world = world(3, TEN_CHANNELS);
     world.duration = 500 * MILLI..600 * MILLI;
     for turn in 0..100 {
         let before = world.starts.len();
@@ -130,7 +130,7 @@ fn ten_channels_allow_exactly_ten_of_sixty_calls_over_three_nodes_a_hundred_time
             world.after(Duration::from_millis(600));
             world.restart(turn / 3 % 3);
             // The failed incarnation's quota stays counted for this long.
-            world.after(SETTLE);
+            world.after(SETTLE_TIME);
             world.after(Duration::from_millis(20));
         }
     }
@@ -163,11 +163,11 @@ fn under_steady_overload_the_whole_rate_is_used() {
 
 #[test]
 fn a_free_channel_is_taken_without_a_message() {
-    let mut member = member(TEN, WithoutLeader::Spend);
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     granted(&mut member, 3);
-    assert_eq!((member.try_acquire(T0), member.try_acquire(T0)), (Acquire::Taken, Acquire::Taken));
+    assert_eq!((member.try_acquire(T0), member.try_acquire(T0)), (AcquireOutcome::Taken, AcquireOutcome::Taken));
     member.release(T0);
-    assert_eq!(member.try_acquire(T0), Acquire::Taken);
+    assert_eq!(member.try_acquire(T0), AcquireOutcome::Taken);
     assert_eq!(requests(&mut member), []);
 }
 
@@ -175,7 +175,7 @@ fn a_free_channel_is_taken_without_a_message() {
 fn a_trunk_without_limits_sends_no_requests() {
     let mut member = member(Limits::default(), WithoutLeader::Refuse);
     for _ in 0..1000 {
-        assert_eq!(member.try_acquire(T0), Acquire::Taken);
+        assert_eq!(member.try_acquire(T0), AcquireOutcome::Taken);
     }
     assert_eq!((requests(&mut member), member.poll_timeout()), (vec![], None));
 }
@@ -196,8 +196,8 @@ fn most_calls_of_a_large_trunk_do_not_wait() {
 
 #[test]
 fn an_answer_counts_once_and_only_for_the_newest_request() {
-    let mut member = member(TEN, WithoutLeader::Spend);
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(&mut member)[0].sequence;
     answer(&mut member, T0, sequence - 1, (5, 0), None);
     assert_eq!(member.granted(), 0, "an older one");
@@ -208,9 +208,9 @@ fn an_answer_counts_once_and_only_for_the_newest_request() {
 }
 
 #[test]
-fn a_leader_of_the_past_is_not_obeyed() {
-    let mut member = member(TEN, WithoutLeader::Spend);
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+fn leader_with_a_stale_term_is_ignored() {
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let old = requests(&mut member)[0].sequence;
     let next = Term { epoch: 8, incarnation: 1 };
     hear(&mut member, T0, next, Notice::Ask { round: 1, recall: false, over: false });
@@ -222,8 +222,8 @@ fn a_leader_of_the_past_is_not_obeyed() {
 }
 
 #[test]
-fn a_leader_that_was_replaced_lends_nothing_more() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2]));
+fn superseded_leader_grants_no_more_quota() {
+    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2]));
     submit(&mut leader, T0, request(1, 1, 0, 0));
     submit(&mut leader, T0, Request { term: Term { epoch: 8, incarnation: 1 }, ..request(2, 1, 0, 0) });
     assert_eq!(given(&submit(&mut leader, T0, request(1, 2, 0, 1)), 1), None);
@@ -231,15 +231,15 @@ fn a_leader_that_was_replaced_lends_nothing_more() {
 
 #[test]
 fn a_new_leader_grants_nothing_before_all_members_have_reported() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2, 3]));
+    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2, 3]));
     assert_eq!(notices(&mut leader).len(), 3, "all are asked");
     assert_eq!(given(&submit(&mut leader, T0, Request { round: 1, ..request(1, 1, 2, 20) }), 1), None);
     assert_eq!(given(&submit(&mut leader, T0, Request { round: 1, ..request(2, 1, 5, 0) }), 1), None);
-    leader.handle_timeout(T0 + RETRY);
+    leader.handle_timeout(T0 + RETRY_INTERVAL);
     assert!(matches!(notices(&mut leader)[..], [(3, Notice::Ask { .. })]), "who has not answered is asked again");
     leader.handle_input(T0, leader::Input::Fenced { node: 3, incarnation: 1, at: T0 });
     assert_eq!(given(&notices(&mut leader), 1), None, "its calls are being taken over");
-    let now = T0 + SETTLE;
+    let now = T0 + SETTLE_TIME;
     leader.handle_timeout(now);
     let asked = notices(&mut leader);
     let is_new = |node| asked.iter().any(|(to, notice)| *to == node && matches!(notice, Notice::Ask { round: 3, .. }));
@@ -256,8 +256,8 @@ fn a_new_leader_grants_nothing_before_all_members_have_reported() {
 }
 
 #[test]
-fn a_new_leader_counts_no_word_that_answers_nothing() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1, 2]));
+fn new_leader_does_not_count_an_unsolicited_request_as_a_report() {
+    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1, 2]));
     submit(&mut leader, T0, Request { round: 1, ..request(2, 1, 0, 10) });
     // Node 1 requests quota before it knows where the failed node's calls in its store will go.
     let notices = submit(&mut leader, T0, request(1, 1, 0, 0));
@@ -271,8 +271,8 @@ fn a_new_leader_counts_no_word_that_answers_nothing() {
 }
 
 #[test]
-fn a_request_of_a_leader_before_is_answered_with_a_question() {
-    let mut leader = Leader::new(T0, 9, TERM, TEN, &peers(&[1]));
+fn request_from_an_earlier_term_is_answered_with_a_query() {
+    let mut leader = Leader::new(T0, 9, TERM, TEN_CHANNELS, &peers(&[1]));
     notices(&mut leader);
     let old = Request { term: Term { epoch: 6, incarnation: 1 }, ..request(1, 4, 0, 1) };
     assert!(matches!(submit(&mut leader, T0, old)[..], [(1, Notice::Ask { .. })]));
@@ -280,15 +280,15 @@ fn a_request_of_a_leader_before_is_answered_with_a_question() {
 }
 
 #[test]
-fn what_the_dead_held_comes_back_when_they_are_fenced_and_their_calls_taken_over() {
-    let mut leader = counted(TEN, &[1, 2]);
+fn quota_of_a_failed_node_returns_after_fencing_and_takeover() {
+    let mut leader = counted(TEN_CHANNELS, &[1, 2]);
     assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
     assert_eq!(given(&submit(&mut leader, T0, request(1, 3, 0, 2)), 1), Some(2));
     leader.handle_input(T0, leader::Input::Fenced { node: 2, incarnation: 1, at: T0 });
     assert_eq!(given(&submit(&mut leader, T0, request(1, 4, 2, 8)), 1), None, "it waits");
     // Node 1 takes over three of the calls.
     submit(&mut leader, T0, request(1, 5, 5, 8));
-    let now = T0 + SETTLE;
+    let now = T0 + SETTLE_TIME;
     leader.handle_timeout(now);
     let asked = notices(&mut leader);
     let [(1, Notice::Ask { round, .. })] = asked[..] else {
@@ -303,7 +303,7 @@ fn what_the_dead_held_comes_back_when_they_are_fenced_and_their_calls_taken_over
 
 #[test]
 fn no_call_is_refused_for_quota_held_by_a_newly_silent_node() {
-    let mut leader = counted(TEN, &[1, 2]);
+    let mut leader = counted(TEN_CHANNELS, &[1, 2]);
     assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 8)), 2), Some(8));
     let mut silent = peers(&[1, 2]);
     silent[1].alive = false;
@@ -313,23 +313,23 @@ fn no_call_is_refused_for_quota_held_by_a_newly_silent_node() {
         None,
         "it may be dead, and its channels come back"
     );
-    leader.handle_timeout(T0 + RETRY);
-    assert_eq!((notices(&mut leader), leader.poll_timeout()), (vec![], Some(T0 + MISSED)));
-    leader.handle_timeout(T0 + MISSED);
+    leader.handle_timeout(T0 + RETRY_INTERVAL);
+    assert_eq!((notices(&mut leader), leader.poll_timeout()), (vec![], Some(T0 + UNREACHABLE_MEMBER_WAIT)));
+    leader.handle_timeout(T0 + UNREACHABLE_MEMBER_WAIT);
     assert_eq!(given(&notices(&mut leader), 1), Some(2), "nobody waits for long, and nobody takes what it holds");
     assert_eq!(leader.poll_timeout(), None);
 }
 
 #[test]
 fn an_unknown_incarnation_gets_no_quota() {
-    let mut leader = counted(TEN, &[1]);
+    let mut leader = counted(TEN_CHANNELS, &[1]);
     assert_eq!(submit(&mut leader, T0, Request { incarnation: 2, ..request(1, 1, 0, 1) }), []);
     assert_eq!(submit(&mut leader, T0, request(5, 1, 0, 1)), []);
 }
 
 #[test]
-fn a_recall_returns_what_is_idle_and_never_what_is_used() {
-    let mut member = member(TEN, WithoutLeader::Spend);
+fn recall_returns_only_idle_quota() {
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     granted(&mut member, 4);
     hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: true, over: false });
     let reported = requests(&mut member).pop().unwrap();
@@ -338,7 +338,7 @@ fn a_recall_returns_what_is_idle_and_never_what_is_used() {
 
 #[test]
 fn idle_channels_go_back_after_a_while() {
-    let mut world = world(2, TEN);
+    let mut world = world(2, TEN_CHANNELS);
     world.duration = 100 * MILLI..200 * MILLI;
     (0..6).for_each(|call| world.offer(call % 2));
     world.after(Duration::from_secs(1));
@@ -350,9 +350,9 @@ fn idle_channels_go_back_after_a_while() {
 }
 
 #[test]
-fn a_question_is_never_answered_by_what_was_held_before_calls_were_adopted() {
-    let mut member = member(TEN, WithoutLeader::Spend);
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+fn query_response_includes_newly_adopted_calls() {
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     assert_eq!(requests(&mut member).pop().map(|asked| asked.held.channels), Some(0));
     (0..3).for_each(|_| member.adopt(T0));
     hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: true, over: false });
@@ -366,19 +366,20 @@ fn a_question_is_never_answered_by_what_was_held_before_calls_were_adopted() {
 
 #[test]
 fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_specifies() {
-    for (policy, first) in
-        [(WithoutLeader::Spend, Acquire::Taken), (WithoutLeader::Refuse, Acquire::Refused(Refusal::Leader))]
-    {
-        let mut member = member(TEN, policy);
+    for (policy, first) in [
+        (WithoutLeader::Spend, AcquireOutcome::Taken),
+        (WithoutLeader::Refuse, AcquireOutcome::Refused(Refusal::Leader)),
+    ] {
+        let mut member = member(TEN_CHANNELS, policy);
         granted(&mut member, 2);
-        assert_eq!(member.try_acquire(T0), Acquire::Taken);
-        assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)), "it may be a moment only");
-        let now = T0 + TIMEOUT;
+        assert_eq!(member.try_acquire(T0), AcquireOutcome::Taken);
+        assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)), "it may be a moment only");
+        let now = T0 + LEADER_TIMEOUT;
         member.handle_timeout(now);
         assert!(member.is_cut_off());
         member.release(now);
         assert_eq!(member.try_acquire(now), first);
-        assert_eq!(member.try_acquire(now), Acquire::Refused(Refusal::Leader));
+        assert_eq!(member.try_acquire(now), AcquireOutcome::Refused(Refusal::Leader));
         let probe = requests(&mut member).pop().expect("it is asked again all the same");
         answer(&mut member, T0, probe.sequence, (0, 0), None);
         assert!(!member.is_cut_off());
@@ -386,28 +387,29 @@ fn without_its_leader_a_node_spends_its_block_or_refuses_as_the_trunk_specifies(
 }
 
 #[test]
-fn without_a_lease_a_node_has_what_it_held_or_its_even_part_whichever_is_more() {
-    let taken =
-        |member: &mut Member, nodes| (0..20).take_while(|_| member.try_alone(T0, nodes) == Acquire::Taken).count();
-    let mut idle = member(TEN, WithoutLeader::Spend);
+fn node_without_a_lease_gets_the_larger_of_its_held_quota_and_an_even_share() {
+    let taken = |member: &mut Member, nodes| {
+        (0..20).take_while(|_| member.try_alone(T0, nodes) == AcquireOutcome::Taken).count()
+    };
+    let mut idle = member(TEN_CHANNELS, WithoutLeader::Spend);
     assert_eq!((taken(&mut idle, 3), idle.alone()), (4, Some(4)), "a third of ten, rounded up");
     idle.release(T0);
     assert_eq!(taken(&mut idle, 3), 1);
-    let mut busy = member(TEN, WithoutLeader::Spend);
+    let mut busy = member(TEN_CHANNELS, WithoutLeader::Spend);
     granted(&mut busy, 7);
     assert_eq!((taken(&mut busy, 3), busy.used()), (6, 7));
-    assert_eq!(busy.try_alone(T0, 3), Acquire::Refused(Refusal::Channels));
+    assert_eq!(busy.try_alone(T0, 3), AcquireOutcome::Refused(Refusal::Channels));
     let mut fast = member(Limits { channels: None, cps: Some(10) }, WithoutLeader::Spend);
-    assert_eq!((taken(&mut fast, 3), fast.try_alone(T0, 3)), (4, Acquire::Refused(Refusal::Rate)));
-    assert_eq!(fast.try_alone(T0 + Duration::from_millis(250), 3), Acquire::Taken);
-    let mut strict = member(TEN, WithoutLeader::Refuse);
-    assert_eq!(strict.try_alone(T0, 3), Acquire::Refused(Refusal::Leader));
+    assert_eq!((taken(&mut fast, 3), fast.try_alone(T0, 3)), (4, AcquireOutcome::Refused(Refusal::Rate)));
+    assert_eq!(fast.try_alone(T0 + Duration::from_millis(250), 3), AcquireOutcome::Taken);
+    let mut strict = member(TEN_CHANNELS, WithoutLeader::Refuse);
+    assert_eq!(strict.try_alone(T0, 3), AcquireOutcome::Refused(Refusal::Leader));
 }
 
 #[test]
 fn a_leader_that_does_not_answer_for_two_seconds_is_out_of_reach() {
-    let mut member = member(TEN, WithoutLeader::Spend);
-    let Acquire::Ask(ticket) = member.try_acquire(T0) else { panic!("nothing is free") };
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
+    let AcquireOutcome::Ask(ticket) = member.try_acquire(T0) else { panic!("nothing is free") };
     let mut now = T0;
     let mut sent = requests(&mut member).len();
     while !member.is_cut_off() {
@@ -417,12 +419,12 @@ fn a_leader_that_does_not_answer_for_two_seconds_is_out_of_reach() {
         sent += effects.iter().filter(|effect| matches!(effect, member::Effect::Send { .. })).count();
         assert_eq!(effects.contains(&member::Effect::Denied(ticket, Refusal::Leader)), member.is_cut_off());
     }
-    assert_eq!((now - T0, sent), (TIMEOUT, 14));
+    assert_eq!((now - T0, sent), (LEADER_TIMEOUT, 14));
 }
 
 #[test]
-fn after_a_lower_limit_nothing_is_used_again_until_enough_has_ended() {
-    let mut world = world(2, TEN);
+fn lowered_limit_admits_no_call_until_usage_falls_below_it() {
+    let mut world = world(2, TEN_CHANNELS);
     world.duration = SECOND..2 * SECOND;
     (0..10).for_each(|call| world.offer(call % 2));
     world.after(Duration::from_millis(20));
@@ -441,14 +443,14 @@ fn after_a_lower_limit_nothing_is_used_again_until_enough_has_ended() {
 }
 
 #[test]
-fn a_limit_that_comes_later_finds_the_calls_that_began_without_one() {
+fn new_limit_counts_calls_already_in_progress() {
     let mut world = world(2, Limits { channels: None, cps: Some(1000) });
     world.duration = 5 * SECOND..6 * SECOND;
     (0..6).for_each(|call| world.offer(call % 2));
     world.after(Duration::from_millis(100));
     assert_eq!(world.used(), 6);
     world.allowed = 10;
-    world.resize(TEN);
+    world.resize(TEN_CHANNELS);
     world.after(Duration::from_millis(100));
     (0..60).for_each(|call| world.offer(call % 2));
     world.after(Duration::from_millis(400));
@@ -456,16 +458,16 @@ fn a_limit_that_comes_later_finds_the_calls_that_began_without_one() {
 }
 
 #[test]
-fn starts_are_worth_nothing_once_they_are_old() {
+fn cps_tokens_expire() {
     let mut member = member(Limits { channels: None, cps: Some(10) }, WithoutLeader::Spend);
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(&mut member)[0].sequence;
-    answer(&mut member, T0 + VALID, sequence, (0, 5), None);
+    answer(&mut member, T0 + TOKEN_LIFETIME, sequence, (0, 5), None);
     assert_eq!(member.used(), 0, "they count from the moment of asking");
     let sequence = requests(&mut member)[0].sequence;
-    let later = T0 + VALID + Duration::from_millis(1);
+    let later = T0 + TOKEN_LIFETIME + Duration::from_millis(1);
     answer(&mut member, later, sequence, (0, 2), None);
-    assert_eq!((member.used(), member.try_acquire(later)), (1, Acquire::Taken));
+    assert_eq!((member.used(), member.try_acquire(later)), (1, AcquireOutcome::Taken));
 }
 
 #[test]
@@ -485,7 +487,7 @@ fn a_new_leader_begins_with_an_empty_bucket_if_calls_have_just_started() {
 }
 
 #[test]
-fn a_call_that_lacks_a_channel_costs_no_start() {
+fn call_without_a_channel_spends_no_cps_token() {
     let mut world = world(2, Limits { channels: Some(2), cps: Some(5) });
     world.duration = 100 * MILLI..110 * MILLI;
     (0..20).for_each(|call| world.offer(call % 2));
@@ -498,19 +500,19 @@ fn a_call_that_lacks_a_channel_costs_no_start() {
 }
 
 #[test]
-fn only_so_many_calls_wait() {
-    let mut member = member(TEN, WithoutLeader::Spend);
+fn number_of_waiting_calls_is_bounded() {
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     for _ in 0..MAX_WAITING {
-        assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+        assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     }
-    assert_eq!(member.try_acquire(T0), Acquire::Refused(Refusal::Crowded));
+    assert_eq!(member.try_acquire(T0), AcquireOutcome::Refused(Refusal::Crowded));
     assert_eq!(requests(&mut member).len(), 1, "one request for all");
 }
 
 #[test]
 fn a_call_that_gives_up_waiting_takes_nothing() {
-    let mut member = member(TEN, WithoutLeader::Spend);
-    let Acquire::Ask(ticket) = member.try_acquire(T0) else { panic!("nothing is free") };
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
+    let AcquireOutcome::Ask(ticket) = member.try_acquire(T0) else { panic!("nothing is free") };
     assert!(member.cancel(ticket) && !member.cancel(ticket));
     let sequence = requests(&mut member)[0].sequence;
     answer(&mut member, T0, sequence, (1, 0), None);
@@ -519,7 +521,7 @@ fn a_call_that_gives_up_waiting_takes_nothing() {
 
 #[test]
 fn an_adopted_call_counts_even_above_what_was_granted() {
-    let mut member = member(TEN, WithoutLeader::Spend);
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     granted(&mut member, 2);
     (0..3).for_each(|_| member.adopt(T0));
     assert_eq!((member.used(), member.granted()), (4, 4));
@@ -528,12 +530,12 @@ fn an_adopted_call_counts_even_above_what_was_granted() {
 
 #[test]
 fn quota_freed_by_an_adopted_call_is_unusable_until_the_leader_has_counted_it() {
-    let mut member = member(TEN, WithoutLeader::Spend);
+    let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
     (0..2).for_each(|_| member.adopt(T0));
     let sequence = requests(&mut member)[0].sequence;
     member.release(T0);
     assert_eq!((member.used(), member.free()), (1, 0));
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)), "its channel may have been lent anew");
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)), "its channel may have been lent anew");
     // Both are counted by now: the limit is not passed, and the next one stays here.
     answer(&mut member, T0, sequence, (2, 0), None);
     member.release(T0);
@@ -541,46 +543,46 @@ fn quota_freed_by_an_adopted_call_is_unusable_until_the_leader_has_counted_it() 
 }
 
 /// The result for a call that finds a just-freed channel, after a new leader has responded to the member's report.
-fn after_the_next_leader(mut member: Member, over: Option<bool>) -> Acquire {
+fn after_the_next_leader(mut member: Member, over: Option<bool>) -> AcquireOutcome {
     let next = Term { epoch: TERM.epoch + 1, ..TERM };
     member.handle_input(T0, member::Input::Leader { node: 9, term: next });
-    member.handle_timeout(T0 + SETTLE);
+    member.handle_timeout(T0 + SETTLE_TIME);
     let sequence = requests(&mut member).pop().expect("it says what it holds").sequence;
     let granted = Amount::default();
-    hear(&mut member, T0 + SETTLE, next, Notice::Answer { sequence, granted, short: None, round: 1, over });
-    member.release(T0 + SETTLE);
-    member.try_acquire(T0 + SETTLE)
+    hear(&mut member, T0 + SETTLE_TIME, next, Notice::Answer { sequence, granted, short: None, round: 1, over });
+    member.release(T0 + SETTLE_TIME);
+    member.try_acquire(T0 + SETTLE_TIME)
 }
 
 #[test]
 fn an_excess_notice_stands_until_the_next_leader_has_counted() {
     let over = || {
-        let mut member = member(TEN, WithoutLeader::Spend);
+        let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
         granted(&mut member, 1);
-        assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+        assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
         let sequence = requests(&mut member).pop().unwrap().sequence;
         answer(&mut member, T0, sequence, (1, 0), None);
         hear(&mut member, T0, TERM, Notice::Ask { round: 2, recall: false, over: true });
         member
     };
-    assert!(matches!(after_the_next_leader(over(), None), Acquire::Ask(_)), "it cannot tell yet");
-    assert!(matches!(after_the_next_leader(over(), Some(false)), Acquire::Taken), "it has counted");
+    assert!(matches!(after_the_next_leader(over(), None), AcquireOutcome::Ask(_)), "it cannot tell yet");
+    assert!(matches!(after_the_next_leader(over(), Some(false)), AcquireOutcome::Taken), "it has counted");
 }
 
 #[test]
-fn what_an_adopted_call_frees_waits_for_a_leader_that_has_counted() {
+fn quota_freed_by_an_adopted_call_waits_for_a_leaders_recount() {
     let adopted = || {
-        let mut member = member(TEN, WithoutLeader::Spend);
+        let mut member = member(TEN_CHANNELS, WithoutLeader::Spend);
         (0..2).for_each(|_| member.adopt(T0));
         member
     };
-    assert!(matches!(after_the_next_leader(adopted(), None), Acquire::Ask(_)), "it cannot tell yet");
-    assert!(matches!(after_the_next_leader(adopted(), Some(false)), Acquire::Taken), "it has counted");
+    assert!(matches!(after_the_next_leader(adopted(), None), AcquireOutcome::Ask(_)), "it cannot tell yet");
+    assert!(matches!(after_the_next_leader(adopted(), Some(false)), AcquireOutcome::Taken), "it has counted");
 }
 
 #[test]
 fn a_member_without_its_grant_cannot_report_that_none_is_idle() {
-    let mut leader = counted(TEN, &[1, 2]);
+    let mut leader = counted(TEN_CHANNELS, &[1, 2]);
     assert_eq!(given(&submit(&mut leader, T0, request(1, 3, 0, 10)), 1), Some(10));
     assert_eq!(given(&submit(&mut leader, T0, request(2, 3, 0, 1)), 2), None);
     // The question has overtaken the answer: node 1 asks the same again, and its calls have given up meanwhile.
@@ -591,13 +593,13 @@ fn a_member_without_its_grant_cannot_report_that_none_is_idle() {
 }
 
 #[test]
-fn starts_that_a_leader_lent_end_with_its_term() {
+fn cps_tokens_expire_with_the_term_of_their_leader() {
     let mut member = member(Limits { channels: None, cps: Some(10) }, WithoutLeader::Spend);
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
     let sequence = requests(&mut member)[0].sequence;
     answer(&mut member, T0, sequence, (0, 3), None);
     let next = Term { epoch: 8, incarnation: 1 };
     member.handle_input(T0, member::Input::Leader { node: 9, term: next });
     assert_eq!(requests(&mut member)[0].held.starts, 0);
-    assert!(matches!(member.try_acquire(T0), Acquire::Ask(_)));
+    assert!(matches!(member.try_acquire(T0), AcquireOutcome::Ask(_)));
 }

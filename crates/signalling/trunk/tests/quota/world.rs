@@ -5,7 +5,9 @@ use primitives::clock::Instant;
 use schema::WithoutLeader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
-use trunk::quota::{Acquire, Leader, Limits, Member, Peer, Refusal, Reply, Request, Term, Ticket, leader, member};
+use trunk::quota::{
+    AcquireOutcome, Leader, Limits, Member, Peer, Refusal, Reply, Request, Term, Ticket, leader, member,
+};
 
 pub(crate) const MILLI: u64 = 1000;
 pub(crate) const SECOND: u64 = 1000 * MILLI;
@@ -328,9 +330,9 @@ impl World {
         }
         let (clock, incarnation) = (node.clock(now), node.incarnation);
         match if is_alone { node.member.try_alone(clock, nodes) } else { node.member.try_acquire(clock) } {
-            Acquire::Taken => self.begin(id, incarnation),
-            Acquire::Refused(refusal) => self.denied.push(refusal),
-            Acquire::Ask(ticket) => {
+            AcquireOutcome::Taken => self.begin(id, incarnation),
+            AcquireOutcome::Refused(refusal) => self.denied.push(refusal),
+            AcquireOutcome::Ask(ticket) => {
                 node.tickets.insert(ticket);
             }
         }

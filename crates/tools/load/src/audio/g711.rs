@@ -25,14 +25,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn known_codes_of_the_recommendation() {
+    fn encoding_matches_known_g711_values() {
         assert_eq!((a_law(0), a_law(-1), a_law(32_767), a_law(-32_768)), (0xd5, 0x55, 0xaa, 0x2a));
         assert_eq!((mu_law(0), mu_law(32_767), mu_law(-32_768)), (0xff, 0x80, 0x00));
         assert_eq!((a_law(1000), a_law(-1000)), (0xfa, 0x7a));
     }
 
     #[test]
-    fn louder_is_never_a_smaller_code() {
+    fn encoding_is_monotonic() {
         let loud = |code: u8| (code ^ 0x55) & 0x7f;
         for sample in 1..i16::MAX {
             assert!(loud(a_law(sample)) >= loud(a_law(sample - 1)), "{sample}");

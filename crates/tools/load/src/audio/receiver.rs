@@ -2,20 +2,20 @@
 
 use std::sync::Arc;
 
-use super::tone::{LONGEST, SECOND};
+use super::tone::{MAX_PACKET_SAMPLES, SAMPLES_PER_SECOND};
 use crate::AudioReport;
 
 /// The receive state of one leg.
 pub(super) struct Receiver {
     expected: Arc<[u8]>,
     payload_type: u8,
-    source: Option<Source>,
+    source: Option<SourceState>,
     pub(super) last_at: Option<u64>,
     longest_gap: u64,
 }
 
 /// The receive state of one RTP source (SSRC).
-struct Source {
+struct SourceState {
     ssrc: u32,
     first_timestamp: u32,
     /// Candidate positions of the first packet in the tone's loop. Neighbouring phases can encode to the same bytes for
@@ -44,7 +44,7 @@ impl Receiver {
 
     pub(super) fn on_datagram(&mut self, now: u64, datagram: &[u8], report: &mut AudioReport) {
         let packet = parse(datagram).filter(|packet| packet.payload_type == self.payload_type);
-        let Some(packet) = packet.filter(|packet| (1..=LONGEST).contains(&packet.payload.len())) else {
+        let Some(packet) = packet.filter(|packet| (1..=MAX_PACKET_SAMPLES).contains(&packet.payload.len())) else {
             report.packets_foreign += 1;
             return;
         };
@@ -55,7 +55,7 @@ impl Receiver {
             report.source_changes += 1;
             self.settle(report);
         }
-        let source = self.source.get_or_insert_with(|| Source::new(&packet));
+        let source = self.source.get_or_insert_with(|| SourceState::new(&packet));
         if source.count(packet.sequence, report) {
             source.compare(&packet, &self.expected, report);
         }
@@ -74,7 +74,7 @@ impl Receiver {
     }
 }
 
-impl Source {
+impl SourceState {
     fn new(packet: &Packet<'_>) -> Self {
         let first = i64::from(packet.sequence);
         let (ssrc, first_timestamp) = (packet.ssrc, packet.timestamp);
@@ -103,7 +103,8 @@ impl Source {
         let length = packet.payload.len();
         if self.positions.is_empty() {
             self.first_timestamp = packet.timestamp;
-            self.positions = (0..SECOND).filter(|&at| expected[at..at + length] == *packet.payload).collect();
+            self.positions =
+                (0..SAMPLES_PER_SECOND).filter(|&at| expected[at..at + length] == *packet.payload).collect();
             if self.positions.is_empty() {
                 report.bad_packets += 1;
                 report.bad_samples += length as u64;
@@ -111,7 +112,9 @@ impl Source {
             return;
         }
         let moved = i64::from(packet.timestamp.wrapping_sub(self.first_timestamp) as i32);
-        let at = |position: usize| usize::try_from((position as i64 + moved).rem_euclid(SECOND as i64)).unwrap_or(0);
+        let at = |position: usize| {
+            usize::try_from((position as i64 + moved).rem_euclid(SAMPLES_PER_SECOND as i64)).unwrap_or(0)
+        };
         let fits = |position: usize| expected[at(position)..at(position) + length] == *packet.payload;
         if self.positions.iter().any(|&position| fits(position)) {
             self.positions.retain(|&position| fits(position));
@@ -145,19 +148,19 @@ fn parse(datagram: &[u8]) -> Option<Packet<'_>> {
 mod tests {
     use super::*;
     use crate::Codec;
-    use crate::audio::tone::{Tone, Tones};
+    use crate::audio::tone::{Tone, ToneCache};
 
     fn packet(sequence: u16, samples: &[u8], at: usize) -> Vec<u8> {
         let mut packet = vec![0x80, 8];
         packet.extend(sequence.to_be_bytes());
         packet.extend((u32::try_from(at).expect("small") + 77).to_be_bytes());
         packet.extend(9_u32.to_be_bytes());
-        packet.extend_from_slice(&samples[at % SECOND..at % SECOND + 160]);
+        packet.extend_from_slice(&samples[at % SAMPLES_PER_SECOND..at % SAMPLES_PER_SECOND + 160]);
         packet
     }
 
     fn heard(change: impl Fn(u16, Vec<u8>) -> Vec<Vec<u8>>) -> AudioReport {
-        let samples = Tones::default().samples(Tone::new(5), Codec::Pcma);
+        let samples = ToneCache::default().samples(Tone::new(5), Codec::Pcma);
         let mut receiver = Receiver::new(Arc::clone(&samples), 8);
         let mut report = AudioReport::default();
         let start = 65_500_u16;
@@ -188,7 +191,7 @@ mod tests {
 
     #[test]
     fn another_call_s_tone_is_all_wrong() {
-        let foreign = Tones::default().samples(Tone::new(6), Codec::Pcma);
+        let foreign = ToneCache::default().samples(Tone::new(6), Codec::Pcma);
         let report = heard(|n, _| vec![packet(n, &foreign, usize::from(n) * 160)]);
         assert_eq!(report.bad_packets, 100);
     }
@@ -202,7 +205,7 @@ mod tests {
     #[test]
     fn loss_and_junk_are_counted() {
         let mut report = AudioReport::default();
-        let samples = Tones::default().samples(Tone::new(5), Codec::Pcma);
+        let samples = ToneCache::default().samples(Tone::new(5), Codec::Pcma);
         let mut receiver = Receiver::new(Arc::clone(&samples), 8);
         for n in [0_u16, 1, 4, 3, 9] {
             receiver.on_datagram(0, &packet(n, &samples, usize::from(n) * 160), &mut report);

@@ -6,12 +6,12 @@ use super::g711;
 use crate::Codec;
 
 /// The number of distinct frequencies: 300 Hz to 3,369 Hz, the telephone band, in steps of 3 Hz.
-const FREQUENCIES: u64 = 1024;
+const FREQUENCY_COUNT: u64 = 1024;
 /// The number of samples per second. Every frequency is a whole number of hertz, so one second of a tone loops
 /// seamlessly.
-pub(super) const SECOND: usize = 8000;
+pub(super) const SAMPLES_PER_SECOND: usize = 8000;
 /// The longest packet that can be compared: 60 ms.
-pub(super) const LONGEST: usize = 480;
+pub(super) const MAX_PACKET_SAMPLES: usize = 480;
 
 /// The test tone for one direction of one call.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,8 +24,8 @@ impl Tone {
     /// The tone with this number. Neighbours differ in frequency; numbers 1,024 apart differ in phase.
     #[must_use]
     pub fn new(number: u64) -> Self {
-        let start = usize::try_from(number / FREQUENCIES * 2503 % SECOND as u64).unwrap_or(0);
-        Self { frequency: number % FREQUENCIES, start }
+        let start = usize::try_from(number / FREQUENCY_COUNT * 2503 % SAMPLES_PER_SECOND as u64).unwrap_or(0);
+        Self { frequency: number % FREQUENCY_COUNT, start }
     }
 
     /// The offset at which the tone starts within its one-second loop, in samples.
@@ -36,12 +36,12 @@ impl Tone {
 
 /// A cache of encoded tones.
 #[derive(Default)]
-pub(super) struct Tones {
+pub(super) struct ToneCache {
     a_law: Vec<Option<Arc<[u8]>>>,
     mu_law: Vec<Option<Arc<[u8]>>>,
 }
 
-impl Tones {
+impl ToneCache {
     /// One loop of `tone`, extended by the longest packet's length.
     pub(super) fn samples(&mut self, tone: Tone, codec: Codec) -> Arc<[u8]> {
         let (tables, encode): (_, fn(i16) -> u8) = match codec {
@@ -54,8 +54,12 @@ impl Tones {
         }
         Arc::clone(tables[at].get_or_insert_with(|| {
             let hertz = 300.0 + 3.0 * tone.frequency as f64;
-            let angle = |sample: usize| std::f64::consts::TAU * hertz * (sample % SECOND) as f64 / SECOND as f64;
-            (0..SECOND + LONGEST).map(|sample| encode((angle(sample).sin() * 10_000.0) as i16)).collect()
+            let angle = |sample: usize| {
+                std::f64::consts::TAU * hertz * (sample % SAMPLES_PER_SECOND) as f64 / SAMPLES_PER_SECOND as f64
+            };
+            (0..SAMPLES_PER_SECOND + MAX_PACKET_SAMPLES)
+                .map(|sample| encode((angle(sample).sin() * 10_000.0) as i16))
+                .collect()
         }))
     }
 }

@@ -1,8 +1,8 @@
 //! Message sequences that a caller sees only when it or a node is slow.
 
 use super::*;
+use crate::counters::RunCounters;
 use crate::net::Outbox;
-use crate::tally::Tally;
 use crate::{Options, in_dialog};
 
 fn host(number: u8) -> SocketAddr {
@@ -10,18 +10,18 @@ fn host(number: u8) -> SocketAddr {
 }
 
 /// Runs a script on a call to node 1 that can fail over to node 2.
-fn calling(script: impl FnOnce(&mut Call, &mut Context<'_>)) {
+fn calling(script: impl FnOnce(&mut Call, &mut CallContext<'_>)) {
     let mut options = Options::new(host(9), None, host(1));
     options.more_targets = vec![host(2)];
-    let (mut out, mut tally, mut audio) = (Outbox::default(), Tally::default(), None);
+    let (mut out, mut tally, mut audio) = (Outbox::default(), RunCounters::default(), None);
     tally.open_callers = 1;
     let mut cx =
-        Context { now: 0, own: host(9), options: &options, out: &mut out, tally: &mut tally, audio: &mut audio };
+        CallContext { now: 0, own: host(9), options: &options, out: &mut out, tally: &mut tally, audio: &mut audio };
     script(&mut start(0, 0, &mut cx), &mut cx);
 }
 
 /// Node 1 responds to the latest INVITE.
-fn respond(call: &mut Call, cx: &mut Context<'_>, code: u16, tag: &str) {
+fn respond(call: &mut Call, cx: &mut CallContext<'_>, code: u16, tag: &str) {
     let text = format!(
         "SIP/2.0 {code} X\r\nVia: SIP/2.0/UDP h;branch={}.1\r\nFrom: <sip:a@h>;tag=c0\r\nTo: <sip:b@h>;tag={tag}\r\n\
          Call-ID: c\r\nCSeq: 1 INVITE\r\n\r\n",
@@ -31,12 +31,12 @@ fn respond(call: &mut Call, cx: &mut Context<'_>, code: u16, tag: &str) {
 }
 
 /// Node `owner` sends its re-INVITE through the socket of node `through`.
-fn reinvite(call: &mut Call, cx: &mut Context<'_>, tag: &str, owner: u8, through: u8) {
+fn reinvite(call: &mut Call, cx: &mut CallContext<'_>, tag: &str, owner: u8, through: u8) {
     request(call, cx, ("INVITE", owner), tag, owner, through);
 }
 
 /// Like [`reinvite`], for any method and CSeq number.
-fn request(call: &mut Call, cx: &mut Context<'_>, (method, cseq): (&str, u8), tag: &str, owner: u8, through: u8) {
+fn request(call: &mut Call, cx: &mut CallContext<'_>, (method, cseq): (&str, u8), tag: &str, owner: u8, through: u8) {
     let text = format!(
         "{method} sip:a@h SIP/2.0\r\nVia: SIP/2.0/UDP h;branch=z9hG4bK{owner}.{cseq}\r\nFrom: <sip:b@h>;tag={tag}\r\n\
          To: <sip:a@h>;tag=c0\r\nCall-ID: c\r\nCSeq: {cseq} {method}\r\nContact: <sip:b@{}>\r\n\r\n",
@@ -78,7 +78,7 @@ fn a_former_owner_that_takes_over_an_ended_call_is_its_owner_again() {
         respond(call, cx, 200, "kept");
         reinvite(call, cx, "kept", 2, 2);
         assert_eq!(call.left[..], [host(1).ip()]);
-        call.state = crate::call::State::Ended;
+        call.state = crate::call::CallState::Ended;
         reinvite(call, cx, "kept", 3, 1);
         assert!(call.left.is_empty(), "its BYE would count as stale");
     });
@@ -93,7 +93,7 @@ fn a_482_fails_only_a_call_that_has_not_failed_over() {
     calling(|call, cx| {
         pass_over(call, cx);
         respond(call, cx, 482, "merged");
-        assert_eq!(call.state, State::Proceeding);
+        assert_eq!(call.state, CallState::Proceeding);
     });
 }
 

@@ -1,25 +1,25 @@
 //! Parses a plan and validates what its types cannot express.
 
-use super::{Action, FaultStep, Link, Plan, Target};
+use super::{FaultPlan, FaultStep, FaultTarget, Link, PlannedFault};
 use crate::Error;
 use serde::Deserialize;
 
 /// Maximum run length. A longer run is a soak test and needs no fault plan.
-const LONGEST_MS: u64 = 3_600_000;
+const MAX_RUN_MS: u64 = 3_600_000;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct File {
+struct PlanFile {
     about: String,
     ends_ms: u64,
     #[serde(default)]
-    step: Vec<Written>,
+    step: Vec<RawStep>,
 }
 
 /// A step as written in TOML: `at_ms` and exactly one other key.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Written {
+struct RawStep {
     at_ms: u64,
     kill: Option<String>,
     stop: Option<String>,
@@ -27,20 +27,20 @@ struct Written {
     go_on: Option<String>,
     restart: Option<String>,
     cut: Option<Vec<String>>,
-    heal: Option<Ends>,
+    heal: Option<LinkEnds>,
 }
 
 #[derive(Deserialize)]
 #[serde(untagged)]
-enum Ends {
+enum LinkEnds {
     All(String),
     Two(Vec<String>),
 }
 
 /// Parses and validates a fault plan's file.
-pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
-    let file: File = toml::from_str(text).map_err(|error| Error::toml(name, text, &error))?;
-    let mut plan = Plan { name: name.to_owned(), about: file.about, steps: Vec::new(), ends_ms: file.ends_ms };
+pub(super) fn plan(name: &str, text: &str) -> Result<FaultPlan, Error> {
+    let file: PlanFile = toml::from_str(text).map_err(|error| Error::toml(name, text, &error))?;
+    let mut plan = FaultPlan { name: name.to_owned(), about: file.about, steps: Vec::new(), ends_ms: file.ends_ms };
     let mut last_ms = 0;
     for (index, written) in file.step.into_iter().enumerate() {
         let place = StepLocation { name, step: index + 1 };
@@ -57,9 +57,9 @@ pub(super) fn plan(name: &str, text: &str) -> Result<Plan, Error> {
     if plan.steps.is_empty() {
         return Err(Error::key(name, "step", "nothing happens", "add a [[step]]"));
     }
-    if plan.ends_ms < last_ms || plan.ends_ms > LONGEST_MS {
+    if plan.ends_ms < last_ms || plan.ends_ms > MAX_RUN_MS {
         let what = format!("{} ms is before the last step, or more than an hour", plan.ends_ms);
-        return Err(Error::key(name, "ends_ms", what, format!("choose {last_ms} to {LONGEST_MS}")));
+        return Err(Error::key(name, "ends_ms", what, format!("choose {last_ms} to {MAX_RUN_MS}")));
     }
     brought_back(&plan)?;
     Ok(plan)
@@ -75,13 +75,13 @@ impl StepLocation<'_> {
         Error::key(self.name, format!("step {}: {key}", self.step), what, hint)
     }
 
-    fn target(&self, key: &str, text: &str) -> Result<Target, Error> {
+    fn target(&self, key: &str, text: &str) -> Result<FaultTarget, Error> {
         let target = match (text, text.split_once(':')) {
-            ("leader", _) => Target::Leader,
-            ("all", _) => Target::All,
-            ("affected", _) => Target::Affected,
-            (_, Some(("node", name))) if !name.is_empty() => Target::Node(name.to_owned()),
-            (_, Some(("site", name))) if !name.is_empty() => Target::Site(name.to_owned()),
+            ("leader", _) => FaultTarget::Leader,
+            ("all", _) => FaultTarget::All,
+            ("affected", _) => FaultTarget::Affected,
+            (_, Some(("node", name))) if !name.is_empty() => FaultTarget::Node(name.to_owned()),
+            (_, Some(("site", name))) if !name.is_empty() => FaultTarget::Site(name.to_owned()),
             _ => {
                 let hint = "write node:NAME, site:NAME, leader, all or affected";
                 return Err(self.wrong(key, format!("`{text}` is nobody"), hint));
@@ -94,7 +94,7 @@ impl StepLocation<'_> {
         let hint = "write two of node:NAME and site:NAME, such as [\"site:fra\", \"site:lon\"]";
         let [one, other] = ends else { return Err(self.wrong(key, format!("{} ends", ends.len()), hint)) };
         let link = Link { one: self.target(key, one)?, other: self.target(key, other)? };
-        let fixed = |target: &Target| matches!(target, Target::Node(_) | Target::Site(_));
+        let fixed = |target: &FaultTarget| matches!(target, FaultTarget::Node(_) | FaultTarget::Site(_));
         if link.one == link.other || !fixed(&link.one) || !fixed(&link.other) {
             return Err(self.wrong(key, format!("there is no link to cut between `{one}` and `{other}`"), hint));
         }
@@ -102,27 +102,27 @@ impl StepLocation<'_> {
     }
 }
 
-fn action(written: Written, place: &StepLocation<'_>) -> Result<Action, Error> {
-    let Written { at_ms: _, kill, stop, go_on, restart, cut, heal } = written;
+fn action(written: RawStep, place: &StepLocation<'_>) -> Result<PlannedFault, Error> {
+    let RawStep { at_ms: _, kill, stop, go_on, restart, cut, heal } = written;
     let mut actions = Vec::new();
     let target = |key, text: Option<String>| text.map(|text| place.target(key, &text)).transpose();
-    actions.extend(target("kill", kill)?.map(Action::Kill));
-    actions.extend(target("stop", stop)?.map(Action::Stop));
-    actions.extend(target("continue", go_on)?.map(Action::Continue));
-    actions.extend(target("restart", restart)?.map(Action::Restart));
+    actions.extend(target("kill", kill)?.map(PlannedFault::Kill));
+    actions.extend(target("stop", stop)?.map(PlannedFault::Stop));
+    actions.extend(target("continue", go_on)?.map(PlannedFault::Continue));
+    actions.extend(target("restart", restart)?.map(PlannedFault::Restart));
     if let Some(ends) = cut {
-        actions.push(Action::Cut(place.link("cut", &ends)?));
+        actions.push(PlannedFault::Cut(place.link("cut", &ends)?));
     }
     match heal {
-        Some(Ends::All(word)) if word == "all" => actions.push(Action::Heal(None)),
-        Some(Ends::All(word)) => {
+        Some(LinkEnds::All(word)) if word == "all" => actions.push(PlannedFault::Heal(None)),
+        Some(LinkEnds::All(word)) => {
             return Err(place.wrong(
                 "heal",
                 format!("`{word}` is not a link"),
                 "write \"all\", or the two ends of one",
             ));
         }
-        Some(Ends::Two(ends)) => actions.push(Action::Heal(Some(place.link("heal", &ends)?))),
+        Some(LinkEnds::Two(ends)) => actions.push(PlannedFault::Heal(Some(place.link("heal", &ends)?))),
         None => {}
     }
     match (actions.pop(), actions.is_empty()) {
@@ -133,17 +133,17 @@ fn action(written: Written, place: &StepLocation<'_>) -> Result<Action, Error> {
 }
 
 /// Checks that the plan undoes every fault, so that it ends with a healthy cluster.
-fn brought_back(plan: &Plan) -> Result<(), Error> {
+fn brought_back(plan: &FaultPlan) -> Result<(), Error> {
     let (mut dead, mut still, mut cut) = (false, false, Vec::new());
     for step in &plan.steps {
         match &step.action {
-            Action::Kill(_) => dead = true,
-            Action::Restart(_) => dead = false,
-            Action::Stop(_) => still = true,
-            Action::Continue(_) => still = false,
-            Action::Cut(link) => cut.push(link),
-            Action::Heal(None) => cut.clear(),
-            Action::Heal(Some(link)) => {
+            PlannedFault::Kill(_) => dead = true,
+            PlannedFault::Restart(_) => dead = false,
+            PlannedFault::Stop(_) => still = true,
+            PlannedFault::Continue(_) => still = false,
+            PlannedFault::Cut(link) => cut.push(link),
+            PlannedFault::Heal(None) => cut.clear(),
+            PlannedFault::Heal(Some(link)) => {
                 cut.retain(|one| *one != link && (&one.one, &one.other) != (&link.other, &link.one));
             }
         }

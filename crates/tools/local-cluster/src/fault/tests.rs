@@ -1,6 +1,6 @@
 //! The plans of `cluster/faults`, and every mistake with its place.
 
-use super::{Action, Link, Plan, Target};
+use super::{FaultPlan, FaultTarget, Link, PlannedFault};
 use crate::bundled;
 
 const PLAN: &str = "about = \"x\"\nends_ms = 9000\n[[step]]\nat_ms = 1000\nkill = \"leader\"\n\
@@ -10,8 +10,8 @@ const PLAN: &str = "about = \"x\"\nends_ms = 9000\n[[step]]\nat_ms = 1000\nkill 
 #[test]
 fn every_plan_reads_and_fits_the_three_sites() {
     let topology = bundled::three_sites().expect("valid");
-    for (name, text) in bundled::FAULTS {
-        let plan = Plan::parse(name, text).unwrap_or_else(|error| panic!("{error}"));
+    for (name, text) in bundled::FAULT_PLANS {
+        let plan = FaultPlan::parse(name, text).unwrap_or_else(|error| panic!("{error}"));
         plan.check(&topology).unwrap_or_else(|error| panic!("{error}"));
         assert!(!plan.about.is_empty(), "{name}");
     }
@@ -21,7 +21,7 @@ fn every_plan_reads_and_fits_the_three_sites() {
 
 #[test]
 fn a_plan_describes_its_steps() {
-    let plan = Plan::parse("p", PLAN).expect("valid");
+    let plan = FaultPlan::parse("p", PLAN).expect("valid");
     let message: Vec<String> = plan.steps.iter().map(|step| format!("{} {}", step.at_ms, step.action)).collect();
     assert_eq!(
         message,
@@ -30,17 +30,17 @@ fn a_plan_describes_its_steps() {
 }
 
 #[test]
-fn targets_are_the_nodes_of_that_moment() {
+fn targets_resolve_to_the_current_nodes() {
     let topology = bundled::three_sites().expect("valid");
-    let names = |target: Target, leader: Option<&str>, affected: &[String]| -> Vec<String> {
+    let names = |target: FaultTarget, leader: Option<&str>, affected: &[String]| -> Vec<String> {
         target.nodes(&topology, leader, affected).into_iter().map(|node| node.name.clone()).collect()
     };
-    assert_eq!(names(Target::Leader, Some("lon-1"), &[]), ["lon-1"]);
-    assert!(names(Target::Leader, None, &[]).is_empty());
-    assert_eq!(names(Target::Site("ams".to_owned()), None, &[]), ["ams-1"]);
-    assert_eq!(names(Target::Affected, None, &["fra-1".to_owned()]), ["fra-1"]);
-    assert_eq!(names(Target::All, None, &[]).len(), 3);
-    let link = Link { one: Target::Site("fra".to_owned()), other: Target::Node("ams-1".to_owned()) };
+    assert_eq!(names(FaultTarget::Leader, Some("lon-1"), &[]), ["lon-1"]);
+    assert!(names(FaultTarget::Leader, None, &[]).is_empty());
+    assert_eq!(names(FaultTarget::Site("ams".to_owned()), None, &[]), ["ams-1"]);
+    assert_eq!(names(FaultTarget::Affected, None, &["fra-1".to_owned()]), ["fra-1"]);
+    assert_eq!(names(FaultTarget::All, None, &[]).len(), 3);
+    let link = Link { one: FaultTarget::Site("fra".to_owned()), other: FaultTarget::Node("ams-1".to_owned()) };
     let pairs: Vec<_> = link.pairs(&topology).into_iter().map(|(a, b)| (a.name.as_str(), b.name.as_str())).collect();
     assert_eq!(pairs, [("fra-1", "ams-1")]);
 }
@@ -62,7 +62,7 @@ fn every_error_has_a_location() {
         ("heal = \"all\"", "heal = \"some\"", "p: step 3: heal: `some` is not a link"),
     ] {
         assert!(PLAN.contains(from), "{from}");
-        let error = Plan::parse("p", &PLAN.replacen(from, to, 1)).expect_err(to).to_string();
+        let error = FaultPlan::parse("p", &PLAN.replacen(from, to, 1)).expect_err(to).to_string();
         assert!(error.starts_with(expected), "{to}: {error}");
     }
 }
@@ -70,8 +70,8 @@ fn every_error_has_a_location() {
 #[test]
 fn a_plan_for_another_topology_is_refused() {
     let topology = bundled::three_sites().expect("valid");
-    let plan = Plan::parse("p", &PLAN.replace("site:fra", "site:par")).expect("valid by itself");
+    let plan = FaultPlan::parse("p", &PLAN.replace("site:fra", "site:par")).expect("valid by itself");
     let error = plan.check(&topology).expect_err("no such site").to_string();
     assert!(error.contains("`site:par` is not in the topology three-sites"), "{error}");
-    assert!(matches!(plan.steps[1].action, Action::Cut(_)));
+    assert!(matches!(plan.steps[1].action, PlannedFault::Cut(_)));
 }

@@ -1,6 +1,6 @@
 //! The requests that an agent sends, and their responses.
 
-use super::{Agent, Client, ClientEntry, Plan};
+use super::{Agent, ClientEntry, ClientMachine, ScheduledAction};
 use bytes::Bytes;
 use primitives::clock::Now;
 use sip::dialog::Dialog;
@@ -38,7 +38,7 @@ impl Agent {
         };
         self.begin(now, branch, Method::Invite, bytes);
         if let Some(after) = self.script.cancel {
-            self.later(now, Plan::Cancel, after);
+            self.later(now, ScheduledAction::Cancel, after);
         }
     }
 
@@ -111,9 +111,9 @@ impl Agent {
 
     fn begin(&mut self, now: Now, branch: String, method: Method, bytes: Bytes) {
         let machine = if method == Method::Invite {
-            Client::Invite(ClientInvite::new(now.mono, bytes.clone(), false, &self.timers))
+            ClientMachine::Invite(ClientInvite::new(now.mono, bytes.clone(), false, &self.timers))
         } else {
-            Client::Other(ClientNonInvite::new(now.mono, bytes.clone(), false, &self.timers))
+            ClientMachine::Other(ClientNonInvite::new(now.mono, bytes.clone(), false, &self.timers))
         };
         let request = Message::parse(bytes.clone()).expect("our own request");
         self.clients.push(ClientEntry { branch, method, machine, request, ack: None, tag: None });
@@ -139,8 +139,8 @@ impl Agent {
         let Some(at) = self.clients.iter().position(|c| c.branch == branch && c.method == method) else { return };
         let code = message.code().unwrap_or(0);
         let action = match &mut self.clients[at].machine {
-            Client::Invite(machine) => machine.handle_response(now.mono, message),
-            Client::Other(machine) => machine.handle_response(now.mono, code),
+            ClientMachine::Invite(machine) => machine.handle_response(now.mono, message),
+            ClientMachine::Other(machine) => machine.handle_response(now.mono, code),
         };
         if !self.perform(action) {
             return;
@@ -218,7 +218,7 @@ impl Agent {
         // The answer crossed our CANCEL, so hang up (RFC 3261 §9.1).
         let regret = self.cancelled.then_some(std::time::Duration::ZERO);
         if let Some(after) = regret.or(self.script.hangup) {
-            self.later(now, Plan::Hangup, after);
+            self.later(now, ScheduledAction::Hangup, after);
         }
     }
 
@@ -229,7 +229,7 @@ impl Agent {
     pub fn cancel_reinvite(&mut self, now: Now) {
         let at = self.clients.iter().rposition(|client| client.method == Method::Invite).expect("an INVITE");
         let branch = self.clients[at].branch.clone();
-        let Client::Invite(machine) = &mut self.clients[at].machine else { return };
+        let ClientMachine::Invite(machine) = &mut self.clients[at].machine else { return };
         let bytes = machine.cancel(now.mono, None).expect("it may be cancelled");
         self.begin(now, branch, Method::Cancel, bytes);
     }
@@ -237,12 +237,12 @@ impl Agent {
     pub(super) fn cancel(&mut self, now: Now) {
         self.cancelled = true;
         let Some(at) = self.clients.iter().position(|client| client.method == Method::Invite) else { return };
-        let Client::Invite(machine) = &mut self.clients[at].machine else { return };
+        let ClientMachine::Invite(machine) = &mut self.clients[at].machine else { return };
         if let Some(bytes) = machine.cancel(now.mono, self.script.cancels_for) {
             let branch = self.clients[at].branch.clone();
             self.begin(now, branch, Method::Cancel, bytes);
         } else if machine.is_calling() {
-            self.later(now, Plan::Cancel, std::time::Duration::from_millis(50));
+            self.later(now, ScheduledAction::Cancel, std::time::Duration::from_millis(50));
         } else {
             self.hang_up(now);
         }

@@ -4,7 +4,7 @@ use super::Agent;
 use bytes::Bytes;
 use sip::{Builder, Message, Name};
 
-const TYPE: &str = "application/isup;version=itu-t92+";
+const ISUP_CONTENT_TYPE: &str = "application/isup;version=itu-t92+";
 
 /// Whether a message has ISUP anywhere in its body.
 pub(super) fn has_isup(message: &Message) -> bool {
@@ -20,9 +20,11 @@ impl Agent {
             return builder.finish_with("application/sdp", sdp);
         };
         if sdp.is_empty() {
-            return builder.header(Name::ContentDisposition, "signal;handling=required").finish_with(TYPE, isup);
+            return builder
+                .header(Name::ContentDisposition, "signal;handling=required")
+                .finish_with(ISUP_CONTENT_TYPE, isup);
         }
-        let between = format!("\r\n--b\r\nContent-Type: {TYPE}\r\n\r\n");
+        let between = format!("\r\n--b\r\nContent-Type: {ISUP_CONTENT_TYPE}\r\n\r\n");
         let pieces: [&[u8]; 5] =
             [b"--b\r\nContent-Type: application/sdp\r\n\r\n", sdp, between.as_bytes(), isup, b"\r\n--b--\r\n"];
         builder.finish_with("multipart/mixed;boundary=b", &pieces.concat())

@@ -6,8 +6,8 @@ use primitives::clock::Now;
 use sip::sdp::{Direction, Session};
 use sip::{Message, Method, Name};
 
-const SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
-const EVENTS: &str = "101";
+const SRTP_SUITE: &str = "AES_CM_128_HMAC_SHA1_80";
+const DTMF_PAYLOAD_TYPE: &str = "101";
 
 impl Agent {
     /// SDP with this direction, on the agent's media port. An agent that negotiates keeps the direction in later SDP.
@@ -52,9 +52,9 @@ impl Agent {
         let offer = Session::from_bytes(offer).ok()?;
         let (_, audio) = offer.live_audio()?;
         let shared = || self.script.formats.split(' ').filter(|own| audio.formats().any(|format| format == *own));
-        let mut formats = vec![shared().find(|format| *format != EVENTS)?];
-        formats.extend(shared().find(|format| *format == EVENTS));
-        let offered = audio.cryptos().find(|crypto| crypto.suite == SUITE).map(|crypto| crypto.tag);
+        let mut formats = vec![shared().find(|format| *format != DTMF_PAYLOAD_TYPE)?];
+        formats.extend(shared().find(|format| *format == DTMF_PAYLOAD_TYPE));
+        let offered = audio.cryptos().find(|crypto| crypto.suite == SRTP_SUITE).map(|crypto| crypto.tag);
         let tag = match self.script.requires_sdes {
             true => Some(offered?),
             false if self.script.prefers_sdes => offered,
@@ -69,7 +69,7 @@ impl Agent {
     fn audio(&self, profile: &str, formats: &str, direction: &str, crypto_tag: Option<u32>) -> String {
         let (port, more) = (self.script.port, self.script.more_sdp);
         let key = || self.address.ip().to_string().replace(['.', ':'], "x");
-        let crypto = crypto_tag.map(|tag| format!("a=crypto:{tag} {SUITE} inline:{:K<40}\r\n", key()));
+        let crypto = crypto_tag.map(|tag| format!("a=crypto:{tag} {SRTP_SUITE} inline:{:K<40}\r\n", key()));
         format!("m=audio {port} {profile} {formats}\r\na=rtpmap:101 telephone-event/8000\r\na={direction}\r\n{more}")
             + &crypto.unwrap_or_default()
     }

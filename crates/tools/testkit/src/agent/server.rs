@@ -1,6 +1,6 @@
 //! The requests that an agent receives, and its responses.
 
-use super::{Agent, Plan, Server, ServerEntry};
+use super::{Agent, ScheduledAction, ServerEntry, ServerMachine};
 use bytes::Bytes;
 use primitives::clock::Now;
 use sip::dialog::Dialog;
@@ -18,8 +18,8 @@ impl Agent {
         let matched = if method == Method::Ack { Method::Invite } else { method };
         if let Some(at) = self.servers.iter().position(|s| s.branch == branch && s.method == matched) {
             let action = match &mut self.servers[at].machine {
-                Server::Invite(machine) => machine.handle_request(now.mono, method),
-                Server::Other(machine) => machine.handle_request(),
+                ServerMachine::Invite(machine) => machine.handle_request(now.mono, method),
+                ServerMachine::Other(machine) => machine.handle_request(),
             };
             self.perform(action);
             return;
@@ -35,9 +35,9 @@ impl Agent {
             self.seen.within.push(message.clone());
         }
         let machine = if method == Method::Invite {
-            Server::Invite(ServerInvite::new(false, &self.timers))
+            ServerMachine::Invite(ServerInvite::new(false, &self.timers))
         } else {
-            Server::Other(ServerNonInvite::new(false, &self.timers))
+            ServerMachine::Other(ServerNonInvite::new(false, &self.timers))
         };
         self.servers.push(ServerEntry { from, branch: branch.clone(), method, machine, request: message.clone() });
         if self.script.guards && method != Method::Cancel && !self.lets_in(now, &message) {
@@ -89,7 +89,7 @@ impl Agent {
         let seq = message.cseq().map_or(0, |cseq| cseq.number);
         let first = self.answers.iter_mut().any(|answer| answer.acknowledge(seq));
         if first && let Some(after) = self.script.hangup.filter(|_| seq == 1 || self.seen.invite.is_some()) {
-            self.later(now, Plan::Hangup, after);
+            self.later(now, ScheduledAction::Hangup, after);
         }
     }
 
@@ -115,17 +115,17 @@ impl Agent {
             self.respond_to(now, Method::Invite, 100, 0, false, false);
         }
         for ring in self.script.rings.clone() {
-            self.later(now, Plan::Ring(ring), ring.after.max(slow));
+            self.later(now, ScheduledAction::Ring(ring), ring.after.max(slow));
         }
         for answer in self.script.answers.clone() {
-            self.later(now, Plan::Answer(answer), answer.after.max(slow * 2));
+            self.later(now, ScheduledAction::Answer(answer), answer.after.max(slow * 2));
         }
     }
 
     fn on_cancel(&mut self, now: Now, branch: &str) {
         self.answer_last(now, 200, None);
         let open = self.servers.iter().position(|s| {
-            s.branch == branch && matches!(&s.machine, Server::Invite(machine) if machine.is_proceeding())
+            s.branch == branch && matches!(&s.machine, ServerMachine::Invite(machine) if machine.is_proceeding())
         });
         if let Some(at) = open {
             if self.script.answer_crosses_cancel {
@@ -181,11 +181,11 @@ impl Agent {
         if message.method() == Method::Invite
             && let Some(after) = self.script.broods
         {
-            return self.later(now, Plan::Brood, after);
+            return self.later(now, ScheduledAction::Brood, after);
         }
         if message.method() == Method::Bye {
             self.seen.ended = true;
-            self.plans.retain(|(_, plan)| !matches!(plan, Plan::Hangup));
+            self.plans.retain(|(_, plan)| !matches!(plan, ScheduledAction::Hangup));
         }
         if matches!(message.method(), Method::Invite | Method::Update) {
             self.dialogs[at].refresh_target(message);
@@ -224,8 +224,8 @@ impl Agent {
             self.answers.push(AnswerRetransmit::new(now.mono, bytes.clone(), seq, &self.timers));
         }
         let action = match &mut self.servers[at].machine {
-            Server::Invite(machine) => machine.respond(now.mono, code, bytes),
-            Server::Other(machine) => machine.respond(now.mono, code, bytes),
+            ServerMachine::Invite(machine) => machine.respond(now.mono, code, bytes),
+            ServerMachine::Other(machine) => machine.respond(now.mono, code, bytes),
         };
         self.perform(action);
     }
@@ -269,7 +269,7 @@ impl Agent {
             }
             self.answers.push(AnswerRetransmit::new(now.mono, bytes.clone(), cseq.number, &self.timers));
         }
-        if let Server::Invite(machine) = &mut self.servers[at].machine {
+        if let ServerMachine::Invite(machine) = &mut self.servers[at].machine {
             let action = machine.respond(now.mono, code, bytes);
             self.perform(action);
         }

@@ -1,6 +1,6 @@
 //! Simulated node failure and takeover.
 
-use super::{Books, Node};
+use super::{HeldResources, Node};
 use crate::net::Net;
 use call::{Call, CallId, Context, Effect};
 use primitives::clock::Now;
@@ -20,7 +20,7 @@ impl Node {
         for local in &mut self.locals.sip {
             (local.bound, local.advertised) = (address, address.to_string().into());
         }
-        self.books = Books::default();
+        self.books = HeldResources::default();
         self.coordinator = Default::default();
         for call in std::mem::take(&mut self.calls) {
             let kept = self.kept.get(&call.id()).map(|kept| &kept.replicated).filter(|(_, bytes)| !bytes.is_empty());

@@ -1,6 +1,6 @@
 //! The conditions that a test sets for the node.
 
-use call::input::Refused;
+use call::input::ChannelRefusal;
 use ledger::credit::Money;
 use sip::Transport;
 use std::net::SocketAddr;
@@ -13,9 +13,9 @@ pub struct Policy {
     /// The inquiries that calls have made.
     pub inquiries: Vec<call::inquiry::Inquiry>,
     /// The replies to the next inquiries; `None` for one that gets none.
-    pub replies: std::collections::VecDeque<Option<call::inquiry::Reply>>,
+    pub replies: std::collections::VecDeque<Option<call::inquiry::InquiryReply>>,
     /// The ingress trunk's rejection, if any.
-    pub admit: Option<Refused>,
+    pub admit: Option<ChannelRefusal>,
     /// Trunks that have no channel, and as `account:NAME` the accounts that have none for a leg that they forward.
     pub full: Vec<&'static str>,
     /// Trunks whose gateways are known to be down.
@@ -64,7 +64,7 @@ pub struct Policy {
     /// The address from which a disconnected party has registered again.
     pub returned: Option<SocketAddr>,
     /// Calls that the cluster has delivered to customers.
-    pub deliveries: Vec<call::effect::Delivery>,
+    pub deliveries: Vec<call::effect::CallDelivery>,
     /// The transport that incoming messages arrive over, if not UDP.
     pub arrives_over: Option<Transport>,
 }

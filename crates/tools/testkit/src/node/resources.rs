@@ -1,8 +1,8 @@
 //! Simulated media ports, channels, credit and registrations.
 
 use super::Node;
-use call::effect::{AttemptFlags, Port, Reservation, Wanted};
-use call::input::{Hop, Refused};
+use call::effect::{AttemptFlags, PortRequest, PortRequests, Reservation};
+use call::input::{ChannelRefusal, Hop};
 use ledger::bundle_book::{BundleBook, units};
 use ledger::credit::Money;
 use routing::Target;
@@ -13,14 +13,14 @@ use std::sync::Arc;
 
 impl Node {
     /// Allocates media ports, keeping those that the call holds and can still use.
-    pub(super) fn anchor(&self, wanted: &Wanted) -> SmallVec<[[SocketAddr; 2]; 1]> {
-        let port = |stream: usize, side: usize, port: Port| {
+    pub(super) fn anchor(&self, wanted: &PortRequests) -> SmallVec<[[SocketAddr; 2]; 1]> {
+        let port = |stream: usize, side: usize, port: PortRequest| {
             let is_v6 = self.policy.has_v6 && port.peer.is_ipv6();
             let ip = if is_v6 { Ipv6Addr::LOCALHOST.into() } else { self.address.ip() };
             let new = SocketAddr::new(ip, u16::try_from(20_000 + 4 * stream + 2 * side).unwrap_or(0));
             port.held.filter(|held| held.is_ipv6() == is_v6).unwrap_or(new)
         };
-        let sides = |(stream, [a, b]): (usize, &[Port; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
+        let sides = |(stream, [a, b]): (usize, &[PortRequest; 2])| [port(stream, 0, *a), port(stream, 1, *b)];
         wanted.iter().enumerate().map(sides).collect()
     }
 
@@ -30,7 +30,7 @@ impl Node {
     }
 
     fn credit(&self, wants: &Reservation) -> Option<Money> {
-        if wants.amount.limits == ledger::credit::Limits::Daily {
+        if wants.amount.limits == ledger::credit::LimitScope::Daily {
             return self.policy.daily_credit;
         }
         if BundleBook::named(&wants.account).is_some() {
@@ -45,7 +45,7 @@ impl Node {
         total
     }
 
-    fn registered(&self) -> Result<SmallVec<[Hop; 1]>, Refused> {
+    fn registered(&self) -> Result<SmallVec<[Hop; 1]>, ChannelRefusal> {
         let preferences = self.policy.preferences.iter().copied().chain(std::iter::repeat(1000));
         let transport = self.policy.over.unwrap_or(Transport::Udp);
         let connection = u64::from(transport.is_reliable());
@@ -61,16 +61,20 @@ impl Node {
             q,
         };
         let hops: SmallVec<[Hop; 1]> = self.policy.contacts.iter().zip(preferences).map(hop).collect();
-        if hops.is_empty() { Err(Refused::NotRegistered) } else { Ok(hops) }
+        if hops.is_empty() { Err(ChannelRefusal::NotRegistered) } else { Ok(hops) }
     }
 
-    pub(super) fn acquire_accounts(&self, payers: &[Arc<str>], flags: AttemptFlags) -> Result<(), Refused> {
+    pub(super) fn acquire_accounts(&self, payers: &[Arc<str>], flags: AttemptFlags) -> Result<(), ChannelRefusal> {
         let mut full = self.policy.full.iter().copied().filter_map(routing::view::pool_of);
         let is_full = full.any(|full| payers.iter().any(|payer| **payer == *full));
-        if is_full && !flags.is_emergency && !flags.is_callback { Err(Refused::AccountLimit) } else { Ok(()) }
+        if is_full && !flags.is_emergency && !flags.is_callback { Err(ChannelRefusal::AccountLimit) } else { Ok(()) }
     }
 
-    pub(super) fn acquire_egress(&self, target: &Target, flags: AttemptFlags) -> Result<SmallVec<[Hop; 1]>, Refused> {
+    pub(super) fn acquire_egress(
+        &self,
+        target: &Target,
+        flags: AttemptFlags,
+    ) -> Result<SmallVec<[Hop; 1]>, ChannelRefusal> {
         let trunk = match target {
             Target::Trunk(trunk) if trunk.is_local_party() => return Ok([Hop::to_announcement()].into()),
             Target::Trunk(trunk) => trunk,
@@ -80,10 +84,10 @@ impl Node {
             Target::Registered(_) | Target::User(_) => return self.registered(),
         };
         if flags.has_others && self.policy.down.iter().any(|name| **name == *trunk.name) {
-            return Err(Refused::Down);
+            return Err(ChannelRefusal::Down);
         }
         if !flags.is_emergency && !flags.is_callback && self.policy.full.iter().any(|name| **name == *trunk.name) {
-            return Err(Refused::Channels);
+            return Err(ChannelRefusal::Channels);
         }
         let gateways = trunk.egress.as_ref().map_or(&[][..], |egress| &egress.gateways);
         let hops: SmallVec<[Hop; 1]> = gateways
@@ -101,6 +105,6 @@ impl Node {
                 })
             })
             .collect();
-        if hops.is_empty() { Err(Refused::Unresolvable) } else { Ok(hops) }
+        if hops.is_empty() { Err(ChannelRefusal::Unresolvable) } else { Ok(hops) }
     }
 }

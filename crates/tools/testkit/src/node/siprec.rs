@@ -3,22 +3,25 @@
 use super::Node;
 use call::Input;
 use call::effect::AttemptFlags;
-use call::effect::siprec::Request;
+use call::effect::siprec::SiprecRequest;
 use call::input::SiprecReply as Reply;
 use routing::Target;
 use std::net::SocketAddr;
 
 impl Node {
-    pub(super) fn serve_recording_session(&mut self, (recorder, request): (schema::Name, Request)) -> Option<Input> {
+    pub(super) fn serve_recording_session(
+        &mut self,
+        (recorder, request): (schema::Name, SiprecRequest),
+    ) -> Option<Input> {
         let reply = match &request {
-            Request::Locate { trunk, .. } => {
+            SiprecRequest::Locate { trunk, .. } => {
                 let hops = self.acquire_egress(&Target::Trunk(trunk.clone()), AttemptFlags::default());
                 Some(Reply::Located(hops.unwrap_or_default().into_vec()))
             }
-            Request::Open { .. } => {
+            SiprecRequest::Open { .. } => {
                 Some(Reply::Opened(Some([30_000, 30_002].map(|port| SocketAddr::new(self.address.ip(), port)))))
             }
-            Request::Aim { .. } | Request::Close | Request::Report { .. } => None,
+            SiprecRequest::Aim { .. } | SiprecRequest::Close | SiprecRequest::Report { .. } => None,
         };
         self.siprec.push(request);
         reply.map(|reply| Input::Siprec(Box::new((recorder, reply))))

@@ -1,10 +1,10 @@
 //! The exchange with the ledger: sends one credit request at a time, and handles ledger updates.
 
-use super::{Effect, Member, Ticket};
+use super::{Effect, NodeCredit, WaitTicket};
 use crate::credit::money::Money;
-use crate::credit::request::{CreditRequest, Funds, Standing};
-use crate::credit::terms::Limits;
-use crate::credit::{PAUSE, TIMEOUT};
+use crate::credit::request::{CreditRequest, CreditStanding, Funds};
+use crate::credit::terms::LimitScope;
+use crate::credit::{LEDGER_TIMEOUT, MIN_REQUEST_INTERVAL};
 use primitives::clock::Instant;
 
 /// A node that names its spare credit asks for at most this fraction (1/n) of the free credit.
@@ -12,21 +12,21 @@ const FREE_CREDIT_DIVISOR: i64 = 8;
 
 /// The credit request in flight.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Open {
+pub(super) struct PendingRequest {
     since: Instant,
     /// The last of the waiting calls for which this request asks for credit.
-    through: Option<Ticket>,
+    through: Option<WaitTicket>,
 }
 
-impl Open {
+impl PendingRequest {
     pub(super) fn lost_at(&self) -> Instant {
-        self.since + TIMEOUT
+        self.since + LEDGER_TIMEOUT
     }
 }
 
-impl Member {
+impl NodeCredit {
     /// Processes the account's current ledger state, after this member's request or any other entry.
-    pub fn read(&mut self, now: Instant, standing: &Standing) {
+    pub fn read(&mut self, now: Instant, standing: &CreditStanding) {
         self.begin_day(standing.day);
         self.free.balance = standing.free.balance;
         self.free.today =
@@ -65,7 +65,7 @@ impl Member {
     pub fn failed(&mut self, now: Instant, sequence: u64) {
         if self.sequence == sequence && self.open.take().is_some() {
             self.is_lost = true;
-            self.retry_at = now + PAUSE;
+            self.retry_at = now + MIN_REQUEST_INTERVAL;
             self.settle(now);
         }
     }
@@ -75,7 +75,8 @@ impl Member {
         self.demand.decay();
         let target = self.demand.target();
         let has_excess = |limits| self.spare(limits).is_some_and(|spare| spare > target + target);
-        if self.open.is_none() && !self.is_lost && [Limits::Balance, Limits::Daily].into_iter().any(has_excess) {
+        if self.open.is_none() && !self.is_lost && [LimitScope::Balance, LimitScope::Daily].into_iter().any(has_excess)
+        {
             self.allowance = self.allowance.with(self.uses, |allowance, uses| allowance.min(uses + target));
             self.low = Money::ZERO;
             self.ask(now);
@@ -106,14 +107,16 @@ impl Member {
     fn must_return_spare(&self) -> bool {
         let has_spare = |limits| self.spare(limits).is_some_and(|spare| spare > Money::ZERO);
         self.recall[0] < self.recall[1]
-            || [Limits::Balance, Limits::Daily].into_iter().any(|limits| self.is_over(limits) && has_spare(limits))
+            || [LimitScope::Balance, LimitScope::Daily]
+                .into_iter()
+                .any(|limits| self.is_over(limits) && has_spare(limits))
     }
 
     /// Whether half of the spare credit is used and more may be available.
     pub(super) fn is_low(&self, now: Instant) -> bool {
         !self.is_lost
             && self.keeps().is_some_and(|keeps| keeps < self.low)
-            && self.stocked_at.is_none_or(|at| now.since(at) >= PAUSE)
+            && self.stocked_at.is_none_or(|at| now.since(at) >= MIN_REQUEST_INTERVAL)
     }
 
     /// Sends a credit request with this node's complete usage for the account. It supersedes all earlier requests.
@@ -132,7 +135,7 @@ impl Member {
             lacks = needs.with(keeps, |needs, keeps| (needs - keeps).max(Money::ZERO));
         }
         let waits = !self.waiting.is_empty() && !follows;
-        let recalls = waits && self.recalled_at.is_none_or(|at| now.since(at) >= PAUSE);
+        let recalls = waits && self.recalled_at.is_none_or(|at| now.since(at) >= MIN_REQUEST_INTERVAL);
         self.recalled_at = if recalls { Some(now) } else { self.recalled_at };
         let stocks = !follows && (waits || self.is_low(now));
         self.stocked_at = if stocks { Some(now) } else { self.stocked_at };
@@ -150,7 +153,7 @@ impl Member {
         self.has_inherited = false;
         self.sequence += 1;
         let through = self.waiting.back().filter(|_| waits).map(|waiter| waiter.ticket);
-        self.open = Some(Open { since: now, through });
+        self.open = Some(PendingRequest { since: now, through });
         let bundled = self.inherited.iter().map(|(node, spent)| (*node, spent.today - spent.balance));
         self.effects.push_back(Effect::Enter(CreditRequest {
             run: self.run,

@@ -3,12 +3,12 @@
 
 mod vendors;
 
-use super::changing::{CUSTOMERS, Provider, place};
+use super::changing_provider::{CUSTOMERS, Provider, place};
 use super::*;
 use cdr::{Amount, Cdr, Dimension, MemoryStore, Sink as _};
-use cdr_reports::{BundleCredit, Kind, Request, Times};
-use invoicing::Side;
-use invoicing::{Amendment, Billing, Closing, History, OneOffCharge, RerateOptions, invoice_of};
+use cdr_reports::{BundleCredit, Kind, RangeInput, Request};
+use invoicing::BalanceSide;
+use invoicing::{AccountSnapshot, Amendment, BillingHistory, CloseOutcome, OneOffCharge, RerateOptions, invoice_of};
 use ledger::credit::{Calendar, Day};
 use ledger::{BillingRecord, LedgerEntry};
 use schema::BillingPeriod;
@@ -48,19 +48,19 @@ impl Quarter {
     }
 
     /// The snapshot of a balance, by its name in the ledger.
-    fn billing(&self, account: &str) -> Billing<'_> {
-        let (side, owner) =
-            ledger::vendor::account_of(account).map_or((Side::Customer, account), |it| (Side::Vendor, it));
+    fn billing(&self, account: &str) -> AccountSnapshot<'_> {
+        let (side, owner) = ledger::vendor::account_of(account)
+            .map_or((BalanceSide::Customer, account), |it| (BalanceSide::Vendor, it));
         let (node, view) = (&self.switch.sites[0].node, &self.switch.view);
         let written = node.entries.lock().clone().into_iter().filter(|entry| *entry.account == *account);
         let latest: BTreeMap<_, _> = written.map(|entry| (entry.position(), entry)).collect();
-        Billing {
+        AccountSnapshot {
             view,
             side,
             account: view.account(owner).unwrap(),
             book: node.books.lock().books().book(account).cloned().unwrap_or_default(),
             entries: latest.into_values().collect(),
-            history: History::parse(&self.records(account)).unwrap(),
+            history: BillingHistory::parse(&self.records(account)).unwrap(),
             store: &self.store,
             now: Wall(self.now),
         }
@@ -94,14 +94,14 @@ impl Quarter {
             let closing = billing.close_with(period, &sums, "").unwrap();
             let left = billing.uninvoiced(period, &sums, &closing).unwrap();
             assert!(left.iter().all(|it| it.cause != invoicing::UninvoicedCause::NotItemised), "{left:?}");
-            if let Closing::Draft(_, change) = closing {
+            if let CloseOutcome::Draft(_, change) = closing {
                 self.issue(*change);
             }
         }
     }
 
     fn issue(&mut self, change: Change) {
-        assert_eq!(self.switch.sites[0].node.apply(&change), ledger::Outcome::Done);
+        assert_eq!(self.switch.sites[0].node.apply(&change), ledger::ChangeOutcome::Done);
         let Change::Bill { record, .. } = change else { panic!("{change:?}") };
         let serial = self.issued.iter().filter(|it| it.record.series == record.series).count() as u64 + 1;
         let record = BillingRecord { serial, ..record };
@@ -110,7 +110,7 @@ impl Quarter {
     }
 
     /// Credits, cancels or reissues an account's last invoice, or posts a one-off charge. Returns which it did.
-    fn correct(&mut self, random: &mut Random) -> &'static str {
+    fn correct(&mut self, random: &mut SeededRng) -> &'static str {
         let (account, amount, reference) = (random.pick(&CUSTOMERS).0, "0.37".to_owned(), self.now.to_string());
         let (billing, records) = (self.billing(account), self.records(account));
         let last =
@@ -131,12 +131,12 @@ impl Quarter {
     }
 
     /// An account's revenue in a month, summed over a report's rows.
-    fn reported(&self, billing: &Billing<'_>, months: [&str; 2], kind: Kind, by: &[Dimension]) -> i64 {
+    fn reported(&self, billing: &AccountSnapshot<'_>, months: [&str; 2], kind: Kind, by: &[Dimension]) -> i64 {
         let (account, currency) = (billing.account.name.to_string(), billing.account.currency.to_string());
         let timezone = billing.account.timezone.as_deref().unwrap().to_owned();
         let calendar = Calendar::of(Some(&timezone));
         let credit = |entry: &LedgerEntry| {
-            let Item::Bundle { name, .. } = &entry.item else { return None };
+            let EntryKind::Bundle { name, .. } = &entry.item else { return None };
             let (day, amount) =
                 (calendar.start(entry.day)..calendar.start(Day(entry.day.0 + 1)), Amount(entry.amount.0));
             Some(BundleCredit {
@@ -148,7 +148,7 @@ impl Quarter {
             })
         };
         let bundle_credits = billing.entries.iter().filter(|_| kind == Kind::Profit).filter_map(credit).collect();
-        let times = Times { since: Some(months[0].to_owned()), until: Some(months[1].to_owned()) };
+        let times = RangeInput { since: Some(months[0].to_owned()), until: Some(months[1].to_owned()) };
         let only = vec![(Dimension::Payer, account), (Dimension::Currency, currency)];
         let request = Request { kind, times, only, by: by.to_vec(), timezone, bundle_credits, ..Request::default() };
         request.run(&self.store, Wall(self.now)).unwrap().rows.iter().map(|row| row.figures.sums.revenue.0).sum()
@@ -161,7 +161,8 @@ impl Quarter {
         let lines = billing.history.documents().filter(|it| it.summary.is_some()).flat_map(|it| &it.lines);
         let invoiced: Vec<i64> =
             lines.filter(|it| !["fee", "one_off"].contains(&&*it.kind)).map(|it| money(&it.amount)).collect();
-        let credits = billing.entries.iter().filter(|it| matches!(it.item, Item::Bundle { .. })).map(|it| it.amount.0);
+        let credits =
+            billing.entries.iter().filter(|it| matches!(it.item, EntryKind::Bundle { .. })).map(|it| it.amount.0);
         let calls = billing.book.charged().0 - credits.sum::<i64>() - invoiced.iter().sum::<i64>();
         let error = (reserve.for_calls + reserve.on_fees - billing.book.balance()).0.abs_diff(calls);
         assert!(error <= 5_000 * invoiced.len() as u64, "more than the rounding of the lines: {reserve:?}, {calls}");
@@ -262,7 +263,7 @@ fn features(row: &Cdr, provider: &Provider) -> Vec<&'static str> {
 }
 
 async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
-    let (mut random, start) = (Random(seed), (MARCH + 1) * DAY);
+    let (mut random, start) = (SeededRng(seed), (MARCH + 1) * DAY);
     let mut provider = Provider::new(&mut random, MARCH * DAY);
     let switch = Switch::start(&provider.toml()).await;
     let mut quarter =
@@ -288,10 +289,10 @@ async fn run(seed: u64, seen: &mut BTreeSet<&'static str>) {
             quarter.post(site).await;
         }
         for row in place(&mut quarter.switch.view, &mut random, quarter.now) {
-            let row = Row { call: CallId { shard: 7, epoch: 1, call: id }, ..row };
+            let row = CdrRow { call: CallId { shard: 7, epoch: 1, call: id }, ..row };
             quarter.switch.sites[site].outbox.put_closed(&row).unwrap();
-            let stored = Finished::read(&Finished::bytes(&row, None).unwrap()).unwrap();
-            let row = crate::csv_file::Line::default().cdr(&origin, &stored);
+            let stored = FinishedRow::read(&FinishedRow::bytes(&row, None).unwrap()).unwrap();
+            let row = crate::csv_file::RowBuffers::default().cdr(&origin, &stored);
             seen.extend(features(&row, &provider));
             quarter.pending[site].push(row);
         }

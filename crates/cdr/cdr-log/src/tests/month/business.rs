@@ -4,9 +4,9 @@ use super::reference::{DAY, MARCH};
 use std::fmt::Write as _;
 
 /// A seeded generator, so that every run has the same month.
-pub(super) struct Random(pub(super) u64);
+pub(super) struct SeededRng(pub(super) u64);
 
-impl Random {
+impl SeededRng {
     pub(super) fn below(&mut self, limit: u64) -> u64 {
         self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
         (self.0 >> 24) % limit
@@ -28,7 +28,7 @@ pub(super) const ZONES: [(&str, &[&str]); 3] =
     [("eea", &["33", "39", "49"]), ("france", &["33"]), ("berlin", &["4930"])];
 pub(super) const STATES: [(&str, &[&str]); 2] = [("NJ", &["1201", "1609"]), ("NY", &["1212", "1609333"])];
 /// Ported numbers and their LRNs. The first moves to another state, and the second from a fixed to a mobile prefix.
-pub(super) const PORTED: [(&str, &str); 2] = [("12012340001", "12122340000"), ("442079460001", "447400123000")];
+pub(super) const PORTED_NUMBERS: [(&str, &str); 2] = [("12012340001", "12122340000"), ("442079460001", "447400123000")];
 pub(super) const VENDORS: [&str; 3] = ["alpha", "beta", "gamma"];
 const PREFIXES: [&str; 13] =
     ["44", "49", "33", "1", "447", "4479", "4420", "44800", "49151", "336", "1201", "1212", "1609"];
@@ -79,7 +79,7 @@ pub(super) struct Rate {
 }
 
 impl Rate {
-    fn generate(random: &mut Random, prefix: &'static str, is_plain: bool) -> Self {
+    fn generate(random: &mut SeededRng, prefix: &'static str, is_plain: bool) -> Self {
         let mut qualifier = |times, words: &[&'static str]| if is_plain { "" } else { random.maybe(times, words) };
         let origin = qualifier(2, &["eea", "france", "berlin", "invalid"]);
         let jurisdiction = qualifier(1, &["interstate", "intrastate", "indeterminate", ""]);
@@ -221,7 +221,7 @@ pub(super) const EVENTS: [Event; 7] = [
 
 impl Business {
     /// `calls` scales the bundles, so that some run out in mid-month.
-    pub(super) fn generate(random: &mut Random, calls: u64) -> Self {
+    pub(super) fn generate(random: &mut SeededRng, calls: u64) -> Self {
         let heads = [
             ("retail", "EUR", "", ("up", "nearest", 6)),
             ("special", "EUR", "retail", ("up", "up", 4)),
@@ -277,7 +277,7 @@ impl Business {
         Self { decks: decks.into(), customers: customers.into(), dids: dids.into() }
     }
 
-    pub(super) fn call(&self, random: &mut Random, at: u64) -> Call {
+    pub(super) fn call(&self, random: &mut SeededRng, at: u64) -> Call {
         let (source, did) = (random.pick(&SOURCES), random.pick(&self.dids));
         let calls_did = source.account == "alpha" || did.owner != source.account && random.below(5) == 0;
         let called = if calls_did { did.number } else { random.pick(&CALLED) };
@@ -286,13 +286,13 @@ impl Business {
     }
 
     pub(super) fn toml(&self) -> String {
-        let mut text = FIXED.to_owned();
+        let mut text = FIXED_TABLES.to_owned();
         for (table, zones) in [("zone", &ZONES[..]), ("state", &STATES[..])] {
             text.extend(
                 zones.iter().map(|(name, list)| format!("[[{table}]]\nname = '{name}'\nprefixes = {list:?}\n")),
             );
         }
-        text.extend(PORTED.map(|(number, lrn)| format!("[[ported]]\nnumber = '+{number}'\nlrn = '+{lrn}'\n")));
+        text.extend(PORTED_NUMBERS.map(|(number, lrn)| format!("[[ported]]\nnumber = '+{number}'\nlrn = '+{lrn}'\n")));
         for Deck { name, currency, base, rounding: (seconds, amount, decimals), rates } in &self.decks {
             let _ = writeln!(text, "[[deck]]\nname = '{name}'\ncurrency = '{currency}'\ndecimals = {decimals}");
             let _ = writeln!(text, "round_seconds = '{seconds}'\nround_amount = '{amount}'");
@@ -331,7 +331,7 @@ impl Customer {
     }
 }
 
-const FIXED: &str = "
+const FIXED_TABLES: &str = "
 [[exchange]]
 from = 'USD'
 to = 'EUR'

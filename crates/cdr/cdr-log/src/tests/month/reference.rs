@@ -1,7 +1,7 @@
 //! The reference model: the rules of `docs/reference/tables.md` and `docs/billing/fees.md` in integer arithmetic. It
 //! uses no code of the product and no library, not even for time zones. Amounts are in units of 10^-6.
 
-use super::business::{Business, Call, Customer, Deck, Fee, MID_MARCH, PORTED, Rate, STATES, VENDORS, ZONES};
+use super::business::{Business, Call, Customer, Deck, Fee, MID_MARCH, PORTED_NUMBERS, Rate, STATES, VENDORS, ZONES};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,12 +10,12 @@ pub(super) const DAY: u64 = 24 * HOUR;
 /// 1 March 2026, in days since 1970.
 pub(super) const MARCH: u64 = 20_513;
 /// The first days of February to May.
-const MONTHS: [u64; 4] = [MARCH - 28, MARCH, MARCH + 31, MARCH + 61];
+const MONTH_STARTS: [u64; 4] = [MARCH - 28, MARCH, MARCH + 31, MARCH + 61];
 /// The unit of exchange rates.
-const WHOLE: i128 = 10_000_000_000;
+const EXCHANGE_RATE_UNIT: i128 = 10_000_000_000;
 
 /// The cases that the month must contain for the comparison to mean something.
-const FEATURES: &str = "caller forwarder called vendor ingress_vendor eea france berlin invalid interstate intrastate \
+const REQUIRED_FEATURES: &str = "caller forwarder called vendor ingress_vendor eea france berlin invalid interstate intrastate \
     indeterminate peak lunch weekend surcharge first_rate base premium ported toll-free rejected refund partial-bundle";
 
 /// Milliseconds since 1970 on the clocks of a time zone. Summer time begins in March in two of them.
@@ -30,7 +30,7 @@ fn local(zone: &str, at: u64) -> u64 {
 
 /// The first day of a day's month, and that of the next month.
 fn month(day: u64) -> (u64, u64) {
-    MONTHS.windows(2).find(|pair| day < pair[1]).map(|pair| (pair[0], pair[1])).expect("February to April")
+    MONTH_STARTS.windows(2).find(|pair| day < pair[1]).map(|pair| (pair[0], pair[1])).expect("February to April")
 }
 
 fn divide(value: i128, by: i128, direction: &str) -> i128 {
@@ -47,11 +47,11 @@ fn exchange(from: &str, to: &str, at: u64) -> i128 {
         "USD" => 9_350,
         _ => 10_000,
     };
-    divide(euros(from) * WHOLE, euros(to), "nearest")
+    divide(euros(from) * EXCHANGE_RATE_UNIT, euros(to), "nearest")
 }
 
 fn lrn(number: &str) -> &str {
-    PORTED.iter().find(|(ported, _)| *ported == number).map_or(number, |(_, lrn)| lrn)
+    PORTED_NUMBERS.iter().find(|(ported, _)| *ported == number).map_or(number, |(_, lrn)| lrn)
 }
 
 /// The sets that contain a number, the most specific first.
@@ -142,7 +142,7 @@ impl<'b> Quote<'b> {
 
 /// One charge in a CDR, in the currency of its deck.
 #[derive(PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) struct Priced {
+pub(super) struct ExpectedCharge {
     pub(super) role: String,
     pub(super) account: String,
     pub(super) seconds: u64,
@@ -178,7 +178,7 @@ fn cheapest(business: &Business, call: &Call, number: &str) -> Vec<&'static str>
     let route = if number.starts_with("49") && !call.caller.starts_with('+') { &["beta"][..] } else { &VENDORS[..] };
     let cost = |vendor: &&'static str| {
         let quote = Quote::of(business, vendor, call, number)?;
-        Some((quote.bill(180_000).1 * exchange(quote.deck.currency, "EUR", call.at) / WHOLE, *vendor))
+        Some((quote.bill(180_000).1 * exchange(quote.deck.currency, "EUR", call.at) / EXCHANGE_RATE_UNIT, *vendor))
     };
     let costs: Vec<_> = route.iter().filter_map(cost).collect();
     let lowest = costs.iter().map(|(cost, _)| *cost).min().unwrap_or(0);
@@ -188,7 +188,7 @@ fn cheapest(business: &Business, call: &Call, number: &str) -> Vec<&'static str>
 
 /// The expected state of the ledger.
 #[derive(Default)]
-pub(super) struct Books {
+pub(super) struct ExpectedLedger {
     pub(super) balances: BTreeMap<String, i128>,
     /// The fees and bundle credits by account, day and name.
     pub(super) entries: BTreeMap<(String, u64, String), i128>,
@@ -201,7 +201,7 @@ pub(super) struct Books {
 
 type Rented = BTreeMap<(&'static str, i128), i128>;
 
-impl Books {
+impl ExpectedLedger {
     pub(super) fn pay(&mut self, account: &str, amount: i128) {
         *self.balances.entry(account.to_owned()).or_default() += amount;
     }
@@ -219,7 +219,7 @@ impl Books {
         business: &Business,
         call: &Call,
         answer: Option<(&str, u64, u64)>,
-    ) -> BTreeSet<Priced> {
+    ) -> BTreeSet<ExpectedCharge> {
         let (mut parties, outside) = parties(business, call);
         let vendors = outside.map(|number| cheapest(business, call, number));
         let is_blocked = parties.iter().any(|(_, _, deck, number)| Quote::of(business, deck, call, number).is_none());
@@ -240,7 +240,7 @@ impl Books {
             self.note_features(role, number, &quote);
             let payer = customer(business, account);
             let currency = payer.map_or(if account == "alpha" { "EUR" } else { "USD" }, |payer| payer.currency);
-            let cost = divide(amount * exchange(quote.deck.currency, currency, call.at), WHOLE, "up");
+            let cost = divide(amount * exchange(quote.deck.currency, currency, call.at), EXCHANGE_RATE_UNIT, "up");
             self.pay(&payer.map_or(format!("vendor:{account}"), |_| account.to_owned()), -cost);
             if let Some(payer) = payer.filter(|_| role != "called" && cost > 0) {
                 let number = if number.starts_with(quote.rate.prefix) { number } else { quote.rate.prefix };
@@ -251,7 +251,7 @@ impl Books {
                     *sum = (sum.0 + seconds, sum.1 + cost);
                 }
             }
-            Priced { role: role.to_owned(), account: account.to_owned(), seconds, amount }
+            ExpectedCharge { role: role.to_owned(), account: account.to_owned(), seconds, amount }
         };
         parties.into_iter().map(charge).collect()
     }
@@ -270,7 +270,7 @@ impl Books {
     }
 
     pub(super) fn unused_features(&self) -> Vec<&'static str> {
-        FEATURES.split(' ').filter(|feature| !self.features.contains(feature)).collect()
+        REQUIRED_FEATURES.split(' ').filter(|feature| !self.features.contains(feature)).collect()
     }
 
     /// Charges a month that has begun, and then what has changed for the rest of the month.

@@ -2,30 +2,30 @@ use super::*;
 use crate::command::RequestId;
 use crate::raft::{Entry, forgetting, messages};
 use crate::store::Engine;
-use crate::{Alone, Answering, Options, Storage, Unreachable};
+use crate::{Options, ReplyFuture, StandaloneTransport, Storage, UnreachableError};
 use openraft::EntryPayload;
 use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
 
 const ME: NodeId = 1;
 const LEADER: NodeId = 2;
 /// A sole voter elects itself much sooner.
-const SOON: Duration = Duration::from_millis(500);
+const ELECTION_WAIT: Duration = Duration::from_millis(500);
 
-fn node(storage: Storage, transport: Arc<dyn Transport>) -> Core {
+fn node(storage: Storage, transport: Arc<dyn Transport>) -> RaftContext {
     let engine = Engine::open(&storage).expect("a store");
     let replica = Replica::open(Arc::new(engine), &Options::meshed(storage)).expect("empty tables");
-    Core { replica: Arc::new(replica), transport, leadership: watch::channel(Leadership::default()).0 }
+    RaftContext { replica: Arc::new(replica), transport, leadership: watch::channel(Leadership::default()).0 }
 }
 
 /// A node that votes alone, as far as its log goes.
-fn founded() -> Core {
-    let core = node(Storage::Memory, Arc::new(Alone));
+fn founded() -> RaftContext {
+    let core = node(Storage::Memory, Arc::new(StandaloneTransport));
     found(&core);
     core
 }
 
 /// Makes it a cluster of its own, as after the loss of all others.
-fn found(core: &Core) {
+fn found(core: &RaftContext) {
     let mut batch = Batch::default();
     forgetting(&mut batch);
     core.founding(&mut batch, &Cluster::default(), ME, "node-1:1").expect("it can be written");
@@ -33,31 +33,31 @@ fn found(core: &Core) {
     core.replica.reload().expect("it reads what was written");
 }
 
-async fn start(core: &Core) -> Running {
+async fn start(core: &RaftContext) -> RaftInstance {
     core.leadership.send_replace(Leadership::default());
     core.start(ME).await.expect("it starts")
 }
 
 /// Whether it leads soon.
-async fn leads(core: &Core) -> bool {
+async fn leads(core: &RaftContext) -> bool {
     let mut leadership = core.leadership.subscribe();
-    tokio::time::timeout(SOON, leadership.wait_for(|now| now.me)).await.is_ok()
+    tokio::time::timeout(ELECTION_WAIT, leadership.wait_for(|now| now.me)).await.is_ok()
 }
 
 /// A node that has learnt from a leader of three entries that it lacks, and that leader's message.
-async fn behind(core: &Core) -> (Running, AppendEntriesRequest<Types>) {
+async fn behind(core: &RaftContext) -> (RaftInstance, AppendEntriesRequest<Types>) {
     let running = start(core).await;
     assert!(leads(core).await, "nobody else votes");
     running.barrier().await.expect("it leads");
     let last = core.replica.summary().applied.expect("the first entry of its lead");
     let vote = Vote::new_committed(9, LEADER);
-    let leader_commit = Some(Id::new(vote.leader_id, last.index + 3));
+    let leader_commit = Some(EntryId::new(vote.leader_id, last.index + 3));
     let heartbeat = AppendEntriesRequest { vote, prev_log_id: Some(last), leader_commit, entries: Vec::new() };
     hear(&running, &heartbeat).await;
     (running, heartbeat)
 }
 
-async fn hear(running: &Running, sent: &AppendEntriesRequest<Types>) {
+async fn hear(running: &RaftInstance, sent: &AppendEntriesRequest<Types>) {
     let body = messages::write(sent, proto::Encoding::Protobuf).expect("it can be written");
     let answer = running.take(LEADER, RaftCall::Append, body).await.expect("it answers");
     let answer = messages::read::<AppendEntriesResponse<Types>>(answer).expect("an answer");
@@ -65,13 +65,13 @@ async fn hear(running: &Running, sent: &AppendEntriesRequest<Types>) {
 }
 
 #[tokio::test]
-async fn who_lacks_entries_elects_itself_after_no_restart_until_they_are_there() {
+async fn restarted_node_does_not_elect_itself_while_it_lacks_entries() {
     let core = founded();
     let (running, heartbeat) = behind(&core).await;
     running.stop().await;
     let running = start(&core).await;
     assert!(!leads(&core).await, "others may vote, by what it lacks");
-    let entry = |index| Entry { log_id: Id::new(heartbeat.vote.leader_id, index), payload: EntryPayload::Blank };
+    let entry = |index| Entry { log_id: EntryId::new(heartbeat.vote.leader_id, index), payload: EntryPayload::Blank };
     let first = heartbeat.prev_log_id.map_or(0, |last| last.index) + 1;
     hear(&running, &AppendEntriesRequest { entries: (first..first + 3).map(entry).collect(), ..heartbeat }).await;
     running.stop().await;
@@ -81,7 +81,7 @@ async fn who_lacks_entries_elects_itself_after_no_restart_until_they_are_there()
 }
 
 #[tokio::test]
-async fn a_cluster_of_its_own_awaits_nothing_of_the_former_one() {
+async fn refounded_cluster_awaits_no_entries_of_the_former_one() {
     let core = founded();
     let (running, _) = behind(&core).await;
     running.stop().await;
@@ -93,16 +93,16 @@ async fn a_cluster_of_its_own_awaits_nothing_of_the_former_one() {
 
 /// Nodes of one process, by their number.
 #[derive(Clone, Default)]
-struct Wire(Arc<Mutex<BTreeMap<NodeId, Arc<Running>>>>);
+struct Wire(Arc<Mutex<BTreeMap<NodeId, Arc<RaftInstance>>>>);
 
 /// The end of it of one node.
 struct Plug(Wire, NodeId);
 
 impl Transport for Plug {
-    fn call(&self, to: NodeId, _: &str, call: RaftCall, body: Bytes, _: Duration) -> Answering {
+    fn call(&self, to: NodeId, _: &str, call: RaftCall, body: Bytes, _: Duration) -> ReplyFuture {
         let (there, me) = (self.0.0.lock().get(&to).cloned(), self.1);
         Box::pin(async move {
-            let away = |why: String| Unreachable(why);
+            let away = |why: String| UnreachableError(why);
             let there = there.ok_or_else(|| away("it does not run".to_owned()))?;
             there.take(me, call, body).await.map_err(|error| away(error.to_string()))
         })
@@ -110,7 +110,7 @@ impl Transport for Plug {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_whose_disk_hangs_has_another_lead() {
+async fn leader_with_a_stalled_disk_transfers_leadership() {
     let (folder, wire) = (tempfile::tempdir().expect("a folder"), Wire::default());
     let mut cores = Vec::new();
     for (me, storage) in (ME..).zip([Storage::Disk(folder.path().into()), Storage::Memory, Storage::Memory]) {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::Storage;
-use crate::delta::Between;
+use crate::delta::ComputedDiff;
 use crate::store::{change, inverse, load};
 use primitives::clock::Wall;
 use schema::{Deck, Ported, Rate, Tables};
@@ -89,10 +89,10 @@ fn write(engine: &Engine, revision: Revision, from: &Tables, to: &Tables, ends: 
         rollback_to,
         digest: None,
     };
-    let (mut batch, mut touched) = (Batch::default(), Touched::default());
-    let (before, difference) = ((count(from), Sum::of(from)), Between(from, to));
+    let (mut batch, mut touched) = (Batch::default(), RebuildScope::default());
+    let (before, difference) = ((count(from), RowsDigest::of(from)), ComputedDiff(from, to));
     let made = put_revision(engine, &mut batch, &mut info, before, &difference, &mut touched).expect("it is written");
-    assert_eq!(made, (count(to), Sum::of(to)));
+    assert_eq!(made, (count(to), RowsDigest::of(to)));
     let size = batch.size();
     if ends {
         engine.write(batch, false).expect("it is written");
@@ -128,7 +128,7 @@ fn keys(engine: &Engine, family: Family, prefix: &[u8]) -> usize {
 }
 
 #[test]
-fn what_is_written_in_many_batches_reads_back_whole_with_its_way_there_and_back() {
+fn multi_batch_revision_reads_back_with_its_change_and_inverse() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
         assert_eq!(load(&engine).expect("it reads").tables, before);
@@ -146,7 +146,7 @@ fn what_is_written_in_many_batches_reads_back_whole_with_its_way_there_and_back(
 }
 
 #[test]
-fn a_revision_whose_writing_ended_early_is_taken_back_and_can_be_made_again() {
+fn interrupted_revision_is_rolled_back_and_can_be_retried() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
         write(&engine, 2, &before, &after, false);
@@ -162,7 +162,7 @@ fn a_revision_whose_writing_ended_early_is_taken_back_and_can_be_made_again() {
 
 /// As when the machine loses its power: of what is not synced nothing is left.
 #[test]
-fn a_revision_that_ended_with_its_machine_is_taken_back_too() {
+fn revision_interrupted_by_a_machine_crash_is_rolled_back() {
     let (before, after) = (before(), after());
     let memory = crate::MemoryStore::default();
     let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("memory");
@@ -179,12 +179,12 @@ fn a_revision_that_ended_with_its_machine_is_taken_back_too() {
 }
 
 #[test]
-fn taking_a_revision_back_may_end_early_too() {
+fn rollback_of_a_revision_can_be_interrupted_too() {
     let (before, after) = (before(), after());
     for (engine, _folder) in stores() {
         write(&engine, 2, &before, &after, false);
         let mut batch = Batch::default();
-        let piece = ledger::piece(&engine, 2, ChangeDirection::Back, 0).expect("it reads").expect("it is there");
+        let piece = change_log::piece(&engine, 2, ChangeDirection::Back, 0).expect("it reads").expect("it is there");
         piece.delete.iter().for_each(|key| delete_row(&mut batch, key));
         piece.put.iter().for_each(|row| batch.put(Family::Rows, row.key().to_bytes(), encode(row).expect("JSON")));
         engine.write(batch, false).expect("it is written");
@@ -193,7 +193,7 @@ fn taking_a_revision_back_may_end_early_too() {
 }
 
 #[test]
-fn a_revision_that_cannot_be_taken_back_is_reported() {
+fn failed_rollback_of_a_revision_is_reported() {
     for (engine, _folder) in stores_of(&tables([deck("kept")])) {
         let mut batch = Batch::default();
         batch.put(Family::Meta, PENDING_KEY, encode(&2).expect("JSON"));
@@ -235,9 +235,9 @@ fn a_revision_behind_others_of_its_batch_writes_no_row_before_them() {
             rollback_to,
             digest: None,
         };
-        let held = (count(&before), Sum::of(&before));
-        let difference = Between(&before, &after);
-        put_revision(&engine, &mut batch, &mut info, held, &difference, &mut Touched::default())
+        let held = (count(&before), RowsDigest::of(&before));
+        let difference = ComputedDiff(&before, &after);
+        put_revision(&engine, &mut batch, &mut info, held, &difference, &mut RebuildScope::default())
             .expect("it is written");
         assert_eq!(keys(&engine, Family::Rows, &[]), before.rows().count(), "none of its rows is there");
         engine.write(batch, false).expect("it is written");

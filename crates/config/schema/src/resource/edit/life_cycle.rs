@@ -1,10 +1,10 @@
 //! What edits imply for the life cycle of DIDs: the settings and caller IDs that a new status ends.
 
-use super::{Edits, Refused};
-use crate::column::Refers;
+use super::{EditResult, Edits};
+use crate::column::ReferenceKind;
 use crate::digits::E164;
 use crate::resource::ownership::forbidden;
-use crate::resource::{Code, Nodes, Refusal};
+use crate::resource::{ClusterContext, EditError, EditErrorCode};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{CallerPolicy, Number, NumberStatus, PortStatus};
 use crate::tables::Tables;
@@ -20,7 +20,7 @@ pub(super) fn assigns(old: &Row, new: &Row) -> bool {
 impl Edits {
     /// Removes the fields of a DID that end with its status, if `patch` changes that. The next customer must inherit
     /// nothing from the last one.
-    pub(super) fn leave_status(&self, was: &Number, patch: &Value, fields: &mut Value) -> Refused<()> {
+    pub(super) fn leave_status(&self, was: &Number, patch: &Value, fields: &mut Value) -> EditResult<()> {
         if self.audience.is_customer() && !was.in_service() {
             return Err(vec![forbidden("the number is not in service yet")]);
         }
@@ -39,7 +39,7 @@ impl Edits {
 }
 
 /// Completes the edited tables `after` with the effects of port orders and of DIDs that leave service.
-pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &Nodes) -> Refused<()> {
+pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &ClusterContext) -> EditResult<()> {
     if !std::ptr::eq(before.ports(), after.ports()) {
         check_completions(before, after)?;
         after.follow_port_orders(before, false);
@@ -62,7 +62,7 @@ pub(super) fn follow(before: &Tables, after: &mut Tables, nodes: &Nodes) -> Refu
     for key in keys {
         let Some(row) = after.get(&key) else { continue };
         if let Some(patch) = without_caller_ids(&row, has_left) {
-            let placed = |all: Vec<Refusal>| all.into_iter().map(|refusal| refusal.of_row(&key)).collect::<Vec<_>>();
+            let placed = |all: Vec<EditError>| all.into_iter().map(|refusal| refusal.of_row(&key)).collect::<Vec<_>>();
             Edits::default().patch(after, &row, &patch, nodes).map_err(placed)?;
         }
     }
@@ -75,7 +75,7 @@ fn without_caller_ids(row: &Row, has_left: impl Fn(E164) -> bool) -> Option<Valu
     for reference in row.references() {
         if matches!(reference.target, RowKey::Number(number) if has_left(number)) {
             *reference.field.split('.').fold(&mut patch, |table, key| &mut table[key]) = Value::Null;
-            if let (Row::Trunk(trunk), Refers::CallerId) = (row, reference.how)
+            if let (Row::Trunk(trunk), ReferenceKind::CallerId) = (row, reference.how)
                 && trunk.ingress.as_ref().is_some_and(|ingress| ingress.caller_policy == CallerPolicy::Replace)
             {
                 patch["ingress"]["caller_policy"] = json!("owned");
@@ -86,7 +86,7 @@ fn without_caller_ids(row: &Row, has_left: impl Fn(E164) -> bool) -> Option<Valu
 }
 
 /// Checks that an order says `completed` exactly if its numbers have moved.
-fn check_completions(before: &Tables, after: &Tables) -> Refused<()> {
+fn check_completions(before: &Tables, after: &Tables) -> EditResult<()> {
     for now in after.ports().values() {
         let was = before.ports().get(&now.name);
         let was_completed = was.is_some_and(|was| was.status == PortStatus::Completed);
@@ -101,7 +101,7 @@ fn check_completions(before: &Tables, after: &Tables) -> Refused<()> {
             continue;
         };
         return Err(vec![
-            Refusal::new(Code::Invalid, what, hint).field("status").of_row(&RowKey::Port(now.name.clone())),
+            EditError::new(EditErrorCode::Invalid, what, hint).field("status").of_row(&RowKey::Port(now.name.clone())),
         ]);
     }
     Ok(())

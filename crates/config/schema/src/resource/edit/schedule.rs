@@ -1,8 +1,8 @@
 //! Turns a schedule into edits, and checks in advance that they can be made.
 
-use super::{Action, Edit, Edits};
+use super::{Edit, EditAction, Edits};
 use crate::change::RowDiff;
-use crate::resource::{Audience, Code, Permits, Refusal};
+use crate::resource::{Audience, EditError, EditErrorCode, EditPermissions};
 use crate::row::{Kind, Row, RowKey};
 use crate::rows::{Name, RowAction, Schedule, ScheduledChange};
 use crate::tables::Tables;
@@ -10,10 +10,10 @@ use rustc_hash::FxHashSet;
 use std::sync::Arc;
 
 /// How many of the next schedules are rehearsed after any change, and the most that are rehearsed together.
-const NEXT: usize = 20;
-const REHEARSED: usize = 200;
+const NEXT_SCHEDULES_CHECKED: usize = 20;
+const MAX_SCHEDULES_CHECKED: usize = 200;
 /// The number of changed and referenced rows from which a change is taken to concern every schedule.
-const MANY: usize = 10_000;
+const LARGE_CHANGE_ROWS: usize = 10_000;
 
 impl Tables {
     /// The schedules that have not failed, in the order in which they are due.
@@ -29,37 +29,40 @@ impl Tables {
     ///
     /// # Errors
     /// A change names no valid table, key or row.
-    pub fn edits_of(&self, schedule: &Schedule) -> Result<Edits, Vec<Refusal>> {
+    pub fn edits_of(&self, schedule: &Schedule) -> Result<Edits, Vec<EditError>> {
         let key = RowKey::Schedule(schedule.name.clone());
         let if_match = self.show(&key, &Audience::Provider).map(|shown| shown.etag);
-        let mut edits = vec![Edit { action: Action::Delete { key, cascade: false }, if_match }];
+        let mut edits = vec![Edit { action: EditAction::Delete { key, cascade: false }, if_match }];
         for change in &schedule.changes {
-            let invalid = || vec![Refusal::new(Code::Invalid, "a change cannot be read", "create the schedule again")];
+            let invalid =
+                || vec![EditError::new(EditErrorCode::Invalid, "a change cannot be read", "create the schedule again")];
             edits.push(Edit { action: action_of(change).ok_or_else(invalid)?, if_match: None });
         }
-        let permits = Permits { losses: schedule.confirm, moves: schedule.confirm, foreign: schedule.confirm };
+        let permits = EditPermissions { losses: schedule.confirm, moves: schedule.confirm, foreign: schedule.confirm };
         Ok(Edits { edits, audience: Audience::Provider, permits })
     }
 
     /// Checks that a pending schedule could be carried out: now, or else after the schedules that precede it.
-    pub(super) fn rehearse(&self, schedule: &Schedule) -> Result<(), Vec<Refusal>> {
+    pub(super) fn rehearse(&self, schedule: &Schedule) -> Result<(), Vec<EditError>> {
         if schedule.error.is_some() || self.after(schedule).is_ok() {
             return Ok(());
         }
         let earlier = self.pending_schedules().into_iter().take_while(|row| row.name != schedule.name);
         let tables = earlier.fold(self.clone(), |tables, row| tables.after(row).unwrap_or(tables));
         let key = RowKey::Schedule(schedule.name.clone());
-        let of_schedule = |refusal: Refusal| {
+        let of_schedule = |refusal: EditError| {
             let field = refusal.edit.map_or("changes".into(), |at| format!("changes[{}]", at.saturating_sub(1)));
             let what = format!("{key} would fail: {}", refusal.what);
             let hint = match refusal.code {
-                Code::Unconfirmed | Code::OtherAccount | Code::Foreign => {
+                EditErrorCode::Unconfirmed | EditErrorCode::OtherAccount | EditErrorCode::Foreign => {
                     "if that is intended, set `confirm` in the schedule (`--confirm` on the command line)".into()
                 }
-                Code::Invalid | Code::NotFound | Code::Exists | Code::InUse => refusal.hint,
-                Code::Forbidden | Code::Stale | Code::KeyReused => refusal.hint,
+                EditErrorCode::Invalid | EditErrorCode::NotFound | EditErrorCode::Exists | EditErrorCode::InUse => {
+                    refusal.hint
+                }
+                EditErrorCode::Forbidden | EditErrorCode::Stale | EditErrorCode::KeyReused => refusal.hint,
             };
-            Refusal::new(Code::Invalid, what, hint).field(field).of_row(&key)
+            EditError::new(EditErrorCode::Invalid, what, hint).field(field).of_row(&key)
         };
         tables.after(schedule).map(drop).map_err(|refusals| refusals.into_iter().map(of_schedule).collect())
     }
@@ -67,7 +70,7 @@ impl Tables {
     /// Those of the next 200 schedules that would fail, with the reason. Blocks.
     #[must_use]
     pub fn failing_schedules(&self) -> Vec<(Name, String)> {
-        self.failures(self.pending_schedules().into_iter().take(REHEARSED))
+        self.failures(self.pending_schedules().into_iter().take(MAX_SCHEDULES_CHECKED))
     }
 
     /// The schedules that would fail in these tables but not in `before`, with the reason. It rehearses the next 20,
@@ -75,17 +78,18 @@ impl Tables {
     #[must_use]
     pub fn schedules_broken_since(&self, before: &Self) -> Vec<(Name, String)> {
         let mut pending = self.pending_schedules();
-        if pending.len() > NEXT {
-            let (ids, later) = (self.ids_changed_since(before), pending.split_off(NEXT));
-            let is_concerned = |row: &&Arc<Schedule>| ids.len() >= MANY || words(row).any(|word| ids.contains(word));
-            pending.extend(later.into_iter().filter(is_concerned).take(REHEARSED - NEXT));
+        if pending.len() > NEXT_SCHEDULES_CHECKED {
+            let (ids, later) = (self.ids_changed_since(before), pending.split_off(NEXT_SCHEDULES_CHECKED));
+            let is_concerned =
+                |row: &&Arc<Schedule>| ids.len() >= LARGE_CHANGE_ROWS || words(row).any(|word| ids.contains(word));
+            pending.extend(later.into_iter().filter(is_concerned).take(MAX_SCHEDULES_CHECKED - NEXT_SCHEDULES_CHECKED));
         }
         let mut failing = self.failures(pending.iter().copied());
         if !failing.is_empty() {
             let was_skipped =
                 |name: &Name| self.schedules().contains_key(name) && pending.iter().all(|row| row.name != *name);
             let same = before.pending_schedules().into_iter().filter(|row| !was_skipped(&row.name));
-            let known = before.failures(same.take(2 * REHEARSED));
+            let known = before.failures(same.take(2 * MAX_SCHEDULES_CHECKED));
             failing.retain(|failure| !known.contains(failure));
         }
         failing
@@ -96,7 +100,7 @@ impl Tables {
         let mut ids = FxHashSet::default();
         before.steps(self, |step| {
             let row = match step {
-                _ if ids.len() >= MANY => None,
+                _ if ids.len() >= LARGE_CHANGE_ROWS => None,
                 RowDiff::Added(row) | RowDiff::Changed(row) => Some(row),
                 RowDiff::Gone(key, _) => before.get(&key),
             };
@@ -123,12 +127,12 @@ impl Tables {
     }
 
     /// These tables with a schedule carried out.
-    fn after(&self, schedule: &Schedule) -> Result<Self, Vec<Refusal>> {
+    fn after(&self, schedule: &Schedule) -> Result<Self, Vec<EditError>> {
         let edited = self.edits_of(schedule)?.apply(self)?;
         if schedule.confirm || edited.losses.is_empty() {
             return Ok(edited.after);
         }
-        Err(edited.losses.into_iter().map(|loss| Refusal::new(Code::Unconfirmed, loss, "")).collect())
+        Err(edited.losses.into_iter().map(|loss| EditError::new(EditErrorCode::Unconfirmed, loss, "")).collect())
     }
 }
 
@@ -145,13 +149,13 @@ fn words(schedule: &Schedule) -> impl Iterator<Item = &str> {
     words.map(|word| word.trim_start_matches('+'))
 }
 
-fn action_of(change: &ScheduledChange) -> Option<Action> {
+fn action_of(change: &ScheduledChange) -> Option<EditAction> {
     let kind = Kind::of_plural(&change.table)?;
     let key = || RowKey::of_id(kind, change.parent.as_deref(), change.key.as_deref()?);
     let row = || serde_json::from_str(change.row.as_deref()?).ok();
     Some(match change.action {
-        RowAction::Create => Action::Create { kind, parent: change.parent.clone(), row: row()? },
-        RowAction::Patch => Action::Patch(key()?, row()?),
-        RowAction::Delete => Action::Delete { key: key()?, cascade: false },
+        RowAction::Create => EditAction::Create { kind, parent: change.parent.clone(), row: row()? },
+        RowAction::Patch => EditAction::Patch(key()?, row()?),
+        RowAction::Delete => EditAction::Delete { key: key()?, cascade: false },
     })
 }

@@ -2,21 +2,21 @@
 
 use crate::breakout::Breakout;
 use crate::digits::{MAX_DIGITS, Prefix};
-use crate::qualifier::{CallClass, Fit, Qualifier};
+use crate::qualifier::{CallClass, MatchRank, Qualifier};
 use crate::rows::{Price, ShortCalls};
-use crate::runs::{Entry, Runs, walk};
+use crate::sorted_array::{SortedArray, SortedEntry, walk};
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 
 /// How a stored rate holds its qualifier. Unqualified rates use `()`, which takes no space.
-pub(super) trait Slot: Copy + Ord + Default {
+pub(super) trait QualifierSlot: Copy + Ord + Default {
     fn get(self) -> Qualifier;
 
     /// A key that no rate of `prefix` that has started by `moment` exceeds, and every later one does.
     fn last_key(prefix: u64, moment: u64) -> (u64, u64, Self);
 }
 
-impl Slot for () {
+impl QualifierSlot for () {
     fn get(self) -> Qualifier {
         Qualifier::NONE
     }
@@ -26,7 +26,7 @@ impl Slot for () {
     }
 }
 
-impl Slot for Qualifier {
+impl QualifierSlot for Qualifier {
     fn get(self) -> Self {
         self
     }
@@ -39,18 +39,18 @@ impl Slot for Qualifier {
 
 /// Rates ordered by prefix, then by effective date, then by qualifier.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Store<Q: Slot> {
-    pub(super) packed: Runs<Packed<Q>>,
-    /// Rates that do not fit into [`Packed`]. Each also has a placeholder among the packed rates. Changing such a rate
+pub(super) struct RateStore<Q: QualifierSlot> {
+    pub(super) packed: SortedArray<PackedRate<Q>>,
+    /// Rates that do not fit into [`PackedRate`]. Each also has a placeholder among the packed rates. Changing such a rate
     /// copies the placeholder's chunk, so a chunk that two decks share always stands for the same rates.
-    pub(super) wide: Runs<Wide<Q>>,
+    pub(super) wide: SortedArray<WideRate<Q>>,
     /// The number of rates whose prefix is blocked.
     pub(super) closed: usize,
     /// The number of rates per prefix length, so that lookups can skip unused lengths.
     pub(super) lengths: [u32; MAX_DIGITS + 1],
 }
 
-impl<Q: Slot> Store<Q> {
+impl<Q: QualifierSlot> RateStore<Q> {
     pub(super) const fn len(&self) -> usize {
         self.packed.len()
     }
@@ -85,7 +85,7 @@ impl<Q: Slot> Store<Q> {
 
     pub(super) fn put(&mut self, price: &Price, qualifier: Q) {
         let (packed, wide) = pack(price, qualifier);
-        if self.closed > 0 && self.packed.get(packed.key()).is_some_and(Packed::is_closed) {
+        if self.closed > 0 && self.packed.get(packed.key()).is_some_and(PackedRate::is_closed) {
             self.closed -= 1;
         }
         self.closed += usize::from(price.closed);
@@ -101,7 +101,7 @@ impl<Q: Slot> Store<Q> {
 
     pub(super) fn delete(&mut self, prefix: Prefix, from: Option<Wall>, qualifier: Q) {
         let key = (prefix.word(), pack_moment(from), qualifier);
-        if self.closed > 0 && self.packed.get(key).is_some_and(Packed::is_closed) {
+        if self.closed > 0 && self.packed.get(key).is_some_and(PackedRate::is_closed) {
             self.closed -= 1;
         }
         self.lengths[prefix.len()] -= u32::from(self.packed.remove(key));
@@ -138,7 +138,7 @@ impl<Q: Slot> Store<Q> {
         number: Prefix,
         at: Wall,
         class: &CallClass<'_>,
-        mut take: impl FnMut(Fit, Price),
+        mut take: impl FnMut(MatchRank, Price),
     ) {
         self.search(number, at, |packed| {
             if let Some(fit) = class.fit(packed.qualifier.get()) {
@@ -149,7 +149,7 @@ impl<Q: Slot> Store<Q> {
     }
 
     /// Visits the rates in effect for `number`, longest prefix and most recent first, while `go_on` returns `true`.
-    fn search(&self, number: Prefix, at: Wall, mut go_on: impl FnMut(&Packed<Q>) -> bool) -> Option<()> {
+    fn search(&self, number: Prefix, at: Wall, mut go_on: impl FnMut(&PackedRate<Q>) -> bool) -> Option<()> {
         let (moment, mut sought) = (pack_moment(Some(at)), number);
         let mut place = self.packed.last_up_to(Q::last_key(number.word(), moment))?;
         loop {
@@ -169,12 +169,12 @@ impl<Q: Slot> Store<Q> {
         }
     }
 
-    fn unpack(&self, packed: &Packed<Q>) -> Price {
+    fn unpack(&self, packed: &PackedRate<Q>) -> Price {
         let prefix = Prefix::of_packed(packed.prefix);
         let (from, to) = (unpack_moment(packed.from >> 16), unpack_moment(packed.to >> 16));
         let (closed, qualifier) = (packed.is_closed(), packed.qualifier.get());
         if let Some(wide) = packed.is_wide().then(|| self.wide.get(packed.key())).flatten() {
-            let &Wide { rate, first_rate, connect_fee, initial, next, destination, short_calls, .. } = wide;
+            let &WideRate { rate, first_rate, connect_fee, initial, next, destination, short_calls, .. } = wide;
             return Price {
                 prefix,
                 qualifier,
@@ -198,7 +198,7 @@ impl<Q: Slot> Store<Q> {
             short_calls: ShortCalls::NONE,
             connect_fee: unpack_money(packed.connect_fee >> NAME_BITS),
             initial: (packed.from & 0xffff) as u32,
-            next: (packed.to & (CLOSED - 1)) as u32,
+            next: (packed.to & (CLOSED_FLAG - 1)) as u32,
             from,
             to,
             closed,
@@ -209,12 +209,12 @@ impl<Q: Slot> Store<Q> {
 
 /// A rate packed into five 64-bit words, and a sixth if it has a qualifier.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) struct Packed<Q> {
+pub(super) struct PackedRate<Q> {
     prefix: u64,
     qualifier: Q,
     /// The start time, with `initial` in the low 16 bits.
     from: u64,
-    /// The end time, followed by the [`CLOSED`] bit and 15 bits of `next`.
+    /// The end time, followed by the [`CLOSED_FLAG`] bit and 15 bits of `next`.
     to: u64,
     /// The price per minute: a 59-bit decimal coefficient, with the scale in the low bits.
     rate: u64,
@@ -223,23 +223,23 @@ pub(super) struct Packed<Q> {
     connect_fee: u64,
 }
 
-/// An impossible decimal scale, marking an entry stored as `Wide`.
-const WIDE: u64 = 31;
+/// An impossible decimal scale, marking an entry stored as `WideRate`.
+const WIDE_SCALE_MARKER: u64 = 31;
 
 /// The flag for a blocked prefix.
-const CLOSED: u64 = 1 << 15;
+const CLOSED_FLAG: u64 = 1 << 15;
 
 /// The number of bits for the index of a rate's destination name. It is too few only if a process imports more than a
 /// million distinct names.
 const NAME_BITS: u32 = 20;
 
-impl<Q> Packed<Q> {
+impl<Q> PackedRate<Q> {
     pub(super) const fn is_wide(&self) -> bool {
-        self.rate == WIDE
+        self.rate == WIDE_SCALE_MARKER
     }
 
     const fn is_closed(&self) -> bool {
-        self.to & CLOSED != 0
+        self.to & CLOSED_FLAG != 0
     }
 
     /// Whether a rate that has already started is still valid at `moment`.
@@ -249,7 +249,7 @@ impl<Q> Packed<Q> {
     }
 }
 
-impl<Q: Slot> Entry for Packed<Q> {
+impl<Q: QualifierSlot> SortedEntry for PackedRate<Q> {
     type Key = (u64, u64, Q);
     const FULL: usize = 128;
 
@@ -261,7 +261,7 @@ impl<Q: Slot> Entry for Packed<Q> {
 /// A rate that does not fit the packed form: an amount is negative or too long (18 digits, 12 for a fee), an increment
 /// exceeds nine hours, its name's index is beyond a million, or it has a `first_rate` or terms for short calls.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Wide<Q> {
+pub(super) struct WideRate<Q> {
     key: (u64, u64, Q),
     rate: Decimal,
     first_rate: Option<Decimal>,
@@ -272,7 +272,7 @@ pub(super) struct Wide<Q> {
     short_calls: ShortCalls,
 }
 
-impl<Q: Slot> Entry for Wide<Q> {
+impl<Q: QualifierSlot> SortedEntry for WideRate<Q> {
     type Key = (u64, u64, Q);
     const FULL: usize = 128;
 
@@ -281,7 +281,7 @@ impl<Q: Slot> Entry for Wide<Q> {
     }
 }
 
-fn pack<Q: Slot>(price: &Price, qualifier: Q) -> (Packed<Q>, Option<Wide<Q>>) {
+fn pack<Q: QualifierSlot>(price: &Price, qualifier: Q) -> (PackedRate<Q>, Option<WideRate<Q>>) {
     let &Price {
         prefix,
         qualifier: _,
@@ -297,21 +297,28 @@ fn pack<Q: Slot>(price: &Price, qualifier: Q) -> (Packed<Q>, Option<Wide<Q>>) {
         short_calls,
     } = price;
     let (prefix, from, to) = (prefix.word(), pack_moment(from), pack_moment(to));
-    let closed = if closed { CLOSED } else { 0 };
-    let has_room = u64::from(initial) <= 0xffff && u64::from(next) < CLOSED && destination.number() >> NAME_BITS == 0;
+    let closed = if closed { CLOSED_FLAG } else { 0 };
+    let has_room =
+        u64::from(initial) <= 0xffff && u64::from(next) < CLOSED_FLAG && destination.number() >> NAME_BITS == 0;
     let fee = pack_money(connect_fee).filter(|fee| has_room && fee.leading_zeros() >= NAME_BITS);
     match pack_money(rate).zip(fee).filter(|_| first_rate.is_none() && short_calls.is_none()) {
         Some((rate, fee)) => {
             let (from, to) = (from << 16 | u64::from(initial), to << 16 | closed | u64::from(next));
             let connect_fee = fee << NAME_BITS | u64::from(destination.number());
-            (Packed { prefix, qualifier, from, to, rate, connect_fee }, None)
+            (PackedRate { prefix, qualifier, from, to, rate, connect_fee }, None)
         }
         None => {
-            let packed =
-                Packed { prefix, qualifier, from: from << 16, to: to << 16 | closed, rate: WIDE, connect_fee: 0 };
+            let packed = PackedRate {
+                prefix,
+                qualifier,
+                from: from << 16,
+                to: to << 16 | closed,
+                rate: WIDE_SCALE_MARKER,
+                connect_fee: 0,
+            };
             (
                 packed,
-                Some(Wide {
+                Some(WideRate {
                     key: (prefix, from, qualifier),
                     rate,
                     first_rate,
@@ -328,11 +335,11 @@ fn pack<Q: Slot>(price: &Price, qualifier: Q) -> (Packed<Q>, Option<Wide<Q>>) {
 
 /// The latest representable time, about 10,000 years from now. Later times are clamped; RFC 3339 cannot express them
 /// anyway.
-pub(super) const LAST: u64 = (1 << 48) - 2;
+pub(super) const MAX_TIME_MS: u64 = (1 << 48) - 2;
 
 /// Packs an optional time into an integer that sorts chronologically, with `None` first.
 fn pack_moment(moment: Option<Wall>) -> u64 {
-    moment.map_or(0, |moment| moment.0.min(LAST) + 1)
+    moment.map_or(0, |moment| moment.0.min(MAX_TIME_MS) + 1)
 }
 
 fn unpack_moment(packed: u64) -> Option<Wall> {

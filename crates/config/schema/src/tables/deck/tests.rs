@@ -88,7 +88,7 @@ proptest! {
     }
 
     #[test]
-    fn the_prices_around_some_digits_are_all_that_their_numbers_may_have(prices in prop::collection::vec(price(), 0..60), digits in "[0-2]{0,4}") {
+    fn prices_around_returns_shorter_and_longer_matching_prefixes(prices in prop::collection::vec(price(), 0..60), digits in "[0-2]{0,4}") {
         let (mut deck, mut model) = (deck(), Model::new());
         fill(&mut deck, &mut model, &prices);
         let digits = Prefix::leading(&digits);
@@ -97,7 +97,7 @@ proptest! {
     }
 
     #[test]
-    fn what_was_put_is_there_to_the_last_digit(prices in prop::collection::vec(price(), 0..60), gone in prop::collection::vec(price(), 0..60)) {
+    fn stored_rates_read_back_exactly(prices in prop::collection::vec(price(), 0..60), gone in prop::collection::vec(price(), 0..60)) {
         let (mut deck, mut model) = (deck(), Model::new());
         fill(&mut deck, &mut model, &prices);
         for price in &gone {
@@ -186,16 +186,16 @@ fn the_longest_prefix_that_is_valid_wins_and_of_its_rates_the_newest() {
 }
 
 #[test]
-fn a_moment_past_every_calendar_is_kept_as_the_last() {
+fn far_future_time_is_clamped() {
     let mut deck = deck();
     deck.put(&rate("44", 1, Some(u64::MAX), Some(253_402_300_799_999)));
     let kept = deck.prices().next().expect("one");
-    assert_eq!((kept.from, kept.to), (Some(Wall(store::LAST)), Some(Wall(253_402_300_799_999))));
+    assert_eq!((kept.from, kept.to), (Some(Wall(store::MAX_TIME_MS)), Some(Wall(253_402_300_799_999))));
     assert!(deck.rate(kept.prefix, Some(Wall(u64::MAX)), Qualifier::NONE).is_some());
 }
 
 #[test]
-fn a_closed_code_keeps_its_price_and_its_numbers_do_not_fall_to_a_shorter_one() {
+fn blocked_prefix_keeps_its_price_and_does_not_fall_back_to_a_shorter_one() {
     let mut deck = deck();
     let closed = Price { closed: true, ..rate("4470", 700, None, Some(100)) };
     [rate("44", 10, None, None), closed].iter().for_each(|price| deck.put(price));

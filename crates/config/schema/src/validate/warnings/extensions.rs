@@ -1,10 +1,10 @@
 //! Warns about extensions that are emergency numbers. Those that a screen lists are errors.
 
-use super::WarningKinds;
+use super::WarningCollector;
 use crate::row::RowKey;
 use crate::rows::{Extension, Name};
 
-impl WarningKinds<'_> {
+impl WarningCollector<'_> {
     pub(super) fn extensions(&mut self, key: &RowKey, field: &str, account: Option<&Name>, extensions: &[Extension]) {
         let country = account.and_then(|account| self.after.accounts().get(account)?.country());
         for extension in extensions {

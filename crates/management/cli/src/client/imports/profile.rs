@@ -1,6 +1,6 @@
 //! The options that say how to read a rate sheet. The node stores them with the deck.
 
-use super::{Options, named};
+use super::{ImportOptions, named};
 use api::ImportOption;
 use clap::Args;
 
@@ -71,7 +71,7 @@ pub(crate) struct RateProfile {
 
 impl RateProfile {
     /// The options that were given. The others are omitted, so that the stored ones apply.
-    pub(super) fn options(&self) -> Options {
+    pub(super) fn options(&self) -> ImportOptions {
         [
             named("from", &self.from),
             named("from_note", &self.from_note),

@@ -2,22 +2,22 @@
 //! line per decision, and media quality. It only renders what the nodes reported.
 
 use super::super::text_table::harmless;
-use super::row::{Colour, Row};
+use super::row::{Colour, StyledLine};
 use api::{Call, MediaSide, TraceStep};
 
 /// Maximum diagram width, beyond which readability does not improve.
-const WIDEST: usize = 140;
+const MAX_WIDTH: usize = 140;
 /// Minimum width for the lifelines.
-const NARROWEST: usize = 60;
+const MIN_WIDTH: usize = 60;
 /// Width of the time column, including the gap after it.
-const TIME: usize = 9;
+const TIME_WIDTH: usize = 9;
 /// Room for half a name beside the outer lifelines.
-const MARGIN: usize = 9;
+const MARGIN_WIDTH: usize = 9;
 /// Minimum gap between lifelines. If they do not fit, all attempts share one.
-const GAP_LEAST: usize = 17;
+const MIN_LIFELINE_GAP: usize = 17;
 
 /// One lifeline: the vertical line of one party in the ladder diagram.
-struct Lane {
+struct Lifeline {
     leg: String,
     name: String,
     address: String,
@@ -25,24 +25,24 @@ struct Lane {
 }
 
 /// The ladder diagram of one call.
-pub(crate) struct Drawing<'a> {
+pub(crate) struct LadderDiagram<'a> {
     call: &'a Call,
     width: usize,
     /// The diagram's lifelines: the caller, the node, then one per attempt.
-    lanes: Vec<Lane>,
+    lanes: Vec<Lifeline>,
     began_us: u64,
 }
 
-impl<'a> Drawing<'a> {
-    /// Lays out a call for `columns`, clamped between [`NARROWEST`] and [`WIDEST`].
+impl<'a> LadderDiagram<'a> {
+    /// Lays out a call for `columns`, clamped between [`MIN_WIDTH`] and [`MAX_WIDTH`].
     pub(crate) fn new(call: &'a Call, columns: usize) -> Self {
         let began_us = call.ladder.first().map_or(0, |step| step.unix_us);
-        let width = columns.clamp(NARROWEST, WIDEST);
+        let width = columns.clamp(MIN_WIDTH, MAX_WIDTH);
         Self { call, width, lanes: lanes(call, width), began_us }
     }
 
     /// All rows, from top to bottom.
-    pub(crate) fn rows(&self) -> Vec<Row> {
+    pub(crate) fn rows(&self) -> Vec<StyledLine> {
         let mut rows = self.summary();
         if self.call.ladder.is_empty() {
             rows.push(
@@ -51,14 +51,14 @@ impl<'a> Drawing<'a> {
         } else {
             self.rungs(&mut rows);
         }
-        rows.extend(self.media().into_iter().chain(self.not_shown()).map(Row::from));
+        rows.extend(self.media().into_iter().chain(self.not_shown()).map(StyledLine::from));
         rows
     }
 
-    fn summary(&self) -> Vec<Row> {
+    fn summary(&self) -> Vec<StyledLine> {
         let call = self.call;
         let place = if call.site.is_empty() { call.node.clone() } else { format!("{} ({})", call.node, call.site) };
-        let title = Row::default().and(Colour::Bold, format!("call {}, {} at {place}", call.id, call.state));
+        let title = StyledLine::default().and(Colour::Bold, format!("call {}, {} at {place}", call.id, call.state));
         let mut lines = Vec::new();
         // A SIP user has no trunk. Its name comes from the trace, if still there.
         let named = |trunk: &str, kind: &str| match party(call, kind) {
@@ -83,7 +83,7 @@ impl<'a> Drawing<'a> {
         if !call.codec.is_empty() {
             lines.push(format!("  codec    {}", harmless(&call.codec)));
         }
-        std::iter::once(title).chain(lines.into_iter().map(Row::from)).collect()
+        std::iter::once(title).chain(lines.into_iter().map(StyledLine::from)).collect()
     }
 
     /// The text after a timestamp in the summary.
@@ -104,7 +104,7 @@ impl<'a> Drawing<'a> {
         }
     }
 
-    fn rungs(&self, rows: &mut Vec<Row>) {
+    fn rungs(&self, rows: &mut Vec<StyledLine>) {
         let mut node = None;
         for step in &self.call.ladder {
             let is_note = step.way == "note";
@@ -122,26 +122,26 @@ impl<'a> Drawing<'a> {
         let us = step.unix_us.saturating_sub(self.began_us);
         let (ms, tenth) = (us / 1_000, us % 1_000 / 100);
         let text = if ms < 10_000 { format!("{ms}.{tenth}") } else { ms.to_string() };
-        format!("{text:>width$}  ", width = TIME - 2)
+        format!("{text:>width$}  ", width = TIME_WIDTH - 2)
     }
 
     /// Names and addresses above the lifelines.
-    fn heading(&self, node: &str) -> [Row; 4] {
-        let name = |lane: &Lane| if lane.leg == "node" { node.to_owned() } else { lane.name.clone() };
+    fn heading(&self, node: &str) -> [StyledLine; 4] {
+        let name = |lane: &Lifeline| if lane.leg == "node" { node.to_owned() } else { lane.name.clone() };
         let names = self.row(|lane| name(lane));
         let addresses = self.row(|lane| lane.address.clone());
-        let mut ms = format!("{:>width$}", "ms", width = TIME - 2);
-        ms.push_str(names.get(TIME - 2..).unwrap_or_default());
+        let mut ms = format!("{:>width$}", "ms", width = TIME_WIDTH - 2);
+        ms.push_str(names.get(TIME_WIDTH - 2..).unwrap_or_default());
         [
-            Row::default(),
-            Row::default().and(Colour::Bold, ms.trim_end()),
-            Row::default().and(Colour::Dim, addresses),
+            StyledLine::default(),
+            StyledLine::default().and(Colour::Bold, ms.trim_end()),
+            StyledLine::default().and(Colour::Dim, addresses),
             self.lifelines("").into(),
         ]
     }
 
     /// Centres a label on each lifeline, truncated to avoid its neighbour.
-    fn row(&self, text: impl Fn(&Lane) -> String) -> String {
+    fn row(&self, text: impl Fn(&Lifeline) -> String) -> String {
         let mut row = vec![' '; self.width];
         let gap = self.gap();
         for lane in &self.lanes {
@@ -166,7 +166,7 @@ impl<'a> Drawing<'a> {
     }
 
     /// Draws a note about a decision that the call made.
-    fn note(&self, rows: &mut Vec<Row>, step: &TraceStep) {
+    fn note(&self, rows: &mut Vec<StyledLine>, step: &TraceStep) {
         let (sign, colour) = match step.kind.as_deref() {
             Some("attempt") => ("▸ ", Colour::Bold),
             Some("failed") => ("✗ ", Colour::Red),
@@ -175,12 +175,12 @@ impl<'a> Drawing<'a> {
             _ => ("· ", Colour::Plain),
         };
         let mut first = self.time(step);
-        let room = self.width - TIME - 2;
+        let room = self.width - TIME_WIDTH - 2;
         let text = if self.is_other(&step.node) { format!("{}: {}", step.node, step.what) } else { step.what.clone() };
         for (index, part) in wrapped(&harmless(&text), room).into_iter().enumerate() {
             let sign = if index == 0 { sign } else { "  " };
-            rows.push(Row::from(first).and(colour, format!("{sign}{part}")));
-            first = " ".repeat(TIME);
+            rows.push(StyledLine::from(first).and(colour, format!("{sign}{part}")));
+            first = " ".repeat(TIME_WIDTH);
         }
     }
 
@@ -190,7 +190,7 @@ impl<'a> Drawing<'a> {
     }
 
     /// Draws one message as an arrow.
-    fn arrow(&self, step: &TraceStep) -> Row {
+    fn arrow(&self, step: &TraceStep) -> StyledLine {
         let Some(lane) = self.lane_of(&step.leg) else {
             let (what, way, peer) = (harmless(&step.what), &step.way, step.remote.as_deref().unwrap_or("?"));
             return format!("{}{what} {way} {peer}, on an unknown leg", self.time(step)).into();
@@ -221,10 +221,10 @@ impl<'a> Drawing<'a> {
         let (middle, after) = rest.split_at(right - left - 1);
         let text = |part: &[char]| part.iter().collect::<String>();
         // The arrow ends at a lifeline, so trimming removes only trailing blanks.
-        Row::from(text(before)).and(colour_of(step), text(middle)).and(Colour::Plain, text(after).trim_end())
+        StyledLine::from(text(before)).and(colour_of(step), text(middle)).and(Colour::Plain, text(after).trim_end())
     }
 
-    fn lane_of(&self, leg: &str) -> Option<&Lane> {
+    fn lane_of(&self, leg: &str) -> Option<&Lifeline> {
         let shared = || self.lanes.iter().find(|lane| lane.leg == "b" && leg.starts_with('b'));
         self.lanes.iter().find(|lane| lane.leg == leg).or_else(shared)
     }
@@ -266,7 +266,7 @@ fn party<'a>(call: &'a Call, kind: &str) -> Option<&'a str> {
 }
 
 /// The lifelines of a call: the caller's, the node's, one for each attempt that was sent, in their order.
-fn lanes(call: &Call, width: usize) -> Vec<Lane> {
+fn lanes(call: &Call, width: usize) -> Vec<Lifeline> {
     let first = |leg: &str| call.ladder.iter().find(|step| step.leg == leg && step.way != "note");
     let address = |leg: &str| first(leg).and_then(|step| step.remote.clone()).unwrap_or_default();
     let party = |leg: &str| {
@@ -285,18 +285,21 @@ fn lanes(call: &Call, width: usize) -> Vec<Lane> {
         let known = party(leg).or_else(|| Some(usual.to_owned()).filter(|usual| !usual.is_empty()));
         known.unwrap_or_else(|| if leg == "a" { "caller" } else { "callee" }.to_owned())
     };
-    let lane = |leg: &str, name: String, address: String| Lane { leg: leg.to_owned(), name, address, column: 0 };
+    let lane = |leg: &str, name: String, address: String| Lifeline { leg: leg.to_owned(), name, address, column: 0 };
     let mut lanes =
         vec![lane("a", named("a", &call.ingress_trunk), address("a")), lane("node", String::new(), String::new())];
-    let room = width - TIME - MARGIN - MARGIN;
-    if room / (legs.len() + 1) >= GAP_LEAST {
+    let room = width - TIME_WIDTH - MARGIN_WIDTH - MARGIN_WIDTH;
+    if room / (legs.len() + 1) >= MIN_LIFELINE_GAP {
         let usual = |leg: &str| if Some(leg) == last { call.egress_trunk.as_str() } else { "" };
         lanes.extend(legs.iter().map(|leg| lane(leg, named(leg, usual(leg)), address(leg))));
     } else {
         lanes.push(lane("b", format!("{} attempts", legs.len()), String::new()));
     }
     let gap = room / (lanes.len() - 1).max(1);
-    lanes.iter_mut().enumerate().for_each(|(index, lane)| lane.column = TIME + MARGIN - 1 + index * gap.min(34));
+    lanes
+        .iter_mut()
+        .enumerate()
+        .for_each(|(index, lane)| lane.column = TIME_WIDTH + MARGIN_WIDTH - 1 + index * gap.min(34));
     lanes
 }
 
@@ -357,7 +360,7 @@ pub(crate) fn wrapped(text: &str, most: usize) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::row::Paint;
+    use super::super::row::ColourMode;
     use super::*;
 
     fn step(ms: u64, leg: &str, way: &str, what: &str) -> TraceStep {
@@ -389,12 +392,12 @@ mod tests {
         }
     }
 
-    fn text(call: &Call, width: usize, paint: Paint) -> Vec<String> {
-        Drawing::new(call, width).rows().iter().map(|row| paint.text(row)).collect()
+    fn text(call: &Call, width: usize, paint: ColourMode) -> Vec<String> {
+        LadderDiagram::new(call, width).rows().iter().map(|row| paint.text(row)).collect()
     }
 
     fn drawn(call: &Call, width: usize) -> Vec<String> {
-        let lines = text(call, width, Paint::new(false));
+        let lines = text(call, width, ColourMode::new(false));
         assert!(lines.iter().all(|line| line.chars().count() <= width), "wider than {width}:\n{}", lines.join("\n"));
         lines
     }
@@ -453,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn it_fits_every_width_and_many_attempts_share_a_lifeline() {
+    fn diagram_fits_every_width_and_many_attempts_share_a_lifeline() {
         let mut call = rerouted();
         for number in 3..9 {
             call.ladder.push(step(20_000, &format!("b{number}"), "out", "INVITE"));
@@ -496,12 +499,12 @@ mod tests {
         let mut call = rerouted();
         call.ladder[0].what = "INV\u{1b}[2JITE".to_owned();
         assert!(!drawn(&call, 80).join("").contains('\u{1b}'));
-        let painted = text(&call, 80, Paint::new(true)).join("\n");
+        let painted = text(&call, 80, ColourMode::new(true)).join("\n");
         assert!(painted.contains("\u{1b}[31m") && !painted.contains("\u{1b}[2J"));
     }
 
     #[test]
-    fn long_texts_are_cut_but_for_the_mark_of_repetition_and_notes_are_parted_between_words() {
+    fn truncated_labels_keep_the_repeat_mark_and_notes_wrap_between_words() {
         assert_eq!(cut("503 Service Unavailable ×12", 14), "503 Servi… ×12");
         assert_eq!(wrapped("one two three", 7), ["one two", "three"]);
         assert_eq!(wrapped("unbreakable it is", 5), ["unbreakable", "it is"]);

@@ -14,9 +14,9 @@ pub(crate) enum Colour {
 
 /// One line. Its spans contain no control characters.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(crate) struct Row(Vec<(Colour, String)>);
+pub(crate) struct StyledLine(Vec<(Colour, String)>);
 
-impl Row {
+impl StyledLine {
     /// Appends a span.
     #[must_use]
     pub(crate) fn and(mut self, colour: Colour, text: impl Into<String>) -> Self {
@@ -33,7 +33,7 @@ impl Row {
     }
 }
 
-impl From<String> for Row {
+impl From<String> for StyledLine {
     fn from(text: String) -> Self {
         Self::default().and(Colour::Plain, text)
     }
@@ -41,15 +41,15 @@ impl From<String> for Row {
 
 /// Whether output is coloured.
 #[derive(Clone, Copy)]
-pub(super) struct Paint(bool);
+pub(super) struct ColourMode(bool);
 
-impl Paint {
+impl ColourMode {
     pub(super) const fn new(on: bool) -> Self {
         Self(on)
     }
 
     /// Renders a row as text, with ANSI escapes if colour is enabled.
-    pub(super) fn text(self, row: &Row) -> String {
+    pub(super) fn text(self, row: &StyledLine) -> String {
         row.pieces().map(|(colour, text)| self.piece(colour, text)).collect()
     }
 

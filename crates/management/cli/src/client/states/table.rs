@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 /// The fields, each with its usual headers in order of preference, in lower case and without punctuation.
-const FIELDS: [(&str, &[&str]); 5] = [
+const FIELD_HEADERS: [(&str, &[&str]); 5] = [
     ("npanxx", &["npanxx", "npanxxx", "npanxxy", "prefix"]),
     ("npa", &["npa", "npaid", "areacode"]),
     ("nxx", &["nxx", "cocodenxx", "cocode", "coc", "exchange", "prefix"]),
@@ -19,8 +19,8 @@ const FIELDS: [(&str, &[&str]); 5] = [
 /// The most title lines above the header.
 const MAX_TITLES: usize = 20;
 
-/// The column of each of [`FIELDS`].
-type Columns = [Option<usize>; FIELDS.len()];
+/// The column of each of [`FIELD_HEADERS`].
+type FieldColumns = [Option<usize>; FIELD_HEADERS.len()];
 
 /// The prefixes read so far.
 pub(super) struct StateTable {
@@ -32,7 +32,7 @@ pub(super) struct StateTable {
 }
 
 /// The result of an import.
-pub(super) struct Converted {
+pub(super) struct ConvertedStates {
     pub(super) toml: String,
     pub(super) prefixes: u64,
     pub(super) states: usize,
@@ -49,7 +49,7 @@ impl StateTable {
     pub(super) fn new(columns: &[String]) -> anyhow::Result<Self> {
         let mapping = |option: &String| {
             let (header, field) = option.rsplit_once('=').unwrap_or((option, ""));
-            let field = FIELDS.iter().position(|(name, _)| *name == field);
+            let field = FIELD_HEADERS.iter().position(|(name, _)| *name == field);
             let wrong = || anyhow!("--column {option}: write HEADER=FIELD with npa, nxx, npanxx, block or state");
             Ok((plain(header), field.ok_or_else(wrong)?))
         };
@@ -83,10 +83,10 @@ impl StateTable {
     }
 
     /// The columns, if this record is the header.
-    fn columns(&self, record: &StringRecord) -> Option<Columns> {
+    fn columns(&self, record: &StringRecord) -> Option<FieldColumns> {
         let headers: Vec<String> = record.iter().map(plain).collect();
         let find = |wanted: &str| headers.iter().position(|header| header == wanted);
-        let mut columns = FIELDS.map(|(_, names)| names.iter().find_map(|name| find(name)));
+        let mut columns = FIELD_HEADERS.map(|(_, names)| names.iter().find_map(|name| find(name)));
         for (header, field) in &self.mapped {
             columns[*field] = Some(find(header)?);
         }
@@ -100,7 +100,7 @@ impl StateTable {
     }
 
     /// Adds one row, and returns whether it has a state.
-    fn add(&mut self, record: &StringRecord, columns: Columns) -> Result<bool, String> {
+    fn add(&mut self, record: &StringRecord, columns: FieldColumns) -> Result<bool, String> {
         let cell = |column: Option<usize>| column.and_then(|at| record.get(at)).unwrap_or("").trim_matches([' ', '"']);
         let [both, npa, nxx, block, state] = columns.map(cell);
         if state.is_empty() {
@@ -133,7 +133,7 @@ impl StateTable {
     }
 
     /// The states after the import. The `stored` codes that the files do not list stay, unless `replace` is set.
-    pub(super) fn finish(mut self, stored: &BTreeMap<Prefix, String>, replace: bool) -> Converted {
+    pub(super) fn finish(mut self, stored: &BTreeMap<Prefix, String>, replace: bool) -> ConvertedStates {
         for (code, name) in stored.iter().filter(|_| !replace) {
             self.states.entry(*code).or_insert_with(|| Some(name.clone()));
         }
@@ -169,7 +169,7 @@ impl StateTable {
         }
         let deletes_states = stored.values().any(|name| !by_state.contains_key(name.as_str()));
         let prefixes = by_state.values().map(|prefixes| prefixes.len() as u64).sum();
-        Converted { toml, prefixes, states: by_state.len(), deletes_states, warnings }
+        ConvertedStates { toml, prefixes, states: by_state.len(), deletes_states, warnings }
     }
 }
 

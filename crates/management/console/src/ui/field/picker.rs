@@ -1,20 +1,20 @@
 //! Fields that offer rows, destinations, countries and time zones. None reads more than a few hundred rows of a large
 //! table: beyond that, the script asks [`suggestions`] for those that begin with what the user has typed.
 
-use super::{Control, Field};
+use super::{Field, FieldControl};
 use crate::context::{Cx, Reply};
 use crate::links::url;
-use crate::ui::labels::{DESTINATIONS, destination};
+use crate::ui::labels::{DESTINATION_TABLES, destination};
 use api::{Problem, Scope};
 use axum::response::IntoResponse as _;
 use schema::{Country, Destination, Kind, NumberFilter, NumberStatus, Prefix, Row, RowKey};
 use std::sync::{Arc, LazyLock};
 
 /// The most rows of one table in a select, and among the suggestions.
-const LISTED: usize = 200;
-const SUGGESTED: usize = 20;
+const MAX_SELECT_OPTIONS: usize = 200;
+const MAX_SUGGESTIONS: usize = 20;
 /// The choice that stands for the text in a destination's second field.
-pub(super) const TYPED: &str = "number";
+pub(super) const TYPED_NUMBER_CHOICE: &str = "number";
 
 /// The first identifiers that begin with `start`, of the rows that the user may see and `account` may use.
 fn ids(cx: &Cx, kind: Kind, account: Option<&str>, start: &str, most: usize) -> Vec<String> {
@@ -40,13 +40,13 @@ fn ids(cx: &Cx, kind: Kind, account: Option<&str>, start: &str, most: usize) -> 
 /// All choices of a table, unless there are too many.
 fn listed(cx: &Cx, kind: Kind, account: Option<&str>) -> Option<Arc<[String]>> {
     let read = || {
-        let mut all = ids(cx, kind, account, "", LISTED + 1);
-        let is_short = all.len() <= LISTED;
+        let mut all = ids(cx, kind, account, "", MAX_SELECT_OPTIONS + 1);
+        let is_short = all.len() <= MAX_SELECT_OPTIONS;
         if cx.principal().account.is_none() && kind == Kind::Profile {
             all = cx.view().tables().profile_names().into_iter().map(str::to_owned).collect();
         } else if kind == Kind::Announcement {
-            all.retain(|name| !prompts::BUILT_IN.contains(&name.as_str()));
-            all.extend(prompts::BUILT_IN.map(str::to_owned));
+            all.retain(|name| !prompts::BUILT_IN_NAMES.contains(&name.as_str()));
+            all.extend(prompts::BUILT_IN_NAMES.map(str::to_owned));
         }
         is_short.then(|| Arc::from(all))
     };
@@ -60,11 +60,11 @@ pub(crate) async fn suggestions(cx: Cx) -> Reply {
     }
     let (account, start) = (cx.value("account"), cx.value("q").unwrap_or_default());
     let table = cx.value("table").and_then(Kind::of_word);
-    let mut found = table.map(|kind| ids(&cx, kind, account, start, SUGGESTED)).unwrap_or_default();
-    for (kind, noun) in DESTINATIONS {
+    let mut found = table.map(|kind| ids(&cx, kind, account, start, MAX_SUGGESTIONS)).unwrap_or_default();
+    for (kind, noun) in DESTINATION_TABLES {
         if cx.values("destinations").contains(&kind.as_str()) {
             let start = start.strip_prefix(&format!("{noun} ")).unwrap_or(start);
-            found.extend(ids(&cx, kind, account, start, SUGGESTED).iter().map(|id| format!("{noun} {id}")));
+            found.extend(ids(&cx, kind, account, start, MAX_SUGGESTIONS).iter().map(|id| format!("{noun} {id}")));
         }
     }
     Ok(axum::Json(found).into_response())
@@ -86,13 +86,19 @@ impl<'c> Field<'c> {
             return Self::picker(cx, name, label, ids.iter().map(|id| (id.clone(), id.clone())));
         }
         let source = url("/suggestions", &[("table", kind.as_str()), ("account", account.unwrap_or_default())]);
-        Self { source: Some(source), ..Self::text(cx, name, label) }.suggest(ids(cx, kind, account, "", SUGGESTED))
+        Self { source: Some(source), ..Self::text(cx, name, label) }.suggest(ids(
+            cx,
+            kind,
+            account,
+            "",
+            MAX_SUGGESTIONS,
+        ))
     }
 
     /// The field `account`, for the owner of numbers. The script makes the form's destinations follow it.
     pub(crate) fn customer(cx: &'c Cx, label: &str) -> Self {
         let mut field = Self { role: Some("customer"), ..Self::row(cx, "account", label, Kind::Account, None) };
-        if let Control::Select(choices) = &mut field.control {
+        if let FieldControl::Select(choices) = &mut field.control {
             let view = cx.view();
             let others = control::setup::non_customers(view.tables());
             choices.retain(|(name, _)| !others.contains(name.as_str()));
@@ -115,7 +121,7 @@ impl<'c> Field<'c> {
     ) -> Self {
         let (mut choices, mut query) = (Vec::new(), Vec::new());
         let mut is_complete = account.is_none() || cx.principal().account.is_some();
-        for (kind, noun) in DESTINATIONS.into_iter().filter(|(kind, _)| is_offered(*kind)) {
+        for (kind, noun) in DESTINATION_TABLES.into_iter().filter(|(kind, _)| is_offered(*kind)) {
             match listed(cx, kind, account) {
                 Some(ids) => choices.extend(ids.iter().map(|id| (format!("{kind}:{id}"), format!("{noun} {id}")))),
                 None => is_complete = false,
@@ -132,7 +138,8 @@ impl<'c> Field<'c> {
         // Staff may also name the row of another account.
         let source = (!is_complete).then(|| url("/suggestions", &query));
         let other = if is_complete { "A phone number…" } else { "A phone number, or another name…" };
-        Self { is_destination: true, source, ..Self::picker(cx, name, label, choices) }.choice(TYPED, other)
+        Self { is_destination: true, source, ..Self::picker(cx, name, label, choices) }
+            .choice(TYPED_NUMBER_CHOICE, other)
     }
 
     /// The two letters of a country.
@@ -144,7 +151,7 @@ impl<'c> Field<'c> {
 
     /// The IANA name of a time zone.
     pub(crate) fn zone(cx: &'c Cx, name: &str, label: &str) -> Self {
-        Self { role: Some("zone"), ..Self::text(cx, name, label) }.suggest(ZONES.iter()).placeholder("Type a city")
+        Self { role: Some("zone"), ..Self::text(cx, name, label) }.suggest(TIME_ZONES.iter()).placeholder("Type a city")
     }
 }
 
@@ -155,12 +162,12 @@ pub(crate) fn read_destination<'f>(
     posted: impl Fn(&str) -> Option<&'f str>,
 ) -> Result<String, Problem> {
     let chosen = posted(name).unwrap_or_default().trim();
-    if chosen != TYPED {
+    if chosen != TYPED_NUMBER_CHOICE {
         return Ok(chosen.to_owned());
     }
     let typed = posted(&format!("{name}-typed")).unwrap_or_default().trim();
     let last = typed.rsplit(' ').next().unwrap_or_default();
-    let named = DESTINATIONS.iter().map(|(kind, _)| format!("{kind}:{last}")).find(|it| destination(it) == typed);
+    let named = DESTINATION_TABLES.iter().map(|(kind, _)| format!("{kind}:{last}")).find(|it| destination(it) == typed);
     let number = importer::typed_number(typed, country).map(|number| Destination::Number(number).to_string());
     number.or(named).ok_or_else(|| {
         let what: String = if typed.is_empty() {
@@ -181,7 +188,7 @@ impl Cx {
     }
 }
 
-static ZONES: LazyLock<Vec<String>> = LazyLock::new(|| {
+static TIME_ZONES: LazyLock<Vec<String>> = LazyLock::new(|| {
     let names = jiff::tz::db().available().map(|name| name.as_str().to_owned());
     names.filter(|name| name.contains('/') && name.starts_with(char::is_uppercase)).collect()
 });
@@ -190,5 +197,5 @@ static ZONES: LazyLock<Vec<String>> = LazyLock::new(|| {
 pub(crate) fn zone_of_city(text: &str) -> &str {
     let city = text.replace(' ', "_");
     let is_named = |zone: &&String| zone.rsplit('/').next().is_some_and(|last| last.eq_ignore_ascii_case(&city));
-    ZONES.iter().find(is_named).filter(|_| jiff::tz::TimeZone::get(text).is_err()).map_or(text, String::as_str)
+    TIME_ZONES.iter().find(is_named).filter(|_| jiff::tz::TimeZone::get(text).is_err()).map_or(text, String::as_str)
 }

@@ -1,13 +1,13 @@
 //! Restores a complete backup. Calls resume with the tables, and the archive follows. Every step can be repeated.
 
-use super::{Worker, failure, join};
+use super::{BackupWorker, failure, join};
 use crate::live::recovery;
-use crate::{ControlPlane as _, Import, ImportOf, Upload};
+use crate::{ControlPlane as _, Import, ImportTarget, Upload};
 use api::{BackupAction, NewBackupJob};
 use backups::{Backup, Day, Manifest};
 use cdr::Sink as _;
-use ledger::{Change, Recovery, Stage};
-use raft_store::{AccessBackup, Signature};
+use ledger::{Change, RecoveryStage, RecoveryStep};
+use raft_store::{AccessBackup, Authorship};
 use std::io::{self, BufRead as _};
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,8 @@ use std::time::Duration;
 /// The longest wait for all nodes to report the restored retention.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(10);
 
-impl Worker {
-    pub(super) fn restore(&self, request: &NewBackupJob, by: Signature) -> io::Result<Manifest> {
+impl BackupWorker {
+    pub(super) fn restore(&self, request: &NewBackupJob, by: Authorship) -> io::Result<Manifest> {
         let tables = &self.control.parts.tables;
         let is_empty = tables.revision() == 0;
         if request.backup.is_none() && !is_empty {
@@ -26,7 +26,7 @@ impl Worker {
         let Manifest { cluster, made, .. } = &backup.manifest;
         let has_begun = tables.ledger().restored_backup(cluster) == Some(*made);
         let needs_tables = match request.action {
-            BackupAction::Restore if has_begun => !tables.ledger().has_reached(cluster, Stage::Access),
+            BackupAction::Restore if has_begun => !tables.ledger().has_reached(cluster, RecoveryStage::Access),
             BackupAction::Restore if !is_empty => {
                 return Err(io::Error::other("this cluster has tables; add --replace-tables or --only-calls"));
             }
@@ -43,7 +43,7 @@ impl Worker {
         Ok(backup.manifest)
     }
 
-    fn restore_parts(&self, backup: &Backup<'_>, access: Option<AccessBackup>, by: Signature) -> io::Result<()> {
+    fn restore_parts(&self, backup: &Backup<'_>, access: Option<AccessBackup>, by: Authorship) -> io::Result<()> {
         let (manifest, history) = (&backup.manifest, &self.control.local.history);
         if history.is_on() {
             let head = serde_json::from_str(&backup.tables().lines().next().transpose()?.unwrap_or_default())?;
@@ -55,7 +55,7 @@ impl Worker {
         let mut revision = tables.history().iter().rfind(|it| it.comment == comment).map_or(0, |it| it.revision);
         if let Some(access) = access {
             // The balances are compared with these days. A failure shows again below, and must not delay calls.
-            for day in manifest.days.iter().filter(|day| day.end().0 + recovery::COMPARED_MS > manifest.made.0) {
+            for day in manifest.days.iter().filter(|day| day.end().0 + recovery::COMPARE_WINDOW_MS > manifest.made.0) {
                 let _ = self.restore_cdrs(backup, day);
             }
             self.restore_tables(backup, by.clone())?;
@@ -88,15 +88,15 @@ impl Worker {
         })
     }
 
-    fn restore_tables(&self, backup: &Backup<'_>, by: Signature) -> io::Result<()> {
+    fn restore_tables(&self, backup: &Backup<'_>, by: Authorship) -> io::Result<()> {
         self.jobs.progress("restoring tables and balances".to_owned());
         let ((sender, upload), id) = (Upload::channel(), backup.manifest.id());
         let import = Import {
-            what: ImportOf::Backup,
-            by: Signature { comment: revision_comment(&id), ..by },
+            what: ImportTarget::Backup,
+            by: Authorship { comment: revision_comment(&id), ..by },
             file: id,
             sheet: None,
-            profile: importer::Profile::default(),
+            profile: importer::ImportOptions::default(),
             replace: true,
             dry_run: false,
             expect: None,
@@ -120,19 +120,19 @@ impl Worker {
 
     /// Restores credentials and texts only once, and only those of a lost cluster, so that none returns after its
     /// revocation or delivery.
-    fn restore_access(&self, manifest: &Manifest, access: AccessBackup, by: Signature) -> io::Result<()> {
+    fn restore_access(&self, manifest: &Manifest, access: AccessBackup, by: Authorship) -> io::Result<()> {
         let (tables, cluster) = (self.control.parts.tables.clone(), manifest.cluster.clone());
         let is_of_lost_cluster = tables.ledger().restored_backup(&cluster).is_some();
-        if !is_of_lost_cluster || tables.ledger().has_reached(&cluster, Stage::Access) {
+        if !is_of_lost_cluster || tables.ledger().has_reached(&cluster, RecoveryStage::Access) {
             return Ok(());
         }
         self.jobs.progress("restoring logins, tokens and texts; calls are being served".to_owned());
         let (at, action) = (supervise::now().wall, "Restored the".to_owned());
-        let entry = access::logins::Entry { at, by: by.token, address: String::new(), action };
+        let entry = access::logins::AuditEntry { at, by: by.token, address: String::new(), action };
         let skipped = self.wait(async move {
             let skipped = tables.restore_access(access, entry).await?;
             tables
-                .change_ledger(Change::Recover(Recovery::Reach { cluster, stage: Stage::Access }))
+                .change_ledger(Change::Recover(RecoveryStep::Reach { cluster, stage: RecoveryStage::Access }))
                 .await
                 .map(|_| skipped)
         })?;

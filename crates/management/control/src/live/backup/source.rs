@@ -1,18 +1,18 @@
 //! The running cluster as the source of a backup.
 
-use super::{Worker, failure, join};
+use super::{BackupWorker, failure, join};
 use crate::live::recovery;
 use crate::{ControlPlane as _, TableBackup};
-use backups::{Calls, Day, Located, Source};
+use backups::{CallArchive, Day, LocatedRecording, Source};
 use cdr::Store;
 use primitives::clock::Wall;
 use std::io::{self, Write};
 use std::sync::Arc;
 
 /// How many objects of a recording are read at the same time.
-const READS: usize = 8;
+const CONCURRENT_READS: usize = 8;
 
-impl Source for Worker {
+impl Source for BackupWorker {
     fn tables(&self, output: &mut dyn Write) -> io::Result<(String, Wall)> {
         let tables = &self.control.parts.tables;
         let backup = self.wait(TableBackup::take(tables.clone()))?.map_err(failure)?;
@@ -32,8 +32,8 @@ impl Source for Worker {
         self.control.parts.tables.write_access()
     }
 
-    fn calls(&self) -> Calls<'_> {
-        let mut calls = Calls::default();
+    fn calls(&self) -> CallArchive<'_> {
+        let mut calls = CallArchive::default();
         self.parts.iter().for_each(|part| (part.back_up)(self, &mut calls));
         calls
     }
@@ -43,7 +43,7 @@ impl Source for Worker {
     }
 }
 
-impl Worker {
+impl BackupWorker {
     pub(in crate::live) fn cdrs(&self) -> Option<Arc<dyn Store>> {
         let history = &self.control.local.history;
         let embedded = history.is_on().then(|| Arc::new(history.clone()) as Arc<dyn Store>);
@@ -57,17 +57,17 @@ impl Worker {
         Some(store)
     }
 
-    pub(in crate::live) fn recording(&self, call: &str) -> io::Result<Option<Located<'_>>> {
+    pub(in crate::live) fn recording(&self, call: &str) -> io::Result<Option<LocatedRecording<'_>>> {
         let (control, call) = (Arc::clone(&self.control), call.to_owned());
         let Some(found) = self.wait(async move { control.recording(call).await })?.map_err(failure)? else {
             return Ok(None);
         };
         let (names, is_certain) = (found.names.clone(), found.missing.is_empty());
-        let contents = (0..names.len()).step_by(READS).flat_map(move |first| {
-            let names = found.names.iter().skip(first).take(READS);
+        let contents = (0..names.len()).step_by(CONCURRENT_READS).flat_map(move |first| {
+            let names = found.names.iter().skip(first).take(CONCURRENT_READS);
             let reads: Vec<_> = names.map(|name| self.runtime.spawn((found.fetch)(name.clone()))).collect();
             reads.into_iter().map(|read| join(read).ok()?.ok())
         });
-        Ok(Some(Located { names, is_certain, contents: Box::new(contents) }))
+        Ok(Some(LocatedRecording { names, is_certain, contents: Box::new(contents) }))
     }
 }

@@ -1,6 +1,6 @@
 //! Continues the backups of a node that is down or was removed, on a node without `[backup]`.
 
-use super::{Control, Worker};
+use super::{BackupWorker, Control};
 use crate::backup_plan::BackupPlan;
 use backups::Manifest;
 use placement::NodeId;
@@ -22,7 +22,7 @@ struct Substitute {
     since: Instant,
     next_probe: Instant,
     /// `None` while the destination is unusable.
-    worker: Option<Worker>,
+    worker: Option<BackupWorker>,
 }
 
 pub(super) fn service(control: &Arc<Control>) -> Service {
@@ -45,7 +45,7 @@ pub(super) fn service(control: &Arc<Control>) -> Service {
 }
 
 /// Shows the API and the other nodes whether this node can make backups.
-fn publish(control: &Control, worker: Option<&Worker>) {
+fn publish(control: &Control, worker: Option<&BackupWorker>) {
     *control.backup_jobs.lock() = worker.map(|worker| Arc::clone(&worker.jobs));
     control.local.policy.backups.lock().can_continue = worker.is_some();
 }
@@ -56,9 +56,10 @@ impl Substitute {
         if now.mono >= self.next_probe {
             self.next_probe = now.mono + PROBE_INTERVAL;
             let config = plan.config();
-            let open = || Some(Worker::new(control, &config, config.destination().ok()?, runtime.clone()));
+            let open = || Some(BackupWorker::new(control, &config, config.destination().ok()?, runtime.clone()));
             // Earlier backups show that the path is the shared storage, and not an empty mount point on this machine.
-            let has_backups = |it: &Worker| Manifest::ids(&it.jobs.destination, None).is_ok_and(|ids| !ids.is_empty());
+            let has_backups =
+                |it: &BackupWorker| Manifest::ids(&it.jobs.destination, None).is_ok_and(|ids| !ids.is_empty());
             self.worker = self.worker.take().or_else(open).filter(has_backups);
             publish(control, self.worker.as_ref());
         }

@@ -1,13 +1,13 @@
 //! Backs up and restores the mailboxes.
 
-use super::{Worker, failure};
+use super::{BackupWorker, failure};
 use backups::{Backup, Voicemail};
-use mailboxes::{Envelope, Fate, Message, Operation};
+use mailboxes::{AudioDisposition, Envelope, Message, Operation};
 use recordings::Object;
 use std::io;
 use std::sync::Arc;
 
-impl Worker {
+impl BackupWorker {
     pub(in crate::live) fn voicemail(&self) -> Vec<Voicemail<'_>> {
         let (tables, mut all) = (&self.control.parts.tables, Vec::new());
         let (cluster, users) = (tables.cluster(), Vec::from_iter(tables.voicemail().mailboxes.keys().cloned()));
@@ -58,7 +58,7 @@ impl Worker {
                     return Ok(());
                 }
             };
-            let is_deleted = tables.voicemail().fate(&message.id, &envelope) == Fate::Deleted;
+            let is_deleted = tables.voicemail().fate(&message.id, &envelope) == AudioDisposition::Deleted;
             if is_deleted || (!envelope.is_greeting && self.control.voicemail_expiry()(&envelope.user, &message)) {
                 return Ok(());
             }

@@ -1,11 +1,11 @@
 //! Mirrors this node's CDR files to another node, and passes on the mirrors of nodes that are gone.
 
-use super::{DataSet, POLL, ROUND, Round, warn};
-use crate::inventory::Audit;
-use crate::live::question::{Answer, Question};
+use super::{DataSet, INVENTORY_POLL_INTERVAL, REPAIR_INTERVAL, RepairRound, warn};
+use crate::inventory::ReplicaAudit;
+use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::{Control, backup};
-use backups::Calls;
-use cdr_log::mirror::{self, Update};
+use backups::CallArchive;
+use cdr_log::mirror::{self, MirrorUpdate};
 use placement::NodeId;
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -18,21 +18,21 @@ use tokio::sync::broadcast::Receiver;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How often a directory is listed to find the files that were collected or have expired.
-const RELIST: Duration = Duration::from_secs(120);
+const RELIST_INTERVAL: Duration = Duration::from_secs(120);
 /// The most files per update, each of which the mirror syncs.
-const UPDATE_FILES: usize = 32;
+const MAX_FILES_PER_UPDATE: usize = 32;
 
 pub(super) struct CdrFiles {
     new_files: Receiver<String>,
-    own: Option<Series>,
+    own: Option<FileSeries>,
     /// The mirrors on this node whose writers are gone.
-    inherited: BTreeMap<String, Series>,
+    inherited: BTreeMap<String, FileSeries>,
     warned: Option<Instant>,
 }
 
 /// A series of files on this node, and the progress of copying it.
 #[derive(Default)]
-struct Series {
+struct FileSeries {
     name: String,
     folder: PathBuf,
     /// When the directory was listed; `None` if that is due.
@@ -58,13 +58,13 @@ impl CdrFiles {
         match received {
             Ok(id) if id > *own.waiting.back().unwrap_or(&own.copied) => {
                 own.waiting.push_back(id);
-                (own.files, own.oldest) = (own.files + 1, own.oldest.take().filter(|id| id != mirror::END));
+                (own.files, own.oldest) = (own.files + 1, own.oldest.take().filter(|id| id != mirror::END_ID));
             }
             Ok(_) | Err(_) => own.listed = None,
         }
     }
 
-    async fn repair_own(&mut self, round: &Round, audit: &mut Audit) -> io::Result<()> {
+    async fn repair_own(&mut self, round: &RepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
         while !self.new_files.is_empty() {
             self.receive().await;
         }
@@ -75,7 +75,7 @@ impl CdrFiles {
                 let opening = Arc::clone(local);
                 let name = blocking(move || opening.mirrors.own_series(&opening.name)).await?;
                 local.change_inventory(|inventory| inventory.series.clone_from(&name));
-                none.insert(Series { name, folder: local.parts.cdr.folder(), ..Series::default() })
+                none.insert(FileSeries { name, folder: local.parts.cdr.folder(), ..FileSeries::default() })
             }
         };
         own.repair(round, audit).await?;
@@ -88,16 +88,18 @@ impl CdrFiles {
         for &node in &round.keepers {
             let is_surplus = !local.inventories.lock().mirrored(node, &own.name).is_empty() && !round.is_drained;
             let keep_from =
-                if own.target == Some(node) { oldest.clone() } else { is_surplus.then(|| mirror::END.to_owned()) };
+                if own.target == Some(node) { oldest.clone() } else { is_surplus.then(|| mirror::END_ID.to_owned()) };
             if keep_from.is_some() {
                 // A failure only delays the deletion.
-                let _ = send(round, node, Update { series: own.name.clone(), keep_from, ..Update::default() }).await;
+                let _ =
+                    send(round, node, MirrorUpdate { series: own.name.clone(), keep_from, ..MirrorUpdate::default() })
+                        .await;
             }
         }
         Ok(())
     }
 
-    async fn repair_mirrors(&mut self, round: &Round, audit: &mut Audit) -> io::Result<()> {
+    async fn repair_mirrors(&mut self, round: &RepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
         let (local, reading) = (&round.control.local, Arc::clone(&round.control.local));
         let summaries = blocking(move || reading.mirrors.summaries()).await?;
         let newest = summaries.iter().map(|(name, summary)| (name.clone(), summary.newest.clone())).collect();
@@ -113,7 +115,7 @@ impl CdrFiles {
             if first_kept(&round.control, &name).is_some_and(|first| summary.newest < first) {
                 continue;
             }
-            let new = Series { name: name.clone(), folder: local.mirrors.folder(&name)?, ..Series::default() };
+            let new = FileSeries { name: name.clone(), folder: local.mirrors.folder(&name)?, ..FileSeries::default() };
             let mut series = former.remove(&name).unwrap_or(new);
             series.listed.take_if(|_| summary.newest > *series.waiting.back().unwrap_or(&series.copied));
             series.repair(round, audit).await?;
@@ -134,7 +136,7 @@ impl DataSet for CdrFiles {
         control.parts.cluster.mesh()?;
         Some(Service::new("mirror_retention", Arc::clone(control), |control| async move {
             loop {
-                sleep(until_tick(RELIST)).await;
+                sleep(until_tick(RELIST_INTERVAL)).await;
                 if let Err(error) = expire_mirrors(&control).await {
                     tracing::warn!(%error, "copies: failed to delete expired copies of CDR files; retrying");
                 }
@@ -143,9 +145,9 @@ impl DataSet for CdrFiles {
     }
 
     /// The rows are in the backup of the history.
-    fn back_up<'j>(_: &'j backup::Worker, _: &mut Calls<'j>) {}
+    fn back_up<'j>(_: &'j backup::BackupWorker, _: &mut CallArchive<'j>) {}
 
-    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
         let (log, mut audit) = (&round.control.parts.cdr, round.audit());
         if round.is_drained && log.pending() > 0 {
             log.export_now();
@@ -179,18 +181,18 @@ impl DataSet for CdrFiles {
             // The file with the calls that the node now hangs up is copied only after its next start. The other nodes
             // must have read that before it stops, so that they refuse its removal.
             control.local.change_inventory(|own| own.audits.entry(Self::KIND.to_owned()).or_default().add(1, None));
-            sleep(POLL + POLL / 8).await;
+            sleep(INVENTORY_POLL_INTERVAL + INVENTORY_POLL_INTERVAL / 8).await;
             return false;
         }
         if control.parts.cdr.pending() > 0 {
             control.parts.cdr.export_now();
-            let _ = timeout(ROUND, self.receive()).await;
+            let _ = timeout(REPAIR_INTERVAL, self.receive()).await;
         }
         !self.new_files.is_empty() || self.own.as_ref().is_some_and(|own| !own.waiting.is_empty())
     }
 }
 
-impl Series {
+impl FileSeries {
     async fn list(&mut self) -> io::Result<()> {
         let (folder, copied) = (self.folder.clone(), self.copied.clone());
         let listing = blocking(move || mirror::select(&folder, |id| id > copied.as_str())).await?;
@@ -200,8 +202,8 @@ impl Series {
     }
 
     /// Sends the next files to the node that has the most of them, or else to the next best.
-    async fn repair(&mut self, round: &Round, audit: &mut Audit) -> io::Result<()> {
-        if self.offset == 0 && self.listed.is_none_or(|at| at.elapsed() >= RELIST) {
+    async fn repair(&mut self, round: &RepairRound, audit: &mut ReplicaAudit) -> io::Result<()> {
+        if self.offset == 0 && self.listed.is_none_or(|at| at.elapsed() >= RELIST_INTERVAL) {
             self.list().await?;
         }
         let mut nodes = if self.files > 0 { round.keepers.clone() } else { Vec::new() };
@@ -230,13 +232,13 @@ impl Series {
     }
 
     /// Sends one update. One without files confirms that the mirror still exists.
-    async fn extend(&mut self, round: &Round, node: NodeId) -> io::Result<()> {
+    async fn extend(&mut self, round: &RepairRound, node: NodeId) -> io::Result<()> {
         let is_confirmed = round.control.local.inventories.lock().mirrored(node, &self.name) == self.copied;
         if self.waiting.is_empty() && self.target == Some(node) && is_confirmed {
             return Ok(());
         }
         let offset = if self.target == Some(node) { self.offset } else { 0 };
-        let (folder, ids) = (self.folder.clone(), self.waiting.iter().take(UPDATE_FILES).cloned().collect());
+        let (folder, ids) = (self.folder.clone(), self.waiting.iter().take(MAX_FILES_PER_UPDATE).cloned().collect());
         let pieces = match blocking(move || mirror::read(&folder, ids, offset)).await {
             // A collector was faster.
             Err(error) if error.kind() == io::ErrorKind::NotFound => self.list().await.map(|()| Vec::new())?,
@@ -244,7 +246,7 @@ impl Series {
         };
         let expected = pieces.iter().rfind(|piece| piece.is_last).map_or(&self.copied, |piece| &piece.id).clone();
         let offset = pieces.last().filter(|it| !it.is_last).map_or(0, |it| it.offset + it.content.len() as u64);
-        let update = Update { series: self.name.clone(), after: self.copied.clone(), pieces, keep_from: None };
+        let update = MirrorUpdate { series: self.name.clone(), after: self.copied.clone(), pieces, keep_from: None };
         let newest = send(round, node, update).await?;
         let is_behind = newest < self.copied;
         self.waiting.drain(..self.waiting.partition_point(|id| *id <= newest));
@@ -270,7 +272,7 @@ async fn expire_mirrors(control: &Control) -> io::Result<()> {
     for series in blocking(move || mirrors.summaries()).await?.into_keys() {
         if let keep_from @ Some(_) = first_kept(control, &series) {
             let mirrors = Arc::clone(&control.local.mirrors);
-            blocking(move || mirrors.apply(&Update { series, keep_from, ..Update::default() })).await?;
+            blocking(move || mirrors.apply(&MirrorUpdate { series, keep_from, ..MirrorUpdate::default() })).await?;
         }
     }
     Ok(())
@@ -278,8 +280,8 @@ async fn expire_mirrors(control: &Control) -> io::Result<()> {
 
 /// Appends rebuilt files to the longest mirror of their series, and returns how many are left. Every member must answer,
 /// because a shorter mirror with these files would hide those that it lacks.
-async fn add_rebuilt(round: &Round, folder: &Path, series: String) -> io::Result<u64> {
-    let (probe, me) = (Update { series, ..Update::default() }, round.control.parts.cluster.me());
+async fn add_rebuilt(round: &RepairRound, folder: &Path, series: String) -> io::Result<u64> {
+    let (probe, me) = (MirrorUpdate { series, ..MirrorUpdate::default() }, round.control.parts.cluster.me());
     let (mut newest, mut holder) = (String::new(), me);
     for member in round.cluster.members().values().filter(|member| !member.witness) {
         if member.id != me && !round.control.parts.cluster.is_up(member.id) {
@@ -302,17 +304,19 @@ async fn add_rebuilt(round: &Round, folder: &Path, series: String) -> io::Result
             io::Result::Ok((ids.len() as u64, pieces))
         });
         let (left, pieces) = read.await?;
-        let Some(piece) = pieces.first().filter(|_| offset > 0 || began.elapsed() < ROUND) else { return Ok(left) };
+        let Some(piece) = pieces.first().filter(|_| offset > 0 || began.elapsed() < REPAIR_INTERVAL) else {
+            return Ok(left);
+        };
         offset = if piece.is_last { 0 } else { offset + piece.content.len() as u64 };
-        newest = send(round, holder, Update { after: newest, pieces, ..probe.clone() }).await?;
+        newest = send(round, holder, MirrorUpdate { after: newest, pieces, ..probe.clone() }).await?;
     }
 }
 
-async fn send(round: &Round, node: NodeId, update: Update) -> io::Result<String> {
+async fn send(round: &RepairRound, node: NodeId, update: MirrorUpdate) -> io::Result<String> {
     if node == round.control.parts.cluster.me() {
         let mirrors = Arc::clone(&round.control.local.mirrors);
         return blocking(move || mirrors.apply(&update)).await;
     }
-    let read = |answer| if let Answer::Mirror { newest } = answer { Some(newest) } else { None };
-    round.ask(node, Question::Mirror(update), read).await
+    let read = |answer| if let NodeReply::Mirror { newest } = answer { Some(newest) } else { None };
+    round.ask(node, NodeQuery::Mirror(update), read).await
 }

@@ -1,11 +1,11 @@
 //! The data that its own crate replicates continuously, so that a round only has to find out how far that has got.
 
-use super::{DataSet, Round};
-use crate::inventory::Audit;
-use crate::live::question::{Answer, Question};
+use super::{DataSet, RepairRound};
+use crate::inventory::ReplicaAudit;
+use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::{Control, backup};
 use crate::policy::Cutoffs;
-use backups::{Backup, Calls, Day};
+use backups::{Backup, CallArchive, Day};
 use cdr_store::Extent;
 use events::Cursor;
 use placement::NodeId;
@@ -26,13 +26,13 @@ fn delayed<T: Clone>(recent: &mut VecDeque<T>, now: T) -> T {
 }
 
 #[derive(Default)]
-pub(super) struct History {
+pub(super) struct HistoryDataSet {
     recent: VecDeque<Extent>,
     /// The keepers in the last round.
     keepers: BTreeSet<NodeId>,
 }
 
-impl DataSet for History {
+impl DataSet for HistoryDataSet {
     const KIND: &'static str = "history";
 
     fn open(_: &Control) -> Self {
@@ -44,15 +44,15 @@ impl DataSet for History {
         history.is_on().then(|| Service::repeating("history_retention", history.retention_job()))
     }
 
-    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>) {
+    fn back_up<'j>(job: &'j backup::BackupWorker, calls: &mut CallArchive<'j>) {
         (calls.cdrs, calls.cdrs_since) = (job.cdrs(), job.control.local.policy.cutoffs().history.rows);
     }
 
-    fn restore(job: &backup::Worker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
+    fn restore(job: &backup::BackupWorker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
         if day.end() > cutoffs.history.rows { job.restore_cdrs(backup, day) } else { Ok(()) }
     }
 
-    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
         let (history, mut audit) = (round.control.local.history.clone(), round.audit());
         if !history.is_on() {
             return Ok(Some(audit));
@@ -67,9 +67,9 @@ impl DataSet for History {
         let extent = delayed(&mut self.recent, extent.clone()).within(&extent);
         let (rows, mut copies) = (extent.rows(), Vec::new());
         for node in history.holders().into_iter().filter(|node| rows > 0 && round.keepers.contains(node)) {
-            let read = |answer| if let Answer::History(reply) = answer { Extent::copied(reply) } else { None };
+            let read = |answer| if let NodeReply::History(reply) = answer { Extent::copied(reply) } else { None };
             copies
-                .push((node, round.ask(node, Question::History(Box::new(extent.request())), read).await.unwrap_or(0)));
+                .push((node, round.ask(node, NodeQuery::History(Box::new(extent.request())), read).await.unwrap_or(0)));
         }
         let most = copies.iter().map(|(_, copied)| *copied).max().unwrap_or(0);
         audit.add(most, copies.iter().filter(|(_, copied)| *copied == most).map(|(node, _)| *node));
@@ -79,11 +79,11 @@ impl DataSet for History {
 }
 
 #[derive(Default)]
-pub(super) struct Events {
+pub(super) struct EventsDataSet {
     recent: VecDeque<Cursor>,
 }
 
-impl DataSet for Events {
+impl DataSet for EventsDataSet {
     const KIND: &'static str = "events";
 
     fn open(_: &Control) -> Self {
@@ -99,9 +99,9 @@ impl DataSet for Events {
     }
 
     /// Restored events would be delivered again. Their readers get a `gap` instead.
-    fn back_up<'j>(_: &'j backup::Worker, _: &mut Calls<'j>) {}
+    fn back_up<'j>(_: &'j backup::BackupWorker, _: &mut CallArchive<'j>) {}
 
-    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
         let (local, mut audit) = (&round.control.local, round.audit());
         let (heads, own) = (local.events.heads(), local.events.head());
         local.change_inventory(|inventory| inventory.events = heads.to_string());
@@ -117,9 +117,9 @@ impl DataSet for Events {
 }
 
 /// The backlogs of sinks. The node with the replica of the CDR log inherits the rest of them.
-pub(super) struct Sinks;
+pub(super) struct SinksDataSet;
 
-impl DataSet for Sinks {
+impl DataSet for SinksDataSet {
     const KIND: &'static str = "sinks";
 
     fn open(_: &Control) -> Self {
@@ -132,9 +132,9 @@ impl DataSet for Sinks {
     }
 
     /// The rows are in the backup of the history.
-    fn back_up<'j>(_: &'j backup::Worker, _: &mut Calls<'j>) {}
+    fn back_up<'j>(_: &'j backup::BackupWorker, _: &mut CallArchive<'j>) {}
 
-    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
         let (log, mut audit) = (round.control.parts.cdr.clone(), round.audit());
         audit.add(blocking(move || log.unreplicated_backlog()).await, None);
         Ok(Some(audit))

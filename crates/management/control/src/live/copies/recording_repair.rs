@@ -3,18 +3,18 @@
 //! A new recording is checked once, when it has ended. The whole disk is scanned after a start, when copies are lost, and
 //! daily. Only the counts are kept.
 
-use super::{DataSet, ROUND, Round, TIMEOUT, warn};
-use crate::inventory::Audit;
+use super::{DISK_REQUEST_TIMEOUT, DataSet, REPAIR_INTERVAL, RepairRound, warn};
+use crate::inventory::ReplicaAudit;
 use crate::live::erasure::RecordingSweep;
+use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::peers::pages;
-use crate::live::question::{Answer, Question};
 use crate::live::{Control, backup};
 use crate::policy::Cutoffs;
-use backups::{Backup, Calls, Day};
+use backups::{Backup, CallArchive, Day};
 use futures_util::future::{join_all, try_join_all};
 use placement::NodeId;
 use primitives::clock::Wall;
-use recordings::{Name, Store};
+use recordings::{ObjectName, Store};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::sync::Arc;
@@ -23,24 +23,24 @@ use supervise::{Service, blocking, until_tick};
 use tokio::time::{Instant, sleep};
 
 /// The recordings per request, and per round of a scan.
-const BATCH: usize = 200;
+const BATCH_RECORDINGS: usize = 200;
 /// How many objects are sent at the same time.
-const COPYING: usize = 8;
+const CONCURRENT_COPIES: usize = 8;
 /// A recording without a new object for this long has ended.
-const QUIET: Duration = Duration::from_secs(10);
+const RECORDING_IDLE_TIMEOUT: Duration = Duration::from_secs(10);
 const DAY: Duration = Duration::from_secs(86_400);
-/// A scan that has left copies missing is repeated after this multiple of its duration, but within [`LONGEST_RETRY`].
+/// A scan that has left copies missing is repeated after this multiple of its duration, but within [`MAX_RETRY_DELAY`].
 const RETRY_FACTOR: u32 = 10;
-const LONGEST_RETRY: Duration = Duration::from_secs(600);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(600);
 /// Recordings are expired whenever their cutoff has moved this far.
 const EXPIRY_MS: u64 = 6 * 3_600_000;
 
 #[derive(Default)]
-pub(super) struct Recordings {
+pub(super) struct RecordingsDataSet {
     /// The recordings that have not ended, with the time of their last object.
     growing: BTreeMap<String, Instant>,
     /// Where the others are; `None` until a scan is complete.
-    ended: Option<Audit>,
+    ended: Option<ReplicaAudit>,
     scan: Option<Scan>,
     /// When the last scan ended, and the pause before another may begin.
     scanned: Option<(Instant, Duration)>,
@@ -51,7 +51,7 @@ pub(super) struct Recordings {
 
 struct Scan {
     calls: Box<dyn Iterator<Item = String> + Send + Sync>,
-    found: Audit,
+    found: ReplicaAudit,
     began: Instant,
     batches: u32,
 }
@@ -59,10 +59,10 @@ struct Scan {
 /// The pause before a scan is repeated. It spares the disks, so a batch that has waited for a failed node counts as only
 /// one round.
 fn retry_pause(took: Duration, batches: u32) -> Duration {
-    (took.min(ROUND * batches) * RETRY_FACTOR).min(LONGEST_RETRY)
+    (took.min(REPAIR_INTERVAL * batches) * RETRY_FACTOR).min(MAX_RETRY_DELAY)
 }
 
-impl DataSet for Recordings {
+impl DataSet for RecordingsDataSet {
     const KIND: &'static str = "recordings";
 
     fn open(_: &Control) -> Self {
@@ -75,16 +75,16 @@ impl DataSet for Recordings {
         }))
     }
 
-    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>) {
+    fn back_up<'j>(job: &'j backup::BackupWorker, calls: &mut CallArchive<'j>) {
         calls.recording = Some(Box::new(move |call| job.recording(call)));
         calls.recordings_since = job.control.local.policy.cutoffs().recordings;
     }
 
-    fn restore(job: &backup::Worker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
+    fn restore(job: &backup::BackupWorker, backup: &Backup<'_>, day: &Day, cutoffs: Cutoffs) -> io::Result<()> {
         if day.end() > cutoffs.recordings { job.restore_recordings(backup, day) } else { Ok(()) }
     }
 
-    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
         let Some(store) = round.control.parts.calls.recordings() else { return Ok(None) };
         self.repair_store(round, store, round.control.local.policy.cutoffs().recordings).await
     }
@@ -97,13 +97,13 @@ impl DataSet for Recordings {
 }
 
 /// The audio of the mailboxes, which is repaired like recordings.
-pub(super) struct Voicemail(Recordings);
+pub(super) struct VoicemailDataSet(RecordingsDataSet);
 
-impl DataSet for Voicemail {
+impl DataSet for VoicemailDataSet {
     const KIND: &'static str = "voicemail";
 
     fn open(_: &Control) -> Self {
-        Self(Recordings::default())
+        Self(RecordingsDataSet::default())
     }
 
     fn expiry(control: &Arc<Control>) -> Option<Service> {
@@ -112,15 +112,15 @@ impl DataSet for Voicemail {
         }))
     }
 
-    fn back_up<'j>(job: &'j backup::Worker, calls: &mut Calls<'j>) {
+    fn back_up<'j>(job: &'j backup::BackupWorker, calls: &mut CallArchive<'j>) {
         calls.voicemail = job.voicemail();
     }
 
-    fn restore_undated(job: &backup::Worker, backup: &Backup<'_>, revision: u64) -> io::Result<()> {
+    fn restore_undated(job: &backup::BackupWorker, backup: &Backup<'_>, revision: u64) -> io::Result<()> {
         job.restore_voicemail(backup, revision)
     }
 
-    async fn repair(&mut self, round: &Round) -> io::Result<Option<Audit>> {
+    async fn repair(&mut self, round: &RepairRound) -> io::Result<Option<ReplicaAudit>> {
         self.0.repair_store(round, round.control.voicemail_store(), Wall(0)).await
     }
 
@@ -129,8 +129,13 @@ impl DataSet for Voicemail {
     }
 }
 
-impl Recordings {
-    async fn repair_store(&mut self, round: &Round, store: &Arc<Store>, cutoff: Wall) -> io::Result<Option<Audit>> {
+impl RecordingsDataSet {
+    async fn repair_store(
+        &mut self,
+        round: &RepairRound,
+        store: &Arc<Store>,
+        cutoff: Wall,
+    ) -> io::Result<Option<ReplicaAudit>> {
         match store.take_written() {
             Some(calls) => self.growing.extend(calls.into_iter().map(|call| (call, Instant::now()))),
             None => *self = Self::default(),
@@ -140,8 +145,9 @@ impl Recordings {
         result.inspect_err(|_| *self = Self::default())
     }
 
-    async fn advance(&mut self, round: &Round, store: &Arc<Store>) -> io::Result<Option<Audit>> {
-        let quiet: Vec<String> = self.growing.extract_if(.., |_, at| at.elapsed() >= QUIET).map(|it| it.0).collect();
+    async fn advance(&mut self, round: &RepairRound, store: &Arc<Store>) -> io::Result<Option<ReplicaAudit>> {
+        let quiet: Vec<String> =
+            self.growing.extract_if(.., |_, at| at.elapsed() >= RECORDING_IDLE_TIMEOUT).map(|it| it.0).collect();
         for node in self.check(round, store, &quiet).await? {
             let scanned = self.scan.as_mut().map(|scan| &mut scan.found);
             self.ended.iter_mut().chain(scanned).for_each(|audit| audit.add(1, node));
@@ -149,7 +155,7 @@ impl Recordings {
         if self.scan.is_none() && self.is_scan_due(round, store) {
             self.scan = Some(Scan {
                 calls: store.calls_here().await?,
-                found: Audit::default(),
+                found: ReplicaAudit::default(),
                 began: Instant::now(),
                 batches: 0,
             });
@@ -164,7 +170,7 @@ impl Recordings {
         Ok(Some(audit))
     }
 
-    fn is_scan_due(&self, round: &Round, store: &Store) -> bool {
+    fn is_scan_due(&self, round: &RepairRound, store: &Store) -> bool {
         let Some((audit, (at, pause))) = self.ended.as_ref().zip(self.scanned) else { return true };
         let is_outdated = match store.is_uploading() {
             true => !audit.holdings.is_empty(),
@@ -173,11 +179,12 @@ impl Recordings {
         at.elapsed() >= if is_outdated { pause } else { DAY }
     }
 
-    async fn continue_scan(&mut self, round: &Round, store: &Arc<Store>) -> io::Result<()> {
+    async fn continue_scan(&mut self, round: &RepairRound, store: &Arc<Store>) -> io::Result<()> {
         let Some(mut scan) = self.scan.take() else { return Ok(()) };
-        let (mut calls, mut scan) = blocking(move || (Vec::from_iter(scan.calls.by_ref().take(BATCH)), scan)).await;
+        let (mut calls, mut scan) =
+            blocking(move || (Vec::from_iter(scan.calls.by_ref().take(BATCH_RECORDINGS)), scan)).await;
         scan.batches += 1;
-        let is_last = calls.len() < BATCH;
+        let is_last = calls.len() < BATCH_RECORDINGS;
         calls.retain(|call| !self.growing.contains_key(call));
         self.check(round, store, &calls).await?.into_iter().for_each(|node| scan.found.add(1, node));
         if is_last {
@@ -192,11 +199,16 @@ impl Recordings {
     }
 
     /// Repairs recordings. Returns for each one that is still kept here the other node that has it, if any.
-    async fn check(&mut self, round: &Round, store: &Arc<Store>, calls: &[String]) -> io::Result<Vec<Option<NodeId>>> {
+    async fn check(
+        &mut self,
+        round: &RepairRound,
+        store: &Arc<Store>,
+        calls: &[String],
+    ) -> io::Result<Vec<Option<NodeId>>> {
         let (mut found, cutoff) = (Vec::new(), self.cutoff);
         // What waits for a working bucket is safe once it is there.
         let keepers = if store.is_uploading() { &[][..] } else { &round.keepers[..] };
-        for calls in calls.chunks(BATCH) {
+        for calls in calls.chunks(BATCH_RECORDINGS) {
             let own = store.digests_here(calls.to_vec()).await?;
             let asked: Vec<_> = keepers.iter().map(|node| digests(round, *node, calls.to_vec())).collect();
             let mut others: Vec<(NodeId, Vec<u64>)> = join_all(asked).await.into_iter().flatten().collect();
@@ -209,7 +221,7 @@ impl Recordings {
                 }
                 if holder.is_none() {
                     let names = store.names_here(call.clone()).await?;
-                    if names.iter().filter_map(Name::time).max().is_some_and(|ended| ended < cutoff) {
+                    if names.iter().filter_map(ObjectName::time).max().is_some_and(|ended| ended < cutoff) {
                         continue;
                     }
                     // A node with a part of the recording comes first.
@@ -233,19 +245,21 @@ impl Recordings {
     /// Sends a node the objects of a recording that it lacks.
     async fn complete(
         &mut self,
-        round: &Round,
+        round: &RepairRound,
         store: &Arc<Store>,
         node: NodeId,
         call: &str,
-        names: &[Name],
+        names: &[ObjectName],
     ) -> io::Result<()> {
-        let question = |after, _| Question::RecordingNames { call: call.to_owned(), after };
-        let read = |answer| if let Answer::RecordingNames(page) = answer { Some(page) } else { None };
+        let question = |after, _| NodeQuery::RecordingNames { call: call.to_owned(), after };
+        let read = |answer| if let NodeReply::RecordingNames(page) = answer { Some(page) } else { None };
         let turn = |question| async move { round.ask(node, question, read).await.map_err(|error| error.to_string()) };
         // After a failure, more objects are sent than necessary.
-        let theirs = BTreeSet::from_iter(pages(usize::MAX, Instant::now() + TIMEOUT, question, turn).await.0.rows);
-        let lacking: Vec<Name> = names.iter().filter(|name| !theirs.contains(&name.to_string())).cloned().collect();
-        for names in lacking.chunks(COPYING) {
+        let theirs =
+            BTreeSet::from_iter(pages(usize::MAX, Instant::now() + DISK_REQUEST_TIMEOUT, question, turn).await.0.rows);
+        let lacking: Vec<ObjectName> =
+            names.iter().filter(|name| !theirs.contains(&name.to_string())).cloned().collect();
+        for names in lacking.chunks(CONCURRENT_COPIES) {
             let sending: Vec<_> = names.iter().map(|name| send(round, store, node, call, name)).collect();
             try_join_all(sending).await?;
         }
@@ -261,7 +275,7 @@ impl Recordings {
 async fn expire_recordings(control: &Control) {
     let (mut done, mut sweep) = (Wall(0), RecordingSweep::default());
     loop {
-        sleep(until_tick(ROUND)).await;
+        sleep(until_tick(REPAIR_INTERVAL)).await;
         let cutoff = control.local.policy.cutoffs().recordings;
         let is_due = cutoff > Wall(0) && cutoff.0.abs_diff(done.0) >= EXPIRY_MS;
         if let Some(store) = control.parts.calls.recordings().filter(|_| is_due) {
@@ -272,21 +286,21 @@ async fn expire_recordings(control: &Control) {
     }
 }
 
-async fn digests(round: &Round, node: NodeId, calls: Vec<String>) -> Option<(NodeId, Vec<u64>)> {
-    let read = |answer| if let Answer::RecordingDigests { digests } = answer { Some(digests) } else { None };
+async fn digests(round: &RepairRound, node: NodeId, calls: Vec<String>) -> Option<(NodeId, Vec<u64>)> {
+    let read = |answer| if let NodeReply::RecordingDigests { digests } = answer { Some(digests) } else { None };
     let count = calls.len();
-    let digests = round.ask(node, Question::RecordingDigests { calls }, read).await.ok()?;
+    let digests = round.ask(node, NodeQuery::RecordingDigests { calls }, read).await.ok()?;
     (digests.len() == count).then_some((node, digests))
 }
 
-async fn send(round: &Round, store: &Arc<Store>, node: NodeId, call: &str, name: &Name) -> io::Result<()> {
+async fn send(round: &RepairRound, store: &Arc<Store>, node: NodeId, call: &str, name: &ObjectName) -> io::Result<()> {
     let content = match store.get_here(call.to_owned(), name.clone()).await {
         // It has been uploaded or has expired, or a power failure has left nothing to copy.
         Err(error) if matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::UnexpectedEof) => return Ok(()),
         content => content?,
     };
-    let question = Question::StoreRecording { call: call.to_owned(), name: name.to_string(), content };
-    round.ask(node, question, |answer| (answer == Answer::StoreRecording).then_some(())).await
+    let question = NodeQuery::StoreRecording { call: call.to_owned(), name: name.to_string(), content };
+    round.ask(node, question, |answer| (answer == NodeReply::StoreRecording).then_some(())).await
 }
 
 #[cfg(test)]
@@ -295,6 +309,6 @@ mod tests {
 
     #[test]
     fn retry_waits_for_long_only_after_a_large_scan() {
-        assert_eq!([1, 1_000].map(|batches| retry_pause(TIMEOUT * 2, batches).as_secs()), [10, 200]);
+        assert_eq!([1, 1_000].map(|batches| retry_pause(DISK_REQUEST_TIMEOUT * 2, batches).as_secs()), [10, 200]);
     }
 }

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 
 /// The stage of the call that a CDR row describes.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum CallStage {
     /// The call was sent to a destination. Only at this stage is the row's `caller_out` known to be empty for a
     /// withheld number.
     Offered,
@@ -21,48 +21,50 @@ pub(super) enum Stage {
     Written,
 }
 
-const STARTED: &[&str] = &["call_id", "started"];
-const ANSWERED: &[&str] = &["call_id", "started", "answered"];
-const ENDED: &[&str] = &["call_id", "started", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
-const EMERGENCY: &[&str] = &["call_id", "started", "emergency", "emergency_location", "ingress_user", "caller_out"];
+const STARTED_COLUMNS: &[&str] = &["call_id", "started"];
+const ANSWERED_COLUMNS: &[&str] = &["call_id", "started", "answered"];
+const ENDED_COLUMNS: &[&str] =
+    &["call_id", "started", "answered", "ended", "duration_ms", "sip_code", "q850", "ended_by"];
+const EMERGENCY_COLUMNS: &[&str] =
+    &["call_id", "started", "emergency", "emergency_location", "ingress_user", "caller_out"];
 /// The CDR columns of the caller's leg, which events show to the caller's account.
-const INGRESS: &[&str] = &["ingress_account", "ingress_trunk", "ingress_call_id", "caller_in", "called_in"];
+const INGRESS_COLUMNS: &[&str] = &["ingress_account", "ingress_trunk", "ingress_call_id", "caller_in", "called_in"];
 /// The CDR columns of the callee's leg, which events show to the callee's account.
-const EGRESS: &[&str] = &["egress_account", "egress_trunk", "egress_call_id", "called_out"];
-const CALLER_OUT: &[&str] = &["caller_out"];
-const PLACE: &[&str] = &["node", "site"];
+const EGRESS_COLUMNS: &[&str] = &["egress_account", "egress_trunk", "egress_call_id", "called_out"];
+const CALLER_OUT_COLUMNS: &[&str] = &["caller_out"];
+const NODE_COLUMNS: &[&str] = &["node", "site"];
 
 /// The call events that a CDR row implies, in order. Only those are built whose type `is_wanted` for the call.
-pub(super) fn implied(row: &Columns, stage: Stage, is_wanted: impl Fn(EventType, &str) -> bool) -> Vec<Event> {
-    let (is_final, is_written) = (column(row, "final") == "true", stage == Stage::Written);
+pub(super) fn implied(row: &Columns, stage: CallStage, is_wanted: impl Fn(EventType, &str) -> bool) -> Vec<Event> {
+    let (is_final, is_written) = (column(row, "final") == "true", stage == CallStage::Written);
     let is_wanted = |kind| is_wanted(kind, column(row, "call_id"));
     let event = |has_happened: bool, kind, columns| {
         (has_happened && is_wanted(kind)).then(|| of_call(row, stage, kind, columns))
     };
     let is_emergency = matches!(column(row, "emergency"), "call" | "test");
     let events = [
-        event(true, EventType::CallStarted, ("started", STARTED)),
+        event(true, EventType::CallStarted, ("started", STARTED_COLUMNS)),
         (is_emergency && is_wanted(EventType::CallEmergency)).then(|| emergency(row)),
-        event(is_final && !column(row, "answered").is_empty(), EventType::CallAnswered, ("answered", ANSWERED)),
-        event(is_final && is_written, EventType::CallEnded, ("ended", ENDED)),
+        event(is_final && !column(row, "answered").is_empty(), EventType::CallAnswered, ("answered", ANSWERED_COLUMNS)),
+        event(is_final && is_written, EventType::CallEnded, ("ended", ENDED_COLUMNS)),
         (is_written && is_wanted(EventType::CdrWritten)).then(|| written(row)),
     ];
     events.into_iter().flatten().collect()
 }
 
-fn of_call(row: &Columns, stage: Stage, kind: EventType, (time, common): (&str, &[&str])) -> Event {
+fn of_call(row: &Columns, stage: CallStage, kind: EventType, (time, common): (&str, &[&str])) -> Event {
     let data = |parts: &[&[&str]]| {
         let names = parts.iter().copied().flatten().chain(common);
         Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
     };
     let (caller, callee) = (column(row, "ingress_account"), column(row, "egress_account"));
-    let caller_out = if stage == Stage::Offered { CALLER_OUT } else { &[] };
-    let all = data(&[INGRESS, EGRESS, CALLER_OUT, PLACE]);
+    let caller_out = if stage == CallStage::Offered { CALLER_OUT_COLUMNS } else { &[] };
+    let all = data(&[INGRESS_COLUMNS, EGRESS_COLUMNS, CALLER_OUT_COLUMNS, NODE_COLUMNS]);
     let event = Event::new(kind, (column(row, "call_id"), ""), column(row, time).to_owned(), &all);
     if caller == callee {
-        return event.visible_to(caller, &data(&[INGRESS, EGRESS, caller_out]));
+        return event.visible_to(caller, &data(&[INGRESS_COLUMNS, EGRESS_COLUMNS, caller_out]));
     }
-    event.visible_to(caller, &data(&[INGRESS])).visible_to(callee, &data(&[EGRESS, caller_out]))
+    event.visible_to(caller, &data(&[INGRESS_COLUMNS])).visible_to(callee, &data(&[EGRESS_COLUMNS, caller_out]))
 }
 
 /// The `call.emergency` event, which gives the caller's account the callback number and the address too.
@@ -72,13 +74,18 @@ fn emergency(row: &Columns) -> Event {
         Value::Object(names.map(|name| ((*name).to_owned(), column(row, name).into())).collect())
     };
     let (subject, time) = ((column(row, "call_id"), ""), column(row, "started").to_owned());
-    let mut own = data(&[EMERGENCY, INGRESS]);
+    let mut own = data(&[EMERGENCY_COLUMNS, INGRESS_COLUMNS]);
     // The callback number of a transferred call may be the one that its caller withholds from the transferor.
     if column(row, "caller_in") == "anonymous" && column(row, "attempt") != "1" {
         own["caller_out"] = "".into();
     }
-    Event::new(EventType::CallEmergency, subject, time, &data(&[EMERGENCY, INGRESS, EGRESS, PLACE]))
-        .visible_to(column(row, "ingress_account"), &own)
+    Event::new(
+        EventType::CallEmergency,
+        subject,
+        time,
+        &data(&[EMERGENCY_COLUMNS, INGRESS_COLUMNS, EGRESS_COLUMNS, NODE_COLUMNS]),
+    )
+    .visible_to(column(row, "ingress_account"), &own)
 }
 
 /// The `cdr.written` event for a CDR row. Each paying account sees the row as in its own CDR export.
@@ -131,8 +138,9 @@ mod tests {
                 ("final", "true"),
             ];
             let row: Columns = common.iter().chain(leg).map(|&(name, value)| (name.into(), value.into())).collect();
-            let views =
-                Value::from_iter(implied(&row, Stage::Written, |_, _| true).iter().map(|it| json!(it)["views"].take()));
+            let views = Value::from_iter(
+                implied(&row, CallStage::Written, |_, _| true).iter().map(|it| json!(it)["views"].take()),
+            );
             assert!(views.to_string().contains("acme") && !views.to_string().contains(secret), "{views}");
         }
     }

@@ -4,14 +4,14 @@
 //! stored, so a crash loses no event from these two sources. A CDR also keeps its replica until another node has its
 //! events, so that they survive the loss of this node's disk.
 
-use super::calls::{self, Stage};
-use super::recordings::Unannounced;
+use super::calls::{self, CallStage};
+use super::recordings::PendingRecordings;
 use super::reports_for_cluster;
 use crate::live::Control;
-use crate::live::local::Local;
+use crate::live::local::LocalResponder;
 use api::show_time;
 use cdr_log::Consumer;
-use events::{Event, RETENTION};
+use events::{EVENT_RETENTION, Event};
 use primitives::clock::Wall;
 use raft_store::RevisionInfo;
 use schema::resource::Audience;
@@ -19,28 +19,28 @@ use schema::{EventType, Row};
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
-use supervise::{Backlog, Service, State};
-use switch::feed::{BindingChange, Report};
+use supervise::{Backlog, Service, StateGuard};
+use switch::feed::{BindingChange, EventReport};
 
 /// The interval at which new events are collected. Each collection that finds an event takes one disk sync.
-const EVERY: Duration = Duration::from_millis(50);
+const COLLECT_INTERVAL: Duration = Duration::from_millis(50);
 /// The polling interval while nothing subscribes to the events of calls or registrations.
-const IDLE: Duration = Duration::from_millis(200);
+const IDLE_POLL_INTERVAL: Duration = Duration::from_millis(200);
 /// The delay before collecting events again after a failure.
-const RETRY: Duration = Duration::from_secs(1);
+const RETRY_DELAY: Duration = Duration::from_secs(1);
 /// The most CDRs turned into events in one collection.
-const CDRS: usize = 2000;
+const MAX_BATCH_CDRS: usize = 2000;
 /// The largest revision that is searched for port orders, in rows. A larger one is an import or a restore.
-const SEARCHED: u64 = 20_000;
+const MAX_SEARCHED_ROWS: u64 = 20_000;
 
-type Failure = Box<dyn std::error::Error + Send + Sync>;
+type CollectError = Box<dyn std::error::Error + Send + Sync>;
 
 pub(super) fn service(control: &Arc<Control>) -> Service {
-    let (state, feed) = ((Collector::new(control), Backlog::default()), Arc::clone(&control.parts.feed));
+    let (state, feed) = ((EventCollector::new(control), Backlog::default()), Arc::clone(&control.parts.feed));
     Service::new("event_collector", state, run).with_queue(move || feed.queued() as u64)
 }
 
-async fn run(mut state: State<(Collector, Backlog<Report>)>) {
+async fn run(mut state: StateGuard<(EventCollector, Backlog<EventReport>)>) {
     let local = Arc::clone(&state.0.local);
     loop {
         state.0.recordings.poll();
@@ -52,24 +52,24 @@ async fn run(mut state: State<(Collector, Backlog<Report>)>) {
         (collected, state) = supervise::blocking(collect).await;
         let (demand, is_idle) = (local.events.demand(), collected.is_ok() && state.0.idle_revision.is_some());
         let pause = match collected {
-            Ok(()) if demand.needs_cdrs() || demand.needs_reports() => EVERY,
-            Ok(()) => supervise::until_tick(IDLE),
+            Ok(()) if demand.needs_cdrs() || demand.needs_reports() => COLLECT_INTERVAL,
+            Ok(()) => supervise::until_tick(IDLE_POLL_INTERVAL),
             Err(error) => {
                 tracing::error!(%error, "events: failed to write to the event log; only call and table events are retried");
-                RETRY
+                RETRY_DELAY
             }
         };
         tokio::time::sleep(pause).await;
         while is_idle && state.0.stays_idle() {
-            tokio::time::sleep(supervise::until_tick(IDLE)).await;
+            tokio::time::sleep(supervise::until_tick(IDLE_POLL_INTERVAL)).await;
         }
     }
 }
 
-struct Collector {
-    local: Arc<Local>,
+struct EventCollector {
+    local: Arc<LocalResponder>,
     cdrs: Consumer,
-    recordings: Unannounced,
+    recordings: PendingRecordings,
     /// A position in the CDR log that waits for the events of the recordings below this number.
     unannounced: Option<(u64, u64)>,
     /// A position in the CDR log, and the sequence number of the event that must be replicated before it is committed.
@@ -83,9 +83,9 @@ struct Collector {
     unpublished: Vec<Event>,
 }
 
-impl Collector {
+impl EventCollector {
     fn new(control: &Arc<Control>) -> Self {
-        let (local, recordings) = (Arc::clone(&control.local), Unannounced::new(Arc::clone(control)));
+        let (local, recordings) = (Arc::clone(&control.local), PendingRecordings::new(Arc::clone(control)));
         let (cdrs, first_row) = (local.parts.cdr.event_consumer(), local.parts.cdr.next_row());
         let idle_revision = (!local.events.is_recording()).then(|| local.parts.tables.revision());
         Self {
@@ -110,7 +110,7 @@ impl Collector {
         is_idle
     }
 
-    fn collect(&mut self, reports: &mut Backlog<Report>) -> Result<(), Failure> {
+    fn collect(&mut self, reports: &mut Backlog<EventReport>) -> Result<(), CollectError> {
         let local = Arc::clone(&self.local);
         let (parts, events) = (&local.parts, &local.events);
         let (next_row, view) = (parts.cdr.next_row(), parts.tables.view());
@@ -135,11 +135,11 @@ impl Collector {
         events.publish(&self.unpublished)?;
         self.unpublished.clear();
         // CDRs are read first and published last, so that they follow their calls' reports.
-        let rows = self.cdrs.read(CDRS)?;
-        let written: Vec<Event> = rows.iter().flat_map(|row| self.implied(row, Stage::Written)).collect();
+        let rows = self.cdrs.read(MAX_BATCH_CDRS)?;
+        let written: Vec<Event> = rows.iter().flat_map(|row| self.implied(row, CallStage::Written)).collect();
         let mut bindings = 0;
-        let convert = |report: Report| {
-            bindings += u64::from(matches!(report, Report::Binding { .. }));
+        let convert = |report: EventReport| {
+            bindings += u64::from(matches!(report, EventReport::Binding { .. }));
             let found = self.reported(report);
             self.unpublished.extend(found);
         };
@@ -162,12 +162,13 @@ impl Collector {
     }
 
     /// The events of a row that have a subscriber, and that the log lacks.
-    fn implied(&self, row: &cdr_log::read::Columns, stage: Stage) -> Vec<Event> {
+    fn implied(&self, row: &cdr_log::read::Columns, stage: CallStage) -> Vec<Event> {
         let (events, demand) = (&self.local.events, self.local.events.demand());
         let may_repeat = |kind| {
             matches!(
                 (kind, stage),
-                (EventType::CallStarted, Stage::Answered | Stage::Written) | (EventType::CallAnswered, Stage::Written)
+                (EventType::CallStarted, CallStage::Answered | CallStage::Written)
+                    | (EventType::CallAnswered, CallStage::Written)
             )
         };
         let is_known =
@@ -175,13 +176,15 @@ impl Collector {
         calls::implied(row, stage, |kind, call| demand.has(kind) && !is_known(kind, call))
     }
 
-    fn reported(&self, report: Report) -> Vec<Event> {
+    fn reported(&self, report: EventReport) -> Vec<Event> {
         match report {
-            Report::Offered(_) | Report::Answered(_) if !self.local.events.demand().needs_live_calls() => Vec::new(),
-            Report::Offered(row) => self.implied(&self.cdrs.columns(*row), Stage::Offered),
-            Report::Answered(row) => self.implied(&self.cdrs.columns(*row), Stage::Answered),
-            Report::Action(call, action, at) => vec![calls::of_action(&call.to_string(), &action, at)],
-            Report::Binding { aor, change, at } => vec![self.binding(&aor, &change, at)],
+            EventReport::Offered(_) | EventReport::Answered(_) if !self.local.events.demand().needs_live_calls() => {
+                Vec::new()
+            }
+            EventReport::Offered(row) => self.implied(&self.cdrs.columns(*row), CallStage::Offered),
+            EventReport::Answered(row) => self.implied(&self.cdrs.columns(*row), CallStage::Answered),
+            EventReport::Action(call, action, at) => vec![calls::of_action(&call.to_string(), &action, at)],
+            EventReport::Binding { aor, change, at } => vec![self.binding(&aor, &change, at)],
         }
     }
 
@@ -213,7 +216,7 @@ impl Collector {
         }
         let mut missing = Vec::new();
         for info in parts.tables.history().into_iter().rev().filter(|info| info.revision <= current) {
-            let is_old = Duration::from_millis(now.0.saturating_sub(info.at.0)) > RETENTION;
+            let is_old = Duration::from_millis(now.0.saturating_sub(info.at.0)) > EVENT_RETENTION;
             let id = Event::id_of(EventType::TableChanged, "", &occurrence(&info));
             if info.revision <= reported || is_old || events.knows(&id)? {
                 reported = info.revision;
@@ -241,7 +244,7 @@ fn occurrence(info: &RevisionInfo) -> String {
 /// An event for each port order that a revision created or changed.
 fn port_orders(handle: &raft_store::Handle, info: &RevisionInfo) -> Vec<Event> {
     let view = handle.view();
-    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > SEARCHED {
+    if view.tables().ports().is_empty() || info.added + info.changed + info.deleted > MAX_SEARCHED_ROWS {
         return Vec::new();
     }
     let rows = handle.written(info.revision).inspect_err(|error| {

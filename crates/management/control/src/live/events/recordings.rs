@@ -13,15 +13,15 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::time::{sleep, timeout};
 
 /// The most recordings that wait for their event, and the most that are looked up at the same time.
-const WAITING: usize = 20_000;
-const LOOKUPS: usize = 8;
+const MAX_PENDING_RECORDINGS: usize = 20_000;
+const MAX_CONCURRENT_LOOKUPS: usize = 8;
 /// How often the storage is checked for the last audio, and asked again after a failure.
-const POLL: Duration = Duration::from_millis(50);
-const RETRY: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// How long a recording may be unreadable before its event is given up.
-const TIMEOUT: Duration = Duration::from_secs(3600);
+const UNREADABLE_TIMEOUT: Duration = Duration::from_secs(3600);
 
-enum Progress {
+enum LookupState {
     /// With the call's ID.
     New(String),
     Locating(oneshot::Receiver<Event>),
@@ -30,17 +30,17 @@ enum Progress {
 }
 
 /// The recordings whose events are not published yet, by their order in the CDR log.
-pub(super) struct Unannounced {
+pub(super) struct PendingRecordings {
     control: Arc<Control>,
     lookups: Arc<Semaphore>,
-    all: BTreeMap<u64, Progress>,
+    all: BTreeMap<u64, LookupState>,
     /// The number of the next recording.
     pub(super) next: u64,
 }
 
-impl Unannounced {
+impl PendingRecordings {
     pub(super) fn new(control: Arc<Control>) -> Self {
-        Self { control, lookups: Arc::new(Semaphore::new(LOOKUPS)), all: BTreeMap::new(), next: 0 }
+        Self { control, lookups: Arc::new(Semaphore::new(MAX_CONCURRENT_LOOKUPS)), all: BTreeMap::new(), next: 0 }
     }
 
     /// Adds the recording of a finished CDR row, if it is the last of a recorded call.
@@ -49,10 +49,10 @@ impl Unannounced {
         if column("final") != "true" || column("recording").is_empty() {
             return;
         }
-        if self.all.len() >= WAITING {
+        if self.all.len() >= MAX_PENDING_RECORDINGS {
             return metrics::counter!("tandem_events_lost_total").increment(1);
         }
-        self.all.insert(self.next, Progress::New(column("call_id").to_owned()));
+        self.all.insert(self.next, LookupState::New(column("call_id").to_owned()));
         self.next += 1;
     }
 
@@ -60,28 +60,28 @@ impl Unannounced {
     pub(super) fn poll(&mut self) {
         for progress in self.all.values_mut() {
             match progress {
-                Progress::New(call) => {
+                LookupState::New(call) => {
                     let (sender, receiver) = oneshot::channel();
                     let locating = locate(Arc::clone(&self.control), Arc::clone(&self.lookups), std::mem::take(call));
                     supervise::spawn(deliver(locating, sender));
-                    *progress = Progress::Locating(receiver);
+                    *progress = LookupState::Locating(receiver);
                 }
-                Progress::Locating(receiver) => match receiver.try_recv() {
+                LookupState::Locating(receiver) => match receiver.try_recv() {
                     Err(oneshot::error::TryRecvError::Empty) => {}
-                    result => *progress = Progress::Located(result.ok()),
+                    result => *progress = LookupState::Located(result.ok()),
                 },
-                Progress::Located(_) => {}
+                LookupState::Located(_) => {}
             }
         }
     }
 
     /// The events to publish. They stay until [`Self::forget_located`].
     pub(super) fn located(&self) -> impl Iterator<Item = Event> {
-        self.all.values().filter_map(|it| if let Progress::Located(event) = it { event.clone() } else { None })
+        self.all.values().filter_map(|it| if let LookupState::Located(event) = it { event.clone() } else { None })
     }
 
     pub(super) fn forget_located(&mut self) {
-        self.all.retain(|_, progress| !matches!(progress, Progress::Located(_)));
+        self.all.retain(|_, progress| !matches!(progress, LookupState::Located(_)));
     }
 
     /// Whether all recordings with a lower number have been announced.
@@ -95,7 +95,7 @@ async fn deliver(locating: impl Future<Output = Option<Event>>, mut sender: ones
     let result = tokio::select! {
         biased;
         () = sender.closed() => return,
-        result = timeout(TIMEOUT, locating) => result,
+        result = timeout(UNREADABLE_TIMEOUT, locating) => result,
     };
     match result {
         Ok(Some(event)) => _ = sender.send(event),
@@ -107,7 +107,7 @@ async fn deliver(locating: impl Future<Output = Option<Event>>, mut sender: ones
 /// Waits until a call's recording is stored and can be read.
 async fn locate(control: Arc<Control>, lookups: Arc<Semaphore>, call: String) -> Option<Event> {
     while control.parts.calls.recordings().is_none_or(|store| store.is_writing(&call)) {
-        sleep(POLL).await;
+        sleep(POLL_INTERVAL).await;
     }
     let timeline = loop {
         let permit = lookups.acquire().await;
@@ -115,7 +115,7 @@ async fn locate(control: Arc<Control>, lookups: Arc<Semaphore>, call: String) ->
             break found?.timeline;
         }
         drop(permit);
-        sleep(RETRY).await;
+        sleep(RETRY_DELAY).await;
     };
     let data = json!({
         "call_id": call,

@@ -8,15 +8,15 @@ use events::Event;
 use schema::EventType;
 use serde_json::json;
 use std::time::Duration;
-use switch::trunks::Standing;
-use trunk::gateway::State;
+use switch::trunks::TrunkStatus;
+use trunk::gateway::GatewayState;
 
 /// The interval for checking whether a trunk has gone down or come back.
-const EVERY: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(super) async fn watch(control: &Control) {
     loop {
-        tokio::time::sleep(EVERY).await;
+        tokio::time::sleep(CHECK_INTERVAL).await;
         if !control.events().is_recording() || !reports_for_cluster(&control.parts) {
             continue;
         }
@@ -33,8 +33,8 @@ pub(super) async fn watch(control: &Control) {
 /// from memory, so that another node can continue the reporting.
 async fn changes(control: &Control) -> Vec<Event> {
     let reported = control.events().trunks_down();
-    let is_down_here = |trunk: &Standing| {
-        !trunk.gateways.is_empty() && trunk.gateways.iter().all(|(_, state)| matches!(state, State::Down))
+    let is_down_here = |trunk: &TrunkStatus| {
+        !trunk.gateways.is_empty() && trunk.gateways.iter().all(|(_, state)| matches!(state, GatewayState::Down))
     };
     let standings = control.parts.trunks.standings(&control.parts.tables.view());
     // A trunk is down only if it is down here too, so the other nodes rarely need to be queried.

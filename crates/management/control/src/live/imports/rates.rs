@@ -1,9 +1,9 @@
 //! Reads a rate sheet with the import profiles of its deck, and stores the options that it was read with.
 
-use super::{ImpactEstimator, Rows, feed};
+use super::{ImpactEstimator, ParsedRows, feed};
 use crate::Upload;
 use api::{ImportColumn, ImportOption, ImportPreview, ImportQuestion, Imported, Problem};
-use importer::{Answer, Deleted, Preview, Question, RateList, RateOptions, Rates, Reading};
+use importer::{Answer, DeletionPolicy, Preview, Question, RateList, RateOptions, Rates, ReadOptions};
 use primitives::clock::Wall;
 use schema::{Change, Deck, ImportProfile, Row};
 use std::path::Path;
@@ -12,16 +12,17 @@ use std::sync::Arc;
 pub(super) fn read(
     deck: &str,
     is_preview: bool,
-    (file, how): (&Path, Reading),
+    (file, how): (&Path, ReadOptions),
     upload: Upload,
     weigher: &ImpactEstimator<'_>,
-) -> Result<(Rows, Imported), Problem> {
+) -> Result<(ParsedRows, Imported), Problem> {
     let tables = weigher.view.tables();
     let head = tables.decks().get(deck).map(|deck| &*deck.head);
     let stored = head.and_then(|head| head.import.clone()).unwrap_or_default();
     let (deck, replace, now) = (deck.into(), weigher.replace, supervise::now().wall);
-    let options = RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted: Deleted::Closed, now };
-    let mut reader = Rates::new(file, options).with(Reading { stored, ..how }).with_tables(tables);
+    let options =
+        RateOptions { deck, from: None, replace, dates: None, decimal: None, deleted: DeletionPolicy::Closed, now };
+    let mut reader = Rates::new(file, options).with(ReadOptions { stored, ..how }).with_tables(tables);
     feed(upload, |bytes| {
         reader.feed(bytes);
         reader.has_failed()
@@ -31,10 +32,10 @@ pub(super) fn read(
     // The upload may have taken a while, and calls were priced with the old rates meanwhile.
     let list = list.map(|list| list.at(start_of_undated(supervise::now().wall), weigher.kept_since));
     // The deck's other rates are deleted without being listed.
-    let staged = |list: RateList| Rows::Rates(list.into(), None);
+    let staged = |list: RateList| ParsedRows::Rates(list.into(), None);
     let (rows, mut answer, refusal) = match weigher.weigh(list, staged, true) {
         Ok((rows, answer)) => (rows, answer, None),
-        Err(problem) if is_preview => (Rows::Nothing, Imported::default(), Some(problem)),
+        Err(problem) if is_preview => (ParsedRows::Nothing, Imported::default(), Some(problem)),
         Err(problem) => return Err(problem),
     };
     let changed =
@@ -48,8 +49,8 @@ pub(super) fn read(
     answer.profile_changed = changed.is_some();
     answer.preview = is_preview.then(|| shown(preview, refusal));
     let rows = match (rows, changed.filter(|_| !weigher.dry_run)) {
-        (Rows::Rates(list, _), deck) => Rows::Rates(list, deck),
-        (_, Some(deck)) => Rows::Change(Change { put: vec![Row::Deck(deck)], delete: Vec::new() }),
+        (ParsedRows::Rates(list, _), deck) => ParsedRows::Rates(list, deck),
+        (_, Some(deck)) => ParsedRows::Change(Change { put: vec![Row::Deck(deck)], delete: Vec::new() }),
         (rows, None) => rows,
     };
     Ok((rows, answer))

@@ -9,25 +9,25 @@ use schema::{Name, Prefix, Tables, Trunk};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use switch::trunks::Standing;
-use trunk::gateway::State;
+use switch::trunks::TrunkStatus;
+use trunk::gateway::GatewayState;
 
 /// The interval at which the other nodes are queried while a trunk is down here.
-const RECHECK: Duration = Duration::from_secs(10);
+const RECHECK_INTERVAL: Duration = Duration::from_secs(10);
 /// The most routes that are read of a plan without a default route.
-const ROUTES: usize = 10_000;
+const MAX_SCANNED_ROUTES: usize = 10_000;
 
 type Conditions = BTreeMap<Subject, Condition>;
 
 /// The last query of all nodes. A trunk that works here is in service, so queries are rare.
 #[derive(Default)]
-pub(super) struct States {
+pub(super) struct TrunkStates {
     /// The trunks that did not work here, each with whether its gateways were down.
     suspects: Vec<(Name, bool)>,
     queried: Instant,
 }
 
-impl States {
+impl TrunkStates {
     /// The outages that have begun or ended. They are compared with the replicated log, so any node can continue.
     pub(super) async fn changes(&mut self, control: &Control) -> Vec<Span> {
         let tables = &control.parts.tables;
@@ -49,7 +49,7 @@ impl States {
         let recorded: Conditions =
             control.parts.tables.availability().open().filter(is_fault).map(|it| (it.subject, it.condition)).collect();
         let (suspects, now) = (suspects(control), supervise::now().mono);
-        let is_fresh = suspects == self.suspects && now.since(self.queried) < RECHECK;
+        let is_fresh = suspects == self.suspects && now.since(self.queried) < RECHECK_INTERVAL;
         self.suspects = suspects;
         if is_fresh || self.suspects.is_empty() && recorded.is_empty() {
             return recorded;
@@ -69,8 +69,9 @@ fn suspects(control: &Control) -> Vec<(Name, bool)> {
         let egress = trunk.egress.as_ref();
         egress.is_some_and(|it| it.register.is_some() || it.gateways.iter().any(|gateway| gateway.ping_seconds > 0))
     };
-    let suspect = |trunk: Standing| {
-        let is_down = !trunk.gateways.is_empty() && trunk.gateways.iter().all(|(_, state)| *state == State::Down);
+    let suspect = |trunk: TrunkStatus| {
+        let is_down =
+            !trunk.gateways.is_empty() && trunk.gateways.iter().all(|(_, state)| *state == GatewayState::Down);
         (is_down || trunk.registered == Some(false)).then_some((trunk.name, is_down))
     };
     let view = control.parts.tables.view();
@@ -93,7 +94,11 @@ fn without_carrier(tables: &Tables, out: &Conditions) -> Vec<Name> {
     let mut dead = BTreeSet::new();
     for (name, plan) in tables.plans().iter().take_while(|_| !out.is_empty()) {
         let default = plan.routes().get(&Prefix::leading(""));
-        let routes = default.into_iter().chain(plan.routes().values().take(if default.is_some() { 0 } else { ROUTES }));
+        let routes = default.into_iter().chain(plan.routes().values().take(if default.is_some() {
+            0
+        } else {
+            MAX_SCANNED_ROUTES
+        }));
         let mut trunks = routes.flat_map(|route| route.iter()).flat_map(|it| it.trunks.iter()).peekable();
         if trunks.peek().is_some() && trunks.all(|it| out.contains_key(&Subject::Trunk(it.trunk.clone()))) {
             dead.insert(name);

@@ -24,7 +24,7 @@ pub(super) async fn examine(
         let page = control.calls(CallFilter { account, limit: Some(api::LIMIT_MAX), ..CallFilter::default() }).await;
         // The age does not depend on another node's clock.
         let is_ours = |call: &Call| {
-            !call.ingress_trunk.starts_with(Trunk::TEST)
+            !call.ingress_trunk.starts_with(Trunk::TEST_PREFIX)
                 && call.answered.is_some()
                 && call.seconds <= own.seconds + 1
                 && is_same(&call.called, called)
@@ -60,7 +60,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_number_that_arrives_decides() {
+    fn caller_id_check_uses_only_the_delivered_number() {
         let verdict =
             |returned: &[String]| judge("+442071230000".parse().unwrap(), Some("442071230000"), returned).verdict;
         assert_eq!(verdict(&[]), Unconfirmed);

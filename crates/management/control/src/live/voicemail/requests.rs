@@ -2,23 +2,23 @@
 
 use super::envelope_object;
 use crate::live::Control;
-use call::effect::voicemail::{Action, Pin, Reply, Request, Take};
+use call::effect::voicemail::{Pin, VoicemailAction, VoicemailRecording, VoicemailReply, VoicemailRequest};
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
 use mailboxes::{Envelope, Mailbox, Operation};
-use recordings::{Name, Object, voice};
+use recordings::{Object, ObjectName, voice};
 use schema::Voicemail;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use switch::calls::voicemail::Job;
+use switch::calls::voicemail::VoicemailJob;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The longest that a party waits for a reply.
-const TIMEOUT: Duration = Duration::from_secs(8);
+const REPLY_TIMEOUT: Duration = Duration::from_secs(8);
 /// The silence that ends a recording.
-pub(super) const SILENCE: Duration = Duration::from_secs(10);
+pub(super) const SILENCE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Audio that is over this soon is only the noise of a caller who hangs up at the tone.
 const TONE_MS: u64 = 800;
 
@@ -30,33 +30,37 @@ pub(super) async fn serve(control: &Arc<Control>) {
     while let Some(mut job) = jobs.recv().await {
         let (control, (written, guard)) = (Arc::clone(control), oneshot::channel());
         let user = job.request.user.clone();
-        let earlier =
-            if let Action::Save(id) = &job.request.action { writing.remove(&(user.clone(), id.clone())) } else { None };
-        if let Action::Record(take) = &job.request.action {
+        let earlier = if let VoicemailAction::Save(id) = &job.request.action {
+            writing.remove(&(user.clone(), id.clone()))
+        } else {
+            None
+        };
+        if let VoicemailAction::Record(take) = &job.request.action {
             writing.retain(|_, written| !written.is_closed());
             if !has_room(&control, &user, take, writing.keys().filter(|(of, _)| *of == user).count()) {
-                job.reply = Reply::Nothing;
+                job.reply = VoicemailReply::Nothing;
                 continue;
             }
             writing.insert((user, take.id.clone()), written);
         }
         supervise::spawn(async move {
-            let Job { request, audio, reply, .. } = &mut job;
-            let limit = TIMEOUT + Duration::from_secs(audio.as_ref().map_or(0, |_| Voicemail::MAX_SECONDS.into()));
+            let VoicemailJob { request, audio, reply, .. } = &mut job;
+            let limit =
+                REPLY_TIMEOUT + Duration::from_secs(audio.as_ref().map_or(0, |_| Voicemail::MAX_SECONDS.into()));
             let work = async {
                 if let Some(mut written) = earlier {
                     written.closed().await;
                 }
                 execute(&control, request, audio.take()).await
             };
-            *reply = timeout(limit, work).await.ok().flatten().unwrap_or(Reply::Failed);
+            *reply = timeout(limit, work).await.ok().flatten().unwrap_or(VoicemailReply::Failed);
             drop((guard, job));
         });
     }
 }
 
 /// Whether a recording fits beside the `running` ones of this node. One that continues after a takeover always does.
-fn has_room(control: &Control, user: &str, take: &Take, running: usize) -> bool {
+fn has_room(control: &Control, user: &str, take: &VoicemailRecording, running: usize) -> bool {
     let (view, (new, heard)) =
         (control.parts.tables.view(), control.parts.tables.voicemail_counts(user).unwrap_or_default());
     let quota = view.user(user).and_then(|user| user.voicemail.as_ref()).map_or(0, |it| it.max_messages);
@@ -65,13 +69,17 @@ fn has_room(control: &Control, user: &str, take: &Take, running: usize) -> bool 
 }
 
 /// `None` if the request fails. The sweep delivers a recording that is not saved here.
-async fn execute(control: &Control, request: &Request, audio: Option<mpsc::Receiver<Object>>) -> Option<Reply> {
+async fn execute(
+    control: &Control,
+    request: &VoicemailRequest,
+    audio: Option<mpsc::Receiver<Object>>,
+) -> Option<VoicemailReply> {
     let (tables, user) = (&control.parts.tables, &*request.user);
     let mailbox = tables.mailbox(user).filter(|mailbox| [0, mailbox.since].contains(&request.since))?;
     let settings = tables.view().user(user)?.voicemail.clone()?;
     let operation = match &request.action {
-        Action::Open => {
-            return Some(Reply::Opened {
+        VoicemailAction::Open => {
+            return Some(VoicemailReply::Opened {
                 since: mailbox.since,
                 deletions: mailbox.deletions,
                 new_messages: mailbox.counts().0,
@@ -79,27 +87,29 @@ async fn execute(control: &Control, request: &Request, audio: Option<mpsc::Recei
                 greeting: mailbox.greeting.map(|greeting| greeting.id),
             });
         }
-        Action::Load(id) => {
+        VoicemailAction::Load(id) => {
             let objects = control.read_voicemail(mailbox.find(id)?).await.ok()?;
-            return Some(Reply::Audio(prompts::Sound::from_ulaw(voice::join(&objects))));
+            return Some(VoicemailReply::Audio(prompts::Sound::from_ulaw(voice::join(&objects))));
         }
-        Action::Find { is_heard, after } => {
+        VoicemailAction::Find { is_heard, after } => {
             let folder = mailbox.messages.into_iter().filter(|it| it.is_heard == *is_heard);
             let later = folder.map(|it| ((it.received, it.id), it.caller)).filter(|(key, _)| key > after);
-            return Some(later.min().map_or(Reply::Nothing, |((at, id), caller)| Reply::Found(at, id, caller)));
+            return Some(
+                later.min().map_or(VoicemailReply::Nothing, |((at, id), caller)| VoicemailReply::Found(at, id, caller)),
+            );
         }
-        Action::Record(take) => {
-            let Take { id, received, caller, is_greeting, deletions } = take.clone();
+        VoicemailAction::Record(take) => {
+            let VoicemailRecording { id, received, caller, is_greeting, deletions } = take.clone();
             let envelope = Envelope { user: user.to_owned(), is_greeting, received, caller, ..Envelope::default() };
             let envelope = Envelope { deletions, ..mailbox.address(&tables.cluster().id, envelope) };
             return record(control, (&id, &envelope), settings.max_seconds, audio?).await;
         }
-        Action::Save(id) => return save(control, id).await,
-        Action::Verify(pin) => return verify(control, (user, &mailbox), settings.pin.as_deref(), pin).await,
-        Action::Mark(id) => Operation::Mark(id.clone(), true),
-        Action::Delete(id) => Operation::Delete(vec![id.clone()]),
+        VoicemailAction::Save(id) => return save(control, id).await,
+        VoicemailAction::Verify(pin) => return verify(control, (user, &mailbox), settings.pin.as_deref(), pin).await,
+        VoicemailAction::Mark(id) => Operation::Mark(id.clone(), true),
+        VoicemailAction::Delete(id) => Operation::Delete(vec![id.clone()]),
     };
-    tables.change_mailbox(user, mailbox.since, operation).await.ok().map(|()| Reply::Done)
+    tables.change_mailbox(user, mailbox.since, operation).await.ok().map(|()| VoicemailReply::Done)
 }
 
 /// Stores audio as it arrives, so that another node has it if this one fails. No object waits for an earlier one.
@@ -108,7 +118,7 @@ async fn record(
     (id, envelope): (&str, &Envelope),
     max_seconds: u32,
     mut audio: mpsc::Receiver<Object>,
-) -> Option<Reply> {
+) -> Option<VoicemailReply> {
     let elapsed = Duration::from_millis(supervise::now().wall.0.saturating_sub(envelope.received.0));
     // The last segment arrives a moment after its end.
     let limit = Duration::from_millis(u64::from(max_seconds) * 1000 + 500);
@@ -127,26 +137,26 @@ async fn record(
                     }
                 }
             }
-            () = sleep_until(end.min(heard + SILENCE)) => break,
+            () = sleep_until(end.min(heard + SILENCE_TIMEOUT)) => break,
         }
     }
     while let Some(stored) = writes.next().await {
         is_stored &= stored;
     }
-    is_stored.then_some(Reply::Done)
+    is_stored.then_some(VoicemailReply::Done)
 }
 
-fn is_past_tone(name: &Name, envelope: &Envelope) -> bool {
-    matches!(name, Name::Voice(at, ms) if at.0.abs_diff(envelope.received.0) + u64::from(*ms) >= TONE_MS)
+fn is_past_tone(name: &ObjectName, envelope: &Envelope) -> bool {
+    matches!(name, ObjectName::Voice(at, ms) if at.0.abs_diff(envelope.received.0) + u64::from(*ms) >= TONE_MS)
 }
 
-async fn save(control: &Control, id: &str) -> Option<Reply> {
+async fn save(control: &Control, id: &str) -> Option<VoicemailReply> {
     let (holders, _) = control.holders(id).await.ok()?;
     let duration_ms = voice::duration_ms(holders.keys());
     let envelope = control.fetch_envelope(id, &holders).await.ok()?;
-    let Some(envelope) = envelope.filter(|_| duration_ms > 0) else { return Some(Reply::Nothing) };
+    let Some(envelope) = envelope.filter(|_| duration_ms > 0) else { return Some(VoicemailReply::Nothing) };
     control.replicate_voicemail(id, holders).await.ok()?;
-    control.deliver_voicemail(id, &envelope, duration_ms).await.ok().map(|()| Reply::Done)
+    control.deliver_voicemail(id, &envelope, duration_ms).await.ok().map(|()| VoicemailReply::Done)
 }
 
 /// Compares a PIN once the cluster has counted the attempt. A mailbox without a PIN answers like any other.
@@ -155,19 +165,19 @@ async fn verify(
     (user, mailbox): (&str, &Mailbox),
     pin: Option<&str>,
     entered: &Pin,
-) -> Option<Reply> {
+) -> Option<VoicemailReply> {
     let (tables, now) = (&control.parts.tables, supervise::now().wall);
     if mailbox.is_locked(now) {
-        return Some(Reply::Locked);
+        return Some(VoicemailReply::Locked);
     }
     // No two running tasks of a node have the same ID.
     let id = format!("{} {} {}", control.parts.cluster.me(), tokio::task::id(), now.0);
     tables.change_mailbox(user, mailbox.since, Operation::Guess(id.clone(), now)).await.ok()?;
     if !tables.mailbox(user)?.has_counted(&id) {
-        return Some(Reply::Locked);
+        return Some(VoicemailReply::Locked);
     }
     if pin != Some(entered.0.as_str()) {
-        return Some(Reply::Nothing);
+        return Some(VoicemailReply::Nothing);
     }
-    tables.change_mailbox(user, mailbox.since, Operation::Acquit(id)).await.ok().map(|()| Reply::Done)
+    tables.change_mailbox(user, mailbox.since, Operation::Acquit(id)).await.ok().map(|()| VoicemailReply::Done)
 }

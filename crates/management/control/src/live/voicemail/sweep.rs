@@ -1,28 +1,28 @@
 //! Reconciles this node's disk with the mailboxes: it delivers the recordings whose calls could not, because their node
 //! failed or had no quorum, and removes the audio of deleted ones.
 
-use super::requests::SILENCE;
+use super::requests::SILENCE_TIMEOUT;
 use super::{envelope_object, unavailable};
 use crate::live::Control;
 use api::Problem;
-use mailboxes::{Envelope, Fate, Message};
+use mailboxes::{AudioDisposition, Envelope, Message};
 use parking_lot::Mutex;
-use recordings::{Name, voice};
+use recordings::{ObjectName, voice};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::sync::{Notify, mpsc};
 use tokio::time::{Instant, sleep};
 
 /// The pause between two rounds while the disk has voicemail.
-const ROUND: Duration = Duration::from_secs(2);
+const SWEEP_INTERVAL: Duration = Duration::from_secs(2);
 /// A recording that has not grown for this long is over, even if another node has taken its call over.
-const QUIET: Duration = SILENCE.saturating_add(Duration::from_secs(5));
+const RECORDING_IDLE_TIMEOUT: Duration = SILENCE_TIMEOUT.saturating_add(Duration::from_secs(5));
 /// After this long, a recording is announced although no other node accepts a copy.
 const COPY_WAIT: Duration = Duration::from_secs(600);
 
 /// A recording that may have yet to be delivered.
 #[derive(Clone, Copy, PartialEq)]
-struct Unsettled {
+struct PendingVoicemail {
     /// When its last object arrived here.
     arrived: Instant,
     due: Instant,
@@ -30,15 +30,15 @@ struct Unsettled {
     known_ms: u32,
 }
 
-impl Unsettled {
+impl PendingVoicemail {
     fn new() -> Self {
-        Self { arrived: Instant::now(), due: Instant::now() + QUIET, known_ms: 0 }
+        Self { arrived: Instant::now(), due: Instant::now() + RECORDING_IDLE_TIMEOUT, known_ms: 0 }
     }
 }
 
-struct Sweep<'c> {
+struct VoicemailSweep<'c> {
     control: &'c Control,
-    unsettled: &'c Mutex<BTreeMap<String, Unsettled>>,
+    unsettled: &'c Mutex<BTreeMap<String, PendingVoicemail>>,
     /// The other recordings on this disk.
     delivered: BTreeMap<String, Envelope>,
     /// The revision and the sum of all deletions at which none of them was deleted.
@@ -50,26 +50,26 @@ pub(super) async fn run(control: &Control, arrivals: &mut mpsc::Receiver<String>
     let (unsettled, arrived) = (Mutex::new(BTreeMap::new()), Notify::new());
     let note = async {
         while let Some(id) = arrivals.recv().await {
-            unsettled.lock().insert(id, Unsettled::new());
+            unsettled.lock().insert(id, PendingVoicemail::new());
             arrived.notify_one();
         }
     };
-    let mut sweep = Sweep { control, unsettled: &unsettled, delivered: BTreeMap::new(), checked: None };
+    let mut sweep = VoicemailSweep { control, unsettled: &unsettled, delivered: BTreeMap::new(), checked: None };
     tokio::join!(note, sweep.repeat(&arrived));
 }
 
-impl Sweep<'_> {
+impl VoicemailSweep<'_> {
     async fn repeat(&mut self, arrived: &Notify) {
         while let Err(error) = self.scan().await {
             tracing::warn!(%error, "voicemail: failed to list the stored messages; retrying");
-            sleep(QUIET).await;
+            sleep(RECORDING_IDLE_TIMEOUT).await;
         }
         loop {
             let is_idle = self.delivered.is_empty() && self.unsettled.lock().is_empty();
             if is_idle {
                 arrived.notified().await;
             }
-            sleep(ROUND).await;
+            sleep(SWEEP_INTERVAL).await;
             self.find_deleted();
             self.settle_due().await;
         }
@@ -84,7 +84,7 @@ impl Sweep<'_> {
                 Some(envelope) if self.is_ours(&envelope) && Some(self.listed_ms(&id, &envelope)) == own_ms => {
                     self.delivered.insert(id, envelope);
                 }
-                Some(_) | None => _ = self.unsettled.lock().insert(id, Unsettled::new()),
+                Some(_) | None => _ = self.unsettled.lock().insert(id, PendingVoicemail::new()),
             }
         }
         Ok(())
@@ -96,9 +96,13 @@ impl Sweep<'_> {
         let state = (index.revision, index.mailboxes.values().map(|mailbox| mailbox.deletions).sum());
         drop(index);
         if self.checked.replace(state) != Some(state) {
-            let gone = self.delivered.extract_if(.., |id, it| tables.voicemail().fate(id, it) != Fate::Delivered);
+            let gone =
+                self.delivered.extract_if(.., |id, it| tables.voicemail().fate(id, it) != AudioDisposition::Delivered);
             for (id, _) in gone {
-                self.unsettled.lock().entry(id).or_insert(Unsettled { due: Instant::now(), ..Unsettled::new() });
+                self.unsettled
+                    .lock()
+                    .entry(id)
+                    .or_insert(PendingVoicemail { due: Instant::now(), ..PendingVoicemail::new() });
             }
         }
     }
@@ -112,7 +116,7 @@ impl Sweep<'_> {
                 tracing::warn!(id, error, "voicemail: failed to deliver or remove a recording; retrying");
                 false
             });
-            state.due = state.due.max(Instant::now() + QUIET);
+            state.due = state.due.max(Instant::now() + RECORDING_IDLE_TIMEOUT);
             let mut unsettled = self.unsettled.lock();
             if unsettled.get(&id) == Some(&before) {
                 unsettled.remove(&id);
@@ -122,7 +126,7 @@ impl Sweep<'_> {
     }
 
     /// Delivers or removes a recording. Returns `false` if it is too early for either.
-    async fn settle(&mut self, id: &str, state: &mut Unsettled) -> Result<bool, Problem> {
+    async fn settle(&mut self, id: &str, state: &mut PendingVoicemail) -> Result<bool, Problem> {
         let (control, store) = (self.control, self.control.voicemail_store());
         let (holders, missing) = control.holders(id).await?;
         let (own, duration_ms) = (self.own_envelope(id).await, voice::duration_ms(holders.keys()));
@@ -139,7 +143,7 @@ impl Sweep<'_> {
             return if is_expired { self.remove(id).await } else { Ok(false) };
         }
         let fate = control.parts.tables.voicemail().fate(id, &envelope);
-        if fate == Fate::Deleted {
+        if fate == AudioDisposition::Deleted {
             return self.remove(id).await;
         }
         if own.as_ref() != Some(&envelope) {
@@ -158,7 +162,7 @@ impl Sweep<'_> {
         }
         let fate = control.parts.tables.voicemail().fate(id, &envelope);
         self.delivered.insert(id.to_owned(), envelope);
-        Ok(fate == Fate::Delivered)
+        Ok(fate == AudioDisposition::Delivered)
     }
 
     async fn remove(&mut self, id: &str) -> Result<bool, Problem> {
@@ -167,7 +171,7 @@ impl Sweep<'_> {
     }
 
     async fn own_envelope(&self, id: &str) -> Option<Envelope> {
-        let content = self.control.voicemail_store().get_here(id.to_owned(), Name::Envelope).await.ok()?;
+        let content = self.control.voicemail_store().get_here(id.to_owned(), ObjectName::Envelope).await.ok()?;
         serde_json::from_slice(&content).ok()
     }
 

@@ -1,7 +1,7 @@
 //! The query parameters of imports.
 
 use super::ImportParameters;
-use importer::Profile;
+use importer::ImportOptions;
 use schemars::JsonSchema;
 use serde::Deserialize;
 
@@ -44,7 +44,7 @@ macro_rules! sheet_parameters {
         });
 
         impl $name {
-            pub(super) fn how(&mut self, profile: Profile) -> ImportParameters {
+            pub(super) fn how(&mut self, profile: ImportOptions) -> ImportParameters {
                 let Self { sheet, replace, dry_run, expect, since, file, who, comment, id, .. } = self;
                 let (sheet, file, who) = (sheet.take(), file.take(), who.take());
                 let (replace, dry_run, expect, since) = (*replace, *dry_run, *expect, *since);
@@ -119,7 +119,7 @@ sheet_parameters!(OfUsers {
     pub(super) country: Option<String>,
 });
 
-/// Describes [`Profile::COLUMN_OPTIONS`].
+/// Describes [`ImportOptions::COLUMN_OPTIONS`].
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "`Profile::set` parses these, in the order in which they are given")]
 pub(super) struct Columns {
@@ -129,7 +129,7 @@ pub(super) struct Columns {
     ignore_column: Option<Vec<String>>,
 }
 
-/// Describes the rest of [`Profile::RATE_OPTIONS`].
+/// Describes the rest of [`ImportOptions::RATE_OPTIONS`].
 #[derive(JsonSchema)]
 #[expect(dead_code, reason = "`Profile::set` parses these, in the order in which they are given")]
 pub(super) struct RateProfile {

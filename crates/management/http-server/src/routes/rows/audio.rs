@@ -1,10 +1,10 @@
 //! An announcement's audio as a file.
 
-use super::write::Writer;
+use super::write::WriteContext;
 use super::{ETAG, JSON, Table, audience, writing};
-use crate::route::{Content, FILE, IF_MATCH};
+use crate::route::{Content, FILE_MEDIA_TYPE, IF_MATCH};
 use crate::routes::{AppState, Route};
-use crate::row_schema::Form;
+use crate::row_schema::RowForm;
 use api::{Principal, Problem};
 use axum::body::Bytes;
 use axum::extract::rejection::BytesRejection;
@@ -12,9 +12,9 @@ use axum::extract::{Path, State};
 use axum::http::header::{self, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::{IntoResponse as _, Response};
-use control::announcements::{self, MAX_CUSTOMER_BYTES, MAX_FILE_BYTES, TIMEOUT};
-use control::recordings::WAV;
-use schema::resource::Action;
+use control::announcements::{self, MAX_CUSTOMER_BYTES, MAX_FILE_BYTES, UPLOAD_TIMEOUT};
+use control::recordings::WAV_MEDIA_TYPE;
+use schema::resource::EditAction;
 use schema::{Kind, RowKey};
 use serde_json::json;
 
@@ -25,14 +25,14 @@ pub(super) fn routes() -> [Route; 2] {
     let upload = writing(Route::new(Method::PUT, PATH, summary, upload).header(IF_MATCH))
         .for_customers()
         .body_max(MAX_FILE_BYTES)
-        .timeout(TIMEOUT)
-        .body_as(Content::binary(FILE))
-        .response_as(Table::of(Kind::Announcement).content(JSON, Form::Row))
+        .timeout(UPLOAD_TIMEOUT)
+        .body_as(Content::binary(FILE_MEDIA_TYPE))
+        .response_as(Table::of(Kind::Announcement).content(JSON, RowForm::Row))
         .response_header(ETAG.0, ETAG.1);
     let download = Route::new(Method::GET, PATH, "An announcement as a WAV file", download)
         .for_accounts()
-        .response_as(Content::binary(WAV))
-        .response_as(Content::binary(FILE));
+        .response_as(Content::binary(WAV_MEDIA_TYPE))
+        .response_as(Content::binary(FILE_MEDIA_TYPE));
     [Route { account_body_max: Some(MAX_CUSTOMER_BYTES), ..upload }, download]
 }
 
@@ -41,7 +41,7 @@ async fn upload(
     principal: Principal,
     Path(name): Path<String>,
     headers: HeaderMap,
-    writer: Writer,
+    writer: WriteContext,
     file: Result<Bytes, BytesRejection>,
 ) -> Result<Response, Problem> {
     let file = file.map_err(|error| Problem::new(error.status().as_u16(), error.body_text()).at("the body"))?;
@@ -59,8 +59,8 @@ async fn upload(
         _ => name,
     };
     let action = match exists(&name) || headers.contains_key(header::IF_MATCH) {
-        true => Action::Patch(key(&name), json!({ "audio": audio })),
-        false => Action::Create { kind, parent: None, row: json!({ "name": name, "audio": audio }) },
+        true => EditAction::Patch(key(&name), json!({ "audio": audio })),
+        false => EditAction::Create { kind, parent: None, row: json!({ "name": name, "audio": audio }) },
     };
     writer.one(&state, Table::of(kind), action, StatusCode::OK).await
 }
@@ -72,5 +72,5 @@ async fn download(
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     let file = announcements::wav(state.tables.view().tables(), &audience(&principal, None)?, &name)?;
-    Ok(([(CONTENT_TYPE, crate::request::negotiate(&headers, WAV, FILE))], file).into_response())
+    Ok(([(CONTENT_TYPE, crate::request::negotiate(&headers, WAV_MEDIA_TYPE, FILE_MEDIA_TYPE))], file).into_response())
 }

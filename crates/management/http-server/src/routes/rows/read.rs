@@ -1,10 +1,10 @@
 //! Reads rows from this node's view of the tables.
 
-use super::{JSON, Table, Target, audience, not_found};
+use super::{JSON, RowTarget, Table, audience, not_found};
 use crate::request::Parameters;
 use crate::route::Content;
 use crate::routes::{AppState, blocking, paging};
-use crate::row_schema::{Form, schema};
+use crate::row_schema::{RowForm, schema};
 use api::{Listing, Principal, Problem};
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
@@ -19,7 +19,7 @@ use serde_json::{Value, json};
 use std::time::Duration;
 
 /// How long a request for a missing row waits for this node to catch up with the leader.
-const CATCH_UP: Duration = Duration::from_millis(500);
+const CATCH_UP_TIMEOUT: Duration = Duration::from_millis(500);
 
 #[derive(Deserialize, JsonSchema)]
 pub(super) struct ByExternalId {
@@ -36,7 +36,7 @@ pub(super) struct Within {
 pub(super) async fn get(
     State(state): State<AppState>,
     principal: Principal,
-    target: Target,
+    target: RowTarget,
     Parameters(Within { account }): Parameters<Within>,
 ) -> Result<impl IntoResponse, Problem> {
     let (key, audience) = (target.key()?, audience(&principal, account)?);
@@ -45,7 +45,7 @@ pub(super) async fn get(
         Some(shown) => shown,
         None => {
             // Another node may have just created it. Without a quorum, the local tables decide.
-            let _ = tokio::time::timeout(CATCH_UP, state.tables.read_index()).await;
+            let _ = tokio::time::timeout(CATCH_UP_TIMEOUT, state.tables.read_index()).await;
             find().ok_or_else(|| not_found(&key))?
         }
     };
@@ -56,7 +56,7 @@ pub(super) async fn get(
 pub(super) async fn list(
     State(state): State<AppState>,
     principal: Principal,
-    Target { table, parent, .. }: Target,
+    RowTarget { table, parent, .. }: RowTarget,
     Parameters(listing): Parameters<Listing>,
     Parameters(ByExternalId { external_id }): Parameters<ByExternalId>,
 ) -> Result<Json<Value>, Problem> {
@@ -171,7 +171,7 @@ pub(in crate::routes) fn rows_in_schema<T: JsonSchema + 'static, I: JsonSchema +
     let item = I::schema_name();
     Content::new(JSON, move |generator| {
         let listing = generator.subschema_for::<T>();
-        let mut row = Value::from(schema(kind.section(), Form::Row, generator));
+        let mut row = Value::from(schema(kind.section(), RowForm::Row, generator));
         row["description"] = "The configuration; only with `include_row=true`.".into();
         generator.definitions_mut()[&*item]["properties"]["row"] = row;
         listing

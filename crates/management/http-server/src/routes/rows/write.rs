@@ -1,9 +1,9 @@
 //! Turns requests into edits for the leader, and its replies into responses.
 
-use super::{JSON, MERGE_PATCH, Table, Target, audience};
+use super::{JSON, MERGE_PATCH, RowTarget, Table, audience};
 use crate::request::{Body, Parameters, if_match};
 use crate::routes::AppState;
-use crate::routes::idempotency::{Key, REPLAYED};
+use crate::routes::idempotency::{REPLAYED_HEADER, RequestKey};
 use api::{CHANGES_MAX, Changed, ChangedRow, Changes, Entries, Principal, Problem, RowAction, RowChange};
 use axum::Json;
 use axum::extract::{FromRequestParts, State};
@@ -13,22 +13,22 @@ use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use axum::response::{IntoResponse, Response};
 use raft_store::{EditReply, EditRequest};
 use schema::Kind;
-use schema::resource::{Action, Edit, Edits, Permits, Shown};
+use schema::resource::{Edit, EditAction, EditPermissions, Edits, JsonRow};
 use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 
-pub(super) const REVISION: &str = "x-tandem-revision";
-pub(super) const WARNING: &str = "x-tandem-warning";
+pub(super) const REVISION_HEADER: &str = "x-tandem-revision";
+pub(super) const WARNING_HEADER: &str = "x-tandem-warning";
 
 /// The most bytes of warnings in headers. By default, nginx rejects a response with more than 4 KB of headers.
-const WARNINGS_MAX: usize = 2_048;
+const MAX_WARNING_BYTES: usize = 2_048;
 
 /// How often a change of numbers may lose the race for them. Each time, another request has won.
-const SELECTIONS: usize = 32;
+const MAX_SELECTION_ATTEMPTS: usize = 32;
 
 /// The leader's reply, and the warnings about the edits.
-type Submitted = Result<(EditReply, Vec<String>), raft_store::Error>;
+type SubmitResult = Result<(EditReply, Vec<String>), raft_store::Error>;
 
 #[derive(Clone, Deserialize, JsonSchema)]
 pub(super) struct Options {
@@ -61,13 +61,13 @@ pub(super) struct Cascade {
 
 /// The parts of a request that changes rows, other than the rows themselves.
 #[derive(Clone)]
-pub(super) struct Writer {
+pub(super) struct WriteContext {
     principal: Principal,
     options: Options,
     headers: HeaderMap,
 }
 
-impl FromRequestParts<AppState> for Writer {
+impl FromRequestParts<AppState> for WriteContext {
     type Rejection = Problem;
 
     async fn from_request_parts(parts: &mut Parts, state: &AppState) -> Result<Self, Problem> {
@@ -81,15 +81,15 @@ impl FromRequestParts<AppState> for Writer {
     }
 }
 
-impl Writer {
-    async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<Submitted, Problem> {
+impl WriteContext {
+    async fn submit(self, state: &AppState, edits: Vec<Edit>) -> Result<SubmitResult, Problem> {
         let Options { dry_run, confirm, moves, allow_foreign, account, who, comment } = self.options;
         if moves || allow_foreign {
             self.principal.require_staff("`move` or `allow_foreign`")?;
         }
-        let permits = Permits { losses: confirm, moves, foreign: allow_foreign };
+        let permits = EditPermissions { losses: confirm, moves, foreign: allow_foreign };
         let mut edits = Edits { edits, audience: audience(&self.principal, account)?, permits };
-        let key = Key::of(&self.headers, &self.principal)?.map(|key| key.for_revision(&edits));
+        let key = RequestKey::of(&self.headers, &self.principal)?.map(|key| key.for_revision(&edits));
         control::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
         Ok(control::advice::edit(&state.tables, EditRequest { edits, dry_run, by }, key).await)
@@ -100,7 +100,7 @@ impl Writer {
         self,
         state: &AppState,
         table: Table,
-        action: Action,
+        action: EditAction,
         status: StatusCode,
     ) -> Result<Response, Problem> {
         let if_match = if_match(&self.headers);
@@ -120,7 +120,7 @@ impl Writer {
                 ),
             )
         };
-        let Shown { key, mut row, .. } = shown.ok_or_else(gone)?;
+        let JsonRow { key, mut row, .. } = shown.ok_or_else(gone)?;
         if status == StatusCode::CREATED {
             let collection = table.path(key.parent().map_or("", |name| name));
             headers.extend(format!("{collection}/{}", escaped(&key.id())).parse().ok().map(|url| (LOCATION, url)));
@@ -132,20 +132,20 @@ impl Writer {
 
 fn headers_of(reply: &EditReply, warnings: &[String]) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    headers.insert(REVISION, reply.revision.into());
+    headers.insert(REVISION_HEADER, reply.revision.into());
     if reply.is_replayed {
-        headers.insert(REPLAYED, HeaderValue::from_static("true"));
+        headers.insert(REPLAYED_HEADER, HeaderValue::from_static("true"));
     }
     let mut bytes = 0;
     for (index, warning) in warnings.iter().enumerate() {
-        bytes += WARNING.len() + warning.len();
-        let text = if bytes > WARNINGS_MAX {
+        bytes += WARNING_HEADER.len() + warning.len();
+        let text = if bytes > MAX_WARNING_BYTES {
             format!("and {} more", warnings.len() - index)
         } else {
             warning.replace(|sign| !matches!(sign, ' '..='~'), "?")
         };
-        headers.append(WARNING, HeaderValue::from_str(&text).expect("printable ASCII"));
-        if bytes > WARNINGS_MAX {
+        headers.append(WARNING_HEADER, HeaderValue::from_str(&text).expect("printable ASCII"));
+        if bytes > MAX_WARNING_BYTES {
             break;
         }
     }
@@ -163,29 +163,29 @@ fn escaped(segment: &str) -> String {
 
 pub(super) async fn create(
     State(state): State<AppState>,
-    Target { table, parent, .. }: Target,
-    writer: Writer,
+    RowTarget { table, parent, .. }: RowTarget,
+    writer: WriteContext,
     Body(row): Body<Value>,
 ) -> Result<Response, Problem> {
     table.columns.check(&row, "")?;
-    let action = Action::Create { kind: table.kind, parent: parent.map(Into::into), row };
+    let action = EditAction::Create { kind: table.kind, parent: parent.map(Into::into), row };
     writer.one(&state, table, action, StatusCode::CREATED).await
 }
 
 pub(super) async fn patch(
     State(state): State<AppState>,
-    target: Target,
-    writer: Writer,
+    target: RowTarget,
+    writer: WriteContext,
     Body(patch): Body<Value>,
 ) -> Result<Response, Problem> {
     target.table.columns.check(&patch, "")?;
-    writer.one(&state, target.table, Action::Patch(target.key()?, patch), StatusCode::OK).await
+    writer.one(&state, target.table, EditAction::Patch(target.key()?, patch), StatusCode::OK).await
 }
 
 pub(super) async fn entries(
     State(state): State<AppState>,
-    target: Target,
-    writer: Writer,
+    target: RowTarget,
+    writer: WriteContext,
     Body(Entries { field, add, remove }): Body<Entries>,
 ) -> Result<Response, Problem> {
     let lists = target.table.columns.lists();
@@ -193,22 +193,22 @@ pub(super) async fn entries(
         let hint = format!("the lists are {}", lists.join(", "));
         return Err(Problem::new(422, format!("there is no list `{field}`")).field("field").hint(hint));
     }
-    let action = Action::Entries { key: target.key()?, field, add, remove };
+    let action = EditAction::Entries { key: target.key()?, field, add, remove };
     writer.one(&state, target.table, action, StatusCode::NO_CONTENT).await
 }
 
 pub(super) async fn delete(
     State(state): State<AppState>,
-    target: Target,
-    writer: Writer,
+    target: RowTarget,
+    writer: WriteContext,
     Parameters(Cascade { cascade }): Parameters<Cascade>,
 ) -> Result<Response, Problem> {
-    writer.one(&state, target.table, Action::Delete { key: target.key()?, cascade }, StatusCode::NO_CONTENT).await
+    writer.one(&state, target.table, EditAction::Delete { key: target.key()?, cascade }, StatusCode::NO_CONTENT).await
 }
 
 pub(super) async fn batch(
     State(state): State<AppState>,
-    writer: Writer,
+    writer: WriteContext,
     Body(Changes { changes }): Body<Changes>,
 ) -> Result<Response, Problem> {
     if changes.len() > CHANGES_MAX {
@@ -235,13 +235,13 @@ pub(super) async fn batch(
 /// Selects the numbers again if another request has changed one of them meanwhile.
 pub(super) async fn numbers(
     State(state): State<AppState>,
-    mut writer: Writer,
+    mut writer: WriteContext,
     Body(change): Body<api::NumberChange>,
 ) -> Result<Response, Problem> {
     Kind::Number.section().check(&Value::Object(change.row.clone()), "row.")?;
     // A repetition would select other numbers, so the route stores its response under the key instead.
     writer.headers.remove("idempotency-key");
-    let mut attempts = 1..SELECTIONS;
+    let mut attempts = 1..MAX_SELECTION_ATTEMPTS;
     loop {
         state.tables.read_index().await?;
         let (view, change) = (state.tables.view(), change.clone());
@@ -256,7 +256,7 @@ pub(super) async fn numbers(
 }
 
 fn changed(reply: EditReply, warnings: Vec<String>, dry_run: bool) -> Response {
-    let result = |Shown { key, mut row, etag }: Shown| {
+    let result = |JsonRow { key, mut row, etag }: JsonRow| {
         key.kind().section().add_defaults(&mut row);
         ChangedRow { key: Some(key.id()), etag: Some(etag), row: serde_json::from_value(row).ok() }
     };
@@ -269,7 +269,7 @@ fn changed(reply: EditReply, warnings: Vec<String>, dry_run: bool) -> Response {
 
 /// Applies the header `If-Match` to the patches and deletions that have no `if_match` of their own.
 fn require_match(edits: &mut [Edit], tags: &str) -> Result<(), Problem> {
-    let is_open = |edit: &Edit| edit.if_match.is_none() && !matches!(edit.action, Action::Create { .. });
+    let is_open = |edit: &Edit| edit.if_match.is_none() && !matches!(edit.action, EditAction::Create { .. });
     if tags != "*" && !edits.iter().any(is_open) {
         return Err(Problem::new(400, "`If-Match` applies to none of the changes").field("If-Match").hint("remove it"));
     }
@@ -307,9 +307,9 @@ fn edit_of(change: RowChange, path: &str) -> Result<Edit, Problem> {
             .map_err(|problem| problem.field(format!("{path}.key")))
     };
     let action = match action {
-        RowAction::Create => Action::Create { kind: table.kind, parent: parent.as_deref().map(Into::into), row },
-        RowAction::Patch => Action::Patch(key()?, row),
-        RowAction::Delete => Action::Delete { key: key()?, cascade: cascade.unwrap_or_default() },
+        RowAction::Create => EditAction::Create { kind: table.kind, parent: parent.as_deref().map(Into::into), row },
+        RowAction::Patch => EditAction::Patch(key()?, row),
+        RowAction::Delete => EditAction::Delete { key: key()?, cascade: cascade.unwrap_or_default() },
     };
     Ok(Edit { action, if_match })
 }

@@ -1,6 +1,6 @@
 //! Media that does not follow a takeover.
 
-use super::{A, SILENCE, STRANGER, at, rtp, to_a, update};
+use super::{A, MEDIA_TIMEOUT, STRANGER, at, rtp, to_a, update};
 use crate::session::Session;
 use crate::{Side, Update};
 
@@ -10,7 +10,7 @@ fn reports(sequences: impl Iterator<Item = u16>, change: fn(&mut Update)) -> Vec
 }
 
 fn reports_after(source: &str, packets: impl Iterator<Item = Vec<u8>>, change: fn(&mut Update)) -> Vec<u64> {
-    let mut session = Session::new(at(0), 1, SILENCE);
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     for side in Side::BOTH {
         let mut update = Update { resumes: true, ..update(side) };
         change(&mut update);

@@ -1,7 +1,7 @@
 //! Gaps in the audio, and loss per direction. Packet `n` of either side is due `n` × 20 ms after the answer.
 
 use super::*;
-use crate::Gaps;
+use crate::AudioGaps;
 
 fn answered() -> Session {
     let mut session = session();
@@ -40,18 +40,18 @@ fn sender_report(packets: u32) -> Vec<u8> {
 }
 
 fn only_b(ended_ms: u32, open_ms: u32) -> Option<Event> {
-    Some(Event::Gaps([Gaps::default(), Gaps { ended_ms, open_ms }]))
+    Some(Event::Gaps([AudioGaps::default(), AudioGaps { ended_ms, open_ms }]))
 }
 
 #[test]
 fn a_gap_is_reported_when_it_is_long_and_when_it_ends() {
     let mut session = stopping();
     assert_eq!((silent(&session, 13), silent(&session, 14)), ([0, 0], [0, 4]));
-    assert_eq!(session.poll_gaps(at(19_999), TIMEOUT), None);
-    assert_eq!(session.poll_gaps(at(20_000), TIMEOUT), only_b(0, 10_000));
-    assert_eq!(session.poll_gaps(at(21_000), TIMEOUT), None);
+    assert_eq!(session.poll_gaps(at(19_999), GAP_TIMEOUT), None);
+    assert_eq!(session.poll_gaps(at(20_000), GAP_TIMEOUT), only_b(0, 10_000));
+    assert_eq!(session.poll_gaps(at(21_000), GAP_TIMEOUT), None);
     talk(&mut session, Side::B, (1500..=2000).chain(2150..=3000));
-    assert_eq!(session.poll_gaps(at(60_000), TIMEOUT), only_b(23_000, 0));
+    assert_eq!(session.poll_gaps(at(60_000), GAP_TIMEOUT), only_b(23_000, 0));
     let b = side(&session, Side::B);
     assert_eq!((b.lost, b.missed_percent), (999 + 149, 0.0), "lost by RFC 3550, but not rated twice");
 }
@@ -61,8 +61,8 @@ fn sides_that_stop_together_are_reported_together() {
     let mut session = answered();
     talk(&mut session, Side::A, 1..=50);
     talk(&mut session, Side::B, 1..=51);
-    let both = [10_000, 9_980].map(|open_ms| Gaps { ended_ms: 0, open_ms });
-    assert_eq!(session.poll_gaps(at(11_000), TIMEOUT), Some(Event::Gaps(both)));
+    let both = [10_000, 9_980].map(|open_ms| AudioGaps { ended_ms: 0, open_ms });
+    assert_eq!(session.poll_gaps(at(11_000), GAP_TIMEOUT), Some(Event::Gaps(both)));
 }
 
 #[test]
@@ -105,7 +105,7 @@ fn a_pause_with_rtcp_is_a_gap_only_if_packets_are_missing_or_the_rtcp_stops() {
             rtcp_from_b(&mut session, u64::from(second), &sender_report(500 + packets_per_second * second));
         }
         rtcp_from_b(&mut session, 60, &[0x81, 203, 0, 1, 0, 0, 0, 7]);
-        assert_eq!(session.poll_gaps(at(60_000), TIMEOUT).is_none(), is_muted);
+        assert_eq!(session.poll_gaps(at(60_000), GAP_TIMEOUT).is_none(), is_muted);
         assert_eq!(session.poll_gaps(at(60_000), std::time::Duration::ZERO), None, "the release adds nothing");
         let expected = if is_muted { ([0, 0], [0, 50_000]) } else { ([0, 50], [0, 0]) };
         assert_eq!((silent(&session, 60), session.stats(at(60_000)).muted_ms), expected, "if the call ends now");
@@ -181,16 +181,19 @@ fn hold_and_fax_are_no_gaps() {
 #[test]
 fn a_caller_of_the_switch_itself_is_judged_once_it_has_sent() {
     let mut session = answered();
-    session.handle_update(at(0), Update { remote: Remote::Nowhere, ..update(Side::B) });
+    session.handle_update(at(0), Update { remote: RemoteAddress::Nowhere, ..update(Side::B) });
     talk(&mut session, Side::A, 1000..=1500);
     assert_eq!(silent(&session, 37), [7, 0]);
 }
 
 #[test]
-fn audio_that_is_offered_twice_is_watched_where_it_was_taken() {
-    let mut session = Session::new(at(0), 2, SILENCE);
+fn audio_offered_twice_is_monitored_on_the_accepted_stream() {
+    let mut session = Session::new(at(0), 2, MEDIA_TIMEOUT);
     for side in Side::BOTH {
-        session.handle_update(at(0), Update { remote: Remote::Nowhere, sends: false, receives: false, ..update(side) });
+        session.handle_update(
+            at(0),
+            Update { remote: RemoteAddress::Nowhere, sends: false, receives: false, ..update(side) },
+        );
         session.handle_update(at(0), Update { stream: 1, ..update(side) });
     }
     session.handle_answer(at(0));
@@ -212,7 +215,7 @@ fn a_new_party_does_not_inherit_the_figures_of_the_former_one() {
 
 #[test]
 fn a_takeover_and_a_stall_are_not_the_gaps_of_a_party() {
-    let mut session = Session::new(at(0), 1, SILENCE);
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     Side::BOTH.into_iter().for_each(|side| session.handle_update(at(0), Update { resumes: true, ..update(side) }));
     talk(&mut session, Side::A, 250..=500);
     session.handle_stall(at(16_000), at(10_000));

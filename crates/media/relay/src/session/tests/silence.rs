@@ -4,15 +4,15 @@ use super::*;
 
 #[test]
 fn silence_is_reported_once_per_period_and_only_when_media_is_expected() {
-    let mut session = Session::new(at(0), 1, SILENCE);
+    let mut session = Session::new(at(0), 1, MEDIA_TIMEOUT);
     assert_eq!((session.poll_timeout(), session.handle_timeout(at(500_000))), (None, None), "no SDP yet");
     session.handle_update(at(500_000), update(Side::A));
     session.handle_update(at(500_000), update(Side::B));
     to_a(&mut session, 510_000, A, &rtp(8, 1, 7));
     assert_eq!(session.handle_timeout(at(569_999)), None);
-    assert_eq!(session.handle_timeout(at(570_000)), Some(Event::Silence { quiet: SILENCE }));
+    assert_eq!(session.handle_timeout(at(570_000)), Some(Event::Silence { quiet: MEDIA_TIMEOUT }));
     assert_eq!(session.handle_timeout(at(571_000)), None);
-    assert_eq!(session.handle_timeout(at(630_000)), Some(Event::Silence { quiet: SILENCE * 2 }));
+    assert_eq!(session.handle_timeout(at(630_000)), Some(Event::Silence { quiet: MEDIA_TIMEOUT * 2 }));
     // One of them holds, and plays no music.
     session.handle_update(at(640_000), Update { receives: false, ..update(Side::A) });
     session.handle_update(at(640_000), Update { sends: false, ..update(Side::B) });
@@ -28,7 +28,7 @@ fn silence_counts_from_the_answer_and_not_from_the_ringing() {
     assert_eq!(session.handle_timeout(at(59_000)), None);
     session.handle_answer(at(59_500));
     assert_eq!((session.handle_timeout(at(61_000)), session.handle_timeout(at(119_499))), (None, None));
-    assert_eq!(session.handle_timeout(at(119_500)), Some(Event::Silence { quiet: SILENCE }));
+    assert_eq!(session.handle_timeout(at(119_500)), Some(Event::Silence { quiet: MEDIA_TIMEOUT }));
 }
 
 proptest! {

@@ -77,10 +77,10 @@ fn rtp_and_rtcp_keep_their_ports_content_and_code_point() {
 fn a_stranger_is_dropped_and_a_released_port_is_free() {
     let Some(mut call) = shared_call(51) else { return };
     call.talk(3);
-    call.assert_dropped(&party(host(99)), Reason::Source);
+    call.assert_dropped(&party(host(99)), DropReason::Source);
     call.end();
     let next = UdpSocket::bind(call.local[0]).expect("free");
-    next.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
+    next.set_read_timeout(Some(WAIT_TIMEOUT)).expect("a timeout");
     call.parties[0].send_to(&audio(9), call.local[0]).expect("sent");
     assert_eq!(receive(&next).0, audio(9));
 }
@@ -106,7 +106,7 @@ fn a_flooded_port_and_a_refused_destination_cost_other_calls_nothing() {
     let Some(call) = shared_call(53) else { return };
     let other = add_session(&call);
     // The kernel refuses to send to loopback's broadcast address.
-    call.update(Side::B, |update| update.remote = relay::Remote::At(([127, 255, 255, 255], 9).into()));
+    call.update(Side::B, |update| update.remote = relay::RemoteAddress::At(([127, 255, 255, 255], 9).into()));
     other.into_iter().for_each(wait_until_closed);
     while_blocked(&call, || {
         // More than the shared buffer holds.
@@ -118,20 +118,20 @@ fn a_flooded_port_and_a_refused_destination_cost_other_calls_nothing() {
         }
     });
     assert_eq!(receive(&call.parties[1]), (audio(1), other[1]));
-    until("the refusal is counted", || call.relay.handle().gauges().dropped(Reason::Send) == 1);
+    until("the refusal is counted", || call.relay.handle().gauges().dropped(DropReason::Send) == 1);
 }
 
 #[test]
 fn a_call_moves_on_to_the_kernel_and_to_the_media_engine() {
-    use transcoder::{Codec, Content, Encoding, Format, Leg, Plan};
+    use transcoder::{Codec, Encoding, EnginePlan, Format, Leg, PayloadContent};
     let Some(call) = shared(host(54), 31_000..=31_099).and_then(Call::offloaded) else { return };
     let legs = [(Codec::Pcmu, 0), (Codec::Pcma, 8)].map(|(codec, number)| Leg {
-        formats: vec![Format { number, clock_hz: 8000, content: Content::Audio(codec), forward_as: None }],
+        formats: vec![Format { number, clock_hz: 8000, content: PayloadContent::Audio(codec), forward_as: None }],
         encoding: Some(Encoding { codec, number, ptime_ms: 20, max_bitrate: None }),
         ..Leg::default()
     });
     let handle = call.relay.handle();
-    handle.command_engine(call.id, EngineCommand::Configure(Some(Plan { legs, ..Plan::default() })));
+    handle.command_engine(call.id, EngineCommand::Configure(Some(EnginePlan { legs, ..EnginePlan::default() })));
     until("the engine runs", || handle.budget().utilisation() > 0.0);
     assert_eq!(call.send_media(&rtp(0, 7, call.sequence + 1, &[0xff; 160]))[12..], [0xd5; 160], "silence as A-law");
 }

@@ -1,12 +1,12 @@
 //! The steps of a turn in which a call comes to this node, leaves it, or may have been taken from it.
 
-use super::{LOOK, Turn};
-use crate::calls::message::{CallMessage, Move};
+use super::{PERMISSION_POLL_INTERVAL, Turn};
+use crate::calls::message::{CallMessage, MoveStep};
 use crate::calls::send_permission::SendPermission;
-use crate::calls::slot::Stage;
+use crate::calls::slot::CallStage;
 use crate::effects::check_stored;
 use crate::takeover::reclaim::StoredTeardown;
-use ::call::effect::Point;
+use ::call::effect::CheckpointKind;
 use ::call::{Connectivity, Effect, Input};
 use bytes::Bytes;
 use primitives::clock::{Instant, Now};
@@ -40,9 +40,9 @@ impl Turn<'_> {
     }
 
     /// Handles a step of moving the call to another node.
-    pub(super) fn move_on(&mut self, now: Now, step: Move) {
+    pub(super) fn move_on(&mut self, now: Now, step: MoveStep) {
         match step {
-            Move::Pack(reply) => {
+            MoveStep::Pack(reply) => {
                 let free = self.permission(now) == SendPermission::Free
                     && self.slot.held_until().is_none()
                     && !self.here.cluster.reach.must_keep(self.call, &self.here.contexts.locals);
@@ -54,26 +54,26 @@ impl Turn<'_> {
                         let mut leaving = self.call.clone();
                         leaving.leave_node(self.here.cluster.me(), true);
                         let state = Bytes::from(leaving.checkpoint(now));
-                        self.slot.set_stage(Stage::Leaving);
+                        self.slot.set_stage(CallStage::Leaving);
                         state
                     });
                 // If the requester is gone, undo the move.
                 let is_packed = packed.is_some();
                 if reply.send(packed).is_err() && is_packed {
-                    self.slot.set_stage(Stage::Live);
+                    self.slot.set_stage(CallStage::Live);
                 }
             }
-            Move::Stay => self.slot.set_stage(Stage::Live),
-            Move::Resume { incarnation } if self.is_in_doubt() => {
+            MoveStep::Stay => self.slot.set_stage(CallStage::Live),
+            MoveStep::Resume { incarnation } if self.is_in_doubt() => {
                 self.slot.replica(|replica| replica.resume(incarnation));
                 metrics::counter!("tandem_calls_resumed_total").increment(1);
-                self.checkpoint(now, Point::C4);
+                self.checkpoint(now, CheckpointKind::SessionChanged);
             }
             // The call's owner was decided meanwhile.
-            Move::Resume { .. } | Move::GiveUp | Move::Yield => {}
-            Move::Left => {
+            MoveStep::Resume { .. } | MoveStep::GiveUp | MoveStep::Yield => {}
+            MoveStep::Left => {
                 self.memory.carries_until = now.mono + MEDIA_OVERLAP;
-                self.slot.set_stage(Stage::Left);
+                self.slot.set_stage(CallStage::Left);
                 // A recorder must not get this node's streams besides those of the new owner.
                 if let Some(session) = self.slot.media() {
                     self.here.effects.media.relay.close_forks(session);
@@ -161,13 +161,13 @@ impl Turn<'_> {
             self.give_up(now);
         } else {
             self.memory.cancelled = Some(cancelled);
-            self.arm(Some(now.mono + LOOK));
+            self.arm(Some(now.mono + PERMISSION_POLL_INTERVAL));
         }
         true
     }
 
     pub(super) fn note_stall(&mut self, now: Now) {
-        if let Some(began) = self.here.stall.recent_start(now.mono).filter(|_| self.slot.stage() == Stage::Live) {
+        if let Some(began) = self.here.stall.recent_start(now.mono).filter(|_| self.slot.stage() == CallStage::Live) {
             self.call.note_stall(now, began);
             self.here.takeover.audio.wake();
         }

@@ -1,7 +1,7 @@
 //! Authentication events as the messages of `sip.proto`.
 
-use crate::cluster::Wire;
-use protection::auth::{Ban, Event, Reason, Subject, Use};
+use crate::cluster::WireFormat;
+use protection::auth::{Ban, BanCause, BanSubject, DigestUsage, Event};
 use proto::auth_event::Content;
 use proto::{AuthBan, AuthEvent, AuthFailure, BanReason, Convert as _, DigestUse};
 use serde::{Deserialize, Serialize};
@@ -9,9 +9,9 @@ use std::time::Duration;
 
 /// The events of one message.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct Batch(pub(super) Vec<Event>);
+pub(super) struct AuthEventBatch(pub(super) Vec<Event>);
 
-impl Wire for Batch {
+impl WireFormat for AuthEventBatch {
     type Protobuf = proto::AuthEvents;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -30,8 +30,8 @@ fn write(event: Event) -> AuthEvent {
         }
         Event::Banned(Ban { subject, reason, remaining }) => {
             let reason = match reason {
-                Reason::Guessing => BanReason::Guessing,
-                Reason::Scanning => BanReason::Scanning,
+                BanCause::Guessing => BanReason::Guessing,
+                BanCause::Scanning => BanReason::Scanning,
             };
             Content::Banned(AuthBan {
                 subject: subject.to_string(),
@@ -41,7 +41,9 @@ fn write(event: Event) -> AuthEvent {
         }
         Event::Lifted(subject) => Content::Lifted(subject.to_string()),
         Event::Trusted(hash) => Content::Trusted(hash),
-        Event::Used(Use { response, request, issued }) => Content::Used(DigestUse { response, request, issued }),
+        Event::Used(DigestUsage { response, request, issued }) => {
+            Content::Used(DigestUse { response, request, issued })
+        }
     };
     AuthEvent { content: Some(content) }
 }
@@ -53,18 +55,20 @@ fn read(event: AuthEvent) -> Option<Event> {
         }
         Content::Banned(AuthBan { subject, reason, remaining_ns }) => {
             let reason = match BanReason::try_from(reason).ok()? {
-                BanReason::Guessing => Reason::Guessing,
-                BanReason::Scanning => Reason::Scanning,
+                BanReason::Guessing => BanCause::Guessing,
+                BanReason::Scanning => BanCause::Scanning,
             };
             Event::Banned(Ban {
-                subject: Subject::parse(&subject)?,
+                subject: BanSubject::parse(&subject)?,
                 reason,
                 remaining: Duration::from_nanos(remaining_ns),
             })
         }
-        Content::Lifted(subject) => Event::Lifted(Subject::parse(&subject)?),
+        Content::Lifted(subject) => Event::Lifted(BanSubject::parse(&subject)?),
         Content::Trusted(hash) => Event::Trusted(hash),
-        Content::Used(DigestUse { response, request, issued }) => Event::Used(Use { response, request, issued }),
+        Content::Used(DigestUse { response, request, issued }) => {
+            Event::Used(DigestUsage { response, request, issued })
+        }
     })
 }
 
@@ -75,7 +79,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Batch>(&[
+        assert_compatible::<AuthEventBatch>(&[
             &[1, 1, 0, 0, 192, 0, 2, 1, 1, 1, b'a'],
             &[1, 2, 1, 0, 0, 192, 0, 2, 1, 1, 9, 8, 1, 1, 1, b'a', 0, 7, 0],
             &[1, 1, 2, 0, 1, 32, 1, 13, 184, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 0],

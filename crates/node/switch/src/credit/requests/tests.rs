@@ -2,12 +2,12 @@
 
 use super::*;
 use crate::cluster::Cluster;
-use crate::credit::{Reserved, Waiter};
-use ledger::credit::{Funds, Limits, Money, Refusal, Reservation, Want};
+use crate::credit::{CreditWaiter, ReserveOutcome};
+use ledger::credit::{CreditRefusal, Funds, LimitScope, Money, Reservation, ReservationRequest};
 use parking_lot::Mutex;
 use placement::Member;
 use ractor::Actor;
-use raft_store::{Alone, Apply, Options, Tables};
+use raft_store::{ApplyOptions, Options, StandaloneTransport, Tables};
 use schema::Document;
 
 const ACME: &str = "[[account]]\nname = \"acme\"\ncurrency = \"EUR\"\nbilling = \"prepaid\"\nbalance = \"10\"\n";
@@ -20,7 +20,7 @@ struct Fixture {
 
 impl Fixture {
     async fn open() -> Self {
-        Self::speaking(placement::PROTOCOL).await
+        Self::speaking(placement::PROTOCOL_VERSION).await
     }
 
     /// Of a node that counts as one of the release with this protocol.
@@ -28,7 +28,7 @@ impl Fixture {
         let dir = tempfile::tempdir().expect("a folder");
         let me = Member { protocol, ..raft_store::member("node", "here", "") };
         let options = Options { alone: Some(me), ..Options::new(dir.path()) };
-        let (service, tables) = Tables::open(&options, Arc::new(Alone)).expect("opens");
+        let (service, tables) = Tables::open(&options, Arc::new(StandaloneTransport)).expect("opens");
         Actor::spawn(None, service, ()).await.expect("starts");
         let fixture = Self { credit: Credit::new(tables.clone(), Arc::new(Cluster::new(tables, None))), _dir: dir };
         fixture.apply(ACME).await;
@@ -37,7 +37,11 @@ impl Fixture {
 
     async fn apply(&self, text: &str) {
         let document = Document::parse(&[("tables.toml".into(), text.to_owned())]).expect("it reads");
-        self.credit.tables.apply(document, Apply { prune: true, ..Apply::default() }).await.expect("applied");
+        self.credit
+            .tables
+            .apply(document, ApplyOptions { prune: true, ..ApplyOptions::default() })
+            .await
+            .expect("applied");
     }
 
     fn acme(&self) -> Arc<Wallet> {
@@ -49,23 +53,23 @@ impl Fixture {
 /// A waiter that reports the result of its credit request.
 struct TestWaiter(Arc<Mutex<Option<bool>>>);
 
-impl Waiter for TestWaiter {
+impl CreditWaiter for TestWaiter {
     fn granted(self: Box<Self>, _: Reservation) -> Option<Reservation> {
         *self.0.lock() = Some(true);
         None
     }
 
-    fn refused(self: Box<Self>, _: Refusal) {
+    fn refused(self: Box<Self>, _: CreditRefusal) {
         *self.0.lock() = Some(false);
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn an_account_that_is_deleted_while_its_money_is_asked_for_ends_the_question() {
+async fn deleting_an_account_ends_its_pending_credit_request() {
     let (fixture, heard) = (Fixture::open().await, Arc::new(Mutex::new(None)));
-    let want = Want { least: Money(10), most: Money(20), limits: Limits::Both };
+    let want = ReservationRequest { least: Money(10), most: Money(20), limits: LimitScope::Both };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::clone(&heard))));
-    assert!(matches!(asked, Reserved::Later), "the node has nothing yet");
+    assert!(matches!(asked, ReserveOutcome::Later), "the node has nothing yet");
     fixture.apply(OTHER).await;
     let entering = fixture.credit.enter().expect("there is something to enter");
     let entered = entering.ended.await.expect("it ends");
@@ -76,7 +80,7 @@ async fn an_account_that_is_deleted_while_its_money_is_asked_for_ends_the_questi
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn many_credit_requests_are_entered_one_part_after_the_other() {
+async fn many_credit_requests_are_proposed_in_consecutive_batches() {
     const REQUESTS: u64 = 10_000;
     let fixture = Fixture::open().await;
     let (wallet, run) = (fixture.acme(), fixture.credit.run().expect("it is a member"));
@@ -84,11 +88,11 @@ async fn many_credit_requests_are_entered_one_part_after_the_other() {
     fixture.credit.requests.lock().extend((1..=REQUESTS).map(|sequence| (Arc::clone(&wallet), request(sequence))));
     let mut last = 0;
     while let Some(entering) = fixture.credit.enter() {
-        let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| Entry::Lend {
+        let entry = |(wallet, request): &(Arc<Wallet>, CreditRequest)| BalanceOperation::Lend {
             account: wallet.name.clone(),
             request: request.clone(),
         };
-        let entries: Vec<Entry> = entering.requests.iter().map(entry).collect();
+        let entries: Vec<BalanceOperation> = entering.requests.iter().map(entry).collect();
         assert!(entries.len() < 5_000, "{} accounts would be one message", entries.len());
         assert_eq!(entering.requests[0].1.sequence, last + 1, "in their order");
         last = entering.requests.last().expect("no part is empty").1.sequence;
@@ -99,11 +103,11 @@ async fn many_credit_requests_are_entered_one_part_after_the_other() {
 
 /// Nothing may be posted until all members support the ledger, so no account's remaining credit is known.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() {
+async fn credit_is_not_enforced_while_a_member_runs_a_release_without_a_ledger() {
     let fixture = Fixture::speaking(5).await;
-    let want = Want { least: Money(10_000_001), most: Money(20_000_000), limits: Limits::Both };
+    let want = ReservationRequest { least: Money(10_000_001), most: Money(20_000_000), limits: LimitScope::Both };
     let asked = fixture.credit.reserve("acme", want, || Box::new(TestWaiter(Arc::default())));
-    assert!(matches!(asked, Reserved::Uncounted), "more than it has");
+    assert!(matches!(asked, ReserveOutcome::Uncounted), "more than it has");
     assert_eq!(
         fixture.credit.adopt("acme", Funds::both(Money(5)), None),
         Reservation::default(),
@@ -115,7 +119,7 @@ async fn no_call_is_held_to_money_while_a_member_runs_a_release_without_books() 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn inherited_use_of_a_daily_limit_is_reported_only_if_all_members_apply_it() {
     for (protocol, reported) in [(15, &[][..]), (16, &[(2, Money(5))])] {
-        let (fixture, spent) = (Fixture::speaking(protocol).await, Limits::Daily.funds(Money(5)));
+        let (fixture, spent) = (Fixture::speaking(protocol).await, LimitScope::Daily.funds(Money(5)));
         fixture.credit.adopt("daily:acme", spent, Some((2, spent)));
         assert_eq!(fixture.credit.enter().expect("a request").requests[0].1.inherited_bundled, reported);
     }

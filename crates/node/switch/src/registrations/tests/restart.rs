@@ -44,7 +44,7 @@ async fn a_node_that_starts_again_reaches_its_phones() {
     register(&phone, address, 1, Some("<sip:alice@192.168.7.2:5070>;expires=3600")).await;
     first.stop(Duration::ZERO).await;
     let (second, _) = node(folder.path()).await;
-    assert_eq!(placed::known(&second.registrations().registrar, ALICE).map(|hops| hops.len()), Some(1));
+    assert_eq!(distributed::known(&second.registrations().registrar, ALICE).map(|hops| hops.len()), Some(1));
     // Within one round of keep-alives.
     let mut buffer = [0; 2048];
     let heard = timeout(Duration::from_secs(40), phone.recv(&mut buffer)).await.expect("in time").expect("reads");
@@ -53,7 +53,7 @@ async fn a_node_that_starts_again_reaches_its_phones() {
 }
 
 #[test]
-fn what_cannot_be_read_is_put_aside() {
+fn unreadable_store_is_set_aside() {
     let folder = tempfile::tempdir().expect("a folder");
     let registrations = folder.path().join("registrations");
     drop(Contacts::open(&registrations).expect("it opens"));
@@ -63,9 +63,9 @@ fn what_cannot_be_read_is_put_aside() {
 }
 
 #[test]
-fn only_the_time_that_is_left_comes_back() {
+fn restored_binding_keeps_only_its_remaining_expiry() {
     let (there, here, now) = (Contacts::default(), Contacts::default(), supervise::now());
-    there.store(&bound(ALICE, now), FIRST, now).expect("room");
+    there.store(&bound(ALICE, now), FIRST_EPOCH, now).expect("room");
     let copies = there.copies([ALICE], now);
     assert!(!here.bring_back(&copies, 61_000, 1, now) && here.is_empty(), "it has run out while nothing ran");
     assert!(here.bring_back(&copies, 20_000, 1, now));

@@ -1,12 +1,12 @@
 //! The registrar's messages as those of `registrations.proto`.
 
-use super::{Copies, Message, UNSTAMPED};
-use crate::cluster::Wire;
+use super::{AorReplicas, Message, UNSTAMPED};
+use crate::cluster::WireFormat;
 use primitives::clock::Wall;
 use proto::registrar_message::Content;
 use proto::{AorCopies, AorCopy, ClosedConnection, Convert, FetchAors, RegistrarMessage};
 
-impl Wire for Message {
+impl WireFormat for Message {
     type Protobuf = RegistrarMessage;
 
     fn into_protobuf(self) -> RegistrarMessage {
@@ -25,8 +25,8 @@ impl Wire for Message {
 
     fn from_protobuf(wire: RegistrarMessage) -> Option<Self> {
         Some(match wire.content? {
-            Content::Register(register) => Self::Register(Wire::from_protobuf(register)?),
-            Content::Copy(copies) => Self::Copy(Wire::from_protobuf(copies)?),
+            Content::Register(register) => Self::Register(WireFormat::from_protobuf(register)?),
+            Content::Copy(copies) => Self::Copy(WireFormat::from_protobuf(copies)?),
             Content::Fetch(FetchAors { shards, after }) => {
                 Self::Fetch { shards: Convert::from_wire(shards)?, after: after.map(Box::from) }
             }
@@ -41,7 +41,7 @@ impl Wire for Message {
     }
 }
 
-impl Wire for Copies {
+impl WireFormat for AorReplicas {
     type Protobuf = AorCopies;
 
     fn into_protobuf(self) -> AorCopies {

@@ -1,9 +1,10 @@
 //! The messages of replication and takeover as those of `takeover.proto`.
 
 use super::{
-    Census, Holding, Kept, Known, LinkedCall, Located, Message, NodeIncarnation, Piece, TakenInvites, Timed, UpdateKind,
+    Census, ClaimsAnswer, KeepAnswer, LinkedCall, LocalCallStatus, LocateAnswer, Message, NodeIncarnation,
+    ReplicaUpdate, TakenInvites, TimedMessage, UpdateKind,
 };
-use crate::cluster::Wire;
+use crate::cluster::WireFormat;
 use proto::call_update::Content as Update;
 use proto::takeover_message::Content;
 use proto::{
@@ -11,17 +12,17 @@ use proto::{
     LocateCalls, SecondaryCheckpoint,
 };
 
-proto::convert!(Known, KnownCalls);
+proto::convert!(ClaimsAnswer, KnownCalls);
 proto::convert!(Census, PartyCensus);
 proto::convert!(LinkedCall, LinkedCall);
 proto::convert!(TakenInvites, TakenInvites);
 proto::convert!(NodeIncarnation, NodeIncarnation);
 
-impl Wire for Message {
+impl WireFormat for Message {
     type Protobuf = proto::TakeoverMessage;
 
     fn into_protobuf(self) -> Self::Protobuf {
-        let updates = |owner: NodeIncarnation, pieces: Vec<Piece>| CallUpdates {
+        let updates = |owner: NodeIncarnation, pieces: Vec<ReplicaUpdate>| CallUpdates {
             owner: owner.into_wire(),
             updates: pieces.into_wire(),
         };
@@ -44,7 +45,7 @@ impl Wire for Message {
     }
 
     fn from_protobuf(message: Self::Protobuf) -> Option<Self> {
-        let read = |CallUpdates { owner, updates }, variant: fn(NodeIncarnation, Vec<Piece>) -> Self| {
+        let read = |CallUpdates { owner, updates }, variant: fn(NodeIncarnation, Vec<ReplicaUpdate>) -> Self| {
             Some(variant(Convert::from_wire(owner)?, Convert::from_wire(updates)?))
         };
         Some(match message.content? {
@@ -67,7 +68,7 @@ impl Wire for Message {
     }
 }
 
-impl Wire for Timed {
+impl WireFormat for TimedMessage {
     type Protobuf = proto::TakeoverMessage;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -79,7 +80,7 @@ impl Wire for Timed {
     }
 }
 
-impl Convert<CallUpdate> for Piece {
+impl Convert<CallUpdate> for ReplicaUpdate {
     fn into_wire(self) -> CallUpdate {
         let content = match self.what {
             UpdateKind::State { number, age_ms, silent_ms, bytes: state } => {
@@ -111,7 +112,7 @@ impl Convert<CallUpdate> for Piece {
     }
 }
 
-impl Wire for Kept {
+impl WireFormat for KeepAnswer {
     type Protobuf = CallIds;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -123,7 +124,7 @@ impl Wire for Kept {
     }
 }
 
-impl Wire for Known {
+impl WireFormat for ClaimsAnswer {
     type Protobuf = proto::KnownCalls;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -135,7 +136,7 @@ impl Wire for Known {
     }
 }
 
-impl Wire for TakenInvites {
+impl WireFormat for TakenInvites {
     type Protobuf = proto::TakenInvites;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -147,7 +148,7 @@ impl Wire for TakenInvites {
     }
 }
 
-impl Wire for Located {
+impl WireFormat for LocateAnswer {
     type Protobuf = proto::CallHoldings;
 
     fn into_protobuf(self) -> Self::Protobuf {
@@ -159,7 +160,7 @@ impl Wire for Located {
     }
 }
 
-impl Convert<CallHolding> for Holding {
+impl Convert<CallHolding> for LocalCallStatus {
     fn into_wire(self) -> CallHolding {
         let state = match self {
             Self::Nothing => HoldingState::Nothing,
@@ -192,7 +193,7 @@ mod tests {
 
     #[test]
     fn released_messages_keep_their_content_in_protobuf() {
-        assert_compatible::<Timed>(&[
+        assert_compatible::<TimedMessage>(&[
             &[1, 0, 4, 5, 2, 1, 2, 3, 0, 7, 8, 9, 1, 99, 1, 2, 3, 3, 6, 7, 8, 1, 99],
             &[1, 1, 4, 5, 1, 1, 2, 3, 1],
             &[1, 2, 4, 5, 1, 1, 2, 3, 2],
@@ -201,8 +202,8 @@ mod tests {
             &[1, 5, 4, 5, 1, 1, 2, 3, 4, 10],
             &[1, 6, 4, 5, 1, 1, 2, 3, 7],
         ]);
-        assert_compatible::<Kept>(&[&[1, 0], &[1, 1, 1, 2, 3]]);
-        assert_compatible::<Known>(&[&[1, 1, 1, 2, 3, 1, 4, 5, 6, 1]]);
-        assert_compatible::<Located>(&[&[1, 6, 0, 1, 2, 3, 7, 8, 4, 5]]);
+        assert_compatible::<KeepAnswer>(&[&[1, 0], &[1, 1, 1, 2, 3]]);
+        assert_compatible::<ClaimsAnswer>(&[&[1, 1, 1, 2, 3, 1, 4, 5, 6, 1]]);
+        assert_compatible::<LocateAnswer>(&[&[1, 6, 0, 1, 2, 3, 7, 8, 4, 5]]);
     }
 }

@@ -1,18 +1,18 @@
 //! Renders the panel: one line per site, one per trunk, and the partners' measurements.
 
-use crate::demo::partners::AT_ONCE;
+use crate::demo::partners::BURST_CALLS;
 use crate::demo::scene::{Scene, Site, TrunkLine};
 use ratatui::style::{Color, Style, Stylize as _};
 use ratatui::text::{Line, Span, Text};
 
 /// Width of a call or channel bar.
-const BAR: usize = 24;
+const BAR_WIDTH: usize = 24;
 /// The width of the bar that shows a node's remaining lease time.
-const LEASE: usize = 6;
+const LEASE_BAR_WIDTH: usize = 6;
 /// The longest lease in milliseconds, which is the full scale of its bar.
 const LEASE_MS: u64 = 1_000;
 /// Minimum full scale of the call bars.
-const CALLS: u64 = 40;
+const MIN_CALL_SCALE: u64 = 40;
 
 /// The whole panel.
 pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
@@ -27,7 +27,7 @@ pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
     lines.extend(scene.sites.iter().map(|site| of_site(site, most)));
     lines.push(Line::default());
     lines.push(Line::from(" TRUNK        CHANNELS OVER THE CLUSTER").dark_gray());
-    let wide = scene.trunks.iter().filter(|trunk| trunk.limit.is_none_or(|limit| limit > CALLS));
+    let wide = scene.trunks.iter().filter(|trunk| trunk.limit.is_none_or(|limit| limit > MIN_CALL_SCALE));
     let most = scale(wide.map(|trunk| trunk.used).max());
     lines.extend(scene.trunks.iter().map(|trunk| of_trunk(trunk, most)));
     lines.push(rule());
@@ -37,7 +37,7 @@ pub(super) fn of(scene: &Scene, width: u16) -> Text<'static> {
 
 /// The full scale of a bar: a third above the maximum, to leave room for growth.
 fn scale(most: Option<u64>) -> u64 {
-    most.unwrap_or(0).max(CALLS) * 4 / 3
+    most.unwrap_or(0).max(MIN_CALL_SCALE) * 4 / 3
 }
 
 fn title(scene: &Scene, width: usize) -> Line<'static> {
@@ -57,13 +57,13 @@ fn of_site(site: &Site, most: u64) -> Line<'static> {
     let state = Span::styled(format!("{:<10}", site.state), Style::new().fg(colour(&site.state)));
     let mut spans = vec![Span::from(format!(" {:<6}{:<9}", site.site, site.node)).bold(), state];
     spans.push(Span::from(format!("{:<10}", site.role)));
-    spans.extend(bar(site.calls, most, BAR, Color::Green));
+    spans.extend(bar(site.calls, most, BAR_WIDTH, Color::Green));
     spans.push(Span::from(format!(" {:>4}   ", site.calls)).bold());
     spans.push(Span::from(format!("{:>4} legs  {:>6}  ", site.legs, site.shards)));
     match site.lease_ms {
         Some(left) => {
             let colour = if left > LEASE_MS / 10 { Color::Cyan } else { Color::Red };
-            spans.extend(bar(left, LEASE_MS, LEASE, colour));
+            spans.extend(bar(left, LEASE_MS, LEASE_BAR_WIDTH, colour));
             spans.push(Span::from(format!(" {:.1} s", std::time::Duration::from_millis(left).as_secs_f64())));
         }
         None => spans.push(Span::from("none").dark_gray()),
@@ -83,7 +83,7 @@ fn of_trunk(trunk: &TrunkLine, most: u64) -> Line<'static> {
     let full = trunk.limit.is_some_and(|limit| limit > 0 && trunk.used >= limit);
     let whole = trunk.limit.filter(|limit| *limit <= most && *limit > 0).unwrap_or(most);
     let mut spans = vec![Span::from(format!(" {:<13}", trunk.name)).bold()];
-    spans.extend(bar(trunk.used, whole, BAR, if full { Color::Yellow } else { Color::Blue }));
+    spans.extend(bar(trunk.used, whole, BAR_WIDTH, if full { Color::Yellow } else { Color::Blue }));
     spans.push(Span::from(format!(" {:>4}", trunk.used)).bold());
     let limit = trunk.limit.map_or_else(String::new, |limit| format!(" of {limit}"));
     spans.push(Span::from(format!("{limit:<9}")));
@@ -131,7 +131,7 @@ fn partners(scene: &Scene) -> [Line<'static>; 4] {
         Line::from(match scene.burst {
             None => vec![
                 head("ten channels"),
-                Span::from(format!("soon {AT_ONCE} calls at once for beta, over all sites")).dark_gray(),
+                Span::from(format!("soon {BURST_CALLS} calls at once for beta, over all sites")).dark_gray(),
             ],
             Some(burst) => vec![
                 head("ten channels"),
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn the_panel_fits_a_terminal_of_a_hundred_columns_and_its_own_height() {
         let lines = shown(&scene());
-        assert!(lines.len() <= usize::from(super::super::HEIGHT), "{}", lines.join("\n"));
+        assert!(lines.len() <= usize::from(super::super::PANEL_HEIGHT), "{}", lines.join("\n"));
         for line in &lines {
             assert!(line.chars().count() <= 100, "{}: {line}", line.chars().count());
         }
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn whatever_is_there_at_all_can_be_seen() {
+    fn any_nonzero_value_fills_at_least_one_bar_cell() {
         let filled = |part, whole| bar(part, whole, 10, Color::Green)[0].content.chars().count();
         assert_eq!([filled(0, 40), filled(1, 4_000), filled(20, 40), filled(99, 40), filled(1, 0)], [0, 1, 5, 10, 10]);
     }

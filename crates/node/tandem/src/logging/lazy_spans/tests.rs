@@ -3,7 +3,7 @@ use ::call::CallId;
 use std::io::Write;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
-use switch::calls::span::Turn;
+use switch::calls::span::CurrentCallGuard;
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::{Context, SubscriberExt as _};
 use tracing_subscriber::{Layer, fmt};
@@ -55,7 +55,7 @@ impl<S: Subscriber> Layer<S> for Spans {
 }
 
 #[test]
-fn a_line_of_a_turn_looks_as_if_the_turn_were_in_a_span_of_its_call() {
+fn lazy_span_gives_the_same_log_line_as_an_entered_span() {
     let (text, json, spans) = (Lines::default(), Lines::default(), Spans::default());
     let (to_text, to_json) = (text.clone(), json.clone());
     let inside = tracing_subscriber::registry()
@@ -63,16 +63,16 @@ fn a_line_of_a_turn_looks_as_if_the_turn_were_in_a_span_of_its_call() {
         .with(spans.clone())
         .with(fmt::layer().with_ansi(false).without_time().with_target(false).with_writer(move || to_text.clone()))
         .with(fmt::layer().json().without_time().with_target(false).with_writer(move || to_json.clone()));
-    let _heard = tracing::subscriber::set_default(ByLine(inside));
+    let _heard = tracing::subscriber::set_default(LazySpanSubscriber(inside));
     let id = CallId { shard: 1023, epoch: 1, call: 42 };
     let line = |number: u32| tracing::warn!(number, "no media");
     {
-        let _turn = Turn::of(id);
+        let _turn = CurrentCallGuard::of(id);
         tracing::debug!("nobody wants this");
         assert_eq!(spans.count(), [0, 0, 0], "a turn without a line has none");
         line(7);
         {
-            let _other = Turn::of(CallId { call: 43, ..id });
+            let _other = CurrentCallGuard::of(CallId { call: 43, ..id });
             line(8);
         }
         tracing::info_span!("moving", to = 3).in_scope(|| line(9));

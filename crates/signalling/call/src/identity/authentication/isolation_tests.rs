@@ -1,13 +1,13 @@
 //! Nothing that the customer `acme` may change affects how the calls of others are identified, routed or priced.
 
 use super::{AuthOutcome, identify_source};
-use crate::context::{Env, Locals};
+use crate::context::{Env, LocalListeners};
 use crate::settings::Settings;
 use primitives::clock::{Now, Wall};
-use rating::{Charge, Role};
+use rating::{Charge, ChargeRole};
 use routing::{Origin, Query, View};
-use schema::column::{Column, CustomerAccess, Refers, Section, Type};
-use schema::resource::{Action, Audience, Edit, Edits};
+use schema::column::{Column, CustomerAccess, JsonType, ReferenceKind, Section};
+use schema::resource::{Audience, Edit, EditAction, Edits};
 use schema::{Kind, RowKey, Tables};
 use serde_json::{Value, json};
 use sip::{Flow, Message, Transport};
@@ -53,35 +53,38 @@ const MOBILE: &str = "+447700900123";
 
 /// A request: its source address, the user parts of From and Contact, and its Request-URI.
 type Request = [&'static str; 4];
-const OUT: &str = "+447700900123@switch.test";
+const OUTBOUND_TARGET: &str = "+447700900123@switch.test";
 
 /// The requests of the other parties. The node is 10.0.9.1, and `bravo-login` is registered from 10.0.6.1.
 const REQUESTS: [Request; 12] = [
-    ["10.0.2.1", MOBILE, "ua", OUT],
-    ["10.0.3.1", ACME, "ua", OUT],
+    ["10.0.2.1", MOBILE, "ua", OUTBOUND_TARGET],
+    ["10.0.3.1", ACME, "ua", OUTBOUND_TARGET],
     // This one is acme's, and must not become the carrier's.
-    ["10.0.3.9", ACME, "ua", OUT],
-    ["10.0.4.1", MOBILE, "ua", OUT],
+    ["10.0.3.9", ACME, "ua", OUTBOUND_TARGET],
+    ["10.0.4.1", MOBILE, "ua", OUTBOUND_TARGET],
     ["10.0.5.1", "desk", "ua", "112@switch.test"],
-    ["10.0.5.1", MOBILE, "desk", OUT],
-    ["10.0.5.1", "anonymous", "ua", OUT],
+    ["10.0.5.1", MOBILE, "desk", OUTBOUND_TARGET],
+    ["10.0.5.1", "anonymous", "ua", OUTBOUND_TARGET],
     ["10.0.5.1", MOBILE, "ua", "+447700900123@bravo.test"],
-    ["10.0.5.1", BRAVO, "ua", OUT],
-    ["10.0.6.1", ACME, "ua", OUT],
+    ["10.0.5.1", BRAVO, "ua", OUTBOUND_TARGET],
+    ["10.0.6.1", ACME, "ua", OUTBOUND_TARGET],
     ["10.0.6.1", MOBILE, "ua", "112@switch.test"],
-    ["10.0.9.1", MOBILE, "ua", OUT],
+    ["10.0.9.1", MOBILE, "ua", OUTBOUND_TARGET],
 ];
 
 /// The trunks that the provider adds between acme's changes, each with a request of its peer.
 fn later_trunks() -> [(Value, Request); 4] {
     let bravo = |name: &str, ingress: Value| json!({ "name": name, "account": "bravo", "ingress": ingress });
     [
-        (bravo("wide", json!({ "from": ["10.0.7.0/24"] })), ["10.0.7.1", ACME, "ua", OUT]),
-        (bravo("narrow", json!({ "from": ["10.0.8.1"] })), ["10.0.8.1", ACME, "ua", OUT]),
-        (json!({ "name": "second", "egress": { "gateways": ["10.0.10.1"] } }), ["10.0.10.1", ACME, "ua", OUT]),
+        (bravo("wide", json!({ "from": ["10.0.7.0/24"] })), ["10.0.7.1", ACME, "ua", OUTBOUND_TARGET]),
+        (bravo("narrow", json!({ "from": ["10.0.8.1"] })), ["10.0.8.1", ACME, "ua", OUTBOUND_TARGET]),
+        (
+            json!({ "name": "second", "egress": { "gateways": ["10.0.10.1"] } }),
+            ["10.0.10.1", ACME, "ua", OUTBOUND_TARGET],
+        ),
         (
             bravo("roams", json!({ "username": "roams", "password": "long-enough-1234" })),
-            ["10.0.11.1", MOBILE, "ua", OUT],
+            ["10.0.11.1", MOBILE, "ua", OUTBOUND_TARGET],
         ),
     ]
 }
@@ -104,7 +107,7 @@ fn invite([address, from, contact, uri]: Request) -> Message {
 fn identify(view: &View, settings: &Settings, request: Request) -> String {
     let remote = format!("{}:5060", request[0]).parse().unwrap();
     let flow = Flow::new(Transport::Udp, "10.0.9.1:5060".parse().unwrap(), remote);
-    let env = Env { view, settings, locals: &Locals::default(), now: Now::default() };
+    let env = Env { view, settings, locals: &LocalListeners::default(), now: Now::default() };
     match identify_source(&env, &invite(request), &flow) {
         AuthOutcome::Known(source, _) => source.name().to_string(),
         AuthOutcome::Challenge(value) => value.split(',').filter(|part| !part.contains("nonce=")).collect(),
@@ -132,8 +135,10 @@ fn observe(tables: &Tables, requests: &[Request]) -> Vec<String> {
         let direct = Vec::from_iter(route(&view, origin, BRAVO).into_iter().flat_map(|(_, charges)| charges));
         for charge in route(&view, origin, ACME).into_iter().flat_map(|(_, charges)| charges) {
             let is_wrong = match &*charge.account {
-                "acme" => charge.role == Role::Vendor,
-                "bravo" => *charge.number != *ACME && !(charge.role == Role::Forwarder && direct.contains(&charge)),
+                "acme" => charge.role == ChargeRole::Vendor,
+                "bravo" => {
+                    *charge.number != *ACME && !(charge.role == ChargeRole::Forwarder && direct.contains(&charge))
+                }
                 _ => false,
             };
             seen.extend(is_wrong.then(|| format!("{charge:?}")));
@@ -158,8 +163,8 @@ fn permitted(section: &'static Section, above: &[&'static str]) -> Vec<(Vec<&'st
 fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
     let block = |net: u8| [json!(format!("10.0.{net}.1")), json!(format!("10.0.{net}.0/24"))];
     match column.kind() {
-        Type::Boolean => vec![json!(true), json!(false)],
-        Type::Integer => vec![json!(column.value.range.0), json!(column.value.range.1)],
+        JsonType::Boolean => vec![json!(true), json!(false)],
+        JsonType::Integer => vec![json!(column.value.range.0), json!(column.value.range.1)],
         _ if column.value.format == Some("cidr") => (1..=11).flat_map(block).collect(),
         _ if column.value.format == Some("e164") => vec![json!(ACME), json!(BRAVO), json!(MOBILE)],
         _ if column.value.format == Some("iso-3166-alpha-2") => vec![json!("GB"), json!("FR")],
@@ -167,12 +172,12 @@ fn values(column: &Column, keys: &[RowKey]) -> Vec<Value> {
         _ if column.key == "voicemail_pin" => vec![json!("2718"), json!("3141")],
         _ if column.value.format == Some("decimal") || column.key == "extension" => vec![json!("101"), json!("112")],
         _ if !column.value.keywords.is_empty() => column.value.keywords.iter().map(|word| json!(word)).collect(),
-        _ if column.value.refers == Some(Refers::Destination) => {
+        _ if column.value.refers == Some(ReferenceKind::Destination) => {
             let named = keys.iter().map(|key| json!(format!("{}:{}", key.kind(), key.id())));
             named.chain([json!("other"), json!("number:+447700900123")]).collect()
         }
         // The longer texts pass as passwords.
-        Type::Text | Type::Object(_) => {
+        JsonType::Text | JsonType::Object(_) => {
             keys.iter().flat_map(|key| [json!(key.id()), json!(key.id().repeat(4))]).collect()
         }
     }
@@ -182,20 +187,20 @@ fn pick<'i, T>(seed: &mut u64, items: &'i [T]) -> &'i T {
     &items[(primitives::splitmix::next(seed) >> 33) as usize % items.len()]
 }
 
-fn apply(tables: &Tables, audience: Audience, action: Action) -> Option<Tables> {
+fn apply(tables: &Tables, audience: Audience, action: EditAction) -> Option<Tables> {
     let edits = Edits { edits: vec![Edit { action, if_match: None }], audience, ..Edits::default() };
     edits.apply(tables).ok().filter(|edited| !edited.change.is_empty()).map(|edited| edited.after)
 }
 
 fn as_acme(tables: &Tables, key: &RowKey, patch: Value) -> Option<Tables> {
-    apply(tables, Audience::Customer("acme".into()), Action::Patch(key.clone(), patch))
+    apply(tables, Audience::Customer("acme".into()), EditAction::Patch(key.clone(), patch))
 }
 
 #[test]
 fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
     let start = testkit::tables::view(TABLES).tables().clone();
     let rights = json!({ "self_service": { "phones": 9, "allowed_countries": true, "notifications": true } });
-    let start = apply(&start, Audience::Provider, Action::Patch(RowKey::Account("acme".into()), rights)).unwrap();
+    let start = apply(&start, Audience::Provider, EditAction::Patch(RowKey::Account("acme".into()), rights)).unwrap();
     let keys: Vec<RowKey> = start.rows().map(|row| row.key()).collect();
     let mut choices = Vec::new();
     for key in start.rows().filter(|row| row.account().is_some_and(|name| &**name == "acme")).map(|row| row.key()) {
@@ -230,7 +235,7 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
             // acme has foreseen the address of the next trunk, unless it has listed it already.
             let foreseen = json!({ "ingress": { "from": [request[0]] } });
             busy = as_acme(&busy, &RowKey::Trunk("acme-pbx".into()), foreseen).unwrap_or(busy);
-            let create = Action::Create { kind: Kind::Trunk, parent: None, row };
+            let create = EditAction::Create { kind: Kind::Trunk, parent: None, row };
             [quiet, busy] =
                 [quiet, busy].map(|it| apply(&it, Audience::Provider, create.clone()).expect("not blocked"));
             requests.push(request);
@@ -244,11 +249,14 @@ fn random_changes_of_one_customer_leave_the_others_calls_unchanged() {
 fn customers_new_users_take_no_name_of_another_party() {
     let rights = json!({ "self_service": { "phones": 9 } });
     let start = testkit::tables::view(TABLES).tables().clone();
-    let start = apply(&start, Audience::Provider, Action::Patch(RowKey::Account("acme".into()), rights)).unwrap();
+    let start = apply(&start, Audience::Provider, EditAction::Patch(RowKey::Account("acme".into()), rights)).unwrap();
     for name in ["desk", "bravo", "bob@bravo.test", "anonymous", "ua", MOBILE] {
         let row = json!({ "name": name, "password": "long-enough-1234" });
-        let after =
-            apply(&start, Audience::Customer("acme".into()), Action::Create { kind: Kind::User, parent: None, row });
+        let after = apply(
+            &start,
+            Audience::Customer("acme".into()),
+            EditAction::Create { kind: Kind::User, parent: None, row },
+        );
         assert_eq!(observe(&after.expect(name), &REQUESTS), observe(&start, &REQUESTS), "{name}");
     }
 }
@@ -256,7 +264,7 @@ fn customers_new_users_take_no_name_of_another_party() {
 #[test]
 fn registered_phone_wins_against_another_customers_approved_address() {
     let (view, settings) = (testkit::tables::view(TABLES), settings());
-    let sender = |address, from, contact| identify(&view, &settings, [address, from, contact, OUT]);
+    let sender = |address, from, contact| identify(&view, &settings, [address, from, contact, OUTBOUND_TARGET]);
     assert_eq!(sender("10.0.1.1", "desk", "ua"), "acme-pbx");
     for (address, user) in [("10.0.1.1", "desk"), ("10.0.1.1", "alice"), ("10.0.3.1", "desk")] {
         settings.auth.trust(Now::default().mono, address.parse().unwrap(), user);
@@ -282,10 +290,13 @@ fn unverified_address_carries_only_the_customers_calls_and_can_be_banned() {
     assert_eq!(observe(&listed, &REQUESTS), observe(&start, &REQUESTS));
     let (view, settings) = (View::build(&listed, 1), settings());
     let is_acmes = |address, from, uri| identify(&view, &settings, [address, from, "ua", uri]) == "acme-pbx";
-    assert!(is_acmes("10.0.5.1", MOBILE, OUT) && is_acmes("10.0.1.1", BRAVO, OUT));
+    assert!(is_acmes("10.0.5.1", MOBILE, OUTBOUND_TARGET) && is_acmes("10.0.1.1", BRAVO, OUTBOUND_TARGET));
     assert!(is_acmes("10.0.6.1", ACME, "112@switch.test"));
     settings.auth.trust(Now::default().mono, "10.0.6.1".parse().unwrap(), "alice");
-    assert!(is_acmes("10.0.6.1", ACME, OUT) && !is_acmes("10.0.6.1", MOBILE, OUT), "both accounts are there");
+    assert!(
+        is_acmes("10.0.6.1", ACME, OUTBOUND_TARGET) && !is_acmes("10.0.6.1", MOBILE, OUTBOUND_TARGET),
+        "both accounts are there"
+    );
     let request = invite(REQUESTS[0]);
     let peer =
         |address: &str| settings.authenticate(&view, Now::default(), &request, address.parse().unwrap(), "r").peer;

@@ -8,7 +8,7 @@ use crate::context::Env;
 use crate::identity::numbers::{dialled, is_own, presented};
 use crate::identity::source::Source;
 use routing::{Origin, View};
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{E164, Trunk};
 use sip::digest::Credentials;
 use sip::uri::Uri;
@@ -35,7 +35,7 @@ pub(super) fn identifies(env: &Env<'_>, trunk: &Arc<Trunk>, invite: &Message, fl
     let shows_account = has_own_number || has_prefix || !named.is_empty();
     let is_emergency = || translate::emergency(view, Origin::Trunk(trunk), &dialled).is_some();
     let users = view.users_of_account(&account);
-    let trunks = view.tables().trunks().find(Term::Account(&account));
+    let trunks = view.tables().trunks().find(IndexTerm::Account(&account));
     let logins = trunks.filter_map(|own| own.ingress.as_ref()?.username.as_deref());
     match env.settings.auth.has_authenticated(address, logins.chain(users.iter().map(|user| &*user.name))) {
         // Another account's PBX presents the customer's number when it forwards the customer's call.

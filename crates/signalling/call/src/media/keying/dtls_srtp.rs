@@ -1,7 +1,7 @@
 //! Offers and answers for a leg that uses DTLS-SRTP. Such a leg has one transport, which carries its audio and a
 //! browser's video.
 
-use super::{DtlsPeer, Keyed, Security, Streams, is_shaken};
+use super::{DtlsPeer, MediaSecurity, SdpKeying, StreamKeyings, is_shaken};
 use crate::effect::MediaSide;
 use crate::media::handshake;
 use sip::sdp::{Media as Stream, Session};
@@ -21,7 +21,7 @@ fn video_mid(agreed: Option<(&Session, &Session)>) -> String {
     in_use.map_or_else(|| (u32::from(highest) + 1).to_string(), str::to_owned)
 }
 
-impl Security {
+impl MediaSecurity {
     /// The index of the video stream in `from`'s offer that the other party is offered.
     pub(in crate::media) fn offered_video(&self, from: MediaSide, offer: &Session) -> Option<usize> {
         accepted_video(offer, self.refused(from, offer).ok()?)
@@ -48,7 +48,7 @@ impl Security {
         [sent, received]: [Option<&Session>; 2],
         (offer, refused): (&Session, u16),
         ports: &[[SocketAddr; 2]],
-    ) -> Option<Keyed> {
+    ) -> Option<SdpKeying> {
         let way = self.ways[to.index()];
         let [ours, theirs] = [sent, received].map(|session| Some(session?.live_audio()?.1));
         let agreed = ours.zip(theirs);
@@ -61,7 +61,7 @@ impl Security {
             None => "UDP/TLS/RTP/SAVPF",
         };
         let (ours, has_keys) = (ours.filter(handshake::is_shaken), self.has_keys(to));
-        let mut streams: Streams = offer.medias().map(|_| None).collect();
+        let mut streams: StreamKeyings = offer.medias().map(|_| None).collect();
         let is_webrtc = theirs.map_or(way.is_web, |theirs| handshake::is_webrtc(&theirs));
         let is_taken = |(index, stream): &(usize, Stream<'_>)| {
             refused >> index & 1 == 0 && stream.is_audio() && !stream.is_rejected()
@@ -82,7 +82,7 @@ impl Security {
             bundles: true,
         };
         let session = handshake::of_session(&streams);
-        Some(Keyed { session, streams, refused, hides: false, dtls: Some(peer) })
+        Some(SdpKeying { session, streams, refused, hides: false, dtls: Some(peer) })
     }
 
     /// The SRTP attributes of the answer to a DTLS-SRTP offer; `None` if another of the party's streams was accepted.
@@ -92,8 +92,8 @@ impl Security {
         [sent, received]: [Option<&Session>; 2],
         [offer, answer]: [&Session; 2],
         ports: &[[SocketAddr; 2]],
-    ) -> Option<Keyed> {
-        let mut streams: Streams = offer.medias().map(|_| None).collect();
+    ) -> Option<SdpKeying> {
+        let mut streams: StreamKeyings = offer.medias().map(|_| None).collect();
         let is_accepted = |(_, (offered, answered)): &(usize, (Stream<'_>, Stream<'_>))| {
             offered.is_audio() && !offered.is_rejected() && !answered.is_rejected()
         };
@@ -120,6 +120,6 @@ impl Security {
             is_webrtc,
             bundles: handshake::bundles(offer),
         });
-        Some(Keyed { session: handshake::of_session(&streams), streams, dtls, ..Keyed::default() })
+        Some(SdpKeying { session: handshake::of_session(&streams), streams, dtls, ..SdpKeying::default() })
     }
 }

@@ -1,18 +1,18 @@
 //! The stages of one attempt: its lookups, its egress channel, its relay ports and its INVITE.
 
 use crate::context::Env;
-use crate::core::attempt::{Try, failure_of};
-use crate::core::encryption::Unfit;
-use crate::core::event::{Event, Incoming};
+use crate::core::attempt::{CallAttempt, failure_of};
+use crate::core::encryption::MediaMismatch;
+use crate::core::event::{Event, IncomingRequest};
 use crate::core::{Core, trunk_rules};
-use crate::effect::{Effect, Event as Count, Point, Wanted};
-use crate::input::Refused;
-use crate::inquiry::{Inquiry, Reply};
+use crate::effect::{CheckpointKind, Effect, MetricEvent as Count, PortRequests};
+use crate::input::ChannelRefusal;
+use crate::inquiry::{Inquiry, InquiryReply};
 use crate::note::Note;
 use crate::record::EndedBy;
-use crate::records::charging::Ending;
-use crate::setup::adoption::{Adopted, Adoption};
-use crate::setup::fork::{self, Answer};
+use crate::records::charging::EndCause;
+use crate::setup::adoption::{Adoption, AdoptionResult};
+use crate::setup::fork::{self, AnsweredAttempt};
 use crate::setup::outgoing_invite::{AttemptAction, OutgoingInvite};
 use crate::setup::{blocking, lookups, offer, pickup, provisional, write_invite};
 use lookup::Request;
@@ -27,13 +27,13 @@ const NO_PORTS: Failure = Failure::Response { code: 503, q850: Some(47) };
 const ECHO_BUDGET: f64 = 0.5;
 
 #[derive(Clone, Debug)]
-pub(super) enum Stage {
+pub(super) enum DialStage {
     /// Waiting for a lookup of a forwarded or transferred number.
-    Inquiring { attempt: Box<Try>, until: Instant, id: u32, request: Box<Request> },
+    Inquiring { attempt: Box<CallAttempt>, until: Instant, id: u32, request: Box<Request> },
     /// Waiting for an egress channel.
-    Acquiring { attempt: Box<Try>, until: Instant },
+    Acquiring { attempt: Box<CallAttempt>, until: Instant },
     /// Waiting for these relay ports.
-    Anchoring { attempt: Box<Try>, until: Instant, ports: Wanted },
+    Anchoring { attempt: Box<CallAttempt>, until: Instant, ports: PortRequests },
     /// Finding out whether the callee has answered the call's previous node.
     Adopting(Box<Adoption>),
     /// The INVITE is outstanding.
@@ -41,12 +41,12 @@ pub(super) enum Stage {
 }
 
 /// The result of an event for one attempt.
-pub(super) enum Turn {
-    Pending(Stage),
+pub(super) enum AttemptProgress {
+    Pending(DialStage),
     /// A provisional response with this status has arrived.
-    Rings(Stage, u16),
-    Answered(Answer),
-    Failed(Box<Failed>),
+    Rings(DialStage, u16),
+    Answered(AnsweredAttempt),
+    Failed(Box<FailedAttempt>),
 }
 
 /// How the route continues after a failed attempt.
@@ -64,9 +64,9 @@ pub(super) enum Failover {
 
 /// An attempt that has failed. Its CDR row is still to be closed.
 #[derive(Clone, Debug)]
-pub(crate) struct Failed {
-    pub(crate) attempt: Try,
-    pub(crate) ending: Ending,
+pub(crate) struct FailedAttempt {
+    pub(crate) attempt: CallAttempt,
+    pub(crate) ending: EndCause,
     /// The failure to report, which may be an earlier attempt's.
     pub(crate) failure: Failure,
     /// The callee's response with that failure.
@@ -74,10 +74,10 @@ pub(crate) struct Failed {
     pub(super) failover: Failover,
 }
 
-impl Failed {
+impl FailedAttempt {
     /// An attempt that the switch has ended for `reason`.
-    pub(super) fn new(attempt: Try, failure: Failure, reason: &str, failover: Failover) -> Box<Self> {
-        let ending = Ending::new(failure.code(), u16::from(failure.q850()), EndedBy::Switch, reason);
+    pub(super) fn new(attempt: CallAttempt, failure: Failure, reason: &str, failover: Failover) -> Box<Self> {
+        let ending = EndCause::new(failure.code(), u16::from(failure.q850()), EndedBy::Switch, reason);
         Box::new(Self { attempt, ending, failure, message: None, failover })
     }
 
@@ -103,19 +103,25 @@ impl Failed {
 }
 
 /// Fails an attempt that has no INVITE outstanding, and releases its channel.
-pub(super) fn abort(core: &mut Core, attempt: Try, failure: Failure, reason: &str, failover: Failover) -> Turn {
+pub(super) fn abort(
+    core: &mut Core,
+    attempt: CallAttempt,
+    failure: Failure,
+    reason: &str,
+    failover: Failover,
+) -> AttemptProgress {
     core.resources.forget_acquiring(attempt.number);
     core.resources.release_egress(&mut core.out, attempt.number);
-    Turn::Failed(Failed::new(attempt, failure, reason, failover))
+    AttemptProgress::Failed(FailedAttempt::new(attempt, failure, reason, failover))
 }
 
-impl Stage {
+impl DialStage {
     /// Makes the attempt's next lookup, or else requests its channels and credit.
-    pub(super) fn begin(attempt: Try, core: &mut Core, env: &Env<'_>) -> Self {
+    pub(super) fn begin(attempt: CallAttempt, core: &mut Core, env: &Env<'_>) -> Self {
         let attempt = Box::new(attempt);
         if let Some(request) = lookups::next_for(core, env, attempt.payer(), &attempt.plan) {
             let id = core.number();
-            core.out.push_back(Effect::Checkpoint(Point::C1));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::Provisional));
             core.out.push_back(Effect::Inquire { id, inquiry: Box::new(Inquiry::Lookup(request.clone())) });
             return Self::Inquiring {
                 attempt,
@@ -129,7 +135,7 @@ impl Stage {
         Self::Acquiring { attempt, until: env.now.mono + env.settings.max_wait }
     }
 
-    pub(super) fn attempt(&self) -> &Try {
+    pub(super) fn attempt(&self) -> &CallAttempt {
         match self {
             Self::Inquiring { attempt, .. } | Self::Acquiring { attempt, .. } | Self::Anchoring { attempt, .. } => {
                 attempt
@@ -160,11 +166,13 @@ impl Stage {
             (Event::Response { about, .. } | Event::Lost { about, .. }, Self::Trying(outgoing)) => {
                 outgoing.awaits(about.client)
             }
-            (Event::Request(Incoming { message, .. }), Self::Trying(outgoing)) if message.to_tag().is_none() => message
-                .get(Name::Replaces)
-                .and_then(Replaces::parse)
-                .is_some_and(|it| *it.to_tag == *outgoing.attempt().tag),
-            (Event::Request(Incoming { message, .. }), Self::Trying(outgoing))
+            (Event::Request(IncomingRequest { message, .. }), Self::Trying(outgoing)) if message.to_tag().is_none() => {
+                message
+                    .get(Name::Replaces)
+                    .and_then(Replaces::parse)
+                    .is_some_and(|it| *it.to_tag == *outgoing.attempt().tag)
+            }
+            (Event::Request(IncomingRequest { message, .. }), Self::Trying(outgoing))
                 if outgoing.attempt().media.is_some() =>
             {
                 message.method() == Method::Update
@@ -176,13 +184,13 @@ impl Stage {
     }
 
     /// Handles an awaited event or the timeout.
-    pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> Turn {
+    pub(super) fn on_event(self, core: &mut Core, env: &Env<'_>, event: Event) -> AttemptProgress {
         match (self, event) {
             (Self::Adopting(adoption), event) => follow_adoption(adoption.on_event(core, env, event), core, env),
             (Self::Inquiring { mut attempt, request, .. }, event) => {
                 let reply = if let Event::Replied(_, reply) = event { Some(*reply) } else { None };
                 let Err(why) = lookups::conclude_for(core, env, &mut attempt, (&request, reply)) else {
-                    return Turn::Pending(Self::begin(*attempt, core, env));
+                    return AttemptProgress::Pending(Self::begin(*attempt, core, env));
                 };
                 let failure = Failure::Response { code: why.code, q850: why.q850.try_into().ok() };
                 abort(core, *attempt, failure, why.reason, Failover::ByCause)
@@ -195,10 +203,11 @@ impl Stage {
             }
             (Self::Acquiring { attempt, .. }, Event::EgressAcquired { result: Err(refused), .. }) => {
                 // The credit may be held for a cancelled leg's late answer, which matters less than this attempt.
-                if matches!(refused, Refused::Credit) && core.waive_late_answers() {
-                    return Turn::Pending(Self::begin(*attempt, core, env));
+                if matches!(refused, ChannelRefusal::Credit) && core.waive_late_answers() {
+                    return AttemptProgress::Pending(Self::begin(*attempt, core, env));
                 }
-                let failover = if matches!(refused, Refused::Down) { Failover::Deferred } else { Failover::ByCause };
+                let failover =
+                    if matches!(refused, ChannelRefusal::Down) { Failover::Deferred } else { Failover::ByCause };
                 let (failure, reason) = failure_of(refused);
                 abort(core, *attempt, failure, reason, failover)
             }
@@ -221,10 +230,10 @@ impl Stage {
             (Self::Trying(mut outgoing), Event::Request(request)) if request.message.method() == Method::Update => {
                 let attempt = outgoing.turn(core.paths[request.path].invite).ok_or(481);
                 let Err(code) = attempt.and_then(|attempt| fork::update(core, env, attempt, &request)) else {
-                    return Turn::Rings(Self::Trying(outgoing), 183);
+                    return AttemptProgress::Rings(Self::Trying(outgoing), 183);
                 };
                 core.refuse(env, request.server, code);
-                Turn::Pending(Self::Trying(outgoing))
+                AttemptProgress::Pending(Self::Trying(outgoing))
             }
             (Self::Trying(outgoing), Event::Request(request)) => pick_up(core, env, outgoing, &request),
             (Self::Trying(mut outgoing), Event::Response { about, message }) => {
@@ -237,7 +246,7 @@ impl Stage {
                 let action = if let Event::Lost { about, loss } = event {
                     outgoing.on_lost(core, env, about.client, loss)
                 } else if let Event::Replied(id, reply) = event
-                    && let Reply::Woken(hop) = *reply
+                    && let InquiryReply::Woken(hop) = *reply
                 {
                     outgoing.on_woken(id, *hop)
                 } else {
@@ -250,7 +259,7 @@ impl Stage {
 }
 
 /// Continues an attempt that has its channel and hops.
-pub(super) fn prepare(core: &mut Core, env: &Env<'_>, mut attempt: Box<Try>) -> Turn {
+pub(super) fn prepare(core: &mut Core, env: &Env<'_>, mut attempt: Box<CallAttempt>) -> AttemptProgress {
     write_invite::prepare(core, env, &mut attempt);
     match offer::prepare(core, env, &mut attempt) {
         Some(ports) => request_ports(core, env, attempt, ports),
@@ -258,37 +267,42 @@ pub(super) fn prepare(core: &mut Core, env: &Env<'_>, mut attempt: Box<Try>) -> 
     }
 }
 
-fn request_ports(core: &mut Core, env: &Env<'_>, attempt: Box<Try>, ports: Wanted) -> Turn {
+fn request_ports(core: &mut Core, env: &Env<'_>, attempt: Box<CallAttempt>, ports: PortRequests) -> AttemptProgress {
     // The members of a group share their ports.
     if !(attempt.is_parallel && core.resources.is_anchoring()) {
         core.resources.anchor(&mut core.out, ports.clone());
     }
-    Turn::Pending(Stage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
+    AttemptProgress::Pending(DialStage::Anchoring { attempt, until: env.now.mono + env.settings.max_wait, ports })
 }
 
-fn pick_up(core: &mut Core, env: &Env<'_>, outgoing: Box<OutgoingInvite>, request: &Incoming) -> Turn {
+fn pick_up(
+    core: &mut Core,
+    env: &Env<'_>,
+    outgoing: Box<OutgoingInvite>,
+    request: &IncomingRequest,
+) -> AttemptProgress {
     let Some(answer) = pickup::answer(core, env, outgoing.attempt(), request) else {
         core.refuse(env, request.server, 488);
-        return Turn::Pending(Stage::Trying(outgoing));
+        return AttemptProgress::Pending(DialStage::Trying(outgoing));
     };
     outgoing.picked_up(core, env);
-    Turn::Answered(answer)
+    AttemptProgress::Answered(answer)
 }
 
-fn follow_adoption(adopted: Adopted, core: &mut Core, env: &Env<'_>) -> Turn {
+fn follow_adoption(adopted: AdoptionResult, core: &mut Core, env: &Env<'_>) -> AttemptProgress {
     match adopted {
-        Adopted::Pending(adoption) => Turn::Pending(Stage::Adopting(adoption)),
-        Adopted::Yes(answer) => Turn::Answered(answer),
-        Adopted::No(attempt) => send(core, env, *attempt),
+        AdoptionResult::Pending(adoption) => AttemptProgress::Pending(DialStage::Adopting(adoption)),
+        AdoptionResult::Yes(answer) => AttemptProgress::Answered(answer),
+        AdoptionResult::No(attempt) => send(core, env, *attempt),
     }
 }
 
 /// Sends the attempt's INVITE to its first hop. A local party answers at once instead.
-fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
+fn send(core: &mut Core, env: &Env<'_>, mut attempt: CallAttempt) -> AttemptProgress {
     if Adoption::is_due(core, &attempt) {
         return follow_adoption(Adoption::begin(core, env, attempt), core, env);
     }
-    core.out.push_back(Effect::Checkpoint(Point::C0));
+    core.out.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
     let is_local = attempt.plan.target.is_local_party();
     if is_local && attempt.plan.target.trunk().is_some_and(|trunk| trunk.is_echo()) {
         // The report would show the network and the number of a party that is not the account's.
@@ -300,7 +314,8 @@ fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
             return abort(core, attempt, NO_PORTS, "no capacity for an echo test", Failover::Never);
         }
     }
-    let is_room = is_local && attempt.plan.target.trunk().is_some_and(|it| it.name.starts_with(schema::Trunk::ROOM));
+    let is_room =
+        is_local && attempt.plan.target.trunk().is_some_and(|it| it.name.starts_with(schema::Trunk::ROOM_PREFIX));
     if is_room && env.settings.engine_budget.is_spent() {
         return abort(core, attempt, NO_PORTS, "no capacity for a conference", Failover::ByCause);
     }
@@ -313,20 +328,26 @@ fn send(core: &mut Core, env: &Env<'_>, mut attempt: Try) -> Turn {
         Ok(offer) if is_local => {
             core.count_attempt(&mut attempt);
             let failure = Failure::Response { code: 488, q850: None };
-            let answer = Answer::of_local_party(core, env, &attempt, offer);
+            let answer = AnsweredAttempt::of_local_party(core, env, &attempt, offer);
             answer.map_or_else(
                 || abort(core, attempt, failure, failure.reject().reason, Failover::ByCause),
-                Turn::Answered,
+                AttemptProgress::Answered,
             )
         }
-        Ok(_) => Turn::Pending(Stage::Trying(Box::new(OutgoingInvite::new(core, env, attempt)))),
+        Ok(_) => AttemptProgress::Pending(DialStage::Trying(Box::new(OutgoingInvite::new(core, env, attempt)))),
         Err(Failure::Response { code, .. }) => {
-            let reason = core.setup.unfit.map_or("offer cannot be passed on", Unfit::reason);
+            let reason = core.setup.unfit.map_or("offer cannot be passed on", MediaMismatch::reason);
             abort(core, attempt, Failure::Response { code, q850: Some(0) }, reason, Failover::Never)
         }
         Err(failure) => {
-            let unfit = core.setup.unfit.filter(|unfit| *unfit == Unfit::NoBudget);
-            abort(core, attempt, failure, unfit.map_or(failure.reject().reason, Unfit::reason), Failover::ByCause)
+            let unfit = core.setup.unfit.filter(|unfit| *unfit == MediaMismatch::NoBudget);
+            abort(
+                core,
+                attempt,
+                failure,
+                unfit.map_or(failure.reject().reason, MediaMismatch::reason),
+                Failover::ByCause,
+            )
         }
     }
 }
@@ -338,10 +359,10 @@ fn follow(
     mut outgoing: Box<OutgoingInvite>,
     action: AttemptAction,
     message: Option<Box<Message>>,
-) -> Turn {
+) -> AttemptProgress {
     let code = message.as_ref().and_then(|message| message.code()).unwrap_or(0);
     match action {
-        AttemptAction::Wait => Turn::Pending(Stage::Trying(outgoing)),
+        AttemptAction::Wait => AttemptProgress::Pending(DialStage::Trying(outgoing)),
         AttemptAction::Rings => {
             let attempt = outgoing.attempt();
             if matches!(code, 180 | 183) && attempt.ringing.is_none() {
@@ -351,7 +372,7 @@ fn follow(
                 outgoing.rings(env.now);
             }
             message.iter().for_each(|message| provisional::receive(core, env, outgoing.attempt(), message));
-            Turn::Rings(Stage::Trying(outgoing), code)
+            AttemptProgress::Rings(DialStage::Trying(outgoing), code)
         }
         AttemptAction::Answered => {
             let attempt = Box::new(outgoing.into_attempt());
@@ -361,12 +382,12 @@ fn follow(
                 return abort(core, *attempt, failure, "answer forms no dialog", Failover::ByCause);
             };
             let sdp = message.as_ref().and_then(|message| fork::sdp_of(&core.paths[path], &attempt, message));
-            Turn::Answered(Answer { attempt, path, sdp, message })
+            AttemptProgress::Answered(AnsweredAttempt { attempt, path, sdp, message })
         }
         AttemptAction::Again => {
-            core.out.push_back(Effect::Checkpoint(Point::C0));
+            core.out.push_back(Effect::Checkpoint(CheckpointKind::Inviting));
             let Err(failure) = outgoing.again(core, env) else {
-                return Turn::Pending(Stage::Trying(outgoing));
+                return AttemptProgress::Pending(DialStage::Trying(outgoing));
             };
             outgoing.give_up(core, env, None);
             abort(core, outgoing.into_attempt(), failure, failure.reject().reason, Failover::ByCause)
@@ -376,9 +397,9 @@ fn follow(
             let failure = Failure::Response { code: 482, q850: Some(25) };
             abort(core, outgoing.into_attempt(), failure, "too many redirections", Failover::Redirected(code))
         }
-        AttemptAction::Refused(failure) => Turn::Failed(Failed::refused(core, *outgoing, failure)),
+        AttemptAction::Refused(failure) => AttemptProgress::Failed(FailedAttempt::refused(core, *outgoing, failure)),
         AttemptAction::Failed(failure, reason) => {
-            Turn::Failed(Failed::new(outgoing.into_attempt(), failure, reason, Failover::ByCause))
+            AttemptProgress::Failed(FailedAttempt::new(outgoing.into_attempt(), failure, reason, Failover::ByCause))
         }
     }
 }

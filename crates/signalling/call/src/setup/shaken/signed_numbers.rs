@@ -3,7 +3,7 @@
 use super::policy;
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::identity::asserted::asserted_number;
 use crate::identity::numbers;
@@ -22,12 +22,12 @@ fn number_in(address: Option<NameAddr<'_>>) -> Option<String> {
 
 /// The called numbers of the caller's INVITE, both normalised and as they arrived: a signature may cover a porting
 /// prefix that we remove.
-pub(super) struct Received {
+pub(super) struct ReceivedNumbers {
     called: [String; 3],
     to: [String; 2],
 }
 
-impl Received {
+impl ReceivedNumbers {
     pub(super) fn of(core: &Core, env: &Env<'_>, caller: &Caller) -> Self {
         // The transaction has the INVITE as it was before the trunk's rules.
         let server = core.tx.servers.iter().find(|server| server.id == caller.server);
@@ -55,7 +55,7 @@ impl Received {
 }
 
 /// The numbers that a verifier finds in an attempt's final INVITE.
-pub(super) struct Sent {
+pub(super) struct SentNumbers {
     /// The caller's numbers in From and P-Asserted-Identity. The first is the one to sign.
     pub(super) callers: Vec<E164>,
     /// The digits of that first number; empty if there is none.
@@ -66,8 +66,8 @@ pub(super) struct Sent {
     pub(super) routed: String,
 }
 
-impl Sent {
-    pub(super) fn of(env: &Env<'_>, caller: &Caller, attempt: &Try, invite: &Message) -> Self {
+impl SentNumbers {
+    pub(super) fn of(env: &Env<'_>, caller: &Caller, attempt: &CallAttempt, invite: &Message) -> Self {
         let callee = attempt.callee();
         let notation = numbers::notation(env, &callee);
         let read = |written: Option<String>, known: Option<&str>| -> Option<E164> {

@@ -1,11 +1,11 @@
 //! The last stage of an outgoing INVITE: its Identity headers, and the Date and To that verifiers compare with them (RFC
 //! 8224 §6.1). It reads the finished message, so no rule can invalidate a signature.
 
-use super::signed_numbers::{Received, Sent, digits};
+use super::signed_numbers::{ReceivedNumbers, SentNumbers, digits};
 use super::{policy, record_header, record_of, report};
 use crate::context::Env;
 use crate::core::Core;
-use crate::core::attempt::Try;
+use crate::core::attempt::CallAttempt;
 use crate::core::caller::Caller;
 use crate::identity::asserted::{CallerDetails, escaped, name_before};
 use crate::identity::source::Source;
@@ -30,7 +30,7 @@ pub(crate) fn sign(
     env: &Env<'_>,
     caller: &Caller,
     details: &CallerDetails<'_>,
-    attempt: &mut Try,
+    attempt: &mut CallAttempt,
     bytes: Bytes,
 ) -> Result<Bytes, Failure> {
     let Some(trunk) = attempt.plan.target.trunk() else { return Ok(bytes) };
@@ -43,12 +43,12 @@ pub(crate) fn sign(
         let is_emergency = caller.emergency || attempt.flags.is_emergency;
         return if is_emergency { Ok(bytes) } else { Err(Failure::Response { code: 513, q850: None }) };
     };
-    let mut sent = Sent::of(env, caller, attempt, &invite);
+    let mut sent = SentNumbers::of(env, caller, attempt, &invite);
     if caller.hidden && !trunk.is_trusted() {
         // A signature would reveal the withheld number.
         sent.orig.clear();
     }
-    let leg = Leg { env, caller, attempt: &*attempt, policy, invite: &invite, sent };
+    let leg = SigningContext { env, caller, attempt: &*attempt, policy, invite: &invite, sent };
     let carried = Passports::parse(invite.values(Name::Identity));
     let changes = leg
         .carry(core, &carried)
@@ -62,7 +62,7 @@ pub(crate) fn sign(
 
 /// New values for the headers of an INVITE; `None` leaves one as it is.
 #[derive(Default)]
-struct Changes {
+struct HeaderChanges {
     identities: Option<Vec<String>>,
     date: Option<Wall>,
     to: Option<String>,
@@ -70,7 +70,7 @@ struct Changes {
     record: Option<StirRecord>,
 }
 
-impl Changes {
+impl HeaderChanges {
     /// `None` if nothing changes.
     fn apply(&self, invite: &Message) -> Option<Bytes> {
         let date = self.date.and_then(write_date);
@@ -97,26 +97,26 @@ fn write_date(time: Wall) -> Option<String> {
 }
 
 /// An attempt with its finished INVITE.
-struct Leg<'a> {
+struct SigningContext<'a> {
     env: &'a Env<'a>,
     caller: &'a Caller,
-    attempt: &'a Try,
+    attempt: &'a CallAttempt,
     /// That of the attempt's trunk.
     policy: &'a Stir,
     invite: &'a Message,
-    sent: Sent,
+    sent: SentNumbers,
 }
 
-impl Leg<'_> {
+impl SigningContext<'_> {
     /// Keeps the signature from the caller or a redirection, if it is for the caller ID that is sent.
-    fn carry(&self, core: &mut Core, carried: &Passports<'_>) -> Option<Changes> {
-        let Sent { orig, dest, .. } = &self.sent;
+    fn carry(&self, core: &mut Core, carried: &Passports<'_>) -> Option<HeaderChanges> {
+        let SentNumbers { orig, dest, .. } = &self.sent;
         let shaken = carried.shaken_for(orig).next()?;
         let is_callers =
             core.setup.invite.iter().flat_map(|it| it.values(Name::Identity)).any(|it| it == shaken.identity());
         let newest = carried.diversions_for(orig).chain([shaken]).map(Passport::issued).max();
         let newest = newest.min(Some(self.env.now.wall));
-        let mut changes = Changes {
+        let mut changes = HeaderChanges {
             identities: None,
             date: newest.filter(|_| !is_callers || !self.invite.has(Name::Date)),
             to: self.signed_to(core, carried),
@@ -137,11 +137,11 @@ impl Leg<'_> {
     }
 
     /// Uses the Identity headers from a lookup, if they are for the numbers that are sent.
-    fn adopt(&self, core: &Core, identities: &[String]) -> Option<Changes> {
-        let Sent { orig, dest, routed, .. } = &self.sent;
+    fn adopt(&self, core: &Core, identities: &[String]) -> Option<HeaderChanges> {
+        let SentNumbers { orig, dest, routed, .. } = &self.sent;
         let passports = Passports::parse(identities.iter().map(String::as_str));
         let shaken = passports.shaken_for(orig).find(|it| it.calls(&[dest.as_str(), routed.as_str()]))?;
-        Some(Changes {
+        Some(HeaderChanges {
             identities: Some(self.with_other_types(identities.to_vec())),
             date: Some(shaken.issued()),
             to: self.signed_to(core, &passports),
@@ -150,7 +150,7 @@ impl Leg<'_> {
     }
 
     /// Signs with our key.
-    fn attest(&self, core: &mut Core) -> Option<Changes> {
+    fn attest(&self, core: &mut Core) -> Option<HeaderChanges> {
         let (key, attestation, now) = (self.key(core)?, self.attestation().as_str(), self.env.now.wall);
         // All attempts have the same one, also after a takeover.
         let origid = stir::origid(&format!("{} {}", core.id, self.caller.call_id));
@@ -159,16 +159,16 @@ impl Leg<'_> {
         let identities = Some(self.with_other_types(vec![identity.clone()]));
         let (attestation, x5u) = (attestation.into(), key.url().into());
         let record = Some(StirRecord { attestation, origid, x5u, identity, verstat: String::new() });
-        Some(Changes { identities, date: Some(now), to: None, record })
+        Some(HeaderChanges { identities, date: Some(now), to: None, record })
     }
 
     /// Removes a signature whose number a rule has replaced, because it would fail verification.
-    fn unsigned(&self, carried: &Passports<'_>) -> Changes {
+    fn unsigned(&self, carried: &Passports<'_>) -> HeaderChanges {
         let is_signed = |number: &str| carried.shaken_for(digits(number)).next().is_some();
         let identity = &self.caller.identity;
         let is_replaced = identity.asserted.iter().chain(&identity.from).any(|number| is_signed(number))
             && !self.sent.callers.iter().any(|number| is_signed(&number.to_string()));
-        Changes { identities: is_replaced.then(|| self.with_other_types(Vec::new())), ..Changes::default() }
+        HeaderChanges { identities: is_replaced.then(|| self.with_other_types(Vec::new())), ..HeaderChanges::default() }
     }
 
     /// Appends the INVITE's PASSporTs of other types. Its remaining ones are dropped, as a verifier may read only one.
@@ -200,9 +200,9 @@ impl Leg<'_> {
             return None;
         }
         // Only a number of this call qualifies, or a signature copied from another call would appear to be forwarded.
-        let received = Received::of(core, self.env, self.caller);
+        let received = ReceivedNumbers::of(core, self.env, self.caller);
         let mut known = received.to().into_iter().chain(received.called()).chain([self.sent.routed.as_str()]);
-        let signed = known.find(|number| number.len() >= translate::MIN_INTERNATIONAL && is_signed(number))?;
+        let signed = known.find(|number| number.len() >= translate::MIN_INTERNATIONAL_DIGITS && is_signed(number))?;
         let mut signed = format!("+{signed}");
         if signed.parse::<E164>().is_ok() {
             signed =
@@ -223,7 +223,7 @@ impl Leg<'_> {
         let (view, caller) = (self.env.view, self.caller);
         carried.diverted_from(&self.sent.orig, &[self.sent.dest.as_str()]).into_iter().find(|from| {
             let is_did = caller.called.parse().is_ok_and(|number| view.number(number).is_some());
-            is_did && Received::of(core, self.env, caller).called().contains(from)
+            is_did && ReceivedNumbers::of(core, self.env, caller).called().contains(from)
                 || format!("+{from}").parse().is_ok_and(|number| view.owns(&caller.source.account(), number))
         })
     }

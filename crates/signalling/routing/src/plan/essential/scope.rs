@@ -5,7 +5,7 @@
 
 use crate::view::View;
 use primitives::clock::Wall;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{Destination, Kind, Name, Row, RowKey, Tables, Trunk};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use std::sync::Arc;
 /// The most new rows of one change that are examined.
 const MAX_ADDED_ROWS: usize = 10_000;
 /// The tables that affect the outbound calls of every customer.
-const SHARED: [Kind; 8] =
+const SHARED_TABLES: [Kind; 8] =
     [Kind::Plan, Kind::Route, Kind::Screen, Kind::Exchange, Kind::Zone, Kind::Band, Kind::State, Kind::Ported];
 
 /// The rows of a change that matter to essential calls.
@@ -69,7 +69,7 @@ pub(super) fn as_destination(key: &RowKey) -> Option<Destination> {
 impl ChangedRows {
     /// Notes a row that is added, changed or deleted.
     pub fn add(&mut self, key: &RowKey, is_added: bool) {
-        self.has_shared |= SHARED.contains(&key.kind());
+        self.has_shared |= SHARED_TABLES.contains(&key.kind());
         if let RowKey::Rate { deck, .. } | RowKey::Deck(deck) = key {
             self.rows.insert(RowKey::Deck(deck.clone()));
         } else if matches!(key, RowKey::Account(_) | RowKey::Screen(_)) || as_destination(key).is_some() {
@@ -87,7 +87,7 @@ impl ChangedRows {
     pub(super) fn affected(&self, [before, after]: [&View; 2], at: Wall) -> BTreeSet<RowKey> {
         let (rows, followed, pending, callers) = Default::default();
         let mut search =
-            Search { before, after, at, rows, followed, pending, callers, has_all_callers: self.has_shared };
+            AffectedRowSearch { before, after, at, rows, followed, pending, callers, has_all_callers: self.has_shared };
         self.rows.iter().for_each(|key| search.changed(key));
         search.add_callers();
         search.follow_back();
@@ -95,7 +95,7 @@ impl ChangedRows {
     }
 }
 
-struct Search<'v> {
+struct AffectedRowSearch<'v> {
     before: &'v View,
     after: &'v View,
     at: Wall,
@@ -110,7 +110,7 @@ struct Search<'v> {
     has_all_callers: bool,
 }
 
-impl Search<'_> {
+impl AffectedRowSearch<'_> {
     fn follow(&mut self, key: RowKey) {
         if self.followed.insert(key.clone()) {
             self.rows.insert(key.clone());
@@ -128,7 +128,7 @@ impl Search<'_> {
                 if was != is {
                     self.follow(key.clone());
                     self.has_all_callers = self.has_all_callers
-                        || tables.trunks().find(Term::Account(name)).any(|it| is_carrier(tables, &it.name));
+                        || tables.trunks().find(IndexTerm::Account(name)).any(|it| is_carrier(tables, &it.name));
                 }
             }
             RowKey::Trunk(name) => {
@@ -188,9 +188,10 @@ impl Search<'_> {
         // A row without an account belongs to what it leads to, or to what leads to it.
         callers.insert(Name::default());
         for account in &callers {
-            self.rows.extend(tables.trunks().find(Term::Account(account)).map(|it| RowKey::Trunk(it.name.clone())));
-            users.extend(tables.users().find(Term::Account(account)));
-            tables.numbers().find(Term::Forwards(account)).for_each(|did| self.follow(RowKey::Number(did.number)));
+            self.rows
+                .extend(tables.trunks().find(IndexTerm::Account(account)).map(|it| RowKey::Trunk(it.name.clone())));
+            users.extend(tables.users().find(IndexTerm::Account(account)));
+            tables.numbers().find(IndexTerm::Forwards(account)).for_each(|did| self.follow(RowKey::Number(did.number)));
             if self.after.account(account).is_some_and(|it| it.divert.is_some()) {
                 self.follow(RowKey::Account(account.clone()));
             }
@@ -215,8 +216,8 @@ impl Search<'_> {
         while let Some(key) = self.pending.pop() {
             let to = as_destination(&key);
             let (term, name) = match (&key, &to) {
-                (RowKey::Account(name), _) => (Term::Account(name), name.to_string()),
-                (_, Some(to)) => (Term::LeadsTo(to), to.to_string()),
+                (RowKey::Account(name), _) => (IndexTerm::Account(name), name.to_string()),
+                (_, Some(to)) => (IndexTerm::LeadsTo(to), to.to_string()),
                 _ => continue,
             };
             let dids = tables.numbers().find(term).map(|it| RowKey::Number(it.number));

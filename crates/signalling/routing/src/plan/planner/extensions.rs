@@ -1,10 +1,10 @@
 //! Routing to the extensions of the caller's account.
 
-use super::{Led, Planner};
-use crate::called::{Called, Kind};
+use super::{AttemptContext, Planner};
+use crate::called::{CalledNumber, NumberKind};
 use crate::plan::{Origin, Refusal, gate};
 use crate::view::ExtensionOwner;
-use schema::tables::Term;
+use schema::tables::IndexTerm;
 use schema::{Destination, Prefix};
 use schema::{E164, Number, NumberStatus};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ impl<'a> Planner<'a> {
                         self.plan.number = Some(row.clone());
                         return self.through_number(row, None);
                     }
-                    None => self.push_user(name, dialled, Led::default())?,
+                    None => self.push_user(name, dialled, AttemptContext::default())?,
                 }
             }
             ExtensionOwner::Venue(to) => return self.call_venue(to, dialled),
@@ -32,7 +32,9 @@ impl<'a> Planner<'a> {
                 self.note(false, || (format!("trunk {name}"), String::new(), why()));
                 return Err(Refusal::UnknownNumber);
             }
-            ExtensionOwner::Trunk(name) => self.push_trunk(name, dialled, None, Prefix::EMPTY, Led::default()),
+            ExtensionOwner::Trunk(name) => {
+                self.push_trunk(name, dialled, None, Prefix::EMPTY, AttemptContext::default())
+            }
         }
         Ok(())
     }
@@ -40,12 +42,13 @@ impl<'a> Planner<'a> {
     /// Routes to a queue or room. A queue dials on behalf of one of the account's DIDs, preferably its own.
     fn call_venue(&mut self, to: &Destination, dialled: &Arc<str>) -> Result<(), Refusal> {
         let (numbers, account) = (self.view.tables().numbers(), self.query.origin.account());
-        let mut dids =
-            numbers.find(Term::LeadsTo(to)).chain(numbers.find(Term::Account(account.map_or("", |name| name))));
+        let mut dids = numbers
+            .find(IndexTerm::LeadsTo(to))
+            .chain(numbers.find(IndexTerm::Account(account.map_or("", |name| name))));
         let did = dids.find(|row| row.in_service() && gate::owner(self.view, row) == account).map(|row| row.number);
         let bare = Number::bare(did.unwrap_or_else(E164::unassigned), NumberStatus::Reserved);
         let row = Arc::new(Number { account: account.cloned(), to: to.clone(), ..bare });
-        self.lead_to(&row, to, Led { by: Some(&row), called: Some(dialled), ..Led::default() })
+        self.lead_to(&row, to, AttemptContext { by: Some(&row), called: Some(dialled), ..AttemptContext::default() })
     }
 
     fn comes_from(&self, name: &str) -> bool {
@@ -54,8 +57,8 @@ impl<'a> Planner<'a> {
 
     /// Rejects a short number that resembles the account's extensions and is no public short code. Without the caller's
     /// country, the two cannot be distinguished.
-    pub(super) fn check_mistyped_extension(&mut self, dialled: &str, called: &Called) -> Result<(), Refusal> {
-        if called.kind == Kind::Short
+    pub(super) fn check_mistyped_extension(&mut self, dialled: &str, called: &CalledNumber) -> Result<(), Refusal> {
+        if called.kind == NumberKind::Short
             && let Some(country) = self.country
             && self.view.resembles_extension(self.query.origin, dialled)
             && !country.may_be_short_code(dialled)

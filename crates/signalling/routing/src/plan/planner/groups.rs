@@ -1,10 +1,10 @@
 //! Routing through ring groups and menus, and to the agents of queues.
 
-use super::{Led, Planner, by_words};
+use super::{AttemptContext, Planner, by_words};
 use crate::plan::Hints;
-use crate::plan::{Answered, Member, Origin, Plan, Query, Refusal, Target, gate};
+use crate::plan::{AnsweredLeg, GroupMember, Origin, Plan, Query, Refusal, Target, gate};
 use crate::{CallerId, View};
-use schema::{Destination, MAX_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Queue, Ring, Trunk};
+use schema::{Destination, MAX_FORWARD_CHAIN, Menu, Name, Number, OpeningHours, Prefix, Queue, Ring, Trunk};
 use std::sync::Arc;
 
 /// Maximum attempts per member of a ring group, such as the carriers for an outside number.
@@ -26,13 +26,13 @@ impl View {
         caller: CallerId,
         hints: Hints<'_>,
         query: &Query<'_>,
-        answered: &Answered,
+        answered: &AnsweredLeg,
         queue: &Queue,
         agents: &[String],
     ) -> Result<Plan, Refusal> {
-        let group = Name::from([Trunk::QUEUE, &*queue.name].concat());
+        let group = Name::from([Trunk::QUEUE_PREFIX, &*queue.name].concat());
         super::after_answer(self, query, caller, hints, answered, |planner, row, led| {
-            let led = Led { ring_seconds: Some(queue.ring_seconds), ..led };
+            let led = AttemptContext { ring_seconds: Some(queue.ring_seconds), ..led };
             let mut planned = Err(Refusal::NoRoute);
             for (index, agent) in (0..).zip(agents) {
                 let agent = Destination::User(agent.as_str().into());
@@ -45,13 +45,18 @@ impl View {
 
 impl Planner<'_> {
     /// Plans a group's members, then its fallback. `row` is the DID that leads to it.
-    pub(super) fn through_group(&mut self, row: &Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn through_group(
+        &mut self,
+        row: &Arc<Number>,
+        name: &Name,
+        led: AttemptContext<'_>,
+    ) -> Result<(), Refusal> {
         let group = self.view.tables().groups().get(name).ok_or(Refusal::NoRoute)?;
         if let Some(planned) = self.if_closed(row, ("group", name), group.opening.as_ref(), led) {
             return planned;
         }
-        if self.groups.contains(&&group.name) || self.groups.len() == MAX_CHAIN {
-            let why = || format!("a call rings each group once, and at most {MAX_CHAIN} groups");
+        if self.groups.contains(&&group.name) || self.groups.len() == MAX_FORWARD_CHAIN {
+            let why = || format!("a call rings each group once, and at most {MAX_FORWARD_CHAIN} groups");
             self.note(false, || (format!("group {name}"), by_words(None, Prefix::EMPTY, led), why()));
             return Err(Refusal::Loop);
         }
@@ -65,12 +70,12 @@ impl Planner<'_> {
         self.note(true, || (format!("group {name}"), by_words(None, Prefix::EMPTY, led), how()));
         let mut planned = Err(Refusal::NoRoute);
         for (index, member) in (0..).zip(&group.members) {
-            let led = Led { ring_seconds: Some(seconds), ..led };
+            let led = AttemptContext { ring_seconds: Some(seconds), ..led };
             planned = either(planned, self.call_member(row, (&group.name, group.ring), (index, member), led));
         }
         if let Some(to) = &group.on_failure {
             let via = self.words(|| format!(" group {name} on failure"));
-            planned = either(planned, self.lead_to(row, to, Led { via: &via, ..led }));
+            planned = either(planned, self.lead_to(row, to, AttemptContext { via: &via, ..led }));
         }
         planned
     }
@@ -80,10 +85,10 @@ impl Planner<'_> {
         row: &Arc<Number>,
         (group, ring): (&Name, Ring),
         (index, member): (u32, &Destination),
-        led: Led<'_>,
+        led: AttemptContext<'_>,
     ) -> Result<(), Refusal> {
         let via = self.words(|| format!(" group {group} member {}", index + 1));
-        let led = Led { via: &via, ..led };
+        let led = AttemptContext { via: &via, ..led };
         let caller = if let Origin::User(caller) = self.query.origin { &*caller.name } else { "" };
         if let Destination::User(name) = member
             && **name == *self.hints.waiting_user.unwrap_or(caller)
@@ -93,7 +98,7 @@ impl Planner<'_> {
             return Err(Refusal::NoRoute);
         }
         let (room, before) = (self.room, self.plan.attempts.len());
-        self.member = Some(Arc::new(Member { group: group.clone(), index, ring }));
+        self.member = Some(Arc::new(GroupMember { group: group.clone(), index, ring }));
         self.room = before + MEMBER_ATTEMPTS;
         let planned = self.lead_to(row, member, led);
         self.member = None;
@@ -102,7 +107,12 @@ impl Planner<'_> {
     }
 
     /// Plans the leg to a menu. Its options are planned once the caller has chosen.
-    pub(super) fn enter_menu(&mut self, row: &Arc<Number>, name: &Name, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn enter_menu(
+        &mut self,
+        row: &Arc<Number>,
+        name: &Name,
+        led: AttemptContext<'_>,
+    ) -> Result<(), Refusal> {
         let menu = self.view.tables().menus().get(name).ok_or(Refusal::NoRoute)?;
         if let Some(planned) = self.if_closed(row, ("menu", name), menu.opening.as_ref(), led) {
             return planned;
@@ -148,7 +158,7 @@ impl Planner<'_> {
         row: &Arc<Number>,
         (table, name): (&str, &str),
         opening: Option<&OpeningHours>,
-        led: Led<'_>,
+        led: AttemptContext<'_>,
     ) -> Option<Result<(), Refusal>> {
         let opening = opening?;
         let at = self.view.schedule_time(self.query.at);
@@ -159,7 +169,7 @@ impl Planner<'_> {
         };
         self.note(false, || (format!("{table} {name}"), by_words(None, Prefix::EMPTY, led), why()));
         let via = self.words(|| format!(" {table} {name} when closed"));
-        Some(self.lead_to(row, to, Led { via: &via, ..led }))
+        Some(self.lead_to(row, to, AttemptContext { via: &via, ..led }))
     }
 
     /// Text for an explanation; empty if none was requested.

@@ -1,25 +1,25 @@
 //! Routing by a plan: finds the route for a number, and orders its trunks by priority, quality or cost.
 
 use super::steering::ChosenRoute;
-use super::{Led, MAX_ATTEMPTS, Planner, by_words};
-use crate::called::{Called, Kind};
+use super::{AttemptContext, MAX_ATTEMPTS, Planner, by_words};
+use crate::called::{CalledNumber, NumberKind};
+use crate::plan::lcr::ExclusionReason;
+use crate::plan::lcr::{BlockedPrefixError, Buyer, PricingContext};
 use crate::plan::order::order;
-use crate::plan::restrictions::{Request, Restrictions};
-use crate::plan::trade::WhyNot;
-use crate::plan::trade::{Buyer, NotSold, Trade};
-use crate::plan::{BillTo, Origin, Query, Refusal, gate, openings};
-use crate::quality::{Standing, destination, explores};
+use crate::plan::restrictions::{LegRequest, Restrictions};
+use crate::plan::{BillTo, Origin, Query, Refusal, gate, origin_routes};
+use crate::quality::{QualityRating, destination, explores};
 use crate::view::PlanIndex;
 use primitives::clock::Wall;
 use rust_decimal::Decimal;
 use schema::digits::Prefix;
-use schema::tables::Opening;
+use schema::tables::RouteVariant;
 use schema::{Currency, Order, Ported, RouteTrunk, Trunk};
 use smallvec::SmallVec;
 use std::sync::Arc;
 
 /// Minimum prefix length of a non-default route for a short number. Shorter prefixes are country codes.
-const SHORTEST: usize = 3;
+const MIN_SHORT_PREFIX_DIGITS: usize = 3;
 
 /// Whether a route that matches a network code was written for it, and not for numbers that begin with the same digits.
 fn names_network(route: Prefix, code: Ported) -> bool {
@@ -32,8 +32,8 @@ impl<'a> Planner<'a> {
         &mut self,
         plan: &str,
         text: &Arc<str>,
-        called: &Called,
-        led: Led<'_>,
+        called: &CalledNumber,
+        led: AttemptContext<'_>,
     ) -> Result<(), Refusal> {
         let lrn = called.routed_number().and_then(|number| self.view.routing_number(number, self.hints.ported));
         if self.plan.lrn.is_none() {
@@ -66,10 +66,12 @@ impl<'a> Planner<'a> {
         for (prefix, openings) in of_code.chain(index.matches(digits)) {
             if !self.is_meant(prefix, called) {
                 let why = || match called.kind {
-                    Kind::ServiceCode => {
+                    NumberKind::ServiceCode => {
                         "a number with * or # needs a route whose prefix contains that sign".to_owned()
                     }
-                    Kind::International | Kind::Short | Kind::Unqualified => "it does not serve this number".to_owned(),
+                    NumberKind::International | NumberKind::Short | NumberKind::Unqualified => {
+                        "it does not serve this number".to_owned()
+                    }
                 };
                 self.note(false, || (format!("route {prefix:?}"), format!("plan {plan}"), why()));
                 continue;
@@ -77,9 +79,9 @@ impl<'a> Planner<'a> {
             let has_origins = openings.iter().any(|opening| opening.origin.is_some());
             let origins = if has_origins { self.view.origins(self.caller.network()) } else { &[] };
             let open = openings.iter().filter(|opening| is_open(opening, self.view.schedule_time(self.query.at)));
-            let Some(opening) = openings::closest(open, origins) else {
+            let Some(opening) = origin_routes::closest(open, origins) else {
                 self.note(false, || {
-                    (format!("route {prefix:?}"), format!("plan {plan}"), openings::conditions(openings))
+                    (format!("route {prefix:?}"), format!("plan {plan}"), origin_routes::conditions(openings))
                 });
                 continue;
             };
@@ -99,11 +101,11 @@ impl<'a> Planner<'a> {
                 led,
             );
         }
-        Err(if called.kind == Kind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
+        Err(if called.kind == NumberKind::Unqualified { Refusal::InvalidNumber } else { Refusal::NoRoute })
     }
 
     /// Routes over the trunks that a lookup chose, in its order. The plan's margin and the rate decks still apply.
-    fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &Called) -> Result<(), Refusal> {
+    fn by_chosen_route(&mut self, index: &PlanIndex, text: &Arc<str>, called: &CalledNumber) -> Result<(), Refusal> {
         let chosen = self.hints.route;
         let item = |name: &String| RouteTrunk {
             percent: None,
@@ -120,7 +122,7 @@ impl<'a> Planner<'a> {
             order: index.order,
             policy: Default::default(),
         };
-        self.by_route(&route, text, called, Led::default())?;
+        self.by_route(&route, text, called, AttemptContext::default())?;
         self.plan.attempts.sort_by_key(|attempt| {
             attempt.target.trunk().and_then(|trunk| chosen.iter().position(|name| **name == *trunk.name))
         });
@@ -132,12 +134,12 @@ impl<'a> Planner<'a> {
     ///
     /// Blocklists cannot determine the destination of a service code or an unqualified number, so these need an
     /// explicit route.
-    fn is_meant(&self, prefix: Prefix, called: &Called) -> bool {
+    fn is_meant(&self, prefix: Prefix, called: &CalledNumber) -> bool {
         match called.kind {
-            Kind::International => !self.view.screening().is_emergency(prefix),
-            Kind::Short => self.country.is_none() || prefix.is_empty() || prefix.len() >= SHORTEST,
-            Kind::Unqualified => !prefix.is_empty(),
-            Kind::ServiceCode => prefix.symbols().any(|symbol| !symbol.is_ascii_digit()),
+            NumberKind::International => !self.view.screening().is_emergency(prefix),
+            NumberKind::Short => self.country.is_none() || prefix.is_empty() || prefix.len() >= MIN_SHORT_PREFIX_DIGITS,
+            NumberKind::Unqualified => !prefix.is_empty(),
+            NumberKind::ServiceCode => prefix.symbols().any(|symbol| !symbol.is_ascii_digit()),
         }
     }
 
@@ -146,8 +148,8 @@ impl<'a> Planner<'a> {
         &mut self,
         route: &ChosenRoute<'_>,
         text: &Arc<str>,
-        called: &Called,
-        led: Led<'_>,
+        called: &CalledNumber,
+        led: AttemptContext<'_>,
     ) -> Result<(), Refusal> {
         let (before, ChosenRoute { plan: index, prefix, trunks, .. }) = (self.plan.attempts.len(), route);
         let prefix = *prefix;
@@ -155,7 +157,7 @@ impl<'a> Planner<'a> {
         // cost.
         let requester @ BillTo { account, number, .. } = self.requester();
         let deck = requester.deck.clone();
-        let is_requested = || Called::parse(number).as_ref() == Ok(called);
+        let is_requested = || CalledNumber::parse(number).as_ref() == Ok(called);
         let payer = (!account.is_empty() && is_requested()).then(|| account.clone());
         let view = self.view;
         let paying = payer.as_deref().and_then(|payer| view.account(payer)).map(|account| &**account);
@@ -243,7 +245,7 @@ impl<'a> Planner<'a> {
         candidate: impl FnOnce() -> (String, String),
     ) -> Result<(), Refusal> {
         let (ported, caller, at) = (self.hints.ported, self.caller, self.query.at);
-        let verdict = restrictions.check(Request { payer: self.requester(), trunk, ported, caller, at });
+        let verdict = restrictions.check(LegRequest { payer: self.requester(), trunk, ported, caller, at });
         let Err((refusal, why)) = verdict else { return Ok(()) };
         self.note(false, || {
             let (what, by) = candidate();
@@ -264,9 +266,10 @@ impl<'a> Planner<'a> {
     /// Orders trunks by their recent quality for this destination. Occasionally a call tries another trunk first.
     fn by_quality(&mut self, index: &PlanIndex, there: Prefix, trunks: &mut SmallVec<[&'a Arc<Trunk>; 8]>) {
         let (now, quality) = (self.query.at, self.query.quality);
-        let of =
-            |trunk: &Arc<Trunk>| quality.map_or(Standing::Unknown, |known| known.standing(&trunk.name, there, now));
-        let mut standings: SmallVec<[(Standing, &'a Arc<Trunk>); 8]> =
+        let of = |trunk: &Arc<Trunk>| {
+            quality.map_or(QualityRating::Unknown, |known| known.standing(&trunk.name, there, now))
+        };
+        let mut standings: SmallVec<[(QualityRating, &'a Arc<Trunk>); 8]> =
             trunks.iter().map(|trunk| (of(trunk), *trunk)).collect();
         standings.sort_by_key(|(standing, _)| standing.rank());
         for (standing, trunk) in &standings {
@@ -274,7 +277,7 @@ impl<'a> Planner<'a> {
                 (format!("plan {}", index.name), format!("prefix {there:?}"), words(&trunk.name, standing))
             });
         }
-        let fit = standings.iter().take_while(|(standing, _)| !matches!(standing, Standing::Rests(..))).count();
+        let fit = standings.iter().take_while(|(standing, _)| !matches!(standing, QualityRating::Demoted(..))).count();
         if let Some(tried) = explores(self.query.seed, fit) {
             standings[..=tried].rotate_right(1);
         }
@@ -288,14 +291,15 @@ impl<'a> Planner<'a> {
         trunks: &[&'a Arc<Trunk>],
         called: &Arc<str>,
         buyer: Buyer<'_>,
-        led: Led<'_>,
+        led: AttemptContext<'_>,
     ) -> Result<(), Refusal> {
         let (index, prefix) = (route.plan, route.prefix);
-        let mut trade = Trade::of(self.view, index, route.order, buyer).map_err(|NotSold(code)| {
-            let account = || format!("account {}", buyer.account.map_or("", |account| &**account));
-            self.note(false, || (account(), String::new(), format!("its rate deck blocks {code}")));
-            Refusal::DeniedCalled("price list")
-        })?;
+        let mut trade =
+            PricingContext::of(self.view, index, route.order, buyer).map_err(|BlockedPrefixError(code)| {
+                let account = || format!("account {}", buyer.account.map_or("", |account| &**account));
+                self.note(false, || (account(), String::new(), format!("its rate deck blocks {code}")));
+                Refusal::DeniedCalled("price list")
+            })?;
         let mut offers = trade.offers(trunks);
         let (mut places, is_meant) = trade.arrange(&mut offers);
         self.steer(route, called, &mut places, |place| offers[place].1.why_not.is_none().then_some(&**offers[place].0));
@@ -314,7 +318,7 @@ impl<'a> Planner<'a> {
             let from = self.plan.candidates.len();
             match offer.why_not {
                 Some(why) => {
-                    if matches!(why, WhyNot::Margin | WhyNot::ShortCall(_)) {
+                    if matches!(why, ExclusionReason::Margin | ExclusionReason::ShortCall(_)) {
                         self.skipped.get_or_insert(Refusal::NoTrunk("no trunk meets the margin"));
                     }
                     let by = || by_words(Some(&index.name), prefix, led);
@@ -335,17 +339,17 @@ impl<'a> Planner<'a> {
 }
 
 /// Describes a trunk's quality, for explanations.
-fn words(trunk: &str, standing: &Standing) -> String {
+fn words(trunk: &str, standing: &QualityRating) -> String {
     match standing {
-        Standing::Unknown => format!("{trunk}: too few calls to measure its quality"),
-        Standing::Good(points, tally) => format!("{trunk}: {points} points of 100; {tally}"),
-        Standing::Rests(until, tally) => {
+        QualityRating::Unknown => format!("{trunk}: too few calls to measure its quality"),
+        QualityRating::Good(points, tally) => format!("{trunk}: {points} points of 100; {tally}"),
+        QualityRating::Demoted(until, tally) => {
             let minutes = until.0 / 60_000;
             format!("{trunk} is tried last until {:02}:{:02} UTC; {tally}", minutes / 60 % 24, minutes % 60)
         }
     }
 }
 
-fn is_open(opening: &Opening, at: Wall) -> bool {
+fn is_open(opening: &RouteVariant, at: Wall) -> bool {
     opening.hours.as_ref().is_none_or(|hours| hours.open_at(at))
 }

@@ -1,12 +1,12 @@
 //! The operator's interventions in routing: suspended accounts, disabled trunks, diverted DIDs and test calls.
 //! Emergency calls and their callbacks are exempt.
 
-use super::{Led, Planner, by_words};
-use crate::called::Called;
-use crate::plan::Member;
+use super::{AttemptContext, Planner, by_words};
+use crate::called::CalledNumber;
+use crate::plan::GroupMember;
 use crate::plan::{Refusal, Target, gate};
 use schema::Ring;
-use schema::{Destination, MAX_CHAIN, Name, Number, Prefix, Trunk};
+use schema::{Destination, MAX_FORWARD_CHAIN, Name, Number, Prefix, Trunk};
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
@@ -15,7 +15,7 @@ impl<'a> Planner<'a> {
     /// user. A suspended account therefore receives the call, but cannot forward it.
     pub(super) fn call_back(&mut self, row: &'a Arc<Number>) -> Result<(), Refusal> {
         if self.view.sell_deck_of(self.query.origin).is_some() {
-            gate::screen(self.view, self.query.origin.trunk(), &Called::of_number(row.reached_as(self.reached)))?;
+            gate::screen(self.view, self.query.origin.trunk(), &CalledNumber::of_number(row.reached_as(self.reached)))?;
             self.authorize_on_net(row)?;
         }
         self.plan.number = Some(row.clone());
@@ -41,11 +41,12 @@ impl<'a> Planner<'a> {
         let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
         self.inbound.extend(inbound.into_iter().flatten());
         self.is_calling_back = true;
-        let led = Led { by: Some(row), ring_seconds: Some(super::RING_SECONDS), ..Led::default() };
+        let led =
+            AttemptContext { by: Some(row), ring_seconds: Some(super::RING_SECONDS), ..AttemptContext::default() };
         let own = callers.iter().filter(|caller| view.tables().owner_of(caller) == gate::owner(view, row));
         for member in (0..).zip(own) {
             // The DID's own destination follows in any case.
-            let _ = self.call_member(row, (&Member::CALLBACK_GROUP.into(), Ring::InOrder), member, led);
+            let _ = self.call_member(row, (&GroupMember::CALLBACK_GROUP.into(), Ring::InOrder), member, led);
         }
         self.is_calling_back = false;
         self.inbound.clear();
@@ -57,14 +58,14 @@ impl<'a> Planner<'a> {
         let next = |(row, _): &(&'a Arc<Number>, Option<schema::E164>)| {
             if let Destination::Number(to) = row.to { Some((view.number(to)?, Some(to))) } else { None }
         };
-        let mut chain = std::iter::successors(Some((row, self.reached)), next).take(MAX_CHAIN);
+        let mut chain = std::iter::successors(Some((row, self.reached)), next).take(MAX_FORWARD_CHAIN);
         let last = chain.find(|(row, _)| matches!(row.to, Destination::Trunk(_) | Destination::User(_)));
         let Some((last, reached)) = last else { return Ok(()) };
         let before = std::mem::replace(&mut self.reached, reached);
         let inbound = gate::inbound_charges(view, self.query.origin.trunk(), &self.requester().account, row);
         self.inbound.extend(inbound.into_iter().flatten());
         self.is_calling_back = true;
-        let planned = self.lead_to(last, &last.to, Led { by: Some(last), ..Led::default() });
+        let planned = self.lead_to(last, &last.to, AttemptContext { by: Some(last), ..AttemptContext::default() });
         self.is_calling_back = false;
         self.reached = before;
         self.inbound.clear();
@@ -73,7 +74,7 @@ impl<'a> Planner<'a> {
 
     /// Routes a test call to the gateway under test and nowhere else. The screens still apply.
     pub(super) fn call_tested(&mut self, trunk: &str, dialled: &Arc<str>) -> Result<(), Refusal> {
-        gate::screen(self.view, None, &Called::parse(dialled)?)?;
+        gate::screen(self.view, None, &CalledNumber::parse(dialled)?)?;
         let trunk = self.view.trunk(trunk).ok_or(Refusal::NoRoute)?;
         // Only a leg that a plan chose counts as an outbound one, which the carrier charges for.
         let plan: Option<Name> = self.query.origin.trunk().map(|origin| origin.name.clone());
@@ -87,7 +88,7 @@ impl<'a> Planner<'a> {
             None if trunk.registers() => Target::Registered(trunk.clone()),
             None => return Err(Refusal::NoRoute),
         };
-        self.push(target, dialled, plan.as_ref(), Prefix::EMPTY, Led::default());
+        self.push(target, dialled, plan.as_ref(), Prefix::EMPTY, AttemptContext::default());
         Ok(())
     }
 
@@ -95,7 +96,7 @@ impl<'a> Planner<'a> {
     pub(super) fn call_echo(&mut self, dialled: &Arc<str>) -> bool {
         let Some(account) = self.query.origin.account().filter(|_| !self.is_redirect) else { return false };
         let target = Target::Trunk(Trunk::of_echo(account.clone()).into());
-        self.push(target, dialled, None, Prefix::EMPTY, Led::default());
+        self.push(target, dialled, None, Prefix::EMPTY, AttemptContext::default());
         true
     }
 
@@ -118,7 +119,7 @@ impl<'a> Planner<'a> {
         trunk: &Trunk,
         plan: Option<&Name>,
         prefix: Prefix,
-        led: Led<'_>,
+        led: AttemptContext<'_>,
     ) -> Result<(), Refusal> {
         if !self.is_out_of_service(trunk) || self.is_exempt() {
             return Ok(());

@@ -1,7 +1,7 @@
 //! The stages of routing between eligibility and the plan's order: pins, health, shares and commitments.
 
 use super::Planner;
-use crate::health::Verdict;
+use crate::health::HealthVerdict;
 use crate::plan::Refusal;
 use crate::quality::destination;
 use crate::view::PlanIndex;
@@ -10,7 +10,7 @@ use schema::{Order, Prefix, RoutePolicy, RouteTrunk, Trunk};
 use smallvec::SmallVec;
 
 /// One call in this many ignores a demotion, so that a recovery is noticed.
-const TRICKLE: u64 = 32;
+const DEMOTION_PROBE_ONE_IN: u64 = 32;
 
 /// The route that a call takes, with the settings that apply to it.
 pub(super) struct ChosenRoute<'r> {
@@ -110,8 +110,8 @@ impl Planner<'_> {
             let verdict = verdicts.iter().find(|(name, _)| *name == trunk.name).map(|(_, verdict)| *verdict);
             let rank = match verdict {
                 _ if trunk.steering().is_some_and(|terms| terms.pin(number).is_some()) => Rank::Pinned,
-                Some(Verdict::Demoted(..)) if !one_in(TRICKLE) => Rank::Demoted,
-                Some(Verdict::Compared) if one_in(2) => Rank::Compared,
+                Some(HealthVerdict::Demoted(..)) if !one_in(DEMOTION_PROBE_ONE_IN) => Rank::Demoted,
+                Some(HealthVerdict::Compared) if one_in(2) => Rank::Compared,
                 _ if share.is_some_and(|item| item.trunk == trunk.name) => Rank::Share,
                 _ if self.is_behind(trunk) => Rank::Commitment,
                 // The next trunk may resell the same faulty route, so the comparison includes further ones.
@@ -133,7 +133,7 @@ impl Planner<'_> {
         volume.is_some_and(|volume| volume.minutes < volume.due(commitment, self.query.at))
     }
 
-    fn explain_rank(&mut self, route: &ChosenRoute<'_>, trunk: &Trunk, rank: Rank, verdict: Option<Verdict>) {
+    fn explain_rank(&mut self, route: &ChosenRoute<'_>, trunk: &Trunk, rank: Rank, verdict: Option<HealthVerdict>) {
         let why = match (rank, verdict) {
             _ if !self.query.explain => return,
             (Rank::Pinned, _) => "it goes first, because its `pinned_prefixes` has the destination".to_owned(),

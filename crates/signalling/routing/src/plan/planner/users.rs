@@ -2,15 +2,15 @@
 //!
 //! A user forwards through a [stand-in DID](Number::of_user), so the leg is screened and charged like a DID's.
 
-use super::{Led, Planner, RING_SECONDS, by_words, when};
+use super::{AttemptContext, Planner, RING_SECONDS, by_words, when};
 use crate::plan::fallback::{Branch, user_branches};
-use crate::plan::{MAX_NUMBERS, Missed, Origin, Refusal, Target, gate};
-use schema::tables::Term;
-use schema::{Destination, E164, Forwarding, MAX_CHAIN, Name, Number, Prefix, User};
+use crate::plan::{MAX_NUMBERS, MissedReason, Origin, Refusal, Target, gate};
+use schema::tables::IndexTerm;
+use schema::{Destination, E164, Forwarding, MAX_FORWARD_CHAIN, Name, Number, Prefix, User};
 use std::sync::Arc;
 
 impl<'a> Planner<'a> {
-    pub(super) fn push_user(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn push_user(&mut self, name: &Name, called: &Arc<str>, led: AttemptContext<'_>) -> Result<(), Refusal> {
         let Some(user) = self.view.user(name) else { return Ok(()) };
         self.check_callee(user.account.as_ref(), || format!("user {name}"))?;
         let mailbox = self.reserve_mailbox(Some(user));
@@ -44,11 +44,20 @@ impl<'a> Planner<'a> {
         Some(&**user)
     }
 
-    pub(super) fn end_at_mailbox(&mut self, user: &User, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn end_at_mailbox(
+        &mut self,
+        user: &User,
+        called: &Arc<str>,
+        led: AttemptContext<'_>,
+    ) -> Result<(), Refusal> {
         // It is planned even if the carriers of a forwarded call have used up all attempts.
         (self.mailbox, self.room) = (None, self.room + 1);
         let row = self.stand_in(user, led);
-        self.push_mailbox(&user.name, called, Led { by: Some(&row), when: when(Branch::Mailbox), ..Led::default() })
+        self.push_mailbox(
+            &user.name,
+            called,
+            AttemptContext { by: Some(&row), when: when(Branch::Mailbox), ..AttemptContext::default() },
+        )
     }
 
     fn through_user(
@@ -56,27 +65,28 @@ impl<'a> Planner<'a> {
         user: &Arc<User>,
         forwarding: &Forwarding,
         called: &Arc<str>,
-        led: Led<'_>,
+        led: AttemptContext<'_>,
     ) -> Result<(), Refusal> {
         self.numbers += 1;
         let is_again = self.users.iter().any(|(_, row)| row.user() == Some(&user.name));
-        if is_again || self.users.len() == MAX_CHAIN || self.numbers > MAX_NUMBERS {
+        if is_again || self.users.len() == MAX_FORWARD_CHAIN || self.numbers > MAX_NUMBERS {
             let by = || by_words(None, Prefix::EMPTY, led);
             self.note(false, || (format!("user {}", user.name), by(), Refusal::Loop.to_string()));
             return Err(Refusal::Loop);
         }
-        let leads_on = user_branches(user).any(|(branch, _)| branch == Branch::When(Missed::NoAnswer));
+        let leads_on = user_branches(user).any(|(branch, _)| branch == Branch::When(MissedReason::NoAnswer));
         let ring_seconds = forwarding.ring_seconds.or(led.ring_seconds).or(leads_on.then_some(RING_SECONDS));
         let mut planned = Err(Refusal::NoRoute);
         if forwarding.forward_to.is_none() {
-            self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, Led { ring_seconds, ..led });
+            self.push(Target::User(user.clone()), called, None, Prefix::EMPTY, AttemptContext { ring_seconds, ..led });
             planned = Ok(());
         }
         let row = self.stand_in(user, led);
         self.users.push((self.chain.len(), row.clone()));
         for (branch, to) in user_branches(user) {
             let ring_seconds = ring_seconds.filter(|_| branch == Branch::To);
-            let led = Led { by: Some(&row), when: when(branch), via: "", ring_seconds, called: Some(called) };
+            let led =
+                AttemptContext { by: Some(&row), when: when(branch), via: "", ring_seconds, called: Some(called) };
             planned = planned.or(self.lead_to(&row, to, led));
         }
         self.users.pop();
@@ -85,12 +95,12 @@ impl<'a> Planner<'a> {
 
     /// The row through which a user forwards. Carriers and menus need one of the account's DIDs as its number: the one
     /// that was called, the user's caller ID, or else any.
-    fn stand_in(&self, user: &User, led: Led<'_>) -> Arc<Number> {
+    fn stand_in(&self, user: &User, led: AttemptContext<'_>) -> Arc<Number> {
         let view = self.view;
         let is_own = |row: &Number| row.in_service() && gate::owner(view, row) == user.account.as_ref();
         let known = [led.by.map(|row| row.reached_as(self.reached)), user.caller];
         let any = || {
-            let mut dids = view.tables().numbers().find(Term::Account(user.account.as_deref()?));
+            let mut dids = view.tables().numbers().find(IndexTerm::Account(user.account.as_deref()?));
             dids.find(|row| row.in_service()).map(|row| row.number)
         };
         let number = known.into_iter().flatten().find(|it| view.number(*it).is_some_and(|row| is_own(row)));
@@ -99,7 +109,12 @@ impl<'a> Planner<'a> {
     }
 
     /// Rejects a destination that cannot take a call from `row` at this point.
-    pub(super) fn check_destination(&mut self, row: &Number, to: &Destination, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn check_destination(
+        &mut self,
+        row: &Number,
+        to: &Destination,
+        led: AttemptContext<'_>,
+    ) -> Result<(), Refusal> {
         let is_dialled = matches!(
             to,
             Destination::User(_)

@@ -1,6 +1,6 @@
 //! Routing to the mailboxes of SIP users.
 
-use super::{Led, Planner};
+use super::{AttemptContext, Planner};
 use crate::plan::{Origin, Refusal, Target};
 use crate::view::ExtensionOwner;
 use schema::{Name, Prefix, Trunk};
@@ -10,7 +10,7 @@ impl<'a> Planner<'a> {
     /// The user whose mailbox has this number within the caller's account. Without a mailbox, the number stays free for
     /// a route to an external server.
     pub(super) fn dialled_mailbox(&self, dialled: &str) -> Option<&'a Name> {
-        let name = match (self.query.origin, dialled.strip_prefix(Trunk::VOICEMAIL_PREFIX)) {
+        let name = match (self.query.origin, dialled.strip_prefix(Trunk::VOICEMAIL_DIAL_PREFIX)) {
             (Origin::User(user), None) if dialled == Trunk::VOICEMAIL_NUMBER => &user.name,
             (origin, extension) => match self.view.colleague(origin, extension?)? {
                 ExtensionOwner::User(name) => name,
@@ -20,7 +20,12 @@ impl<'a> Planner<'a> {
         self.view.user(name).filter(|user| user.voicemail.is_some()).map(|user| &user.name)
     }
 
-    pub(super) fn push_mailbox(&mut self, name: &Name, called: &Arc<str>, led: Led<'_>) -> Result<(), Refusal> {
+    pub(super) fn push_mailbox(
+        &mut self,
+        name: &Name,
+        called: &Arc<str>,
+        led: AttemptContext<'_>,
+    ) -> Result<(), Refusal> {
         let user = self
             .view
             .user(name)

@@ -1,14 +1,14 @@
 //! Which SDP lines stay byte for byte and which change when media goes through the relay.
 
-use super::super::samples::{ALL, BARESIP, IPV6, LINPHONE, MIXED, PJSIP, Random, T38, WEBRTC};
+use super::super::samples::{ALL, BARESIP, IPV6, LINPHONE, MIXED, PJSIP, SeededRng, T38, WEBRTC};
 use super::*;
 use std::sync::Arc;
 
 const RELAY: IpAddr = IpAddr::V4(std::net::Ipv4Addr::new(203, 0, 113, 1));
 const ORIGIN: Origin = Origin { id: 77, version: 1, address: RELAY };
 
-fn relay(port: u16) -> Target {
-    Target::Relay(MediaAddress { rtp: (RELAY, port).into(), rtcp: None })
+fn relay(port: u16) -> MediaTarget {
+    MediaTarget::Relay(MediaAddress { rtp: (RELAY, port).into(), rtcp: None })
 }
 
 fn session(body: &str) -> Session {
@@ -87,7 +87,7 @@ fn the_codec_policy_removes_reorders_and_takes_the_attributes_along() {
 }
 
 #[test]
-fn digits_pass_whatever_codecs_do_unless_they_are_shut_out() {
+fn telephone_events_pass_any_codec_policy_unless_excluded() {
     let formats = |names: &[&str]| {
         let written = with_codecs(PJSIP, names).unwrap();
         written.lines().find_map(|line| line.strip_prefix("m=audio 20000 RTP/AVP ").map(str::to_owned)).unwrap()
@@ -167,7 +167,7 @@ fn codecs_go_on_under_their_registered_names() {
 }
 
 #[test]
-fn a_handshake_that_cannot_pass_is_not_offered_beside_plain_rtp() {
+fn dtls_attributes_are_not_offered_with_plain_rtp() {
     let dtls = "a=setup:actpass\r\na=fingerprint:sha-256 AB:CD\r\n";
     let written = relayed(&BARESIP.replace("a=label:1\r\n", dtls).replace("t=0 0\r\n", &format!("t=0 0\r\n{dtls}")));
     assert!(!written.contains("setup") && !written.contains("fingerprint"), "{written}");
@@ -204,13 +204,13 @@ fn each_leg_is_keyed_by_itself() {
 
 /// The audio is refused, and a fax behind it is not.
 fn refusing() -> Rewrite<'static> {
-    const TARGETS: [Target; 2] = [Target::Reject, Target::Pass];
+    const TARGETS: [MediaTarget; 2] = [MediaTarget::Reject, MediaTarget::Pass];
     Rewrite { media: &TARGETS, ..Rewrite::default() }
 }
 
 #[test]
 fn media_that_passes_keeps_the_address_that_the_session_gave_it() {
-    let written = write(MIXED, &Rewrite { media: &[relay(20000), Target::Pass], ..Rewrite::default() });
+    let written = write(MIXED, &Rewrite { media: &[relay(20000), MediaTarget::Pass], ..Rewrite::default() });
     let (session, message) = written.split_once("m=message").unwrap();
     assert!(!session.contains("192.0.2.70") && session.contains("m=audio 20000"), "{written}");
     assert_eq!(message.lines().nth(1), Some("i=chat"));
@@ -221,7 +221,7 @@ fn media_that_passes_keeps_the_address_that_the_session_gave_it() {
 fn rtcp_is_named_where_it_is_not_the_next_port() {
     let at = |rtcp: &str| {
         let address = MediaAddress { rtp: (RELAY, 20000).into(), rtcp: rtcp.parse().ok() };
-        write(BARESIP, &Rewrite { media: &[Target::Relay(address)], ..Rewrite::default() })
+        write(BARESIP, &Rewrite { media: &[MediaTarget::Relay(address)], ..Rewrite::default() })
     };
     assert!(!at("203.0.113.1:20001").contains("a=rtcp:"));
     assert!(at("203.0.113.1:30000").ends_with("a=rtcp:30000\r\n"));
@@ -232,7 +232,7 @@ fn rtcp_is_named_where_it_is_not_the_next_port() {
 #[test]
 fn media_on_another_address_than_the_session_declares_it() {
     let elsewhere = MediaAddress { rtp: "[2001:db8::1]:20000".parse().unwrap(), rtcp: None };
-    let written = write(BARESIP, &Rewrite { media: &[Target::Relay(elsewhere)], ..Rewrite::default() });
+    let written = write(BARESIP, &Rewrite { media: &[MediaTarget::Relay(elsewhere)], ..Rewrite::default() });
     assert!(written.contains("m=audio 20000 RTP/AVP 8 0 101\r\nc=IN IP6 2001:db8::1\r\n"), "{written}");
     let bare = relayed("v=0\r\nm=audio 4 RTP/AVP 0\r\n");
     assert!(bare.ends_with("m=audio 20000 RTP/AVP 0\r\nc=IN IP4 203.0.113.1\r\n"), "{bare}");
@@ -242,7 +242,7 @@ fn media_on_another_address_than_the_session_declares_it() {
 #[test]
 fn the_same_input_gives_the_same_bytes_and_what_is_written_can_be_read() {
     let codecs = codecs(&["PCMA", "PCMU", "telephone-event"]);
-    let mut random = Random(11);
+    let mut random = SeededRng(11);
     for round in 0..5_000 {
         let mut body = ALL[round % ALL.len()].as_bytes().to_vec();
         for _ in 0..random.below(4) {
@@ -250,7 +250,7 @@ fn the_same_input_gives_the_same_bytes_and_what_is_written_can_be_read() {
             body[at] = u8::try_from(random.below(128)).unwrap_or(b'x');
         }
         let Ok(session) = Session::parse(&body) else { continue };
-        let media = [relay(20000), if random.below(2) == 0 { relay(20002) } else { Target::Pass }];
+        let media = [relay(20000), if random.below(2) == 0 { relay(20002) } else { MediaTarget::Pass }];
         let codecs = (random.below(2) == 0).then_some(codecs.as_slice());
         let plan = Rewrite { media: &media, codecs, ..Rewrite::default() };
         let first = rewrite(&session, &ORIGIN, &plan);

@@ -1,7 +1,7 @@
 //! A call as a node sees it, and the phases that it exports.
 
 use super::*;
-use crate::otlp::Options;
+use crate::otlp::OtlpOptions;
 
 const ID: CallId = CallId { shard: 3, epoch: 2, call: 42 };
 
@@ -13,12 +13,12 @@ const fn us(ms: u64) -> u64 {
     (50_000 + ms) * 1_000
 }
 
-fn queue() -> Queue {
-    Queue::new(Options { endpoint: "http://127.0.0.1:4317".to_owned(), percent: 100 })
+fn queue() -> SpanQueue {
+    SpanQueue::new(OtlpOptions { endpoint: "http://127.0.0.1:4317".to_owned(), percent: 100 })
 }
 
 /// The exported phases: kind, start and end in milliseconds, and number of events.
-fn exported(queue: &Queue) -> Vec<(PhaseKind, u64, u64, usize)> {
+fn exported(queue: &SpanQueue) -> Vec<(PhaseKind, u64, u64, usize)> {
     let ms = |us: u64| us / 1_000 - 50_000;
     queue
         .waiting
@@ -37,9 +37,9 @@ fn attempt(number: u32, name: &str) -> Note {
     Note::Attempt { number, to, plan: None, prefix: "44".into(), forwarded_by: Box::default() }
 }
 
-fn row(attempt: u32, code: u16, answered: Option<u64>, ended: u64, is_final: bool) -> Box<Row> {
+fn row(attempt: u32, code: u16, answered: Option<u64>, ended: u64, is_final: bool) -> Box<CdrRow> {
     let none = || trunk("");
-    Box::new(Row {
+    Box::new(CdrRow {
         call: ID,
         attempt,
         is_final,
@@ -86,23 +86,27 @@ const fn carried(over: bool) -> PhaseKind {
 #[test]
 fn each_phase_is_exported_at_its_end_with_its_events() {
     let (queue, mut phases) = (queue(), Phases::new(ID, now(0)));
-    phases.decided(&queue, now(1), &Note::Recognised { from: Party::Trunk(trunk("in")), by: By::Address });
+    phases.decided(
+        &queue,
+        now(1),
+        &Note::Recognised { from: Party::Trunk(trunk("in")), by: IdentificationMethod::Address },
+    );
     phases.decided(&queue, now(2), &Note::Planned { attempts: 2, lrn: "447700900999".into(), emergency: false });
     assert_eq!(exported(&queue), [], "nothing is over");
     phases.decided(&queue, now(3), &attempt(1, "alpha"));
     assert_eq!(exported(&queue), [(PhaseKind::Routing, 0, 3, 2)]);
-    phases.happened(now(9), SpanEvent::Gateway { trunk: trunk("alpha"), fault: Fault::Silent });
+    phases.happened(now(9), SpanEvent::Gateway { trunk: trunk("alpha"), fault: GatewayFault::Silent });
     phases.decided(&queue, now(10), &attempt(2, "beta"));
-    phases.recorded(&queue, now(10), &Record::Close(row(1, 408, None, 10, false)));
+    phases.recorded(&queue, now(10), &CdrOperation::Close(row(1, 408, None, 10, false)));
     assert_eq!(exported(&queue), [(PhaseKind::Attempt(leg(1, "alpha", 408)), 3, 10, 1)]);
-    phases.recorded(&queue, now(20), &Record::Open(row(2, 200, Some(20), 20, true)));
+    phases.recorded(&queue, now(20), &CdrOperation::Open(row(2, 200, Some(20), 20, true)));
     assert_eq!(
         exported(&queue),
         [(PhaseKind::Attempt(leg(2, "beta", 200)), 10, 20, 0)],
         "at the answer, not at the end"
     );
     phases.happened(now(30), SpanEvent::Heard(MediaSide::A));
-    phases.recorded(&queue, now(95), &Record::Close(row(2, 200, Some(20), 90, true)));
+    phases.recorded(&queue, now(95), &CdrOperation::Close(row(2, 200, Some(20), 90, true)));
     phases.gone(&queue, now(9_000).mono);
     let last = exported(&queue);
     assert_eq!(last.len(), 3, "{last:#?}");
@@ -114,7 +118,7 @@ fn each_phase_is_exported_at_its_end_with_its_events() {
 }
 
 #[test]
-fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() {
+fn taken_over_call_exports_its_root_span_but_not_the_earlier_answer() {
     let summary = |answered: Option<u64>| Summary {
         departed_accounts: Vec::new(),
         remaining_account: "".into(),
@@ -145,23 +149,23 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
     };
     let queue = queue();
     let mut phases = Phases::taken_over(&summary(Some(20)), now(500), 7, MoveReason::NodeLost);
-    phases.recorded(&queue, now(501), &Record::Open(row(2, 200, Some(20), 501, true)));
-    phases.happened(now(510), SpanEvent::Followed(Reply::Follows));
-    phases.recorded(&queue, now(900), &Record::Close(row(2, 200, Some(20), 900, true)));
+    phases.recorded(&queue, now(501), &CdrOperation::Open(row(2, 200, Some(20), 501, true)));
+    phases.happened(now(510), SpanEvent::Followed(TakeoverReply::Follows));
+    phases.recorded(&queue, now(900), &CdrOperation::Close(row(2, 200, Some(20), 900, true)));
     let last = exported(&queue);
     assert_eq!(last[0], (PhaseKind::Conversation(leg(2, "out", 200)), 20, 900, 0), "the attempt is not told again");
     assert_eq!(last[1], (carried(true), 500, 900, 2));
     assert!(matches!(&last[2], (PhaseKind::Call(_), 0, 900, 0)) && last.len() == 3, "{last:#?}");
 
     let mut phases = Phases::taken_over(&summary(None), now(500), 7, MoveReason::NodeLost);
-    phases.recorded(&queue, now(600), &Record::Open(row(2, 200, Some(600), 600, true)));
+    phases.recorded(&queue, now(600), &CdrOperation::Open(row(2, 200, Some(600), 600, true)));
     assert_eq!(
         exported(&queue),
         [(PhaseKind::Attempt(leg(2, "beta", 200)), 0, 600, 1)],
         "one that rang is answered here"
     );
     phases.went(&queue, now(700), Some(8));
-    phases.recorded(&queue, now(701), &Record::Close(row(2, 200, Some(600), 701, true)));
+    phases.recorded(&queue, now(701), &CdrOperation::Close(row(2, 200, Some(600), 701, true)));
     phases.gone(&queue, now(800).mono);
     assert_eq!(exported(&queue), [(carried(false), 500, 700, 1)], "the end is told where the call has gone");
 
@@ -171,15 +175,19 @@ fn a_call_that_comes_from_another_node_has_its_root_here_and_the_answer_there() 
 }
 
 #[test]
-fn a_stranger_is_not_exported_but_a_refused_call_is() {
+fn unauthenticated_call_is_not_exported_but_a_rejected_call_is() {
     let queue = queue();
     let mut phases = Phases::new(ID, now(0));
     phases.decided(&queue, now(1), &Note::TurnedAway { code: 401 });
     phases.gone(&queue, now(9_000).mono);
     assert_eq!(exported(&queue), []);
     let mut phases = Phases::new(ID, now(0));
-    phases.decided(&queue, now(1), &Note::Recognised { from: Party::Line("alice".into()), by: By::Digest });
-    phases.recorded(&queue, now(2), &Record::Close(row(0, 404, None, 2, true)));
+    phases.decided(
+        &queue,
+        now(1),
+        &Note::Recognised { from: Party::Line("alice".into()), by: IdentificationMethod::Digest },
+    );
+    phases.recorded(&queue, now(2), &CdrOperation::Close(row(0, 404, None, 2, true)));
     let all = exported(&queue);
     assert!(!format!("{all:?}").contains("alice"), "a line is a person");
     let [
@@ -194,7 +202,7 @@ fn a_stranger_is_not_exported_but_a_refused_call_is() {
 }
 
 #[test]
-fn what_happens_too_often_is_counted_and_codecs_are_names() {
+fn excess_events_are_counted_and_codecs_are_exported_by_name() {
     let (queue, mut phases) = (queue(), Phases::new(ID, now(0)));
     (0..100).for_each(|ms| phases.happened(now(ms), SpanEvent::Heard(MediaSide::B)));
     phases.decided(&queue, now(100), &attempt(1, "alpha"));

@@ -1,37 +1,37 @@
 //! The leader's record of each member, and how requests and fencings update it.
 
 use super::{Effect, Leader};
-use crate::quota::{Amount, MISSED, Notice, Reply, Request, SETTLE, VALID};
+use crate::quota::{Amount, Notice, Reply, Request, SETTLE_TIME, TOKEN_LIFETIME, UNREACHABLE_MEMBER_WAIT};
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// Identifies one run of a node: its node ID and its incarnation (restart counter).
-pub(super) type Key = (u64, u64);
+pub(super) type MemberKey = (u64, u64);
 
 /// A round of queries in which the other nodes report their quota, before a failed node's quota is reallocated.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Settling {
+pub(super) struct RecountRound {
     round: u64,
     /// Whether this is the second of the two query rounds that all nodes must answer.
     is_last: bool,
 }
 
-impl Settling {
+impl RecountRound {
     /// A new leader's first query round.
     pub(super) const FIRST: Self = Self { round: 1, is_last: false };
 }
 
 /// The leader's record of the quota held by one incarnation (process run) of a node.
 #[derive(Clone, Debug)]
-pub(super) struct Entry {
+pub(super) struct MemberRecord {
     pub(super) alive: bool,
     /// Until when quota requests wait for this node's quota, after the node has become unreachable.
     pub(super) missed_until: Option<Instant>,
-    /// When the node was fenced. Its quota is not reallocated until [`SETTLE`] has passed.
+    /// When the node was fenced. Its quota is not reallocated until [`SETTLE_TIME`] has passed.
     pub(super) fenced_at: Option<Instant>,
     /// For a fenced node: the current round of queries to the other nodes. All must answer two consecutive rounds
     /// before its quota is reallocated.
-    settling: Option<Settling>,
+    settling: Option<RecountRound>,
     /// The sequence number of the node's latest quota request.
     pub(super) sequence: u64,
     /// Upper bound on the channels that the member holds.
@@ -55,7 +55,7 @@ pub(super) struct Entry {
     pub(super) answer: Option<Reply>,
 }
 
-impl Entry {
+impl MemberRecord {
     pub(super) fn new(answered: u64) -> Self {
         Self {
             alive: false,
@@ -82,7 +82,7 @@ impl Entry {
         if alive {
             self.missed_until = None;
         } else if self.alive {
-            self.missed_until = Some(now + MISSED);
+            self.missed_until = Some(now + UNREACHABLE_MEMBER_WAIT);
         }
         self.alive = alive;
     }
@@ -94,7 +94,7 @@ impl Entry {
 
     /// When the queries that release this fenced node's quota are due to start.
     pub(super) fn settles_at(&self) -> Option<Instant> {
-        self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + SETTLE)
+        self.fenced_at.filter(|_| self.settling.is_none()).map(|at| at + SETTLE_TIME)
     }
 
     /// Whether the member has an unanswered query.
@@ -146,7 +146,7 @@ impl Leader {
     }
 
     /// Handles a retransmission of the latest request, resending any reply.
-    fn on_repetition(&mut self, now: Instant, key: Key, round: u64) {
+    fn on_repetition(&mut self, now: Instant, key: MemberKey, round: u64) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         if !entry.has_grant_under_way() {
             entry.answered = entry.answered.max(round);
@@ -167,7 +167,7 @@ impl Leader {
         self.send_wait(key);
     }
 
-    fn send_wait(&mut self, key: Key) {
+    fn send_wait(&mut self, key: MemberKey) {
         let Some(entry) = self.members.get(&key) else { return };
         if entry.answer.is_none() {
             let notice = Notice::Wait { sequence: entry.sequence };
@@ -176,7 +176,7 @@ impl Leader {
     }
 
     /// Replaces the leader's record of a node's quota with the amounts in a newer request.
-    fn replace(&mut self, now: Instant, key: Key, request: &Request) {
+    fn replace(&mut self, now: Instant, key: MemberKey, request: &Request) {
         let Some(entry) = self.members.get_mut(&key) else { return };
         let first = entry.sequence == 0;
         entry.sequence = request.sequence;
@@ -197,7 +197,7 @@ impl Leader {
         entry.started = request.started;
         entry.lent = kept;
         if kept > 0 {
-            entry.lent_until = now + VALID;
+            entry.lent_until = now + TOKEN_LIFETIME;
         }
         if let Some(bucket) = &mut self.bucket {
             let ago = request.last_start.unwrap_or_default();
@@ -207,7 +207,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn on_fenced(&mut self, now: Instant, key: Key, at: Instant) {
+    pub(super) fn on_fenced(&mut self, now: Instant, key: MemberKey, at: Instant) {
         self.queue.retain(|other| *other != key);
         match self.members.get_mut(&key) {
             Some(entry) if entry.fenced_at.is_some() => {}
@@ -230,7 +230,7 @@ impl Leader {
     /// Stops granting channels and call starts for a while, because a node failed before it reported how many it was
     /// using. Other nodes may be taking over its calls right now.
     fn wait_for_the_unknown(&mut self, at: Instant) {
-        self.unsettled_until = self.unsettled_until.max(Some(at + SETTLE));
+        self.unsettled_until = self.unsettled_until.max(Some(at + SETTLE_TIME));
         self.rested = false;
     }
 
@@ -254,25 +254,25 @@ impl Leader {
     /// calls. A node that holds replicas of those calls replies only after it has sent them to their new nodes. The
     /// query is then repeated, because a new node may have replied before the calls reached it.
     fn settle(&mut self, now: Instant) {
-        let due = |entry: &Entry| entry.settles_at().is_some_and(|at| at <= now);
+        let due = |entry: &MemberRecord| entry.settles_at().is_some_and(|at| at <= now);
         let unknown = self.unsettled_until.take_if(|until| *until <= now).is_some();
         if unknown || self.members.values().any(due) {
             self.open_round(now, |_, _| true);
-            let begun = Some(Settling { round: self.round, is_last: false });
+            let begun = Some(RecountRound { round: self.round, is_last: false });
             self.members.values_mut().filter(|entry| due(entry)).for_each(|entry| entry.settling = begun);
             self.settling = if unknown { begun } else { self.settling };
         }
         let living = self.members.values().filter(|entry| entry.fenced_at.is_none());
         let answered = living.map(|entry| entry.answered).min().unwrap_or(u64::MAX);
-        let half = |settling: &Settling| !settling.is_last && settling.round <= answered;
+        let half = |settling: &RecountRound| !settling.is_last && settling.round <= answered;
         if self.settling.iter().chain(self.members.values().filter_map(|entry| entry.settling.as_ref())).any(half) {
             self.open_round(now, |_, _| true);
-            let last = Settling { round: self.round, is_last: true };
+            let last = RecountRound { round: self.round, is_last: true };
             let entries = self.members.values_mut().map(|entry| &mut entry.settling);
             let all = entries.chain(std::iter::once(&mut self.settling)).flatten();
             all.filter(|settling| half(settling)).for_each(|settling| *settling = last);
         }
-        let done = |settling: &Settling| settling.is_last && settling.round <= answered;
+        let done = |settling: &RecountRound| settling.is_last && settling.round <= answered;
         self.settling = self.settling.filter(|settling| !done(settling));
         self.members.retain(|_, entry| !entry.settling.as_ref().is_some_and(done));
     }

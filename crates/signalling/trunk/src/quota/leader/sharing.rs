@@ -3,15 +3,15 @@
 //! A request that cannot be met is rejected only after all other members have returned their idle quota in a round
 //! started after it arrived. One round serves all waiting requests.
 
-use super::ledger::{Entry, Key};
+use super::ledger::{MemberKey, MemberRecord};
 use super::{Effect, Leader};
-use crate::bucket::Bucket;
-use crate::quota::{Amount, Notice, RETRY, Refusal, Reply, VALID};
+use crate::bucket::TokenBucket;
+use crate::quota::{Amount, Notice, RETRY_INTERVAL, Refusal, Reply, TOKEN_LIFETIME};
 use primitives::clock::Instant;
 
 /// The decision on one request.
-struct Verdict {
-    key: Key,
+struct GrantDecision {
+    key: MemberKey,
     granted: Amount,
     short: Option<Refusal>,
 }
@@ -43,7 +43,7 @@ impl Leader {
     }
 
     fn close_census(&mut self, now: Instant) {
-        let has_reported = |entry: &Entry| entry.fenced_at.is_some() || entry.answered >= self.round;
+        let has_reported = |entry: &MemberRecord| entry.fenced_at.is_some() || entry.answered >= self.round;
         if self.counting
             && self.unsettled_until.is_none()
             && self.settling.is_none()
@@ -52,7 +52,7 @@ impl Leader {
             self.counting = false;
         }
         if !self.counting && self.bucket.is_none() {
-            let make = if self.rested { Bucket::full } else { Bucket::empty };
+            let make = if self.rested { TokenBucket::full } else { TokenBucket::empty };
             self.bucket = self.limits.cps.map(|cps| make(cps, now));
         }
     }
@@ -82,10 +82,10 @@ impl Leader {
 
     /// Decides a node's request for channels and call starts, given the unallocated amount `left`; `None` if it cannot
     /// be decided yet.
-    fn judge(&self, key: Key, left: &mut Amount) -> Option<Verdict> {
+    fn judge(&self, key: MemberKey, left: &mut Amount) -> Option<GrantDecision> {
         let entry = self.members.get(&key)?;
         if entry.need.is_none() {
-            return Some(Verdict { key, granted: Amount::default(), short: None });
+            return Some(GrantDecision { key, granted: Amount::default(), short: None });
         }
         if self.counting {
             return None;
@@ -101,20 +101,20 @@ impl Leader {
         let granted = entry.need.less(Amount { channels: calls, starts: calls });
         *left = left.less(granted);
         let refusal = if lack.channels > 0 { Refusal::Channels } else { Refusal::Rate };
-        Some(Verdict { key, granted, short: (!lack.is_none()).then_some(refusal) })
+        Some(GrantDecision { key, granted, short: (!lack.is_none()).then_some(refusal) })
     }
 
     /// Whether the trunk's limit is really exhausted: every other node has replied, after the request from node `key`
     /// arrived, that it has no unused quota of the kind in `lack` (channels or CPS tokens).
-    fn is_exhausted(&self, key: Key, lack: Amount, round: u64) -> bool {
-        let silent = |entry: &Entry| entry.could_give(lack) && (round == 0 || entry.answered < round);
-        let waits_for = |entry: &Entry| lack.channels > 0 && entry.is_uncertain();
+    fn is_exhausted(&self, key: MemberKey, lack: Amount, round: u64) -> bool {
+        let silent = |entry: &MemberRecord| entry.could_give(lack) && (round == 0 || entry.answered < round);
+        let waits_for = |entry: &MemberRecord| lack.channels > 0 && entry.is_uncertain();
         !self.members.iter().any(|(other, entry)| waits_for(entry) || *other != key && silent(entry))
     }
 
     /// Adds spare channels and CPS tokens to the grants in `verdicts`, for nodes that asked for a reserve. They come
     /// from the unallocated amount `left`, and each node gets at most a fair share of it.
-    fn add_stock(&self, verdicts: &mut [Verdict], mut left: Amount) {
+    fn add_stock(&self, verdicts: &mut [GrantDecision], mut left: Amount) {
         let alive = self.members.values().filter(|entry| entry.alive).count();
         let alive = u32::try_from(alive).unwrap_or(u32::MAX).max(1);
         for verdict in verdicts.iter_mut().filter(|verdict| verdict.short.is_none()) {
@@ -126,8 +126,8 @@ impl Leader {
         }
     }
 
-    fn answer(&mut self, now: Instant, verdict: &Verdict) {
-        let Verdict { key, granted, short } = *verdict;
+    fn answer(&mut self, now: Instant, verdict: &GrantDecision) {
+        let GrantDecision { key, granted, short } = *verdict;
         let (round, over) = (self.round, (!self.counting).then_some(self.over));
         let Some(entry) = self.members.get_mut(&key) else { return };
         entry.held = entry.held.saturating_add(granted.channels);
@@ -135,7 +135,7 @@ impl Leader {
             bucket.lend(granted.starts);
             entry.lent += granted.starts;
             if granted.starts > 0 {
-                entry.lent_until = now + VALID;
+                entry.lent_until = now + TOKEN_LIFETIME;
             }
         }
         let sequence = entry.sequence;
@@ -153,9 +153,10 @@ impl Leader {
             return;
         }
         let only = if self.queue.len() == 1 { self.queue.front().copied() } else { None };
-        let holds =
-            |key: &Key, entry: &Entry| entry.alive && (entry.held > 0 || entry.lent > 0) && only.as_ref() != Some(key);
-        let round_of = |key: &Key| self.members.get(key).map_or(0, |entry| entry.round);
+        let holds = |key: &MemberKey, entry: &MemberRecord| {
+            entry.alive && (entry.held > 0 || entry.lent > 0) && only.as_ref() != Some(key)
+        };
+        let round_of = |key: &MemberKey| self.members.get(key).map_or(0, |entry| entry.round);
         let under_way = self.members.values().any(|entry| entry.alive && entry.owes());
         if under_way || self.queue.iter().all(|key| round_of(key) > 0) {
             // Include members that have received a grant since the round began.
@@ -171,15 +172,16 @@ impl Leader {
     }
 
     /// Starts a new round of quota queries to the nodes that `includes` selects.
-    pub(super) fn open_round(&mut self, now: Instant, includes: impl Fn(&Key, &Entry) -> bool) {
+    pub(super) fn open_round(&mut self, now: Instant, includes: impl Fn(&MemberKey, &MemberRecord) -> bool) {
         self.round += 1;
         self.put(now, self.round, includes);
     }
 
     /// Queries the selected members that have not been queried in this round.
-    fn put(&mut self, now: Instant, round: u64, includes: impl Fn(&Key, &Entry) -> bool) {
-        let unasked =
-            |key: &Key, entry: &Entry| entry.fenced_at.is_none() && entry.asked < round && includes(key, entry);
+    fn put(&mut self, now: Instant, round: u64, includes: impl Fn(&MemberKey, &MemberRecord) -> bool) {
+        let unasked = |key: &MemberKey, entry: &MemberRecord| {
+            entry.fenced_at.is_none() && entry.asked < round && includes(key, entry)
+        };
         let keys: Vec<_> =
             self.members.iter().filter(|(key, entry)| unasked(key, entry)).map(|(key, _)| *key).collect();
         for key in keys {
@@ -192,24 +194,24 @@ impl Leader {
 
     /// Resends the query to members that have not answered it.
     pub(super) fn ask_owing(&mut self, now: Instant) {
-        let owing = |entry: &Entry| entry.owes() && (entry.alive || self.counting);
+        let owing = |entry: &MemberRecord| entry.owes() && (entry.alive || self.counting);
         let keys: Vec<_> = self.members.iter().filter(|(_, entry)| owing(entry)).map(|(key, _)| *key).collect();
         for key in keys {
             self.ask(now, key);
         }
     }
 
-    pub(super) fn ask(&mut self, now: Instant, key: Key) {
-        self.retry_at.get_or_insert(now + RETRY);
+    pub(super) fn ask(&mut self, now: Instant, key: MemberKey) {
+        self.retry_at.get_or_insert(now + RETRY_INTERVAL);
         self.send(key, Notice::Ask { round: self.round, recall: self.round > 1 && !self.counting, over: self.over });
     }
 
-    pub(super) fn send(&mut self, key: Key, notice: Notice) {
+    pub(super) fn send(&mut self, key: MemberKey, notice: Notice) {
         let reply = self.reply(key, notice);
         self.effects.push_back(Effect::Send { to: key.0, reply });
     }
 
-    const fn reply(&self, (_, incarnation): Key, notice: Notice) -> Reply {
+    const fn reply(&self, (_, incarnation): MemberKey, notice: Notice) -> Reply {
         Reply { term: self.term, leader: self.node, incarnation, notice }
     }
 }

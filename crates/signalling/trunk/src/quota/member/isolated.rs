@@ -5,26 +5,26 @@
 //! meanwhile allocate the full limit, so a partitioned cluster uses at most the limit plus the isolated nodes' shares.
 //! Usage is reported as soon as there is a leader.
 
-use super::{Acquire, Member};
-use crate::bucket::Bucket;
+use super::{AcquireOutcome, Member};
+use crate::bucket::TokenBucket;
 use crate::quota::{Limits, Refusal};
 use primitives::clock::Instant;
 use schema::WithoutLeader;
 
 /// A node's limits while it is isolated.
 #[derive(Clone, Debug)]
-pub(super) struct Alone {
+pub(super) struct IsolatedLimits {
     /// The channels that the isolated node may use; `None` for no limit.
     channels: Option<u32>,
-    starts: Option<Bucket>,
+    starts: Option<TokenBucket>,
 }
 
-impl Alone {
+impl IsolatedLimits {
     fn new(now: Instant, limits: Limits, held: u32, nodes: u32) -> Self {
         let part = |limit: u32| limit.div_ceil(nodes.max(1));
         Self {
             channels: limits.channels.map(|limit| part(limit).max(held)),
-            starts: limits.cps.map(|cps| Bucket::full(part(cps), now)),
+            starts: limits.cps.map(|cps| TokenBucket::full(part(cps), now)),
         }
     }
 
@@ -41,14 +41,14 @@ impl Member {
     /// Takes a channel for a new call on a node that is cut off from the cluster, within this node's share of the
     /// channel and CPS limits, without waiting. `nodes` is the number of nodes that share the limits, including failed
     /// ones.
-    pub fn try_alone(&mut self, now: Instant, nodes: u32) -> Acquire {
+    pub fn try_alone(&mut self, now: Instant, nodes: u32) -> AcquireOutcome {
         if self.policy == WithoutLeader::Refuse {
-            return Acquire::Refused(Refusal::Leader);
+            return AcquireOutcome::Refused(Refusal::Leader);
         }
         let (limits, held) = (self.limits, self.granted);
-        let alone = self.alone.get_or_insert_with(|| Alone::new(now, limits, held, nodes));
+        let alone = self.alone.get_or_insert_with(|| IsolatedLimits::new(now, limits, held, nodes));
         if let Some(refusal) = alone.refuses(now, self.used) {
-            return Acquire::Refused(refusal);
+            return AcquireOutcome::Refused(refusal);
         }
         if self.limits.cps.is_some() {
             self.started += 1;
@@ -56,7 +56,7 @@ impl Member {
         }
         // Treat it as an existing call, which the leader must count regardless of its grants.
         self.adopt(now);
-        Acquire::Taken
+        AcquireOutcome::Taken
     }
 
     /// Channels that this node may use while isolated; `None` if it is not isolated or there is no limit.

@@ -1,16 +1,19 @@
 //! A member's requests to its leader, one at a time, and the handling of replies.
 
 use super::{Effect, Member, Ticket};
-use crate::quota::{Amount, Notice, PROBE, REPORT_DELAY, RETRY, Refusal, Request, TIMEOUT, Term, VALID};
+use crate::quota::{
+    Amount, LEADER_PROBE_INTERVAL, LEADER_TIMEOUT, Notice, REPORT_DELAY, RETRY_INTERVAL, Refusal, Request,
+    TOKEN_LIFETIME, Term,
+};
 use primitives::clock::Instant;
 use std::time::Duration;
 
 /// After the leader granted no spare quota, a node waits this long before it sends a request only for spare quota.
-const NO_STOCK: Duration = Duration::from_secs(1);
+const SPARE_REQUEST_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The outstanding request.
 #[derive(Clone, Debug)]
-pub(super) struct Open {
+pub(super) struct OutstandingRequest {
     request: Request,
     /// When the request was first sent. Granted CPS tokens expire relative to this time.
     sent: Instant,
@@ -21,9 +24,9 @@ pub(super) struct Open {
     through: Option<Ticket>,
 }
 
-impl Open {
+impl OutstandingRequest {
     pub(super) fn lost_at(&self) -> Instant {
-        self.heard + TIMEOUT
+        self.heard + LEADER_TIMEOUT
     }
 }
 
@@ -69,16 +72,22 @@ impl Member {
         }
     }
 
-    fn on_answer(&mut self, now: Instant, open: &Open, granted: Amount, (short, has_counted): (Option<Refusal>, bool)) {
+    fn on_answer(
+        &mut self,
+        now: Instant,
+        open: &OutstandingRequest,
+        granted: Amount,
+        (short, has_counted): (Option<Refusal>, bool),
+    ) {
         self.granted = self.granted.saturating_add(granted.channels);
         if has_counted && self.granted <= open.request.held.channels.saturating_add(granted.channels) {
             // The leader has counted every held channel and reported whether the limit is exceeded.
             self.adopted = 0;
         }
         self.starts = self.starts.saturating_add(granted.starts);
-        self.starts_until = open.sent + VALID;
+        self.starts_until = open.sent + TOKEN_LIFETIME;
         if !open.request.stock.is_none() && granted.less(open.request.need).is_none() {
-            self.no_stock_until = now + NO_STOCK;
+            self.no_stock_until = now + SPARE_REQUEST_BACKOFF;
         }
         self.serve(now);
         if let Some(refusal) = short {
@@ -168,7 +177,7 @@ impl Member {
             stock,
         };
         let through = self.waiting.back().map(|waiter| waiter.ticket);
-        self.open = Some(Open { request, sent: now, heard: now, retry_at: now, through });
+        self.open = Some(OutstandingRequest { request, sent: now, heard: now, retry_at: now, through });
         self.repeat(now);
     }
 
@@ -177,7 +186,7 @@ impl Member {
             // Calls have been adopted since, and a retransmission would omit them.
             return self.ask(now);
         }
-        let pause = if self.lost { PROBE } else { RETRY };
+        let pause = if self.lost { LEADER_PROBE_INTERVAL } else { RETRY_INTERVAL };
         let (Some(open), Some(to)) = (&mut self.open, self.leader) else { return };
         open.request.round = self.round;
         open.retry_at = now + pause;

@@ -3,7 +3,7 @@
 use super::{DAY, MONTHS, Quarter, money};
 use invoicing::{Period, RerateOptions};
 use ledger::Change;
-use ledger::credit::{Calendar, Entry};
+use ledger::credit::{BalanceOperation, Calendar};
 use schema::BillingPeriod;
 
 /// Each vendor's book and its opening balance. The second is also a customer.
@@ -12,7 +12,8 @@ const VENDORS: [(&str, &str); 2] = [("vendor:telco", "-35.60"), ("vendor:bolt", 
 impl Quarter {
     pub(super) fn open_books(&self) {
         let node = &self.switch.sites[0].node;
-        let entries = node.books.lock().unopened(&node.tables).map(|account| Entry::Open { account }).collect();
+        let entries =
+            node.books.lock().unopened(&node.tables).map(|account| BalanceOperation::Open { account }).collect();
         node.apply(&Change::Enter(entries));
     }
 

@@ -1,0 +1,272 @@
+//! Replication backlog for this node's CDRs: every row change, in order, until the replica holder confirms it. This
+//! determines which rows may be exported.
+//!
+//! This module neither knows the holder nor sends anything. A standalone node has no replica and no backlog.
+
+use super::log;
+use super::op::Op;
+use bytes::Bytes;
+use primitives::clock::Instant;
+use std::collections::VecDeque;
+use std::time::Duration;
+
+/// After this timeout a row is exported without a replica, because an isolated site must keep writing CDRs.
+pub(crate) const REPLICATION_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most changes in the replication backlog. If this or the limit in bytes is exceeded, the replica is rebuilt.
+const MAX_BACKLOG_CHANGES: usize = 200_000;
+const MAX_BACKLOG_BYTES: usize = 64 << 20;
+
+/// The CDR changes that the node holding this node's replica has not confirmed yet.
+#[derive(Debug)]
+pub(crate) struct ReplicationBacklog {
+    stage: ReplicaStage,
+    entries: VecDeque<BacklogEntry>,
+    bytes: usize,
+    /// Since when there has been no complete replica.
+    since: Option<Instant>,
+    /// Whether other nodes exist, up or down, so that a replica is expected.
+    has_others: bool,
+}
+
+/// The state of the replica.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ReplicaStage {
+    /// No node is available to hold the replica.
+    NoNode,
+    /// The replica must be rebuilt, because the backlog was dropped or a different node now holds it.
+    Torn,
+    /// The existing CDR rows are being sent to a new replica. The backlog holds the changes made since that transfer
+    /// began.
+    Copying,
+    /// The replica is complete except for the changes in the backlog.
+    Following,
+}
+
+/// A log entry that changes rows.
+#[derive(Debug)]
+struct BacklogEntry {
+    entry: Bytes,
+    /// The finished CDR rows that the entry adds: the number of the first, and their count.
+    rows: Option<(u64, u64)>,
+    at: Instant,
+}
+
+impl BacklogEntry {
+    fn is_young(&self, now: Instant) -> bool {
+        now.since(self.at) < REPLICATION_TIMEOUT
+    }
+}
+
+impl ReplicationBacklog {
+    /// The state at startup. The replica is always rebuilt, regardless of what an earlier process left.
+    pub(crate) fn new(is_alone: bool) -> Self {
+        let (stage, since) =
+            if is_alone { (ReplicaStage::NoNode, None) } else { (ReplicaStage::Torn, Some(supervise::now().mono)) };
+        Self { stage, entries: VecDeque::new(), bytes: 0, since, has_others: !is_alone }
+    }
+
+    /// Adds a log entry to the backlog if it changes rows.
+    pub(crate) fn note(&mut self, entry: &Bytes, changes: &[Op]) {
+        if matches!(self.stage, ReplicaStage::NoNode | ReplicaStage::Torn) || !changes.iter().any(Op::is_of_rows) {
+            return;
+        }
+        let mut finished = changes.iter().filter_map(Op::finished).map(|(number, _)| number);
+        let rows = finished.next().map(|first| (first, 1 + finished.count() as u64));
+        let now = supervise::now().mono;
+        self.bytes += entry.len();
+        self.entries.push_back(BacklogEntry { entry: entry.clone(), rows, at: now });
+        if self.entries.len() > MAX_BACKLOG_CHANGES || self.bytes > MAX_BACKLOG_BYTES {
+            metrics::counter!("tandem_queue_full_total", "queue" => "records").increment(1);
+            self.empty(ReplicaStage::Torn);
+            self.since.get_or_insert(now);
+        }
+    }
+
+    fn empty(&mut self, stage: ReplicaStage) {
+        self.stage = stage;
+        self.entries.clear();
+        self.bytes = 0;
+    }
+
+    fn is_lacking_for_long(&self, now: Instant) -> bool {
+        self.since.is_none_or(|since| now.since(since) >= REPLICATION_TIMEOUT)
+    }
+
+    /// Starts rebuilding the replica from this point.
+    pub(crate) fn begin(&mut self) {
+        self.empty(ReplicaStage::Copying);
+        self.since.get_or_insert(supervise::now().mono);
+        self.has_others = true;
+    }
+
+    /// Marks the initial transfer as complete.
+    pub(crate) fn follow(&mut self) {
+        if self.stage == ReplicaStage::Copying {
+            (self.stage, self.since) = (ReplicaStage::Following, None);
+        }
+    }
+
+    /// Records that no node is available to hold the CDR replica.
+    pub(crate) fn stop(&mut self, has_others: bool) {
+        self.empty(ReplicaStage::NoNode);
+        self.has_others = has_others;
+        self.since = has_others.then(|| self.since.unwrap_or_else(|| supervise::now().mono));
+    }
+
+    /// Whether other nodes exist, so that a replica is expected.
+    pub(crate) const fn has_others(&self) -> bool {
+        self.has_others
+    }
+
+    /// Whether the replica must be rebuilt.
+    pub(crate) fn is_torn(&self) -> bool {
+        self.stage == ReplicaStage::Torn
+    }
+
+    /// Returns about `limit` bytes of the oldest changes, their entry count, and whether more remain.
+    pub(crate) fn batch(&self, limit: usize) -> (Vec<Op>, usize, bool) {
+        let (mut changes, mut bytes, mut count) = (Vec::new(), 0, 0);
+        for entry in self.entries.iter().take_while(|_| self.stage == ReplicaStage::Following) {
+            if bytes >= limit {
+                break;
+            }
+            changes.extend(log::changes(&entry.entry).into_iter().filter(Op::is_of_rows));
+            (bytes, count) = (bytes + entry.entry.len(), count + 1);
+        }
+        (changes, count, bytes >= limit && count < self.entries.len())
+    }
+
+    /// Drops the oldest `count` entries, which the replica has confirmed.
+    pub(crate) fn confirm(&mut self, count: usize) {
+        // The confirmation does not apply if the backlog was reset meanwhile.
+        if self.stage == ReplicaStage::Following {
+            self.bytes -= self.entries.drain(..count).map(|entry| entry.entry.len()).sum::<usize>();
+        }
+    }
+
+    /// Whether there is a replica that lacks at most the latest changes.
+    pub(crate) fn is_following(&self) -> bool {
+        self.stage == ReplicaStage::Following
+    }
+
+    /// Whether the replica is fully up to date.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.stage == ReplicaStage::Following && self.entries.is_empty()
+    }
+
+    /// The first row that may not be exported yet, because it is still waiting for replication.
+    pub(crate) fn bound(&self, now: Instant) -> u64 {
+        if self.stage != ReplicaStage::Following && !self.is_lacking_for_long(now) {
+            return 0;
+        }
+        let young = self.entries.iter().filter(|entry| entry.is_young(now)).find_map(|entry| entry.rows);
+        young.map_or(u64::MAX, |(first, _)| first)
+    }
+
+    /// The first row not known to be replicated.
+    pub(crate) fn confirmed(&self) -> u64 {
+        match self.stage {
+            ReplicaStage::NoNode if !self.has_others => u64::MAX,
+            ReplicaStage::NoNode | ReplicaStage::Torn | ReplicaStage::Copying => 0,
+            ReplicaStage::Following => {
+                self.entries.iter().find_map(|entry| entry.rows).map_or(u64::MAX, |(first, _)| first)
+            }
+        }
+    }
+
+    /// Returns how many of the `pending` (not yet exported) CDR rows have no replica, and how long replication has been
+    /// behind.
+    pub(crate) fn lack(&self, pending: u64, now: Instant) -> (u64, Duration) {
+        if self.stage != ReplicaStage::Following {
+            let lacking = if self.has_others { pending } else { 0 };
+            // Report the duration even when all rows are exported; a periodic scrape could otherwise always hit that
+            // moment.
+            return (lacking, self.since.map_or(Duration::ZERO, |since| now.since(since)));
+        }
+        let mut rows = self.entries.iter().filter_map(|entry| Some((entry.rows?.1, entry.at))).peekable();
+        let oldest = rows.peek().map_or(Duration::ZERO, |(_, at)| now.since(*at));
+        (rows.map(|(count, _)| count).sum(), oldest)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::folder::{MemoryFolder, SegmentDir};
+    use super::super::log::{Log, SEGMENT_HEADER, Segment};
+    use super::super::op::{Batch, row_key};
+    use super::*;
+
+    /// An in-memory log whose changes are added to a backlog.
+    struct TestLog(Log);
+
+    impl TestLog {
+        fn new() -> Self {
+            let folder = SegmentDir::Memory(MemoryFolder::default());
+            let mut log = Log::open(&folder, std::sync::Arc::default()).expect("empty");
+            let file = folder.create(1, 0).expect("memory");
+            file.write(SEGMENT_HEADER).expect("memory");
+            log.begin(1, file, Segment::default());
+            Self(log)
+        }
+
+        fn put(&mut self, lag: &mut ReplicationBacklog, row: u64) {
+            let mut batch = Batch::default();
+            batch.put(row_key(row), [0; 100]);
+            self.0.append(batch, |entry, changes| lag.note(entry, changes)).expect("memory");
+        }
+    }
+
+    fn later(ms: u64) -> Instant {
+        supervise::now().mono + Duration::from_millis(ms)
+    }
+
+    #[test]
+    fn a_row_waits_for_its_replica_until_the_timeout() {
+        let (mut lag, mut log) = (ReplicationBacklog::new(false), TestLog::new());
+        assert!(lag.is_torn());
+        log.put(&mut lag, 1);
+        assert_eq!((lag.bound(later(0)), lag.bound(later(2_100)), lag.confirmed()), (0, u64::MAX, 0));
+        lag.begin();
+        log.put(&mut lag, 2);
+        assert_eq!(lag.batch(1_000).1, 0, "what is older than the copy comes first");
+        lag.follow();
+        log.put(&mut lag, 3);
+        assert_eq!((lag.bound(later(0)), lag.confirmed()), (2, 2));
+        let (changes, count, is_cut) = lag.batch(1);
+        assert_eq!((changes.len(), count, is_cut), (1, 1, true));
+        lag.confirm(1);
+        assert_eq!((lag.bound(later(0)), lag.bound(later(2_100)), lag.confirmed()), (3, u64::MAX, 3));
+        assert_eq!(lag.lack(9, later(0)).0, 1);
+        assert_eq!((lag.batch(1).1, lag.batch(1).2), (1, false), "whoever is given all of it may wait for more");
+        lag.confirm(lag.batch(1_000).1);
+        assert_eq!((lag.bound(later(0)), lag.confirmed(), lag.lack(9, later(0)).0), (u64::MAX, u64::MAX, 0));
+    }
+
+    #[test]
+    fn rows_without_a_replica_node_wait_briefly_and_count_as_unreplicated() {
+        let (mut lag, mut log) = (ReplicationBacklog::new(false), TestLog::new());
+        lag.stop(true);
+        log.put(&mut lag, 1);
+        assert_eq!((lag.bound(later(0)), lag.confirmed(), lag.lack(1, later(0)).0), (0, 0, 1));
+        assert_eq!(lag.bound(later(2_100)), u64::MAX);
+        lag.stop(false);
+        let alone = (lag.bound(later(0)), lag.confirmed(), lag.lack(1, later(0)).0);
+        assert_eq!(alone, (u64::MAX, u64::MAX, 0), "a cluster of one lacks nothing");
+    }
+
+    #[test]
+    fn backlog_overflow_invalidates_the_replica_and_a_late_ack_confirms_nothing() {
+        let (mut lag, mut log) = (ReplicationBacklog::new(false), TestLog::new());
+        lag.begin();
+        lag.follow();
+        log.put(&mut lag, 0);
+        let (_, sent, _) = lag.batch(1_000);
+        (1..=MAX_BACKLOG_CHANGES as u64).for_each(|row| log.put(&mut lag, row));
+        assert!(lag.is_torn());
+        lag.confirm(sent);
+        assert_eq!(lag.confirmed(), 0);
+        lag.begin();
+        lag.follow();
+        assert_eq!((lag.batch(1_000).1, lag.confirmed()), (0, u64::MAX));
+    }
+}

@@ -1,0 +1,273 @@
+//! The reader of the CDR log that sums the charges of finished rows for posting to the ledger.
+//!
+//! The authoritative cursor is in the ledger, where it advances atomically with the sums. A crash before the local
+//! cursor is written therefore only causes some rows to be read again. The local cursor only retains segments and skips
+//! rows without a charge.
+
+use super::files::ExportThrottle;
+use super::orphans::OrphanReason;
+use super::reader::Reader;
+use super::{Outbox, OutboxState};
+use crate::error::Error;
+use crate::finished_row::FinishedRow;
+use crate::log::{cursor_key, number_of};
+use crate::op::{Batch, row_key};
+use call::record::CdrRow;
+use ledger::credit::{Day, Money, NodeRun};
+use ledger::{BundleUsage, Charge, UsageSums};
+use placement::NodeId;
+use primitives::clock::Instant;
+use schema::Name;
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+/// The name under which the ledger's reader stores its cursor in the log.
+pub(crate) const LEDGER_READER: &str = "ledger";
+/// If the account balances were up to date within this time, the CSV export waits until each row's charge is posted to
+/// them. An exported row stays replicated only up to a limit, so its charge could otherwise be lost with this node.
+const POSTING_TIMEOUT: Duration = Duration::from_secs(5);
+/// The delay before the credit allocated to an earlier process of this node is released. Nodes that took over that
+/// process's calls must first report the calls' credit to the ledger. Older releases do not confirm that they have, but
+/// always do so within this time.
+const CREDIT_RELEASE_DELAY: Duration = Duration::from_secs(5);
+/// The most per-account totals in one posting to the ledger; the row that reaches this number is the posting's last.
+/// `MAX_POSTING_ROWS` limits the rows per posting.
+const MAX_POSTING_TOTALS: usize = 2_000;
+const MAX_POSTING_ROWS: usize = 10_000;
+
+/// A function that computes a row's charges, and passes the account, day and amount of each to its second argument.
+/// It adds the charges that bundles cover to its third.
+pub type ChargeFn = Box<dyn FnMut(&CdrRow, &mut dyn FnMut(Name, Day, Money), &mut UsageSums) + Send>;
+
+/// Tracks which finished rows are posted to the ledger.
+#[derive(Debug, Default)]
+pub(crate) struct PostedRows {
+    /// The charges of the rows below this number are posted to the ledger, or are being posted.
+    place: u64,
+    /// The number of the first finished row that this process wrote.
+    pub(crate) first: u64,
+    /// The ledger's cursor before this process's first posting; `None` until it may have posted.
+    pub(crate) found_at: Option<u64>,
+    /// Rows of this process whose numbers the ledger had passed already, because the disk is an older image.
+    overtaken: Vec<Range<u64>>,
+    /// Ordered ranges of rows that this process wrote for calls other than its own.
+    others: Vec<Range<u64>>,
+    /// One more than the number of the last row that has a charge.
+    priced: u64,
+    /// When the ledger was last fully up to date.
+    heard: Option<Instant>,
+    /// The time since which all CDR rows left by this node's earlier processes and by removed nodes have been ready to
+    /// be charged.
+    clean: Option<Instant>,
+}
+
+/// The summed charges of a range of rows.
+#[derive(Debug, Default)]
+pub(crate) struct ChargeTotals {
+    pub(crate) charges: Vec<Charge>,
+    /// The part of `charges` that bundles cover.
+    pub(crate) usage: Vec<BundleUsage>,
+    /// One more than the number of the last row in the range.
+    pub(crate) until: u64,
+    /// More unposted rows follow the range.
+    pub(crate) is_cut: bool,
+    /// The range covers all remaining rows of this node's earlier processes and of removed nodes.
+    pub(crate) settles: bool,
+}
+
+impl PostedRows {
+    pub(super) fn new(first: u64) -> Self {
+        // Assume that earlier processes' rows are priced until they are read.
+        Self { first, priced: first, ..Self::default() }
+    }
+
+    /// Records newly written rows.
+    pub(super) fn note(&mut self, first: u64, count: u64, are_priced: bool) {
+        if are_priced {
+            self.priced = first + count;
+        }
+    }
+
+    /// Records newly written rows that do not belong to this process's calls.
+    pub(super) fn note_others(&mut self, first: u64, count: u64) {
+        if count == 0 {
+            return;
+        }
+        self.note(first, count, true);
+        match self.others.last_mut() {
+            Some(last) if last.end == first => last.end += count,
+            _ => self.others.push(first..first + count),
+        }
+    }
+
+    /// Whether a row certainly belongs to a call of this process.
+    fn is_own(&self, number: u64) -> bool {
+        number >= self.first && !self.others.iter().any(|others| others.contains(&number))
+    }
+}
+
+impl OutboxState {
+    /// Limits the CSV export to rows whose charges are already posted, if the ledger was recently up to date. Returns
+    /// the lowered `bound`.
+    pub(super) fn bound_by_ledger(&self, bound: u64, now: Instant) -> u64 {
+        let is_near = self.booked.heard.is_some_and(|heard| now.since(heard) < POSTING_TIMEOUT);
+        if is_near { bound.min(self.log.cursor(LEDGER_READER)) } else { bound }
+    }
+
+    /// Records that the charges of the rows below `place` are posted to the ledger. A disk restored from an older image
+    /// may have fewer rows than that, and new rows are then numbered from `place` on.
+    pub(crate) fn note_booked(&mut self, place: u64) -> Result<(), Error> {
+        let unread = self.booked.place.max(self.booked.first).max(self.log.cursor(LEDGER_READER));
+        self.booked.overtaken.extend(Some(unread..place.min(self.log.next_row())).filter(|rows| !rows.is_empty()));
+        self.booked.place = self.booked.place.max(place);
+        if self.log.cursor(LEDGER_READER) < place {
+            let before = self.first_replicated(self.passed_by_files());
+            self.pass(LEDGER_READER, place, Batch::default())?;
+            self.release_since(before)?;
+        }
+        self.booked.others.retain(|others| others.end > place);
+        Ok(())
+    }
+
+    /// Chooses the first CDR row to charge when the ledger has no position for this node yet. If a local cursor is
+    /// stored, charging resumes there. Otherwise it starts after the rows of earlier processes, or after all existing
+    /// rows if some were written `before` the ledger existed. It never starts below `former`, the position reached
+    /// under the node's identity in a previous cluster. The choice is stored, so that it survives a crash.
+    pub(crate) fn begin_booking(&mut self, former: u64, before: bool) -> Result<u64, Error> {
+        let first = match self.log.get(&cursor_key(LEDGER_READER)) {
+            Some(_) => self.log.cursor(LEDGER_READER),
+            None if before => self.log.next_row(),
+            None => self.booked.first,
+        };
+        let first = first.max(former);
+        self.pass(LEDGER_READER, first, Batch::default())?;
+        Ok(first)
+    }
+
+    /// Like [`Self::posted`], but `None` until posting has begun.
+    pub(super) fn ledger_cursor(&self) -> Option<u64> {
+        self.log.get(&cursor_key(LEDGER_READER)).map(number_of)
+    }
+
+    /// The number of the first row that is not known to be posted.
+    pub(crate) fn posted(&self) -> u64 {
+        self.log.cursor(LEDGER_READER)
+    }
+
+    /// Records that the ledger is fully up to date.
+    pub(crate) fn note_heard(&mut self, now: Instant) {
+        self.booked.heard = Some(now);
+    }
+
+    /// Whether all rows left by earlier processes and removed nodes were posted at the last check.
+    pub(crate) const fn has_booked_its_past(&self) -> bool {
+        self.booked.clean.is_some()
+    }
+
+    /// Whether a posting of the rows below `until` completes the charges of this node's earlier processes and of
+    /// removed nodes. Their rows must all be below `until`, and must have been ready for `CREDIT_RELEASE_DELAY`.
+    pub(crate) fn settles(&mut self, until: u64, others: &[NodeId], now: Instant) -> bool {
+        let is_clean = until >= self.booked.first
+            && self.booked.others.last().is_none_or(|last| last.end <= until)
+            && others.iter().all(|node| self.past.has_asked(*node))
+            && self
+                .orphans
+                .values()
+                .flatten()
+                .all(|orphan| orphan.why == OrphanReason::Abandoned || orphan.is_continued);
+        let since = if is_clean { *self.booked.clean.get_or_insert(now) } else { now };
+        self.booked.clean = is_clean.then_some(since);
+        is_clean && now.since(since) >= CREDIT_RELEASE_DELAY
+    }
+}
+
+impl Outbox {
+    /// Writes the priced ones among [`PostedRows::overtaken`] again, under numbers that the ledger has yet to reach.
+    fn renumber_overtaken(&self) -> Result<(), Error> {
+        loop {
+            let Some(rows) = self.state().booked.overtaken.first().cloned() else { return Ok(()) };
+            let mut unposted = Vec::new();
+            self.force()?;
+            self.read(&mut Reader::at(rows.start), rows.end, |_, value| {
+                unposted.extend(
+                    FinishedRow::read(value).ok().filter(|it| crate::finished_row::is_priced(&it.row) && !it.is_booked),
+                );
+                true
+            })?;
+            let (mut state, mut batch) = (self.state(), Batch::default());
+            // A round that has timed out may still be running.
+            if state.booked.overtaken.first() != Some(&rows) {
+                continue;
+            }
+            let first = state.log.next_row();
+            for (number, found) in (first..).zip(&mut unposted) {
+                // The CSV export has the original.
+                found.row.extension.is_exported = true;
+                batch.put(row_key(number), found.written()?);
+            }
+            state.write(batch)?;
+            state.booked.note(first, unposted.len() as u64, true);
+            state.booked.overtaken.remove(0);
+        }
+    }
+
+    /// Sums the charges of the CDR rows that are not yet posted to the ledger. `others` are the members that may hold
+    /// replicas of this node's rows.
+    pub(crate) fn charges(
+        &self,
+        reader: &mut Reader,
+        (place, run): (u64, NodeRun),
+        others: &[NodeId],
+        scale: &mut ChargeFn,
+    ) -> Result<ChargeTotals, Error> {
+        self.state().note_booked(place)?;
+        self.renumber_overtaken()?;
+        let bound = self.visible(true)?;
+        let (own, first) = {
+            let state = self.state();
+            let first = place.max(state.log.cursor(LEDGER_READER));
+            // No more rows are written below the bound, so this snapshot stays valid.
+            let known = &state.booked;
+            let own = PostedRows {
+                first: known.first,
+                others: known.others.clone(),
+                priced: known.priced,
+                ..PostedRows::default()
+            };
+            (own, first)
+        };
+        reader.skip_to(first);
+        if first >= own.first && first >= own.priced {
+            // Unpriced rows need not be read.
+            reader.skip_to(bound);
+        }
+        let (mut sums, mut rows, mut pace) =
+            (BTreeMap::<(Name, Option<NodeRun>, Day), Money>::new(), 0, ExportThrottle::steady());
+        let mut usage = UsageSums::default();
+        let mut take = |number: u64, value: &[u8]| {
+            if rows == MAX_POSTING_ROWS || sums.len() + usage.count() >= MAX_POSTING_TOTALS {
+                return false;
+            }
+            rows += 1;
+            pace.step();
+            // The export quarantines unreadable rows.
+            if let Some(found) = FinishedRow::read(value).ok().filter(|found| !found.is_booked) {
+                let run = own.is_own(number).then_some(run);
+                let mut add = |account, day, amount| *sums.entry((account, run, day)).or_default() += amount;
+                scale(&found.row, &mut add, &mut usage);
+            }
+            true
+        };
+        if reader.next() < bound {
+            self.read(reader, bound, &mut take)?;
+        }
+        let charge = |((account, run, day), amount)| Charge { account, run, day, amount };
+        let (charges, until) = (sums.into_iter().map(charge).collect(), reader.next());
+        let mut state = self.state();
+        // From now on these rows count as possibly posted, whatever the ledger responds.
+        state.booked.place = state.booked.place.max(until);
+        let settles = state.settles(until, others, supervise::now().mono);
+        Ok(ChargeTotals { charges, usage: usage.into_vec(), until, is_cut: until < bound && rows > 0, settles })
+    }
+}

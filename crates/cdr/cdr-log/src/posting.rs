@@ -1,0 +1,296 @@
+//! Posts CDR charges to the ledger in batches. Each batch covers a range of CDR rows, and the ledger advances its
+//! cursor over those rows atomically with adding their sums.
+
+use super::outbox::Outbox;
+use super::outbox::ledger_reader::ChargeFn;
+use super::outbox::owner::{is_former, number_of, number_there};
+use super::outbox::reader::Reader;
+use super::{Handle, apart};
+use crate::cluster::Cluster;
+use crate::error::{Error, failed};
+use crate::finished_row::FinishedRow;
+use ledger::credit::NodeRun;
+use ledger::{ALL_RUNS, CdrPosting, ChangeOutcome};
+use placement::NodeId;
+use primitives::clock::Wall;
+use schema::Name;
+use std::collections::{BTreeMap, BTreeSet};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// The interval for posting CDR charges to the account balances when few accounts are active. The interval grows by
+/// this much for every `TOTALS_PER_INTERVAL` per-account totals in a posting, because every node has to write each total to disk.
+pub(crate) const POSTING_INTERVAL: Duration = Duration::from_secs(1);
+const TOTALS_PER_INTERVAL: u32 = 200;
+/// The maximum interval for posting CDR charges to the ledger.
+const MAX_POSTING_INTERVAL: Duration = Duration::from_secs(10);
+/// The timeout for ledger requests.
+pub(crate) const LEDGER_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The ledger's response to a posting.
+pub type PostingFuture<'a> = Pin<Box<dyn Future<Output = Result<ChangeOutcome, String>> + Send + 'a>>;
+
+/// A future that resolves to whether the ledger has been informed of the credit used by all calls that other nodes have
+/// taken over.
+pub type CreditReportFuture<'a> = Pin<Box<dyn Future<Output = bool> + Send + 'a>>;
+
+/// See [`ledger::Ledger::restored_until`].
+pub type RestoredUntil = BTreeMap<Name, Wall>;
+
+/// The ledger interface that this crate needs.
+pub trait Ledger: Cluster {
+    /// The identity of this process, to which the ledger allocates credit; `None` until known.
+    fn run(&self) -> Option<NodeRun>;
+
+    /// Whether the ledger currently accepts postings.
+    fn is_open(&self) -> bool;
+
+    /// The number of the first CDR row in a node's outbox whose charge is not yet posted; `None` if nothing was ever
+    /// posted.
+    fn place(&self, outbox: u64) -> Option<u64>;
+
+    /// The outboxes that have a [`Self::place`].
+    fn logs(&self) -> Vec<u64>;
+
+    /// How far a restore has charged the calls of a lost cluster.
+    fn restored_until(&self) -> RestoredUntil;
+
+    /// Returns the calculator of row charges for the current tables.
+    fn scale(&self) -> ChargeFn;
+
+    /// Whether the ledger has been informed of the credit used by all calls that other nodes have taken over. Until
+    /// then, the credit allocated to the failed processes must not be released. `due` identifies those processes: for
+    /// each node, all those before the given run number.
+    fn successors_have_reported<'a>(&'a self, due: &'a [(NodeId, u64)]) -> CreditReportFuture<'a>;
+
+    /// Posts a batch of CDR charges. After an error, the ledger's cursor for the outbox shows whether it took effect.
+    fn book(&self, booking: CdrPosting) -> PostingFuture<'_>;
+    /// Moves [`Self::restored_until`] of a lost cluster's node to the present, because its replica has been taken over.
+    fn note_inherited(&self, node: Name) -> PostingFuture<'_>;
+}
+
+/// The number of a node's first CDR row whose charge is not yet posted to the ledger. It never changes once the node is
+/// removed.
+pub(crate) fn booked_of(ledger: &dyn Ledger, node: NodeId) -> u64 {
+    if is_former(node) {
+        return ledger.place(node).unwrap_or(0);
+    }
+    // A rescue renames the cluster, and keeps its ledger and node IDs.
+    let before_rescue = || {
+        let outboxes = ledger.logs().into_iter().filter(|outbox| number_there(*outbox) == node);
+        outboxes.filter_map(|outbox| ledger.place(outbox)).max()
+    };
+    ledger.place(number_of(&ledger.replicated().id, node)).or_else(before_rescue).unwrap_or(0)
+}
+
+/// Whether this node's copy of the ledger has every posting of its earlier processes, which precede its own start in
+/// the Raft log. On a disk from an older image, the cursor is too low until then.
+pub(crate) fn has_caught_up(ledger: &dyn Ledger) -> bool {
+    let started = ledger.replicated().member(ledger.me()).map_or(0, |me| me.incarnation);
+    (1..=started).contains(&ledger.incarnation())
+}
+
+/// Whether a restore has charged a finished row from the log of `writer`; `None` if it found no call of the row's node.
+fn is_restored(until: &RestoredUntil, writer: &str, found: &FinishedRow) -> Option<bool> {
+    let node = found.origin.as_ref().map_or(writer, |origin| &*origin.node);
+    until.get(node).map(|until| found.row.ended <= *until)
+}
+
+/// Which finished rows in the replica of a node that is gone are charged already.
+pub(crate) enum ChargedRows {
+    /// Those below this number.
+    Below(u64),
+    /// The ledger that had the node's cursor is lost.
+    ByRestore(RestoredUntil),
+}
+
+impl ChargedRows {
+    pub(crate) fn of(ledger: &dyn Ledger, node: NodeId) -> Self {
+        match is_former(node) && ledger.place(node).is_none() {
+            true => Self::ByRestore(ledger.restored_until()),
+            false => Self::Below(booked_of(ledger, node)),
+        }
+    }
+
+    /// `writer` is the node's name.
+    pub(crate) fn has(&self, writer: &str, number: u64, found: &FinishedRow) -> bool {
+        match self {
+            Self::Below(place) => number < *place,
+            // An exported row may be in the backup's balances. If not, the restore finds it in the history.
+            Self::ByRestore(until) => is_restored(until, writer, found).unwrap_or(found.row.extension.is_exported),
+        }
+    }
+}
+
+/// How far this node's CDR charges have been posted to the ledger, as far as this process knows.
+pub(crate) struct PostingProgress {
+    reader: Reader,
+    /// The ID of this node's CDR store, and the number of its first uncharged row according to the ledger's last
+    /// response. This node's own copy of the ledger may be older than that response.
+    reported: (u64, Option<u64>),
+    /// Whether the ledger was unavailable because some members ran a release without it. CDRs written during that time
+    /// are not charged to account balances.
+    was_closed: bool,
+    /// The nodes whose CDRs the ledger knows to be fully posted.
+    settled: BTreeSet<NodeId>,
+    /// The number of per-account totals in the last round of posting charges to the ledger.
+    sums: u32,
+}
+
+impl Default for PostingProgress {
+    fn default() -> Self {
+        Self { reader: Reader::at(0), reported: (0, None), was_closed: false, settled: BTreeSet::new(), sums: 0 }
+    }
+}
+
+impl Handle {
+    /// The charges of the rows below this number are in the ledger. Compare it with [`Handle::next_row`].
+    #[must_use]
+    pub fn posted(&self) -> u64 {
+        self.outbox.state().posted()
+    }
+
+    /// Posts all pending charges; if the ledger is unreachable, they are retried later. Returns the delay until the
+    /// next round.
+    pub(crate) async fn book(&self, ledger: Option<&dyn Ledger>) -> Duration {
+        let Some(ledger) = ledger else { return MAX_POSTING_INTERVAL };
+        let mut progress = self.booking.lock().await;
+        progress.sums = 0;
+        match progress.book(&self.outbox, ledger).await {
+            Ok(true) => self.outbox.state().note_heard(supervise::now().mono),
+            Ok(false) => {}
+            Err(error) => tracing::debug!(%error, "ledger: failed to post call charges; retrying"),
+        }
+        (POSTING_INTERVAL * (1 + progress.sums / TOTALS_PER_INTERVAL)).min(MAX_POSTING_INTERVAL)
+    }
+
+    /// Like `book`, with a timeout so that writing CSV files is not held up.
+    pub(crate) async fn book_in_time(&self, ledger: Option<&dyn Ledger>) {
+        // An interrupted posting is completed by the next round, which resumes from the ledger's cursor.
+        let _ = tokio::time::timeout(LEDGER_TIMEOUT, self.book(ledger)).await;
+    }
+}
+
+impl PostingProgress {
+    /// Posts the outbox's pending CDR charges to the ledger, and returns whether all have been posted.
+    pub(crate) async fn book(&mut self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<bool, Error> {
+        if !ledger.is_open() {
+            self.was_closed = true;
+            return Ok(false);
+        }
+        let Some(run) = ledger.run().filter(|_| ledger.is_settled() && has_caught_up(ledger)) else { return Ok(false) };
+        let cluster = ledger.replicated();
+        let number = number_of(&cluster.id, run.node);
+        loop {
+            let reported = Some(self.reported).filter(|(outbox, _)| *outbox == number).and_then(|(_, place)| place);
+            let place = ledger.place(number).max(reported);
+            let booking = |until| CdrPosting {
+                node: run.node,
+                outbox: number,
+                after: place,
+                until,
+                charges: Vec::new(),
+                usage: Vec::new(),
+                settled: Vec::new(),
+            };
+            let Some(place) = place else {
+                let until = self.begin(outbox, ledger).await?;
+                self.enter(outbox, ledger, booking(until)).await?;
+                continue;
+            };
+            let (mut reader, mut scale, outbox_there) = (self.reader.clone(), ledger.scale(), Arc::clone(outbox));
+            let others = cluster.members().values().filter(|member| member.id != run.node && !member.witness);
+            let others: Vec<NodeId> = others.map(|member| member.id).collect();
+            let read = apart(outbox_there, move |outbox| {
+                let sums = outbox.charges(&mut reader, (place, run), &others, &mut scale)?;
+                Ok::<_, Error>((reader, sums))
+            });
+            let (reader, sums) = read.await.map_err(failed)??;
+            let mut settled = if sums.settles { self.to_settle(outbox, ledger, run) } else { Vec::new() };
+            if !settled.is_empty() && !ledger.successors_have_reported(&settled).await {
+                settled.clear();
+            }
+            if sums.charges.is_empty() && settled.is_empty() {
+                outbox.state().note_booked(sums.until)?;
+                self.reader = reader;
+            } else {
+                self.sums = self.sums.saturating_add(u32::try_from(sums.charges.len()).unwrap_or(u32::MAX));
+                let (charges, usage) = (sums.charges, sums.usage);
+                let booking = CdrPosting { charges, usage, settled: settled.clone(), ..booking(sums.until) };
+                if !self.enter(outbox, ledger, booking).await? {
+                    // Resume from the ledger's cursor.
+                    self.reader = Reader::at(0);
+                    continue;
+                }
+                self.reader = reader;
+                self.settled.extend(settled.into_iter().map(|(node, _)| node));
+            }
+            if !sums.is_cut {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// The first CDR row of this outbox whose charge is to be posted to the ledger.
+    async fn begin(&self, outbox: &Arc<Outbox>, ledger: &dyn Ledger) -> Result<u64, Error> {
+        let formers: Vec<u64> = outbox.state().homes.formers().collect();
+        let former = formers.into_iter().filter_map(|former| ledger.place(former)).max().unwrap_or(0);
+        let first = outbox.state().begin_booking(former, self.was_closed)?;
+        let (until, end) = (ledger.restored_until(), outbox.state().booked.first);
+        if until.is_empty() {
+            return Ok(first);
+        }
+        // The history gets a log's rows in order, so a restore has charged the first ones.
+        let skipped = apart(Arc::clone(outbox), move |outbox| {
+            let mut reader = Reader::at(first);
+            outbox.read(&mut reader, end, |_, value| {
+                FinishedRow::read(value).ok().is_none_or(|found| {
+                    found.is_booked || is_restored(&until, &outbox.options.node, &found) == Some(true)
+                })
+            })?;
+            if reader.next() > first {
+                tracing::warn!(
+                    rows = reader.next() - first,
+                    "ledger: CDRs from a previous cluster are not charged, because a restore or their replica has covered their time"
+                );
+            }
+            Ok::<_, Error>(reader.next())
+        });
+        skipped.await.map_err(failed)?
+    }
+
+    /// Posts one batch of CDR charges, and returns whether the ledger accepted it. The ledger rejects a batch that does
+    /// not start at the first row that it has not charged yet; that row number is then saved for the retry.
+    async fn enter(&mut self, outbox: &Outbox, ledger: &dyn Ledger, booking: CdrPosting) -> Result<bool, Error> {
+        let (number, until) = (booking.outbox, booking.until);
+        let earlier = outbox.state().booked.found_at;
+        outbox.state().booked.found_at = earlier.or(booking.after);
+        let answer = tokio::time::timeout(LEDGER_TIMEOUT, ledger.book(booking)).await;
+        match answer.map_err(|_| failed("the ledger timed out"))?.map_err(failed)? {
+            ChangeOutcome::Done => {
+                self.reported = (number, Some(until));
+                outbox.state().note_booked(until)?;
+                Ok(true)
+            }
+            ChangeOutcome::Elsewhere(place) => {
+                self.reported = (number, place);
+                outbox.state().booked.found_at = earlier;
+                Ok(false)
+            }
+            ChangeOutcome::Stranger => Err(failed("this node is no longer a member of its cluster")),
+            ChangeOutcome::Known(_) | ChangeOutcome::NoAccount => Err(failed("unexpected response from the ledger")),
+        }
+    }
+
+    /// Lists the ended processes whose CDRs are all charged, but whose remaining credit the ledger has not been told to
+    /// release. They are this node's earlier processes, and those of removed nodes whose CDRs this node has taken over.
+    fn to_settle(&self, outbox: &Outbox, ledger: &dyn Ledger, run: NodeRun) -> Vec<(NodeId, u64)> {
+        let (cluster, taken) = (ledger.replicated(), outbox.state().kept.taken_over());
+        // A previous cluster's node ID is valid in this ledger only if the ledger knows that node's outbox.
+        let had = |node: &NodeId| !is_former(*node) || ledger.place(*node).is_some();
+        let removed = taken.into_iter().filter(had).map(number_there).filter(|node| cluster.was_removed(*node));
+        let all = std::iter::once((run.node, run.number)).chain(removed.map(|node| (node, ALL_RUNS)));
+        all.filter(|(node, _)| !self.settled.contains(node)).collect()
+    }
+}

@@ -1,0 +1,482 @@
+//! Replicates this node's CDRs to another node, in another site if one is up: first the existing rows, then each
+//! change.
+//!
+//! One batch (`ReplicationBatch`) is in flight at a time. If the backlog exceeds one batch, the next is sent immediately; otherwise
+//! changes are collected for [`BATCH_DELAY`], because the replica holder syncs each batch to disk. Calls never wait for
+//! replication, and a CDR waits at most [`super::backlog::REPLICATION_TIMEOUT`]. The holder decides what happens to the replica if
+//! this node is lost.
+
+use super::op::{Op, ROWS_END, ROWS_START, file_key, file_number, row_key};
+use super::outbox::Outbox;
+use super::outbox::reader::Reader;
+use super::outbox::replicas::MAX_REPLICA_ROWS;
+use super::wire::{Message, ReplicaVersion, ReplicationBatch};
+use super::{Handle, apart, count, removed_nodes, replica_restore};
+use crate::error::{Error, failed};
+use crate::posting::{Ledger, booked_of, has_caught_up};
+use crate::wire;
+use bytes::Bytes;
+use placement::{Cluster as Replicated, Liveness, NodeId};
+use primitives::clock::Instant;
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// How long CDR changes are collected into one batch for the replica: about the same as the disk sync interval.
+const BATCH_DELAY: Duration = Duration::from_millis(50);
+/// How often the other nodes are checked while the replica is up to date.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
+/// The size limit of a batch of CDR changes in bytes, well below the inter-node message limit.
+const MAX_BATCH_BYTES: usize = 256 << 10;
+/// The most descriptions of unmirrored files that a new replica gets, so that they fit into its last batch.
+const MAX_UNMIRRORED_FILES: usize = 1_000;
+/// Maximum batches sent before rechecking which node holds the replica.
+const BATCHES_PER_ROUND: usize = 16;
+/// Response timeout, after which the request is resent.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// The backoff after the node that holds the CDR replica was unreachable or rejected a batch.
+const REPLICA_RETRY_INTERVAL: Duration = Duration::from_millis(500);
+/// The interval of heartbeats to the node that holds the CDR replica. If this node is lost, its open CDRs are charged
+/// up to the last heartbeat.
+const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(1);
+/// Once all nodes have been up this long, each CDR replica moves to the preferred node.
+const REBALANCE_DELAY: Duration = Duration::from_secs(5);
+/// Time allowed for sending the last changes at shutdown.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
+/// The first inter-node protocol version whose nodes do not export again a replicated row that is marked as exported.
+const SINKS_PROTOCOL: u32 = 10;
+/// The first version whose nodes accept the descriptions of unmirrored files.
+const FILES_PROTOCOL: u32 = 17;
+/// The most exported rows that one node holds for the sinks of all others, even if all replicate to it. The rest of its
+/// room is for rows that are not exported yet.
+const MAX_SINK_BACKLOG_ROWS: u64 = 500_000;
+const _: () = assert!(MAX_SINK_BACKLOG_ROWS <= MAX_REPLICA_ROWS / 2);
+
+/// Starts the replication actor.
+pub(crate) async fn spawn(
+    records: Handle,
+    cluster: Arc<dyn Ledger>,
+    supervisor: ActorCell,
+) -> Result<ActorCell, Error> {
+    let (actor, _) = Actor::spawn_linked(None, Replicator, (records, cluster), supervisor).await?;
+    Ok(actor.get_cell())
+}
+
+struct Replicator;
+
+/// The periodic timer message.
+struct ReplicatorTick;
+
+struct ReplicatorState {
+    records: Handle,
+    cluster: Arc<dyn Ledger>,
+    /// How many times this process has started a new replica of its CDRs.
+    term: u64,
+    way: Option<ReplicationStream>,
+    /// The nodes that may still hold an outdated replica of this node's CDRs; initially all of them.
+    former: Option<BTreeSet<NodeId>>,
+    /// Since when all nodes that could hold the CDR replica have been up.
+    complete: Option<Instant>,
+    not_before: Instant,
+    last_sent: Instant,
+    tidy_at: Instant,
+}
+
+/// The replication stream to the node that holds the replica of this node's CDRs.
+struct ReplicationStream {
+    node: NodeId,
+    /// The last position that the replica holder confirmed.
+    mark: ReplicaVersion,
+    /// The existing rows that the new replica still needs; `None` once all are sent.
+    rest: Option<BackfillCursor>,
+    /// The batch in flight, which must be resent unchanged.
+    sent: Option<InFlightBatch>,
+}
+
+/// A cursor over the existing CDR rows that still have to be sent to a new replica.
+#[derive(Clone, Debug)]
+pub(crate) struct BackfillCursor {
+    from: Vec<u8>,
+    finished: Reader,
+}
+
+struct InFlightBatch {
+    mark: ReplicaVersion,
+    bytes: Bytes,
+    /// The number of log entries in the batch.
+    entries: usize,
+    rest: Option<BackfillCursor>,
+    /// More changes were pending than fitted in the batch.
+    is_cut: bool,
+}
+
+/// The result of sending a batch.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum BatchOutcome {
+    /// There was nothing to send, or the node that holds the replica did not accept the batch.
+    Nothing,
+    /// The batch was confirmed, and it contained everything that was pending when it was sent.
+    Done,
+    /// The batch was confirmed, but more changes are pending.
+    Cut,
+}
+
+impl Actor for Replicator {
+    type Msg = ReplicatorTick;
+    type State = ReplicatorState;
+    type Arguments = (Handle, Arc<dyn Ledger>);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<ReplicatorTick>,
+        around: Self::Arguments,
+    ) -> Result<ReplicatorState, ActorProcessingErr> {
+        let (records, cluster) = around;
+        myself.send_after(BATCH_DELAY, || ReplicatorTick);
+        let [not_before, last_sent, tidy_at] = [Instant::ORIGIN; 3];
+        Ok(ReplicatorState {
+            records,
+            cluster,
+            term: 0,
+            way: None,
+            former: None,
+            complete: None,
+            not_before,
+            last_sent,
+            tidy_at,
+        })
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<ReplicatorTick>,
+        _: ReplicatorTick,
+        state: &mut ReplicatorState,
+    ) -> Result<(), ActorProcessingErr> {
+        state.look().await;
+        state.await_changes().await;
+        tokio::time::sleep(BATCH_DELAY).await;
+        let _ = myself.send_message(ReplicatorTick);
+        Ok(())
+    }
+
+    /// Sends the last changes to the replica at shutdown, so that the node that holds it does not export rows that this
+    /// node has already exported.
+    async fn post_stop(
+        &self,
+        _: ActorRef<ReplicatorTick>,
+        state: &mut ReplicatorState,
+    ) -> Result<(), ActorProcessingErr> {
+        let deadline = supervise::now().mono + SHUTDOWN_TIMEOUT;
+        state.not_before = Instant::ORIGIN;
+        while supervise::now().mono < deadline && state.send().await != BatchOutcome::Nothing {}
+        Ok(())
+    }
+}
+
+impl ReplicatorState {
+    fn outbox(&self) -> &Arc<Outbox> {
+        &self.records.outbox
+    }
+
+    /// Rests while there is nothing to send.
+    async fn await_changes(&self) {
+        let is_idle = self.outbox().state().lag.is_complete() || self.cluster.replicated().members().len() == 1;
+        let heartbeat = self.way.as_ref().map_or(HEARTBEAT_INTERVAL, |_| {
+            (self.last_sent + HEARTBEAT_INTERVAL).since(supervise::now().mono + BATCH_DELAY)
+        });
+        if is_idle {
+            let pause = heartbeat.min(supervise::until_tick(IDLE_CHECK_INTERVAL));
+            let _ = tokio::time::timeout(pause, self.outbox().written.replication.notified()).await;
+        }
+    }
+
+    async fn look(&mut self) {
+        let (me, incarnation, replicated) = (self.cluster.me(), self.cluster.incarnation(), self.cluster.replicated());
+        if incarnation == 0 || replicated.id.is_empty() {
+            return;
+        }
+        let settled = self.outbox().state().settle_in(&replicated.id, me, incarnation);
+        if let Err(error) = settled {
+            return tracing::error!(%error, "cdr: failed to write this node's cluster identity to the CDR log; CDRs are not replicated until this succeeds");
+        }
+        if has_caught_up(&*self.cluster) {
+            replica_restore::follow(self.outbox(), &*self.cluster, booked_of(&*self.cluster, me)).await;
+        }
+        self.choose();
+        for _ in 0..BATCHES_PER_ROUND {
+            if self.send().await != BatchOutcome::Cut {
+                break;
+            }
+        }
+        self.tidy().await;
+        removed_nodes::follow(&self.records, &self.cluster);
+        metrics::gauge!("tandem_cdr_kept").set(count(self.outbox().state().kept.len()));
+    }
+
+    /// Selects the node that holds the CDR replica, and starts a new replica if that node has changed.
+    fn choose(&mut self) {
+        let (me, replicated) = (self.cluster.me(), self.cluster.replicated());
+        if replicated.was_removed(me) {
+            self.outbox().state().is_disowned = true;
+        }
+        let others = others(&replicated, me);
+        self.former.get_or_insert_with(|| others.clone());
+        let peers = self.cluster.peers();
+        let up: BTreeSet<NodeId> = peers.iter().map(|peer| peer.id).filter(|node| others.contains(node)).collect();
+        let present = self.way.as_ref().map(|way| way.node);
+        let now = supervise::now().mono;
+        self.complete = (up == others).then(|| self.complete.unwrap_or(now));
+        let is_at_rest = self.complete.is_some_and(|since| now.since(since) >= REBALANCE_DELAY);
+        let chosen = holder(&replicated, me, &up, present.filter(|_| !is_at_rest));
+        let share = MAX_SINK_BACKLOG_ROWS / others.len().max(1) as u64;
+        let is_older = peers.iter().any(|peer| Some(peer.id) == chosen && peer.protocol < SINKS_PROTOCOL);
+        let limit = if is_older { 0 } else { share };
+        let is_outdated = {
+            let mut state = self.outbox().state();
+            let first = state.first_replicated(state.passed_by_files());
+            state.sink_backlog_limit = limit;
+            state.lag.is_torn() || state.first_replicated(state.passed_by_files()) != first
+        };
+        if chosen != present || is_outdated {
+            self.begin(chosen, !others.is_empty());
+        }
+    }
+
+    fn begin(&mut self, holder: Option<NodeId>, has_others: bool) {
+        let former = self.way.take().map(|way| way.node).filter(|node| Some(*node) != holder);
+        if let Some(known) = &mut self.former {
+            known.extend(former);
+        }
+        let Some(node) = holder else { return self.outbox().state().lag.stop(has_others) };
+        self.term += 1;
+        let mark =
+            ReplicaVersion { incarnation: self.cluster.incarnation(), term: self.term, number: 0, is_whole: false };
+        let rest = Some(self.outbox().begin_copy());
+        self.way = Some(ReplicationStream { node, mark, rest, sent: None });
+    }
+
+    /// Sends one batch and waits for confirmation.
+    async fn send(&mut self) -> BatchOutcome {
+        let now = supervise::now().mono;
+        if now < self.not_before {
+            return BatchOutcome::Nothing;
+        }
+        // Do not overwrite the holder's replica of an earlier incarnation before querying it: it may be the only copy.
+        let is_asked = |way: &mut ReplicationStream| self.records.outbox.has_asked(way.node);
+        let Some(mut way) = self.way.take_if(is_asked) else { return BatchOutcome::Nothing };
+        if way.sent.is_none() {
+            match self.part(&way, now).await {
+                Ok(part) => way.sent = part,
+                Err(error) => {
+                    tracing::error!(%error, "cdr: failed to read CDRs for replication");
+                    self.not_before = now + REPLICA_RETRY_INTERVAL;
+                }
+            }
+        }
+        let Some(sent) = &way.sent else {
+            self.way = Some(way);
+            return BatchOutcome::Nothing;
+        };
+        let bytes = wire::readable(&sent.bytes, self.cluster.encoding(way.node));
+        let answer = self.cluster.ask(way.node, bytes, RESPONSE_TIMEOUT).await;
+        let kept = answer.as_deref().and_then(wire::decode::<Option<ReplicaVersion>>);
+        self.last_sent = now;
+        self.heard(way, kept)
+    }
+
+    /// Handles the response of the node that holds the CDR replica to a batch.
+    fn heard(&mut self, mut way: ReplicationStream, kept: Option<Option<ReplicaVersion>>) -> BatchOutcome {
+        let is_kept = way.sent.as_ref().is_some_and(|sent| kept.flatten().is_some_and(|kept| kept.has(sent.mark)));
+        if let Some(sent) = way.sent.take_if(|_| is_kept) {
+            let mut state = self.records.outbox.state();
+            state.lag.confirm(sent.entries);
+            if sent.mark.is_whole && !way.mark.is_whole {
+                state.lag.follow();
+            }
+            drop(state);
+            (way.mark, way.rest) = (sent.mark, sent.rest);
+            self.way = Some(way);
+            return if sent.is_cut { BatchOutcome::Cut } else { BatchOutcome::Done };
+        }
+        self.not_before = supervise::now().mono + REPLICA_RETRY_INTERVAL;
+        match kept {
+            // The holder lost the replica or rejected the batch, so start over.
+            Some(_) => self.begin(Some(way.node), true),
+            None => self.way = Some(way),
+        }
+        BatchOutcome::Nothing
+    }
+
+    /// Builds the next batch of CDR changes; `None` if the replica is up to date and no heartbeat is due.
+    async fn part(&self, way: &ReplicationStream, now: Instant) -> Result<Option<InFlightBatch>, Error> {
+        let (mut changes, entries, rest, is_cut) = match way.rest.clone() {
+            Some(rest) => {
+                let rows = apart(Arc::clone(self.outbox()), move |outbox| outbox.rows_from(rest)).await;
+                let (changes, next) = rows.map_err(failed)??;
+                // Changes made during the initial transfer follow its last row.
+                (changes, 0, next, true)
+            }
+            None => {
+                let (changes, entries, is_cut) = self.outbox().state().lag.batch(MAX_BATCH_BYTES);
+                (changes, entries, None, is_cut)
+            }
+        };
+        if changes.is_empty() && now.since(self.last_sent) < HEARTBEAT_INTERVAL {
+            return Ok(None);
+        }
+        if self.cluster.replicated().member(way.node).is_none_or(|holder| holder.protocol < FILES_PROTOCOL) {
+            changes.retain(|change| !change.is_of_file());
+        }
+        let mark = ReplicaVersion { number: way.mark.number + 1, is_whole: rest.is_none(), ..way.mark };
+        let alive = self.outbox().steady().0;
+        let part = ReplicationBatch { mark, alive, rows: self.outbox().state().size(), changes };
+        let bytes = Message::Part(part).encode(self.cluster.encoding(way.node));
+        Ok(Some(InFlightBatch { mark, bytes, entries, rest, is_cut }))
+    }
+
+    /// Once the new replica is complete, asks one possible former holder to drop its outdated replica.
+    async fn tidy(&mut self) {
+        let now = supervise::now().mono;
+        let Some(way) = self.way.as_ref().filter(|way| way.mark.is_whole && now >= self.tidy_at) else { return };
+        let (holder, mark) = (way.node, ReplicaVersion { term: way.mark.term.saturating_sub(1), ..way.mark });
+        let (replicated, former) = (self.cluster.replicated(), self.former.get_or_insert_default());
+        former.retain(|node| *node != holder && replicated.member(*node).is_some());
+        let (peers, outbox) = (self.cluster.peers(), &self.records.outbox);
+        let may = |node: &NodeId| peers.iter().any(|peer| peer.id == *node) && outbox.has_asked(*node);
+        let Some(node) = former.iter().copied().find(may) else { return };
+        if self
+            .cluster
+            .ask(node, Message::LetGo(mark).encode(self.cluster.encoding(node)), RESPONSE_TIMEOUT)
+            .await
+            .is_some()
+        {
+            former.remove(&node);
+        } else {
+            self.tidy_at = supervise::now().mono + REPLICA_RETRY_INTERVAL;
+        }
+    }
+}
+
+/// The nodes that may hold the replica. Witnesses store nothing, and draining nodes are about to leave.
+fn others(replicated: &Replicated, me: NodeId) -> BTreeSet<NodeId> {
+    let others = replicated.members().values().filter(|member| member.id != me && !member.witness);
+    others.filter(|member| member.liveness != Liveness::Draining).map(|member| member.id).collect()
+}
+
+/// Picks the node that holds this node's CDR replica, among those that are up. It prefers a node in another site, then
+/// the current holder, then the next node by ID, which spreads the replicas evenly. With three or more sites, no two
+/// nodes hold each other's replicas, so when two nodes are lost, the CDRs of at least one survive.
+fn holder(replicated: &Replicated, me: NodeId, up: &BTreeSet<NodeId>, present: Option<NodeId>) -> Option<NodeId> {
+    let site = |node: NodeId| replicated.member(node).map(|member| &member.site);
+    let elsewhere: BTreeSet<NodeId> = up.iter().copied().filter(|node| site(*node) != site(me)).collect();
+    let fit = if elsewhere.is_empty() { up } else { &elsewhere };
+    let next = || fit.range(me..).next().or_else(|| fit.first()).copied();
+    present.filter(|node| fit.contains(node)).or_else(next)
+}
+
+impl Outbox {
+    /// Starts a new replica: the current rows, followed by all later changes.
+    pub(crate) fn begin_copy(&self) -> BackfillCursor {
+        let mut state = self.state();
+        state.begin_copy();
+        BackfillCursor {
+            from: ROWS_START.to_vec(),
+            finished: Reader::at(state.first_replicated(state.passed_by_files())),
+        }
+    }
+
+    /// Returns the next page of rows as changes that overwrite that key range in the replica, and the cursor for the
+    /// rest.
+    pub(crate) fn rows_from(&self, mut rest: BackfillCursor) -> Result<(Vec<Op>, Option<BackfillCursor>), Error> {
+        let (mut rows, mut bytes, mut next) = (Vec::new(), 0, None);
+        let mut take = |key: &[u8], value: &[u8]| {
+            let fits = bytes < MAX_BATCH_BYTES;
+            if fits {
+                bytes += key.len() + value.len();
+                rows.push(Op::Put(key.into(), value.into()));
+            } else {
+                next = Some(key.to_vec());
+            }
+            fits
+        };
+        let has_more = {
+            let state = self.state();
+            let open = state.log.from(&rest.from).take_while(|(key, _)| key.starts_with(b"o"));
+            open.map(|(key, value)| take(key, value)).any(|fits| !fits)
+        };
+        if !has_more {
+            self.read(&mut rest.finished, u64::MAX, |number, value| take(&row_key(number), value))?;
+        }
+        if next.is_none() {
+            let state = self.state();
+            let files = state.log.from(&file_key(0)).take_while(|(key, _)| file_number(key).is_some());
+            rows.extend(files.take(MAX_UNMIRRORED_FILES).map(|(key, value)| Op::Put(key.into(), value.into())));
+            rows.extend(state.exported_mark(state.passed_by_files()));
+        }
+        let end = next.clone().unwrap_or_else(|| ROWS_END.to_vec());
+        let changes = std::iter::once(Op::DeleteRange(rest.from, end)).chain(rows).collect();
+        Ok((changes, next.map(|from| BackfillCursor { from, finished: rest.finished })))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use placement::{ClusterChange, Member};
+
+    fn cluster(sites: &[&str]) -> Replicated {
+        let mut cluster = Replicated::default();
+        for (number, site) in (1..).zip(sites) {
+            let at = Member {
+                id: 0,
+                name: format!("node-{number}").into(),
+                site: (*site).into(),
+                mesh: "127.0.0.1:7060".into(),
+                http: "".into(),
+                sip: Vec::new(),
+                witness: false,
+                incarnation: 0,
+                liveness: Liveness::Up,
+                protocol: placement::PROTOCOL_VERSION,
+            };
+            let change = if number == 1 {
+                ClusterChange::Found { id: "c".to_owned(), secret: [0; 32], founder: at }
+            } else {
+                ClusterChange::Join(at)
+            };
+            cluster.apply(&change);
+        }
+        assert_eq!(cluster.members().len(), sites.len());
+        cluster
+    }
+
+    #[test]
+    fn from_three_sites_on_no_two_nodes_hold_each_others_copy() {
+        for sites in [
+            &["fra", "lon", "ams"][..],
+            &["fra", "fra", "lon", "lon", "ams"],
+            &["fra", "lon", "fra", "ams", "lon"],
+            &["fra", "fra", "fra", "lon", "ams"],
+        ] {
+            let (cluster, all) = (cluster(sites), (1..=sites.len() as u64).collect::<BTreeSet<NodeId>>());
+            let of = |me: NodeId| holder(&cluster, me, &others(&cluster, me), None).expect("somebody");
+            assert!(all.iter().all(|me| of(of(*me)) != *me), "{sites:?}");
+        }
+    }
+
+    #[test]
+    fn the_holder_is_in_another_site_and_stays_while_it_is_up() {
+        let cluster = cluster(&["fra", "fra", "lon", "lon", "ams"]);
+        let all = BTreeSet::from([2, 3, 4, 5]);
+        assert_eq!(holder(&cluster, 1, &all, None), Some(3));
+        assert_eq!(holder(&cluster, 1, &all, Some(5)), Some(5), "it has the copy");
+        assert_eq!(holder(&cluster, 1, &all, Some(2)), Some(3), "another site is there again");
+        assert_eq!(holder(&cluster, 1, &BTreeSet::from([2, 5]), Some(3)), Some(5));
+        assert_eq!(holder(&cluster, 1, &BTreeSet::from([2]), Some(3)), Some(2), "better than nobody");
+        assert_eq!(holder(&cluster, 1, &BTreeSet::new(), Some(3)), None);
+        let holders = (1..=5).map(|me| holder(&cluster, me, &(1..=5).filter(|node| *node != me).collect(), None));
+        assert_eq!(holders.map(Option::unwrap_or_default).collect::<Vec<_>>(), [3, 3, 5, 5, 1]);
+    }
+}

@@ -1,0 +1,142 @@
+//! Requests that only the Raft leader can execute. Their serde form is what nodes before protocol 16 read.
+
+use crate::Authorship;
+use crate::Error;
+use crate::Revision;
+use crate::command::RequestId;
+use crate::limits;
+use bytes::Bytes;
+use placement::{ClusterChange, NodeId};
+use schema::resource::Audience;
+use schema::{Change, Document, RowKey};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// A request to the leader.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) enum LeaderOp {
+    Propose {
+        change: Change,
+        by: Authorship,
+        expect: Option<Revision>,
+        /// Relaxes `expect`. A leader on an older release ignores it, and rejects the request after any change.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rebase: Option<crate::Rebase>,
+    },
+    Apply {
+        document: Document,
+        prune: bool,
+        by: Authorship,
+        expect: Option<Revision>,
+    },
+    Rollback {
+        to: Revision,
+        by: Authorship,
+        /// The revision that the tables must be at for the request to proceed. A leader on an older release ignores it.
+        #[serde(default)]
+        expect: Option<Revision>,
+    },
+    /// Edits of single rows. Supported since inter-node protocol 9.
+    Edit(crate::EditRequest),
+    Cluster(ClusterChange),
+    /// A ledger change. Supported since inter-node protocol 6.
+    Money(Box<ledger::Change>),
+    /// A change of the API tokens. Supported since inter-node protocol 9.
+    Tokens(Box<access::tokens::TokenChange>),
+    /// A change of fraud control. Supported since inter-node protocol 10.
+    Fraud(Box<fraud::Change>),
+    /// A change of the logins or the audit log. Supported since inter-node protocol 11.
+    Logins(Box<access::logins::LoginChange>),
+    /// A change of the mail queue. Supported since inter-node protocol 15.
+    Mail(Box<mail_queue::Change>),
+    /// A change of a mailbox. Supported since inter-node protocol 20.
+    Voicemail(Box<mailboxes::Change>),
+    /// A change of the messaging state. Supported since inter-node protocol 20.
+    Messaging(Box<messaging::Change>),
+    /// A change of the receipts of API requests. Supported since inter-node protocol 17.
+    Receipts(Box<access::receipts::ReceiptChange>),
+    /// Outages and time in service. Supported since inter-node protocol 19.
+    Availability(Box<availability::Change>),
+    /// A chunk of an import. Its body follows the header.
+    Stage {
+        import: RequestId,
+        piece: u32,
+        #[serde(skip)]
+        body: Bytes,
+    },
+    Commit {
+        import: RequestId,
+        pieces: u32,
+        replace: Vec<RowKey>,
+        by: Authorship,
+        expect: Option<Revision>,
+        /// As in `Propose`.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        rebase: Option<crate::Rebase>,
+    },
+    Discard {
+        import: RequestId,
+    },
+    ReadIndex,
+    AddLearner {
+        node: NodeId,
+        address: String,
+    },
+    SetVoters(BTreeSet<NodeId>),
+    RemoveLearner(NodeId),
+}
+
+impl LeaderOp {
+    /// Whether the request changes table rows, and must therefore go through the leader's queue of proposed changes.
+    pub(crate) const fn is_revision(&self) -> bool {
+        matches!(
+            self,
+            Self::Edit(_) | Self::Propose { .. } | Self::Apply { .. } | Self::Rollback { .. } | Self::Commit { .. }
+        )
+    }
+
+    /// Whether the request must be the first in a batch of proposed changes. Such a request reads stored data, which
+    /// does not yet reflect earlier requests of the same batch.
+    pub(crate) const fn stands_alone(&self) -> bool {
+        matches!(self, Self::Rollback { .. } | Self::Commit { .. } | Self::Propose { rebase: Some(_), .. })
+    }
+
+    /// The account of the customer that makes the request; `None` for the provider.
+    pub(crate) fn customer(&self) -> Option<&str> {
+        let Self::Edit(request) = self else { return None };
+        let Audience::Customer(account) = &request.edits.audience else { return None };
+        Some(account)
+    }
+
+    /// Rejects a request that no Raft leader should accept, even a leader that runs an older release.
+    pub(crate) fn check(&self) -> Result<(), Error> {
+        match self {
+            Self::Propose { by, .. } | Self::Apply { by, .. } | Self::Rollback { by, .. } | Self::Commit { by, .. } => {
+                limits::check_signature(by)
+            }
+            Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
+            Self::Edit(request) => limits::check_signature(&request.by),
+            Self::Tokens(_)
+            | Self::Fraud(_)
+            | Self::Logins(_)
+            | Self::Mail(_)
+            | Self::Voicemail(_)
+            | Self::Messaging(_)
+            | Self::Receipts(_)
+            | Self::Availability(_) => Ok(()),
+            Self::Money(change) => limits::check_ledger(change),
+            Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
+        }
+    }
+
+    /// The bytes that follow the request's header in its wire format.
+    pub(crate) fn body(&self) -> &[u8] {
+        if let Self::Stage { body, .. } = self { body } else { &[] }
+    }
+
+    pub(crate) fn set_body(&mut self, bytes: Bytes) {
+        if let Self::Stage { body, .. } = self {
+            *body = bytes;
+        }
+    }
+}

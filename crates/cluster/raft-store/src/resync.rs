@@ -1,0 +1,147 @@
+//! Resynchronisation: a node whose tables have diverged discards them and fetches the leader's.
+//!
+//! This happens when a machine is restored to an earlier image, or when all the others are. Entries that it
+//! acknowledged may be lost with its log, so it does not vote until it has caught up. Its identity and vote are kept.
+
+use crate::blocking::blocking;
+use crate::leader_op::LeaderOp;
+use crate::replica::{RESYNC_KEY, Replica};
+use crate::shared::SharedState;
+use crate::store::{self, Batch, Engine, Family, HEAD_KEY, Head};
+use crate::{Error, backup, client, raft};
+use std::fs::File;
+use std::io::Write as _;
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinHandle;
+use tokio::time::Instant;
+
+/// If this node's tables diverge from the cluster's again within this time of being fetched from the leader, the node
+/// does not fetch them again, because that evidently does not fix the cause.
+const MIN_RESYNC_INTERVAL: Duration = Duration::from_secs(600);
+
+/// The actor's resynchronisation state.
+#[derive(Debug, Default)]
+pub(crate) struct ResyncState {
+    begun: Option<Instant>,
+    ending: Option<JoinHandle<()>>,
+}
+
+/// Whether a resynchronisation is in progress, possibly started by an earlier process.
+fn is_under_way(engine: &Engine) -> Result<bool, Error> {
+    Ok(engine.get(Family::Meta, RESYNC_KEY)?.is_some())
+}
+
+impl ResyncState {
+    /// Discards this node's diverged tables. They are first saved to a file next to their directory, since they may
+    /// hold changes that no other node has.
+    pub(crate) async fn begin(&mut self, shared: &SharedState, why: &str) {
+        let replica = &shared.core.replica;
+        if self.begun.is_some_and(|begun| begun.elapsed() < MIN_RESYNC_INTERVAL) {
+            // The node stops requesting leases, so this is logged only once.
+            tracing::error!(
+                reason = why,
+                "tables: this node's tables have diverged from the cluster's again; restart the node, or remove it with `tandem cluster remove`"
+            );
+            return;
+        }
+        self.begun = Some(Instant::now());
+        tracing::error!(
+            reason = why,
+            "tables: this node's tables have diverged from the cluster's; reloading them from the leader"
+        );
+        shared.halt().await;
+        let (thrown, why) = (Arc::clone(replica), why.to_owned());
+        let done = blocking(replica, move || throw_away(&thrown, &why)).await;
+        if let Err(error) = done.and(shared.start().await) {
+            tracing::error!(%error, "tables: failed to reload this node's diverged tables from the Raft leader; empty this node's data_dir");
+        }
+    }
+
+    /// Finishes the resynchronisation once the tables match the leader's.
+    pub(crate) fn look(&mut self, shared: &Arc<SharedState>) {
+        let replica = &shared.core.replica;
+        let is_there = || replica.summary().applied.is_some() && is_under_way(&replica.engine).unwrap_or(false);
+        if !replica.is_whole() && is_there() && self.ending.as_ref().is_none_or(JoinHandle::is_finished) {
+            let shared = Arc::clone(shared);
+            self.ending = Some(tokio::spawn(async move {
+                match end(&shared).await {
+                    Ok(revision) => {
+                        tracing::info!(revision, "tables: this node's tables are consistent with the cluster again")
+                    }
+                    Err(error) => {
+                        tracing::warn!(%error, "tables: this node is still reloading its diverged tables from the Raft leader")
+                    }
+                }
+            }));
+        }
+    }
+}
+
+fn throw_away(replica: &Replica, why: &str) -> Result<(), Error> {
+    match keep(replica) {
+        Ok(Some(path)) => {
+            tracing::warn!(path = %path.display(), "tables: saved this node's diverged tables to a file before replacing them")
+        }
+        Ok(None) => {}
+        Err(error) => {
+            tracing::warn!(%error, "tables: failed to save this node's diverged tables to a file before replacing them")
+        }
+    }
+    let mut batch = Batch::default();
+    let families = [Family::Rows, Family::History, Family::Changes, Family::Cluster, Family::Staged];
+    families.into_iter().for_each(|family| batch.delete_all(family));
+    raft::forgetting(&mut batch);
+    batch.put(Family::Meta, HEAD_KEY, store::encode(&Head::default())?);
+    batch.put(Family::Meta, RESYNC_KEY, why.into());
+    replica.engine.write(batch, true)?;
+    replica.reload()
+}
+
+/// Saves the tables, including secrets, as a document for `tandem apply`. A node that encrypts its secrets saves a
+/// backup instead.
+fn keep(replica: &Replica) -> std::io::Result<Option<PathBuf>> {
+    let view = replica.publisher.view();
+    if !replica.engine.blocks() || view.revision == 0 {
+        return Ok(None);
+    }
+    let keys = replica.engine.keys();
+    let kind = if keys.current().is_some() { "backup" } else { "toml" };
+    let path = replica.engine.dir().with_extension(format!("{}.{kind}", view.revision));
+    let mut file = File::options().write(true).create(true).truncate(true).mode(0o600).open(&path)?;
+    if keys.current().is_some() {
+        let mut written = Ok(());
+        backup::write(
+            &view,
+            (&replica.publisher.cluster().id, "divergence"),
+            Default::default(),
+            Vec::new(),
+            keys,
+            |piece| {
+                written = file.write_all(&piece);
+                written.is_ok()
+            },
+        );
+        written?;
+    } else {
+        file.write_all(view.tables().to_toml().as_bytes())?;
+    }
+    file.sync_all()?;
+    Ok(Some(path))
+}
+
+/// Waits until this node has caught up with the leader, and returns the revision.
+async fn end(shared: &SharedState) -> Result<u64, Error> {
+    client::ask(shared, LeaderOp::ReadIndex, None).await?;
+    let replica = Arc::clone(&shared.core.replica);
+    let forget = move || {
+        let mut batch = Batch::default();
+        batch.delete(Family::Meta, RESYNC_KEY);
+        replica.engine.write(batch, true)
+    };
+    blocking(&shared.core.replica, forget).await?;
+    shared.core.replica.set_whole(true);
+    Ok(shared.core.replica.publisher.guard().revision)
+}

@@ -1,0 +1,231 @@
+//! The rows of past changes, in chunks of bounded size: a million rows become many small values instead of one of 100
+//! MB.
+//!
+//! The chunks of a large change are written ahead of its revision. Those of an uncommitted revision are read only to
+//! roll it back, and are cleared when the revision is redone after a crash.
+
+use super::batch::{Batch, Family};
+use super::engine::Engine;
+use crate::Error;
+use crate::Revision;
+use schema::Change;
+
+/// The most rows in one stored chunk of a past change. A chunk's size in bytes, excluding its last row, is limited too.
+const MAX_CHUNK_ROWS: usize = 1024;
+const MAX_CHUNK_BYTES: usize = 1 << 20;
+
+/// Whether a stored change makes its revision or undoes it. This is part of its storage key.
+#[derive(Clone, Copy)]
+pub(super) enum ChangeDirection {
+    /// From the previous revision to this one.
+    There = 0,
+    /// From the revision to the one before.
+    Back = 1,
+}
+
+/// Writes a revision's change, or its inverse, to the store row by row.
+pub(super) struct ChangeWriter<'e> {
+    engine: &'e Engine,
+    revision: Revision,
+    way: ChangeDirection,
+    /// The number of the next chunk.
+    number: u32,
+    /// Rows and keys of the next chunk, as JSON.
+    put: Vec<u8>,
+    delete: Vec<u8>,
+    /// Number of rows and keys in the next chunk.
+    rows: usize,
+    /// Chunks not yet written.
+    pieces: Batch,
+    is_ahead: bool,
+}
+
+impl<'e> ChangeWriter<'e> {
+    pub(super) fn new(engine: &'e Engine, revision: Revision, way: ChangeDirection) -> Self {
+        let (put, delete, pieces) = Default::default();
+        Self { engine, revision, way, number: 0, put, delete, rows: 0, pieces, is_ahead: false }
+    }
+
+    /// Adds a JSON-encoded row.
+    pub(super) fn put(&mut self, row: &[u8]) -> Result<(), Error> {
+        push(&mut self.put, row);
+        self.counted()
+    }
+
+    /// Adds a JSON-encoded row key.
+    pub(super) fn delete(&mut self, key: &[u8]) -> Result<(), Error> {
+        push(&mut self.delete, key);
+        self.counted()
+    }
+
+    /// Returns a write batch with the chunks of the change that are not on disk yet, to be written with the revision's
+    /// commit. If some chunks were already written separately, writes the rest that way too and returns an empty batch.
+    pub(super) fn finish(mut self) -> Result<Batch, Error> {
+        self.end_piece()?;
+        if self.is_ahead {
+            self.engine.write_apart(std::mem::take(&mut self.pieces))?;
+        }
+        Ok(self.pieces)
+    }
+
+    /// Deletes any history chunks that are stored under this revision number from an earlier write, which a crash
+    /// interrupted.
+    fn forget_others(&self) -> Result<(), Error> {
+        let (start, mut others) = (start(self.revision, self.way), false);
+        self.engine.scan(Family::Changes, &start, |key, _| {
+            others = key.starts_with(&start);
+            Ok(false)
+        })?;
+        if !others {
+            // Avoid a needless range tombstone, above which the chunks would have to be ingested.
+            return Ok(());
+        }
+        let mut batch = Batch::default();
+        forget(&mut batch, self.revision, self.way);
+        self.engine.write(batch, false)
+    }
+
+    fn counted(&mut self) -> Result<(), Error> {
+        self.rows += 1;
+        let full = self.rows >= MAX_CHUNK_ROWS || self.put.len() + self.delete.len() >= MAX_CHUNK_BYTES;
+        if full { self.end_piece() } else { Ok(()) }
+    }
+
+    fn end_piece(&mut self) -> Result<(), Error> {
+        if self.rows == 0 {
+            return Ok(());
+        }
+        if self.pieces.size() >= self.engine.batch_bytes && !self.is_ahead {
+            self.is_ahead = true;
+            self.forget_others()?;
+        }
+        if self.pieces.size() >= self.engine.ingest_bytes() {
+            self.engine.write_apart(std::mem::take(&mut self.pieces))?;
+        }
+        let (put, delete) = (&mut self.put, &mut self.delete);
+        let piece = [b"{\"put\":[", put.as_slice(), b"],\"delete\":[", delete, b"]}"].concat();
+        self.pieces.put(Family::Changes, key(self.revision, self.way, self.number), piece);
+        put.clear();
+        delete.clear();
+        (self.number, self.rows) = (self.number + 1, 0);
+        Ok(())
+    }
+}
+
+fn push(list: &mut Vec<u8>, item: &[u8]) {
+    if !list.is_empty() {
+        list.push(b',');
+    }
+    list.extend_from_slice(item);
+}
+
+/// Deletes the stored chunks of a revision's change or of its inverse, as `way` selects.
+pub(super) fn forget(batch: &mut Batch, revision: Revision, way: ChangeDirection) {
+    let mut end = start(revision, way);
+    end.extend_from_slice(&[0xff; 5]);
+    batch.delete_range(Family::Changes, start(revision, way), end);
+}
+
+/// Reads one chunk, if it exists.
+pub(super) fn piece(
+    engine: &Engine,
+    revision: Revision,
+    way: ChangeDirection,
+    number: u32,
+) -> Result<Option<Change>, Error> {
+    let stored = engine.get(Family::Changes, &key(revision, way, number))?;
+    stored.map(|bytes| of_bytes(engine, revision, &bytes)).transpose()
+}
+
+pub(super) fn read(engine: &Engine, revision: Revision, way: ChangeDirection) -> Result<Change, Error> {
+    let start = start(revision, way);
+    let mut change = Change::default();
+    engine.scan(Family::Changes, &start, |key, value| {
+        if !key.starts_with(&start) {
+            return Ok(false);
+        }
+        let piece = of_bytes(engine, revision, value)?;
+        change.put.extend(piece.put);
+        change.delete.extend(piece.delete);
+        Ok(true)
+    })?;
+    if change.is_empty() {
+        return Err(engine.broken(format!("the change of revision {revision} is missing")));
+    }
+    Ok(change)
+}
+
+fn of_bytes(engine: &Engine, revision: Revision, bytes: &[u8]) -> Result<Change, Error> {
+    serde_json::from_slice(bytes).map_err(|error| engine.broken(format!("the change of revision {revision}: {error}")))
+}
+
+fn start(revision: Revision, way: ChangeDirection) -> Vec<u8> {
+    let mut key = revision.to_be_bytes().to_vec();
+    key.push(way as u8);
+    key
+}
+
+fn key(revision: Revision, way: ChangeDirection, number: u32) -> Vec<u8> {
+    let mut key = start(revision, way);
+    key.extend_from_slice(&number.to_be_bytes());
+    key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Storage;
+    use crate::store::encode;
+    use schema::Ported;
+    use schema::{E164, Row};
+
+    fn ported(from: u64, rows: u64) -> Change {
+        let number = |at: u64| -> E164 { format!("+44{at}").parse().expect("a number") };
+        let row = |at| {
+            Row::Ported(Ported { number: number(from + at), lrn: schema::RoutingNumber::from(number(at % 7 + 100)) })
+        };
+        Change { put: (0..rows).map(row).collect(), delete: Vec::new() }
+    }
+
+    /// Adds the chunks to the revision's batch. If there are many, they are already in the store on return.
+    fn write(engine: &Engine, batch: &mut Batch, way: ChangeDirection, change: &Change) {
+        let mut writer = ChangeWriter::new(engine, 5, way);
+        change.put.iter().for_each(|row| writer.put(&encode(row).expect("JSON")).expect("memory"));
+        batch.append(writer.finish().expect("memory"));
+    }
+
+    /// Writes a change as the store does, and returns how much went into the revision's batch, which a crash would
+    /// lose.
+    fn put(engine: &Engine, change: &Change, crashes: bool) -> usize {
+        let mut batch = Batch::default();
+        write(engine, &mut batch, ChangeDirection::There, change);
+        let size = batch.size();
+        if !crashes {
+            engine.write(batch, false).expect("memory");
+        }
+        size
+    }
+
+    #[test]
+    fn large_change_is_mostly_written_ahead_and_reads_back_whole() {
+        let engine = Engine::open(&Storage::Memory).expect("memory");
+        let change = ported(1_000_000_000, 8_000);
+        assert!(put(&engine, &change, false) <= engine.batch_bytes);
+        assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
+    }
+
+    #[test]
+    fn chunks_left_by_a_crash_are_not_part_of_the_next_change() {
+        let engine = Engine::open(&Storage::Memory).expect("memory");
+        let back = ported(3_000_000_000, 10);
+        let mut other_way = Batch::default();
+        write(&engine, &mut other_way, ChangeDirection::Back, &back);
+        engine.write(other_way, false).expect("memory");
+        put(&engine, &ported(1_000_000_000, 12_000), true);
+        assert!(read(&engine, 5, ChangeDirection::There).is_ok(), "some of it is there");
+        let change = ported(2_000_000_000, 6_000);
+        put(&engine, &change, false);
+        assert_eq!(read(&engine, 5, ChangeDirection::There).expect("it reads"), change);
+        assert_eq!(read(&engine, 5, ChangeDirection::Back).expect("it reads"), back);
+    }
+}

@@ -1,0 +1,280 @@
+//! Reads the cells of one row of a rate sheet.
+
+use super::{DraftPrice, MIXED_CURRENCY_HINT, RateFormat, RateStatus};
+use crate::cells::{Cells, ReportedError, is_nothing};
+use crate::columns::Layout;
+use crate::currency;
+use crate::file_errors::{FileErrors, begin};
+use crate::money::{PriceCell, PriceUnit, money};
+use crate::preview::Answer;
+use crate::rates::fields::{
+    COLUMNS, CONNECT_FEE, CURRENCY, DESTINATION, FIRST_RATE, FROM, FROM_TIME, INCREMENT, INITIAL, NEXT, RATE,
+    SHORT_CALL_FEE, TO,
+};
+use crate::rates::prices::PriceColumn;
+use crate::rates::qualifiers::{combined, qualifier};
+use crate::values::steps;
+use crate::values::{MAX_INCREMENT_SECONDS, on_one_line, seconds};
+use rust_decimal::Decimal;
+use schema::Breakout;
+use schema::country::code_of;
+use schema::digits::Prefix;
+use schema::import_options::{ImportOptions, PrefixStatus, PriceScale};
+use schema::qualifier::{Conditions, Qualifier};
+use schema::{Price, ShortCalls};
+
+/// Whether a cell of the effective date says that the rate applies at once.
+fn is_at_once(text: &str) -> bool {
+    ["asap", "immediate", "immediately", "now", "sofort"].iter().any(|word| word.eq_ignore_ascii_case(text))
+}
+
+/// Whether a decimal comma may have split a price: `44,0,0100,` has more fields than its header.
+fn is_split(cells: &Cells<'_>, column: usize) -> bool {
+    let is_whole = |place: usize| {
+        let text = cells.record.field(place).unwrap_or_default();
+        !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit())
+    };
+    let may_be = cells.layout.separator == b',' && cells.record.len() != cells.layout.headers.len();
+    may_be && cells.layout.places(column).any(|place| is_whole(place) && is_whole(place + 1))
+}
+
+/// Whether a column has the header of our own format, in which an empty cell means the default.
+pub(super) fn has_own_header(layout: &Layout, column: usize) -> bool {
+    column != INCREMENT && layout.header(column) == Some(COLUMNS[column].name)
+}
+
+impl RateFormat {
+    /// Parses a row into `self.last`, with one draft per price column.
+    pub(super) fn read(
+        &mut self,
+        cells: &Cells<'_>,
+        codes: &[Prefix],
+        errors: &mut FileErrors,
+    ) -> Result<(), ReportedError> {
+        self.last.clear();
+        let is_nanp = codes.iter().all(|code| code.symbols().next() == Some(b'1'));
+        let country = codes.first().filter(|_| self.is_qualified).and_then(|code| code_of(*code));
+        let country = country.filter(|country| codes.iter().all(|code| country.begins(*code)));
+        let of_row = self.qualifiers.read(cells, (&self.list.deck, &self.profile), country, errors)?;
+        let text = |column: &PriceColumn| cells.record.field(column.place).unwrap_or_default();
+        let is_optional = self.prices.iter().any(|column| !text(column).is_empty());
+        let has_surcharges = self.prices.iter().any(|column| column.qualifier.is_surcharge());
+        for at in 0..self.prices.len() {
+            let column = self.prices[at];
+            // Next to a surcharge, the origin says who pays that; the rate itself is for every caller.
+            let of_row = match has_surcharges && !column.qualifier.is_surcharge() {
+                true => qualifier(Conditions { origin: None, ..of_row.conditions() }),
+                false => Ok(of_row),
+            };
+            let qualifier = of_row.and_then(|of_row| combined(column.qualifier, of_row)).map_err(|error| {
+                errors.line(cells.line(), error.what, error.hint);
+                ReportedError
+            })?;
+            let is_absent =
+                text(&column).is_empty() && is_optional || qualifier.is_surcharge() && is_nothing(text(&column));
+            let draft = self.read_price(cells, PriceColumn { qualifier, ..column }, (is_nanp, is_absent), errors)?;
+            self.last.push(draft);
+        }
+        Ok(())
+    }
+
+    /// Parses the rate in one price column. Reads every cell even after an error, so that all errors are reported at
+    /// once.
+    fn read_price(
+        &mut self,
+        cells: &Cells<'_>,
+        column: PriceColumn,
+        (is_nanp, is_absent): (bool, bool),
+        errors: &mut FileErrors,
+    ) -> Result<DraftPrice, ReportedError> {
+        let (name, text) = (cells.text(DESTINATION), cells.record.field(column.place).unwrap_or_default());
+        let status = self.remarks.status(cells, (name, is_nanp, text), &self.profile, errors)?;
+        let closed = status != PrefixStatus::Open;
+        if let Some(field) = [RATE, CONNECT_FEE, SHORT_CALL_FEE].into_iter().find(|field| is_split(cells, *field)) {
+            let what =
+                "the line does not have as many fields as the header, so a decimal comma may have split this one";
+            cells.wrong(field, errors, what, "use a decimal point, and write every field");
+            return Err(ReportedError);
+        }
+        self.read_currency(cells, errors)?;
+        let decimal = self.decimal;
+        let money = |text: &str| money(text, decimal);
+        let is_unpriced = is_absent || closed && !text.contains(|sign: char| sign.is_ascii_digit());
+        let rate = if is_unpriced { Ok(PriceCell::None) } else { cells.need_at(column.place, errors, money) };
+        let (first, fee) = (cells.get(FIRST_RATE, errors, money), cells.get(CONNECT_FEE, errors, money));
+        let is_surcharge = column.qualifier.is_surcharge();
+        let draft = self.read_terms(cells, closed || is_surcharge, errors)?;
+        let (rate, mut fee) = (rate?, fee?.unwrap_or(PriceCell::None));
+        let mut short_calls = self.read_short_calls(cells, (&rate, column.unit), errors)?;
+        if is_surcharge
+            && self.prices.iter().any(|other| other.place != column.place && !other.qualifier.is_surcharge())
+        {
+            // The fee belongs to the rate in the same row, and must not be charged twice.
+            (fee, short_calls) = (PriceCell::None, ShortCalls::NONE);
+        }
+        if is_surcharge && !short_calls.is_none() {
+            let what = "a surcharge cannot have a grace period or a short-call fee";
+            errors.line(cells.line(), what.into(), "write them in the row of the destination's rate".into());
+            return Err(ReportedError);
+        }
+        self.check_fee_unit((&rate, column.unit), (CONNECT_FEE, &fee, self.fee_unit), cells, errors);
+        let ImportOptions { rate_unit, fee_unit, .. } = self.profile;
+        let rate = self.amount(rate, (RATE, column.unit, rate_unit), cells, errors)?.unwrap_or_default();
+        let connect_fee = self.amount(fee, (CONNECT_FEE, self.fee_unit, fee_unit), cells, errors)?.unwrap_or_default();
+        let first =
+            self.amount(first?.unwrap_or(PriceCell::None), (FIRST_RATE, self.first_unit, rate_unit), cells, errors)?;
+        let first_rate = first.filter(|first| *first != rate && !is_surcharge);
+        let disposition = match status {
+            // A surcharge cannot block a prefix.
+            PrefixStatus::Closed | PrefixStatus::Deleted if is_surcharge => RateStatus::Absent,
+            PrefixStatus::Deleted => RateStatus::Deleted,
+            PrefixStatus::Open if is_absent => RateStatus::Absent,
+            PrefixStatus::Open | PrefixStatus::Closed => RateStatus::Listed,
+        };
+        let price =
+            Price { qualifier: column.qualifier, rate, first_rate, connect_fee, short_calls, closed, ..draft.price };
+        Ok(DraftPrice { price, status: disposition, ..draft })
+    }
+
+    /// Parses the increments, dates and name of a row, into a draft without amounts.
+    fn read_terms(
+        &mut self,
+        cells: &Cells<'_>,
+        is_unbilled: bool,
+        errors: &mut FileErrors,
+    ) -> Result<DraftPrice, ReportedError> {
+        let (line, name, time) = (cells.line(), cells.text(DESTINATION), cells.text(FROM_TIME));
+        let increment = self.read_increment(cells, is_unbilled, errors);
+        let from = cells.get(FROM, errors, |text| match time {
+            _ if is_at_once(text) => Ok(None),
+            "" => self.dates.read(0, text).map(Some),
+            _ => self.dates.read(0, &format!("{text} {time}")).map(Some),
+        });
+        let to = cells.get(TO, errors, |text| self.dates.read(1, text));
+        let ((initial, next), from, to) = (increment?, from?, to?);
+        if from.is_none() && !is_unbilled && cells.layout.place(FROM).is_some() && !has_own_header(cells.layout, FROM) {
+            self.blanks.doubtful_date.get_or_insert(line);
+        }
+        let from = from.flatten();
+        self.blanks.has_undated_row |= from.is_none();
+        let destination = if name.contains('\u{fffd}') || name == "--" {
+            Some(Breakout::NONE)
+        } else {
+            Breakout::imported(&on_one_line(name))
+        };
+        let destination = destination.unwrap_or_else(|| {
+            self.nameless.count(line);
+            Breakout::NONE
+        });
+        let price = Price {
+            prefix: Prefix::EMPTY,
+            qualifier: Qualifier::NONE,
+            rate: Decimal::ZERO,
+            first_rate: None,
+            connect_fee: Decimal::ZERO,
+            short_calls: ShortCalls::NONE,
+            initial: 1,
+            next: 1,
+            from: None,
+            to: None,
+            closed: false,
+            destination,
+        };
+        Ok(DraftPrice { price, initial, next, from, to, status: RateStatus::Listed, line })
+    }
+
+    /// Reports a fee without a unit next to a rate in cents, because the fee could be in cents or in whole
+    /// units. Mapping the column does not resolve that.
+    pub(super) fn check_fee_unit(
+        &mut self,
+        (rate, header): (&PriceCell, PriceUnit),
+        (field, fee, fee_header): (usize, &PriceCell, PriceUnit),
+        cells: &Cells<'_>,
+        errors: &mut FileErrors,
+    ) {
+        let (PriceCell::Amount(_, rate_unit), PriceCell::Amount(amount, fee_unit)) = (rate, fee) else { return };
+        let is_cents = rate_unit.is_cents || self.profile.rate_unit.map_or(header.is_cents, |scale| scale.is_cents);
+        let is_bare =
+            *fee_unit == PriceUnit::default() && fee_header == PriceUnit::default() && self.profile.fee_unit.is_none();
+        if is_cents && is_bare && !amount.is_zero() && !std::mem::replace(&mut self.has_reported_fee_unit, true) {
+            let hint = "give it with --fee-unit cents or --fee-unit whole";
+            cells.wrong(field, errors, "the rate is in cents, but the fee has no unit", hint);
+            errors.offer(Answer::each("fee_unit", &["cents", "whole"]));
+        }
+    }
+
+    fn read_currency(&mut self, cells: &Cells<'_>, errors: &mut FileErrors) -> Result<(), ReportedError> {
+        let text = cells.text(CURRENCY);
+        if text.is_empty() || self.list.currency.as_ref().is_some_and(|known| known.currency == text) {
+            return Ok(());
+        }
+        let named = currency::named(text).map_or_else(|| begin(text).to_uppercase(), str::to_owned);
+        let Some(what) = self.conflict(&named, || format!("line {}", cells.line()), None) else { return Ok(()) };
+        cells.wrong(CURRENCY, errors, what, MIXED_CURRENCY_HINT);
+        Err(ReportedError)
+    }
+
+    /// Reads a row's initial and subsequent billing increments, in seconds.
+    fn read_increment(
+        &mut self,
+        cells: &Cells<'_>,
+        is_closed: bool,
+        errors: &mut FileErrors,
+    ) -> Result<(Option<u32>, Option<u32>), ReportedError> {
+        let initial = cells.get(INITIAL, errors, |text| seconds(text, 0, MAX_INCREMENT_SECONDS));
+        let next = cells.get(NEXT, errors, |text| seconds(text, 1, MAX_INCREMENT_SECONDS));
+        let both = cells.get(INCREMENT, errors, steps);
+        let (initial, next, both) = (initial?, next?, both?);
+        let is_doubtful = |(column, is_blank): &(usize, bool)| {
+            *is_blank && cells.layout.place(*column).is_some() && !has_own_header(cells.layout, *column)
+        };
+        let blank = [(INITIAL, initial.is_none()), (NEXT, next.is_none()), (INCREMENT, both.is_none())]
+            .into_iter()
+            .find(is_doubtful);
+        if let Some((column, _)) = blank.filter(|_| !is_closed && self.profile.increment.is_none())
+            && !std::mem::replace(&mut self.blanks.has_reported_increment, true)
+        {
+            let hint = "give the increment of such rows, for example with --increment 60/60 or --increment 1/1";
+            cells.wrong(column, errors, "the row has no billing increment", hint);
+            errors.offer(Answer::each("increment", &["1/1", "60/60"]).into_iter().chain([Answer::input(
+                "increment",
+                "",
+                "INITIAL/NEXT",
+            )]));
+        }
+        Ok(both.map_or((initial, next), |(initial, next)| (Some(initial), Some(next))))
+    }
+
+    /// An amount of a field in whole units of its currency, given the units of its header and of the options.
+    pub(super) fn amount(
+        &mut self,
+        money: PriceCell,
+        (field, header, given): (usize, PriceUnit, Option<PriceScale>),
+        cells: &Cells<'_>,
+        errors: &mut FileErrors,
+    ) -> Result<Option<Decimal>, ReportedError> {
+        let PriceCell::Amount(amount, own) = money else { return Ok(None) };
+        if let Some(what) =
+            own.currency.and_then(|named| self.conflict(named, || format!("line {}", cells.line()), None))
+        {
+            cells.wrong(field, errors, what, MIXED_CURRENCY_HINT);
+            return Err(ReportedError);
+        }
+        let option = if matches!(field, CONNECT_FEE | SHORT_CALL_FEE) { "fee_unit" } else { "rate_unit" };
+        if own.currency.is_some()
+            && !own.is_cents
+            && self.profile.recalled(option).any(|unit| unit.starts_with("cents"))
+        {
+            let hint = format!("give --{0} whole or --{0} cents", option.replace('_', "-"));
+            cells.wrong(field, errors, "the amount names a currency, but the stored unit is cents", &hint);
+            errors.offer(Answer::each(option, &["whole", "cents"]));
+            return Err(ReportedError);
+        }
+        let scale = given.unwrap_or(PriceScale { is_cents: header.is_cents, seconds: 60 });
+        let amount = if own.is_cents || scale.is_cents { amount / Decimal::ONE_HUNDRED } else { amount };
+        Ok(Some(match scale.seconds {
+            60 => amount,
+            seconds => (amount.saturating_mul(Decimal::from(60)) / Decimal::from(seconds)).round_dp(10),
+        }))
+    }
+}

@@ -1,0 +1,119 @@
+//! The measurements of a stream, apart from the packet path.
+
+use super::{Party, Stream};
+use crate::session::continuity::{AudioExpectation, Continuity};
+use crate::session::mos;
+use crate::session::report::RtcpMeasurements;
+use crate::{DropCounts, DropReason, Protocol, Side, SideStats};
+use primitives::clock::Instant;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+impl Stream {
+    pub(in crate::session) fn is_fax(&self) -> bool {
+        self.parties.iter().any(|party| party.sends && party.protocol == Protocol::Datagrams)
+    }
+
+    /// Whether both parties should be sending RTP to an address that they may have learned from received packets. One
+    /// of them must have sent something here, if only RTCP, since some test equipment never sends media.
+    pub(in crate::session) fn may_follow_another_relay(&self) -> bool {
+        let may_latch = |party: &Party| !party.receives_nothing && !party.handshake.has_ice();
+        let has_sent = |party: &Party| party.last_sign.is_some() || party.has_tried;
+        self.expects_both() && !self.is_fax() && self.parties.iter().all(may_latch) && self.parties.iter().any(has_sent)
+    }
+
+    pub(in crate::session) const fn continuity(&self, side: Side) -> &Continuity {
+        &self.parties[side.index()].continuity
+    }
+
+    /// Decides which parties must send from now on. `is_audio` means that this is the audio of an answered call.
+    pub(in crate::session) fn expect_audio(&mut self, now: Instant, is_audio: bool) {
+        let is_talking = is_audio && self.expects_both();
+        for side in Side::BOTH {
+            // A party without an address that is not on hold is the switch itself, such as a menu.
+            let (party, other) = self.of(side);
+            let expected = match (is_talking && !party.receives_nothing, other.receives_nothing) {
+                (false, _) => AudioExpectation::No,
+                (true, true) => AudioExpectation::OnceHeard,
+                (true, false) => AudioExpectation::Yes,
+            };
+            party.continuity.expect(now, expected);
+        }
+    }
+
+    /// Forgets the figures of both parties, and how the former party on `side` behaved.
+    pub(in crate::session) fn restart_figures(&mut self, side: Side) {
+        for party in &mut self.parties {
+            party.reception.restart();
+            (party.reported, party.dropped) = (RtcpMeasurements::default(), DropCounts::default());
+        }
+        let (party, other) = self.of(side);
+        (party.continuity, party.dscp) = (Continuity::default(), None);
+        other.continuity.restart();
+    }
+
+    pub(in crate::session) fn skip_stall(&mut self, now: Instant, since: Instant) -> Duration {
+        self.parties.iter_mut().map(|party| party.continuity.skip_stall(now, since)).max().unwrap_or_default()
+    }
+
+    pub(in crate::session) fn sample_dscp(&mut self, side: Side, peek: impl FnOnce() -> Option<(SocketAddr, u8)>) {
+        let party = &mut self.parties[side.index()];
+        if party.dscp.is_none() && party.received() > 0 {
+            party.dscp = peek().filter(|(source, _)| party.rtp.is_at(*source)).map(|(_, dscp)| dscp);
+        }
+    }
+
+    pub(in crate::session) const fn note_engine_report(&mut self, now: Instant, to: Side, ntp_middle: u32) {
+        self.parties[to.other().index()].sent.record(now, ntp_middle);
+    }
+
+    pub(in crate::session) fn stats(&self) -> [SideStats; 2] {
+        let round_trip = |party: &Party| party.reported.round_trip_ms().unwrap_or(0.0);
+        let one_way_ms = self.parties.iter().map(round_trip).sum::<f32>() / 2.0;
+        self.parties.each_ref().map(|party| party.stats(one_way_ms))
+    }
+}
+
+impl Party {
+    /// This party's packets that never left the relay. The other party reports them as lost too.
+    pub(super) fn unsent(&self) -> u32 {
+        let dropped = [DropReason::Held, DropReason::NoRemote, DropReason::Send].map(|reason| self.dropped.of(reason));
+        dropped.into_iter().fold(self.reception.lost() as u32, u32::wrapping_add)
+    }
+
+    /// This party's packets that the relay has sent on.
+    pub(super) fn forwarded(&self) -> u32 {
+        ((self.reception.received() + self.reception.lost()) as u32).saturating_sub(self.unsent())
+    }
+
+    fn stats(&self, one_way_ms: f32) -> SideStats {
+        let (jitter_ms, payload) = (self.reception.jitter_ms(), self.payload.unwrap_or(0));
+        let missed_percent = self.reception.missed_percent(self.continuity.lost_in_gaps().into());
+        let downstream_loss_percent = self.reported.loss_percent();
+        let worse_percent = missed_percent.max(downstream_loss_percent.unwrap_or(0.0));
+        let mos = match self.reception.received() {
+            0 => 0.0,
+            _ => mos::estimate(payload, worse_percent, jitter_ms, one_way_ms),
+        };
+        SideStats {
+            packets: self.received(),
+            bytes: self.reception.bytes() + self.datagrams.bytes,
+            lost: self.reception.lost(),
+            loss_percent: self.reception.loss_percent(),
+            missed_percent,
+            jitter_ms,
+            mos,
+            round_trip_ms: self.reported.round_trip_ms(),
+            downstream_loss_percent,
+            acknowledges_nothing: self.reported.acknowledges_nothing(),
+            downstream_jitter_ms: self.payload(payload).and_then(|payload| self.reported.jitter_ms(payload.clock_hz)),
+            dscp: self.dscp,
+            ssrc_changes: self.reception.ssrc_changes(),
+            rtcp_packets: self.reported.packets(),
+            dropped: self.dropped,
+            last_media: self.reception.last().max(self.datagrams.last),
+            payload: self.payload,
+            digits: self.digits.count(),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! The effects of a turn that store the call's state: checkpoints and finished CDR rows.
+
+use super::Turn;
+use crate::calls::crash::CrashState;
+use crate::effects::check_stored;
+use ::call::Effect;
+use ::call::effect::CheckpointKind;
+use ::call::record::{CdrOperation, CdrRow};
+use bytes::Bytes;
+use primitives::clock::Now;
+
+impl Turn<'_> {
+    /// Whether no other node could take the call over.
+    pub(super) fn is_standalone(&self) -> bool {
+        !self.here.replication.has_backup(self.id) && self.here.cluster.parts() == 1
+    }
+
+    /// Stores what must outlive this process before `effect` is executed. Returns the effect if it is still to be.
+    pub(super) fn store_before(&mut self, now: Now, effect: Effect) -> Option<Effect> {
+        if let Effect::Record(record @ CdrOperation::Open(row)) = &effect
+            && self.store_teardown(now, Some(row))
+        {
+            self.here.effects.account((self.slot, &mut self.memory.trace), now, record);
+            return None;
+        }
+        let dials = matches!(&effect, Effect::Send { outline, .. }
+            if outline.method == sip::Method::Invite && outline.code.is_none() && !outline.is_within);
+        if dials || matches!(effect, Effect::Checkpoint(CheckpointKind::SessionChanged)) {
+            self.store_teardown(now, None);
+        }
+        self.hold_trying(now, effect)
+    }
+
+    /// Stores what the next process needs to end the call, in one write with the call's `answered` CDR row or else a
+    /// provisional one. Returns `false` if the call has ended.
+    pub(super) fn store_teardown(&self, now: Now, answered: Option<&CdrRow>) -> bool {
+        let Some(teardown) = self.call.teardown(now) else { return false };
+        let unanswered = self.here.contexts.with(|cx| self.call.unanswered_row(cx, now));
+        check_stored(self.here.effects.records.put_teardown(self.id, teardown, answered.or(unanswered.as_ref())));
+        true
+    }
+
+    /// Stores a finished CDR row. The final row of a replicated call is not finalised until no standby can take the
+    /// call over.
+    pub(super) fn close_row(&mut self, now: Now, row: Box<CdrRow>) {
+        for attempt in self.call.chargeable_abandoned() {
+            self.memory.keeps_credit = true;
+            self.slot.reservations(|reservations| reservations.keep(attempt));
+        }
+        if row.is_final
+            && row.takeovers > 0
+            && &*row.reason == ::call::record::ENDED_WHILE_DOWN
+            && self.may_have_ended_elsewhere(&row)
+        {
+            check_stored(self.here.effects.records.hold(&row));
+            self.here.effects.records.abandon(self.id);
+            return self.here.effects.account((self.slot, &mut self.memory.trace), now, &CdrOperation::Close(row));
+        }
+        let (replicated_in, record) = (self.slot.replicated_in().filter(|_| row.is_final), CdrOperation::Close(row));
+        let Some(incarnation) = replicated_in else { return drop(self.perform(now, Effect::Record(record))) };
+        self.here.effects.account((self.slot, &mut self.memory.trace), now, &record);
+        if let CdrOperation::Close(row) = record {
+            self.here.replication.releases.close(self.here, incarnation, row);
+        }
+    }
+
+    /// Whether a node that is down may have taken the call over before this one, and have written its final row.
+    fn may_have_ended_elsewhere(&self, row: &CdrRow) -> bool {
+        let (cluster, replicated) = (&self.here.cluster, self.here.cluster.replicated());
+        let owners = replicated.shard(self.id.shard).past.iter().filter(|(epoch, _)| *epoch >= self.id.epoch);
+        let down = owners.map(|(_, node)| *node).filter(|node| *node != cluster.me() && !cluster.is_up(*node));
+        std::collections::BTreeSet::from_iter(down).len() > row.takeovers as usize
+    }
+
+    /// Stores the rows among the effects of a call that this node gives up, as its observations.
+    pub(super) fn keep_rows(&self, effects: &[Effect]) {
+        let records = &self.here.effects.records;
+        for effect in effects {
+            if let Effect::Record(record) = effect {
+                check_stored(if let CdrOperation::Close(row) = record {
+                    records.hold(row)
+                } else {
+                    records.put(record)
+                });
+            }
+        }
+    }
+
+    /// Stores a finished CDR row until it is known which node writes it. If a party has ended the call, the other nodes
+    /// are notified at once, because this node may fail before that is decided.
+    pub(super) fn hold_row(&mut self, row: CdrRow) {
+        if let Err(error) = self.here.effects.records.hold(&row) {
+            tracing::error!(%error, "call: failed to store the call's end time");
+        }
+        if row.is_final && self.call.is_ended_by_party() {
+            self.here.takeover.announce_hangup(self.here, self.id, false);
+        }
+        self.memory.held_rows.push(row);
+    }
+
+    /// Whether a standalone node must take a snapshot of the call at this checkpoint. It uses snapshots only to end a
+    /// call after a panic. None is needed if the call is idle after this input, or if it is ringing and an earlier
+    /// snapshot exists.
+    fn needs_state(&self, point: CheckpointKind) -> bool {
+        match point {
+            CheckpointKind::Inviting | CheckpointKind::Answered => true,
+            CheckpointKind::Provisional => !self.slot.is_restorable(),
+            CheckpointKind::Acknowledged | CheckpointKind::SessionChanged | CheckpointKind::Ended => false,
+        }
+    }
+
+    /// Checkpoints the call: stores its state for cleaning up after a panic, and sends that state to the standby node.
+    pub(super) fn checkpoint(&mut self, now: Now, point: CheckpointKind) {
+        // The 100 Trying waits for the first checkpoint, whatever its occasion.
+        let point = if self.memory.trying.is_some() { CheckpointKind::Inviting } else { point };
+        let replication = &self.here.replication;
+        let has_backup = replication.has_backup(self.id) && !self.is_in_doubt();
+        // So does the first 18x. A dialog that the standby lacks then proves that this node has outlived their link.
+        let opens_dialog = has_backup
+            && self.call.caller_has_dialog()
+            && !std::mem::replace(&mut self.memory.has_replicated_dialog, true);
+        let point = if opens_dialog && point == CheckpointKind::Provisional && self.call.takeovers() == 0 {
+            CheckpointKind::Inviting
+        } else {
+            point
+        };
+        // In a cluster, a standby may be assigned later and is then sent this state as the latest.
+        let is_alone = !has_backup && self.here.cluster.parts() == 1;
+        if is_alone && !self.call.has_ended() && !self.needs_state(point) {
+            self.whole = (!point.is_passing()).then_some(now.mono);
+            return replication.note(self.slot, point, now);
+        }
+        let Some(state) = self.call.snapshot(now) else {
+            self.whole = None;
+            self.slot.set_crash(CrashState::Nothing);
+            return replication.release(self.here, self.id, self.slot);
+        };
+        if !has_backup {
+            self.whole = (!point.is_passing()).then_some(now.mono);
+            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
+            return replication.note(self.slot, point, now);
+        }
+        self.whole = None;
+        // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
+        // while it is in the CPU cache.
+        let bytes = if self.actor.is_some() && point == CheckpointKind::Acknowledged {
+            self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
+            None
+        } else {
+            let bytes = Bytes::from(state.encode());
+            self.slot.set_crash(CrashState::Checkpoint(bytes.clone(), now.mono));
+            Some(bytes)
+        };
+        replication.write(self.here, self.id, (self.slot, self.me()), (bytes, point), now);
+    }
+}

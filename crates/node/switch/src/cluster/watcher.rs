@@ -1,0 +1,103 @@
+//! Watches members, shards and liveness, and notifies the components that depend on them.
+
+use super::auth_events;
+use crate::calls::Calls;
+use crate::error::Error;
+use crate::registrations::Registrations;
+use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};
+use std::sync::Arc;
+use std::time::Duration;
+use supervise::Task;
+
+/// How often the cluster state is checked when no change is notified. This catches changes that only the passing of
+/// time causes.
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+struct ClusterWatcher;
+
+enum WatcherMessage {
+    /// The members, shards or liveness of nodes may have changed.
+    Look,
+    /// The task that watches for cluster changes has ended, for this reason.
+    Ended(String),
+}
+
+struct WatcherState {
+    calls: Arc<Calls>,
+    registrations: Registrations,
+    auth_events: auth_events::AuthEventSender,
+    _watching: Task,
+}
+
+/// Starts the actor that watches the cluster's members, shards and liveness.
+///
+/// # Errors
+/// [`Error::Spawn`].
+pub(crate) async fn spawn(
+    calls: Arc<Calls>,
+    registrations: Registrations,
+    supervisor: ActorCell,
+) -> Result<ActorCell, Error> {
+    let (actor, _) = Actor::spawn_linked(None, ClusterWatcher, (calls, registrations), supervisor).await?;
+    Ok(actor.get_cell())
+}
+
+impl Actor for ClusterWatcher {
+    type Msg = WatcherMessage;
+    type State = WatcherState;
+    type Arguments = (Arc<Calls>, Registrations);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<WatcherMessage>,
+        (calls, registrations): Self::Arguments,
+    ) -> Result<WatcherState, ActorProcessingErr> {
+        let mut changes = calls.cluster.mesh().map(mesh::Handle::watch);
+        let notify = myself.clone();
+        let watching = async move {
+            loop {
+                let changed = async {
+                    match &mut changes {
+                        Some(changes) => changes.changed().await.is_ok(),
+                        None => std::future::pending().await,
+                    }
+                };
+                // Several changes in a row are coalesced into one update.
+                let has_changed = tokio::time::timeout(supervise::until_tick(POLL_INTERVAL), changed).await.is_ok();
+                if myself.cast(WatcherMessage::Look).is_err() {
+                    return "its actor is gone".to_owned();
+                }
+                if has_changed {
+                    tokio::time::sleep(POLL_INTERVAL / 20).await;
+                }
+            }
+        };
+        let watching = Task::spawn(watching, move |why| drop(notify.cast(WatcherMessage::Ended(why))));
+        Ok(WatcherState {
+            calls,
+            registrations,
+            auth_events: auth_events::AuthEventSender::default(),
+            _watching: watching,
+        })
+    }
+
+    async fn handle(
+        &self,
+        _: ActorRef<WatcherMessage>,
+        message: WatcherMessage,
+        state: &mut WatcherState,
+    ) -> Result<(), ActorProcessingErr> {
+        if let WatcherMessage::Ended(why) = message {
+            return Err(why.into());
+        }
+        let calls = &state.calls;
+        calls.cluster.refresh();
+        calls.effects.trunks.follow();
+        calls.replication.follow(calls);
+        calls.takeover.follow(calls);
+        state.registrations.follow();
+        state.auth_events.follow(&calls.cluster, &calls.contexts.auth);
+        calls.effects.callbacks.follow(&calls.cluster);
+        Ok(())
+    }
+}

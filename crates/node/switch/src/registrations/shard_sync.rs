@@ -1,0 +1,210 @@
+//! Keeps registrations with their shards. A new owner fetches the shard's rows from all other nodes and sends a full
+//! copy to the standby. A node that was unreachable, including one that phones registered through, is later sent the
+//! updates it missed.
+
+use super::Registrar;
+use super::contacts::{PendingUpdate, is_over};
+use super::sync_plan::{ReadyTransfers, SyncPlan};
+use super::wire::{AorReplicas, Message};
+use crate::cluster::WireFormat as _;
+use mesh::MessageKind;
+use parking_lot::Mutex;
+use placement::{Liveness, NodeId, shard_of};
+use primitives::clock::Now;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The timeout for transferring one page of registrations to or from another node.
+const PAGE_TIMEOUT: Duration = Duration::from_secs(2);
+/// The most AoRs per message when a node is sent the registration updates that it missed.
+const MAX_CATCH_UP_AORS: usize = 256;
+/// The most shards whose leftover registrations are dropped at a time after the shards have moved to other nodes. It is
+/// limited because each of their rows must be read.
+const MAX_DROPPED_SHARDS: usize = 16;
+
+/// Transfers registrations between nodes when shards move, and sends other nodes the updates that they missed.
+#[derive(Default)]
+pub(super) struct ShardSync {
+    work: Mutex<SyncPlan>,
+    /// Held by the single task that transfers registrations between nodes. Remaining or new work is done after the next
+    /// check.
+    moving: Arc<tokio::sync::Mutex<()>>,
+    /// Held by the task that sends other nodes the registration updates that they missed.
+    sending: Arc<tokio::sync::Mutex<()>>,
+}
+
+/// The pending registration updates for each reachable node, with their change counters from [`super::Contacts`].
+type MissedUpdates = BTreeMap<NodeId, Vec<(PendingUpdate, u64)>>;
+
+impl ShardSync {
+    /// Checks whether shards have moved, and transfers their registrations in the background.
+    pub(super) fn follow(self: &Arc<Self>, registrar: &Arc<Registrar>) {
+        self.send_missed(registrar);
+        let (me, replicated, now) = (registrar.cluster.me(), registrar.cluster.replicated(), supervise::now().mono);
+        let mut work = self.work.lock();
+        let has_changed = work.see(&replicated, me, now);
+        if work.give_up(&replicated, |node| registrar.cluster.is_up(node), now) || has_changed {
+            work.whole().for_each(|(shard, epoch)| registrar.contacts.set_whole(shard, epoch));
+        }
+        if work.is_time(now) {
+            let forgotten = work.forgets(now, registrar.cluster.holds_lease(now)).take(MAX_DROPPED_SHARDS);
+            forgotten.for_each(|shard| registrar.contacts.forget(shard, me));
+            registrar.contacts.publish(&replicated, me);
+        }
+        let todo = work.todo(|node| registrar.cluster.is_up(node));
+        drop(work);
+        if todo == ReadyTransfers::default() {
+            return;
+        }
+        let Ok(turn) = Arc::clone(&self.moving).try_lock_owned() else { return };
+        let (keeper, registrar) = (Arc::clone(self), Arc::clone(registrar));
+        supervise::spawn(async move {
+            supervise::catch_panic("registration", keeper.perform(&registrar, todo)).await;
+            drop(turn);
+        });
+    }
+
+    /// Postpones dropping the registrations of the shards that `copies` belong to, because this node may be their new
+    /// standby without knowing it yet. Registrations of phones that registered through this node are kept anyway, and
+    /// postpone nothing.
+    pub(super) fn expect(&self, copies: &AorReplicas, me: NodeId) {
+        let now = supervise::now();
+        let sent = Now { wall: copies.at, ..now };
+        let rows = copies.iter().filter(|(name, row, _)| !row.is_some_and(|row| is_over(me, name, row, sent)));
+        let shards: BTreeSet<u16> = rows.map(|(name, ..)| shard_of(name)).collect();
+        let mut work = self.work.lock();
+        shards.into_iter().for_each(|shard| work.comes(shard, now.mono));
+    }
+
+    /// Sends all nodes the registration updates that they missed, concurrently, so that many phones on one node do not
+    /// delay a standby's updates.
+    fn send_missed(&self, registrar: &Arc<Registrar>) {
+        let Ok(turn) = Arc::clone(&self.sending).try_lock_owned() else { return };
+        let missed = missed(registrar);
+        if missed.is_empty() {
+            return;
+        }
+        let registrar = Arc::clone(registrar);
+        supervise::spawn(async move {
+            let mut sends = JoinSet::new();
+            for (node, lacks) in missed {
+                let registrar = Arc::clone(&registrar);
+                sends.spawn(async move { send_missed_to(&registrar, node, &lacks).await });
+            }
+            supervise::catch_panic("registration", sends.join_all()).await;
+            drop(turn);
+        });
+    }
+
+    /// Performs the given transfers of registrations, with all nodes concurrently, so that the slowest node delays no
+    /// other. Failures are retried next time.
+    async fn perform(&self, registrar: &Arc<Registrar>, todo: ReadyTransfers) {
+        let mut asked = JoinSet::new();
+        for (node, shards) in todo.ask {
+            let registrar = Arc::clone(registrar);
+            asked.spawn(async move { (node, fetch(&registrar, node, &shards).await, shards) });
+        }
+        while let Some(fetched) = asked.join_next().await {
+            let Ok((node, Some(news), shards)) = fetched else { continue };
+            let mut work = self.work.lock();
+            work.mark_fetched(node, &shards, &news, &registrar.cluster.replicated());
+            work.whole().for_each(|(shard, epoch)| registrar.contacts.set_whole(shard, epoch));
+        }
+        let mut sends = JoinSet::new();
+        for (node, shards) in todo.copy {
+            let registrar = Arc::clone(registrar);
+            // Changes from now on are marked again.
+            self.work.lock().copies(node, &shards);
+            sends.spawn(async move { (node, copy(&registrar, node, &shards).await, shards) });
+        }
+        while let Some(copied) = sends.join_next().await {
+            if let Ok((node, false, shards)) = copied {
+                self.work.lock().has_no_copy(node, &shards);
+            }
+        }
+    }
+}
+
+async fn send_missed_to(registrar: &Registrar, node: NodeId, lacks: &[(PendingUpdate, u64)]) {
+    for page in lacks.chunks(MAX_CATCH_UP_AORS) {
+        let copies = registrar.contacts.copies(page.iter().map(|((_, aor), _)| &**aor), supervise::now());
+        if ask(registrar, node, Message::Copy(copies)).await.is_some() {
+            page.iter().for_each(|(lack, number)| registrar.contacts.lacks_nothing(lack, *number));
+        }
+    }
+}
+
+/// The pending registration updates that can be sent now, by node. Updates that no node needs are discarded.
+fn missed(registrar: &Registrar) -> MissedUpdates {
+    let (mut missed, cluster) = (MissedUpdates::new(), &registrar.cluster);
+    if !cluster.holds_lease(supervise::now().mono) {
+        // Other nodes may have taken over the shards without this node knowing.
+        return missed;
+    }
+    let (me, replicated) = (cluster.me(), cluster.replicated());
+    for (lack, number) in registrar.contacts.lacking() {
+        match hearer(&lack, &replicated, me) {
+            Some(node) if cluster.is_up(node) => missed.entry(node).or_default().push((lack, number)),
+            Some(_) => {}
+            None => registrar.contacts.lacks_nothing(&lack, number),
+        }
+    }
+    missed
+}
+
+/// The node to which a pending registration update must be sent. If another node owns the AoR's shard, it is that
+/// owner, because this node accepted the REGISTER while isolated. Returns `None` if no node needs the update: the shard
+/// has no owner or standby (a new one gets a full copy), or the node that the phones registered through has failed.
+fn hearer((edge, aor): &PendingUpdate, cluster: &placement::Cluster, me: NodeId) -> Option<NodeId> {
+    let shard = cluster.shard(shard_of(aor));
+    let incarnations = |edge: NodeId| cluster.member(edge).is_some_and(|member| member.liveness != Liveness::Fenced);
+    let hearer = match edge {
+        Some(edge) => Some(*edge).filter(|edge| incarnations(*edge)),
+        None if shard.owner == Some(me) => shard.backup,
+        None => shard.owner,
+    };
+    hearer.filter(|node| *node != me)
+}
+
+/// Fetches and merges another node's registrations for these shards. Returns the shards that changed, or `None` if the
+/// transfer was incomplete.
+async fn fetch(registrar: &Registrar, node: NodeId, shards: &[u16]) -> Option<BTreeSet<u16>> {
+    let (mut after, mut news) = (None, BTreeSet::new());
+    loop {
+        let question = Message::Fetch { shards: shards.to_vec(), after };
+        let page = AorReplicas::decode(&ask(registrar, node, question).await?)?;
+        match registrar.contacts.adopt(&page, supervise::now()) {
+            Ok(of) => news.extend(of),
+            Err(_) => metrics::counter!("tandem_registrations_unprotected_total").increment(1),
+        }
+        after = page.rows.last().map(|(name, _)| name.clone());
+        if !page.more || after.is_none() {
+            return Some(news);
+        }
+    }
+}
+
+/// Sends a standby all of this node's registrations in these shards, and returns whether it received them.
+async fn copy(registrar: &Registrar, node: NodeId, shards: &[u16]) -> bool {
+    let mut after: Option<Box<str>> = None;
+    loop {
+        let page = registrar.contacts.page(shards, after.as_deref(), supervise::now());
+        let more = page.more;
+        after = page.rows.last().map(|(name, _)| name.clone());
+        if after.is_none() {
+            return true;
+        }
+        if ask(registrar, node, Message::Copy(page)).await.is_none() {
+            return false;
+        }
+        if !more {
+            return true;
+        }
+    }
+}
+
+async fn ask(registrar: &Registrar, node: NodeId, question: Message) -> Option<bytes::Bytes> {
+    registrar.cluster.ask(node, MessageKind::Registration, question, PAGE_TIMEOUT).await
+}

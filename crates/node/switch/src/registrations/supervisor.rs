@@ -1,0 +1,203 @@
+//! A registration supervisor shard: starts an AoR's actor on demand, supervises it, and expires rows.
+
+use super::aor_actor::{AorActor, AorArguments, AorMessage};
+use super::{Registrar, SUPERVISOR_COUNT, distributed, grant, keepalive};
+use crate::error::Error;
+use crate::supervise::ActorHandle;
+use placement::shard_of;
+use ractor::{Actor, ActorCell, ActorId, ActorProcessingErr, ActorRef, ActorRuntime, SupervisionEvent};
+use rustc_hash::FxHashMap;
+use sip::{Flow, Message};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
+use tokio::sync::oneshot;
+
+/// The interval for expiring rows. Calls never see an expired binding, however late the sweep is.
+const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The most AoR actors per registration supervisor. Each stops after a few idle seconds.
+const MAX_AOR_ACTORS: usize = 16_384;
+
+/// A slot in a registration supervisor's queue of REGISTERs, released on drop.
+pub(crate) struct QueuePermit(pub(super) Arc<AtomicUsize>);
+
+impl Drop for QueuePermit {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+/// A queued REGISTER.
+pub(crate) struct QueuedRegister {
+    pub(super) aor: Arc<str>,
+    pub(super) request: Message,
+    pub(super) flow: Flow,
+    #[allow(dead_code, reason = "held until the REGISTER is answered")]
+    pub(super) permit: QueuePermit,
+}
+
+/// A message to a registration supervisor.
+pub(crate) enum AorSupervisorMessage {
+    Register(Box<QueuedRegister>),
+    /// A connection has closed. Holds the address of record that registered over it, the node that had the connection,
+    /// and the connection's ID.
+    Closed(Arc<str>, placement::NodeId, u64),
+    /// Remove all bindings of an address of record, and report whether it had any.
+    Unregister(Arc<str>, oneshot::Sender<bool>),
+    /// Expire bindings and send NAT keepalives.
+    Sweep,
+}
+
+struct AorSupervisor;
+
+struct AorSupervisorState {
+    registrar: Arc<Registrar>,
+    index: usize,
+    awake: FxHashMap<Arc<str>, ActorRef<AorMessage>>,
+    names: FxHashMap<ActorId, Arc<str>>,
+    /// The table revision and cluster version when registrations were last checked for removed users and changed
+    /// passwords.
+    judged: Option<(u64, u64)>,
+    /// The number of expiry sweeps so far.
+    round: usize,
+}
+
+pub(super) async fn spawn(
+    registrar: Arc<Registrar>,
+    mailbox: ActorHandle<AorSupervisorMessage>,
+    index: usize,
+    up: ActorCell,
+) -> Result<ActorCell, Error> {
+    let (actor, _) = Actor::spawn_linked(None, AorSupervisor, (registrar, index), up).await?;
+    mailbox.open(actor.clone());
+    Ok(actor.get_cell())
+}
+
+impl Actor for AorSupervisor {
+    type Msg = AorSupervisorMessage;
+    type State = AorSupervisorState;
+    type Arguments = (Arc<Registrar>, usize);
+
+    async fn pre_start(
+        &self,
+        myself: ActorRef<AorSupervisorMessage>,
+        (registrar, index): Self::Arguments,
+    ) -> Result<AorSupervisorState, ActorProcessingErr> {
+        myself.send_interval(SWEEP_INTERVAL, || AorSupervisorMessage::Sweep);
+        Ok(AorSupervisorState {
+            registrar,
+            index,
+            awake: FxHashMap::default(),
+            names: FxHashMap::default(),
+            judged: None,
+            round: 0,
+        })
+    }
+
+    async fn handle(
+        &self,
+        myself: ActorRef<AorSupervisorMessage>,
+        ask: AorSupervisorMessage,
+        state: &mut AorSupervisorState,
+    ) -> Result<(), ActorProcessingErr> {
+        match ask {
+            AorSupervisorMessage::Sweep => {
+                let (registrar, now) = (&state.registrar, supervise::now());
+                registrar
+                    .contacts
+                    .expire(state.index, SUPERVISOR_COUNT, now, |shard| registrar.cluster.acts_for(shard, now.mono));
+                state.revoke();
+                keepalive::send(&state.registrar, state.index, state.round);
+                state.round += 1;
+            }
+            AorSupervisorMessage::Register(registering) => {
+                state.deliver(&myself, Arc::clone(&registering.aor), AorMessage::Register(registering))?
+            }
+            AorSupervisorMessage::Unregister(aor, reply) => {
+                state.deliver(&myself, aor, AorMessage::Unregister(reply))?
+            }
+            AorSupervisorMessage::Closed(aor, edge, connection) => {
+                state.deliver(&myself, aor, AorMessage::Closed(edge, connection))?
+            }
+        }
+        Ok(())
+    }
+
+    async fn handle_supervisor_evt(
+        &self,
+        _: ActorRef<AorSupervisorMessage>,
+        event: SupervisionEvent,
+        state: &mut AorSupervisorState,
+    ) -> Result<(), ActorProcessingErr> {
+        let who = match event {
+            SupervisionEvent::ActorFailed(who, why) => {
+                // Its bindings are in the row; the phone sends its REGISTER again.
+                tracing::error!(reason = %why, "registrar: the actor of an address of record crashed; its stored bindings are kept");
+                supervise::worker_failed("registration");
+                who
+            }
+            SupervisionEvent::ActorTerminated(who, ..) => who,
+            SupervisionEvent::ActorStarted(_) | SupervisionEvent::ProcessGroupChanged(_) => return Ok(()),
+        };
+        if let Some(name) = state.names.remove(&who.get_id())
+            && state.awake.get(&name).is_some_and(|actor| actor.get_id() == who.get_id())
+        {
+            state.awake.remove(&name);
+        }
+        Ok(())
+    }
+}
+
+impl AorSupervisorState {
+    /// Revokes registrations whose SIP user, trunk or password is gone. This is only needed after a table change or a
+    /// shard move.
+    fn revoke(&mut self) {
+        let (registrar, now) = (&self.registrar, supervise::now());
+        let (view, cluster) = (registrar.contexts.tables.view(), registrar.cluster.replicated().version);
+        if self.judged.replace((view.revision, cluster)) == Some((view.revision, cluster)) {
+            return;
+        }
+        for name in
+            registrar.contacts.revoked(self.index, SUPERVISOR_COUNT, |name, grant| grant::holds(&view, name, grant))
+        {
+            if !registrar.cluster.acts_for(shard_of(&name), now.mono) {
+                // The owner revokes it; this node checks again if it becomes the owner.
+                continue;
+            }
+            let mut aor = registrar.contacts.wake(&name, now);
+            let before = distributed::edges(&aor);
+            aor.retain_grants(&grant::valid(&view, &name));
+            // The row exists already, so there is room for it.
+            let _ = registrar.contacts.store(&aor, distributed::turn(&registrar.cluster, &name), now);
+            registrar.contacts.lacks_copy(&name);
+            distributed::notify_edges(registrar, &aor, &before);
+        }
+    }
+
+    fn deliver(
+        &mut self,
+        myself: &ActorRef<AorSupervisorMessage>,
+        name: Arc<str>,
+        mut act: AorMessage,
+    ) -> Result<(), ActorProcessingErr> {
+        if let Some(awake) = self.awake.get(&name) {
+            // An actor that has just stopped rejects the message, so start another.
+            match awake.send_message(act) {
+                Ok(()) => return Ok(()),
+                Err(ractor::MessagingErr::SendErr(back)) => act = back,
+                Err(_) => return Ok(()),
+            }
+        }
+        if self.awake.len() >= MAX_AOR_ACTORS && matches!(act, AorMessage::Register(_)) {
+            metrics::counter!("tandem_queue_full_total", "queue" => "registrations").increment(1);
+            return Ok(());
+        }
+        let arguments = AorArguments { registrar: Arc::clone(&self.registrar), name: Arc::clone(&name) };
+        let (actor, _) = ActorRuntime::spawn_linked_instant(None, AorActor, arguments, myself.get_cell())?;
+        self.names.insert(actor.get_id(), Arc::clone(&name));
+        actor.cast(act)?;
+        self.awake.insert(name, actor);
+        Ok(())
+    }
+}

@@ -1,0 +1,73 @@
+//! Selects the standby nodes for each shard's calls.
+
+use super::wire::ACK_UPDATE_PROTOCOL;
+use crate::cluster::Cluster;
+use placement::{NodeId, SHARD_COUNT};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+/// The time allowed for a standby to confirm a checkpoint, on top of the round trip.
+const ACK_MARGIN: Duration = Duration::from_millis(10);
+/// The minimum time that a SIP message waits for the standby to confirm the call's checkpoint before it is sent anyway.
+const MIN_ACK_TIMEOUT: Duration = Duration::from_millis(20);
+/// The number of other nodes that this node's site must have before calls get a second replica within the site. The
+/// site can then lose one node and keep operating.
+const MIN_SITE_PEERS: usize = 2;
+
+/// The standby nodes of each shard.
+pub(super) type StandbysByShard = Vec<Option<StandbyNodes>>;
+
+/// The nodes that hold a call's checkpoint.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct StandbyNodes {
+    pub(super) node: NodeId,
+    /// The timeout for confirming a checkpoint.
+    pub(super) timeout: Duration,
+    /// The second standby, in a site of three or more nodes.
+    pub(super) second: Option<NodeId>,
+    /// Whether the standby supports a short update that reports only the ACK of the call's answer, instead of a full
+    /// checkpoint.
+    pub(super) acknowledges: bool,
+}
+
+/// Picks, for each shard, the node that stores the checkpoints of this node's calls: the shard's standby or owner. It
+/// is never this node, and is in another site if possible and otherwise in this one. Only nodes that are up qualify.
+pub(super) fn backups(cluster: &Cluster, peers: &[mesh::Peer]) -> StandbysByShard {
+    let replicated = cluster.replicated();
+    let own = replicated.member(cluster.me()).map(|member| &member.site);
+    let up: BTreeMap<NodeId, (Duration, bool)> = peers
+        .iter()
+        .filter(|peer| peer.is_up() && peer.linked)
+        .map(|peer| {
+            let timeout = (peer.rtt.unwrap_or_default() + ACK_MARGIN).max(MIN_ACK_TIMEOUT);
+            (peer.id, (timeout, peer.protocol >= ACK_UPDATE_PROTOCOL))
+        })
+        .collect();
+    let elsewhere = |node: &NodeId| replicated.member(*node).map(|member| &member.site) != own;
+    let mates: Vec<NodeId> = replicated
+        .members()
+        .values()
+        .filter(|member| member.carries() && member.id != cluster.me() && Some(&member.site) == own)
+        .map(|member| member.id)
+        .collect();
+    (0..SHARD_COUNT)
+        .map(|number| {
+            let shard = replicated.shard(number);
+            let fit = |node: &NodeId| up.contains_key(node);
+            let candidates = || [shard.backup, shard.owner].into_iter().flatten().filter(fit);
+            let node = candidates().find(elsewhere).or_else(|| candidates().next())?;
+            let (timeout, acknowledges) = *up.get(&node)?;
+            let second = second(&mates, number, |mate| fit(&mate) && mate != node);
+            Some(StandbyNodes { node, timeout, second, acknowledges })
+        })
+        .collect()
+}
+
+/// The second standby for a shard, among this site's other nodes. `None` in a site of fewer than three.
+fn second(mates: &[NodeId], shard: u16, fit: impl Fn(NodeId) -> bool) -> Option<NodeId> {
+    if mates.len() < MIN_SITE_PEERS {
+        return None;
+    }
+    let first = usize::from(shard) % mates.len();
+    mates.iter().cycle().skip(first).take(mates.len()).copied().find(|mate| fit(*mate))
+}

@@ -1,0 +1,109 @@
+//! Sends SIP messages through the socket named by their flow, on this node or another.
+
+use crate::cluster::Cluster;
+use crate::counters::{MessageCounters, TrafficDirection, status};
+use crate::destinations::DestinationGuard;
+use crate::transport::{SendOutcome, SenderToken, Transports};
+use ::call::LocalListeners;
+use bytes::Bytes;
+use sip::{Flow, Message, Method, Outline};
+use std::sync::Arc;
+
+/// The sender for all outgoing SIP messages.
+pub(crate) struct SipSender {
+    pub(crate) transports: Arc<Transports>,
+    pub(crate) cluster: Arc<Cluster>,
+    /// This node's SIP listeners.
+    pub(crate) locals: Arc<LocalListeners>,
+    pub(crate) messages: Arc<MessageCounters>,
+    pub(crate) guard: Arc<DestinationGuard>,
+    /// The configuration tables. Addresses configured on their trunks are exempt from the destination rules.
+    pub(crate) tables: raft_store::Handle,
+}
+
+impl SipSender {
+    /// Sends a message.
+    pub(crate) fn send(&self, bytes: Bytes, to: &Flow) -> SendOutcome {
+        self.hand(None, bytes, None, to)
+    }
+
+    /// Sends a message whose summary (`outline`) is already known, and notifies `sender` if it cannot be delivered.
+    pub(crate) fn send_for(&self, sender: SenderToken, bytes: Bytes, outline: Outline, to: &Flow) -> SendOutcome {
+        self.hand(Some(sender), bytes, Some((outline.method, outline.code)), to)
+    }
+
+    /// Sends a SIP message through a socket of this node or of the node that its flow names, and counts it in the
+    /// metrics. `what` is its method and, for a response, its status, if known.
+    fn hand(
+        &self,
+        sender: Option<SenderToken>,
+        bytes: Bytes,
+        what: Option<(Method, Option<u16>)>,
+        to: &Flow,
+    ) -> SendOutcome {
+        let mut way = *to;
+        if self.cluster.is_elsewhere(to) {
+            // The node that sends it counts it.
+            let is_handed = self.cluster.send_through(bytes.clone(), *to);
+            // The link to a node that has lost power still accepts messages for a while.
+            if is_handed && (to.transport.is_reliable() || self.cluster.is_up(to.edge)) {
+                return SendOutcome::Handed;
+            }
+            // That node and its connections are gone, but a datagram can be sent from here instead.
+            let own = self.locals.pick(to.transport, to.remote).filter(|_| !to.transport.is_reliable());
+            let Some(own) = own else { return SendOutcome::Unreachable };
+            way = Flow::new(to.transport, own.bound, to.remote);
+        }
+        match what {
+            Some((method, code)) => self.messages.count(TrafficDirection::Out, method, code),
+            None => self.messages.count_sent(&bytes),
+        }
+        self.send_here(bytes, &way, sender)
+    }
+
+    /// Sends a SIP message through a socket of this node, unless the destination rules forbid it. The message is not
+    /// counted in the metrics.
+    pub(crate) fn send_here(&self, bytes: Bytes, to: &Flow, sender: Option<SenderToken>) -> SendOutcome {
+        if !self.guard.permits_sip(to, bytes.starts_with(b"SIP/2.0 "), || self.tables.view()) {
+            return SendOutcome::Unreachable;
+        }
+        self.transports.send(bytes, to, sender)
+    }
+
+    /// Sends the response to a request that this node is reading from a backlog; see [`Transports::send_batched`].
+    pub(crate) fn send_batched(&self, response: Bytes, (method, status): (Method, u16), to: &Flow) {
+        self.messages.count(TrafficDirection::Out, method, Some(status));
+        if self.guard.permits_sip(to, true, || self.tables.view()) {
+            self.transports.send_batched(response, to);
+        }
+    }
+
+    /// Sends a STUN response to the host of its request.
+    pub(crate) fn send_stun(&self, response: Bytes, to: &Flow) {
+        if self.guard.permits_sip(to, true, || self.tables.view()) {
+            self.transports.send(response, to, None);
+        }
+    }
+
+    /// Sends a response along the path of its request (RFC 3261 §18.2.2, RFC 3581 §4).
+    pub(crate) fn send_back(&self, bytes: Bytes, request: &Message, flow: &Flow) {
+        // Take the method from the request rather than searching the response.
+        let what = (request.method(), status(&bytes));
+        self.hand(None, bytes, Some(what), &reply_flow(request, flow));
+    }
+}
+
+/// The flow for a response: the request's connection or, for UDP, the address that its Via specifies.
+fn reply_flow(request: &Message, flow: &Flow) -> Flow {
+    if flow.transport.is_reliable() {
+        return *flow;
+    }
+    let Some(via) = request.top_via() else { return *flow };
+    if via.params.has("rport") {
+        return *flow;
+    }
+    // Without rport the port is the sent-by's (RFC 3261 §18.2.2), the address is always the one that we saw.
+    let mut remote = flow.remote;
+    remote.set_port(via.port.unwrap_or(flow.transport.default_port()));
+    Flow { remote, ..*flow }
+}

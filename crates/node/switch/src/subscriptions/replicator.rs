@@ -1,0 +1,162 @@
+//! Sends each node the records that it has not acknowledged.
+
+use super::subscription::{EventPackage, Subscription};
+use super::table::{Record, RecordContent, SubscriptionTable};
+use crate::cluster::Cluster;
+use mesh::MessageKind;
+use messaging::Presence;
+use parking_lot::Mutex;
+use placement::NodeId;
+use primitives::clock::Instant;
+use proto::event_record::Content as Wire;
+use proto::{Body as _, EventPublication, EventRecord, EventRecords, EventSubscription};
+use rustc_hash::FxHashMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::task::JoinSet;
+
+/// The most records per message, which keeps it below the limit of the mesh.
+const MAX_BATCH_RECORDS: usize = 100;
+/// The most messages per node and round. Checkpoints share their link.
+const BATCHES_PER_ROUND: usize = 10;
+const ACK_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// For each node and incarnation, the last change of the table that it has acknowledged.
+#[derive(Default)]
+pub(super) struct RecordReplicator(FxHashMap<(NodeId, u64), u64>);
+
+impl RecordReplicator {
+    /// Sends each node the records that this node holds, and also its own, which it needs after a restart.
+    pub(super) async fn send(&mut self, cluster: &Arc<Cluster>, table: &Mutex<SubscriptionTable>) {
+        let (peers, now) = (cluster.mesh().map(mesh::Handle::peers).unwrap_or_default(), supervise::now().mono);
+        self.0.retain(|known, _| peers.iter().any(|peer| (peer.id, peer.incarnation) == *known));
+        let (me, mut asked) = (cluster.me(), JoinSet::new());
+        for peer in peers.iter().filter(|peer| peer.is_up() && peer.linked && peer.protocol >= messaging::MIN_PROTOCOL)
+        {
+            let (key, cluster, mut records) = ((peer.id, peer.incarnation), Arc::clone(cluster), Vec::new());
+            let mut last = self.0.get(&key).copied().unwrap_or(0);
+            for (change, id, record) in table.lock().changed_after(last) {
+                last = change;
+                if [me, peer.id].contains(&record.holder) {
+                    records.extend(write(id, record, now));
+                }
+                if records.len() == MAX_BATCH_RECORDS * BATCHES_PER_ROUND {
+                    break;
+                }
+            }
+            asked.spawn(async move {
+                for batch in records.chunks(MAX_BATCH_RECORDS) {
+                    let body = EventRecords { records: batch.to_vec() }.to_body();
+                    cluster.ask_encoded(key.0, MessageKind::Subscriptions, body, ACK_TIMEOUT).await?;
+                }
+                Some((key, last))
+            });
+        }
+        self.0.extend(asked.join_all().await.into_iter().flatten());
+    }
+}
+
+fn write(id: u64, record: &Record, now: Instant) -> Option<EventRecord> {
+    let content = match &record.content {
+        RecordContent::Subscription(it) => Wire::Subscription(EventSubscription {
+            user: it.user.to_string(),
+            entity: it.entity.to_string(),
+            event: it.event.to_string(),
+            dialog: postcard::to_extend(&(&it.dialog, it.flow), Vec::<u8>::new()).ok()?.into(),
+        }),
+        RecordContent::Publication { rank, presence } => {
+            Wire::Publication(EventPublication { rank: *rank, pidf: presence.document("") })
+        }
+    };
+    let (owner, remaining_ms) = (record.owner.to_string(), record.until.since(now).as_millis().try_into().ok()?);
+    let (generation, holder) = (record.generation, record.holder);
+    Some(EventRecord { id, owner, generation, holder, remaining_ms, content: Some(content) })
+}
+
+/// The records of a message, without those of a kind that only a later release knows.
+pub(super) fn decode(body: &[u8], now: Instant) -> Option<Vec<(u64, Record)>> {
+    Some(EventRecords::from_body(body)?.records.into_iter().filter_map(|record| read(record, now)).collect())
+}
+
+fn read(record: EventRecord, now: Instant) -> Option<(u64, Record)> {
+    let EventRecord { id, owner, generation, holder, remaining_ms, content } = record;
+    let content = match content? {
+        Wire::Subscription(it) => {
+            let ((dialog, flow), package) = (postcard::from_bytes(&it.dialog).ok()?, EventPackage::of(&it.event)?);
+            let (user, entity, event) = (it.user.into(), it.entity.into(), it.event.into());
+            RecordContent::Subscription(Box::new(Subscription {
+                user,
+                entity,
+                event,
+                package,
+                dialog,
+                flow,
+                notifier: None,
+            }))
+        }
+        Wire::Publication(it) => RecordContent::Publication { rank: it.rank, presence: Presence::parse(&it.pidf)? },
+    };
+    let until = now + Duration::from_millis(remaining_ms);
+    Some((id, Record { owner: owner.into(), generation, holder, until, content }))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::subscription::NotifyState;
+    use super::*;
+    use sip::{Flow, Message, Transport};
+
+    const NOW: Instant = Instant::from_micros(1);
+    const SUBSCRIBE: &str = "SUBSCRIBE sip:101@h SIP/2.0\r\nVia: SIP/2.0/UDP p;branch=z9hG4bK1\r\nFrom: <sip:bob@h>;tag=1\r\n\
+        To: <sip:101@h>\r\nCall-ID: c\r\nCSeq: 1 SUBSCRIBE\r\nContact: <sip:bob@p>\r\nEvent: dialog\r\n\r\n";
+
+    fn subscription() -> Record {
+        let flow = Flow::new(Transport::Udp, ([192, 0, 2, 1], 5060).into(), ([192, 0, 2, 2], 5060).into());
+        let new = Subscription::new(&Message::parse(SUBSCRIBE.into()).unwrap(), flow, "t", "alice".into()).unwrap();
+        let (until, content) = (NOW + Duration::from_secs(300), RecordContent::Subscription(new.into()));
+        Record { owner: "bob".into(), generation: 0, holder: 1, until, content }
+    }
+
+    fn copy(from: &SubscriptionTable, to: &mut SubscriptionTable) {
+        for (_, id, record) in from.changed_after(0) {
+            assert!(to.merge(id, read(write(id, record, NOW).unwrap(), NOW).unwrap().1));
+        }
+    }
+
+    /// Sends a NOTIFY that gets `code`, and returns its CSeq.
+    fn notify(table: &mut SubscriptionTable, code: Option<u16>) -> u32 {
+        let notification = table.begin_notify(7, NotifyState::Dialog(None), NOW).unwrap();
+        table.end_notify(7, code, NOW);
+        let flow = notification.flow;
+        Message::parse(notification.write(&flow, "h", "z9hG4bK2")).unwrap().cseq().unwrap().number
+    }
+
+    #[test]
+    fn takeover_continues_the_dialog_and_outlasts_the_return_of_the_former_node() {
+        let (mut first, mut second) = (SubscriptionTable::default(), SubscriptionTable::default());
+        assert!(first.create(7, subscription()));
+        copy(&first, &mut second);
+        let highest = (0..2_000).map(|_| notify(&mut first, Some(200))).max().unwrap();
+        copy(&first, &mut second);
+        second.sweep((2, NOW), |_| true);
+        assert!(notify(&mut second, None) > highest);
+        notify(&mut first, None);
+        copy(&first, &mut second);
+        copy(&second, &mut first);
+        assert_eq!((first.served().count(), second.served().count()), (0, 1));
+
+        notify(&mut second, Some(481));
+        copy(&second, &mut first);
+        first.sweep((1, NOW), |_| true);
+        assert_eq!((first.served().count(), second.served().count()), (0, 0));
+    }
+
+    #[test]
+    fn one_user_cannot_fill_the_table_and_expiry_empties_it() {
+        let mut table = SubscriptionTable::default();
+        assert_eq!((1..2_000).filter(|id| table.create(*id, subscription())).count(), 1_000);
+        assert!(table.create(0, Record { owner: "carol".into(), ..subscription() }));
+        table.sweep((1, NOW + Duration::from_secs(400)), |_| false);
+        assert!(table.is_empty() && table.create(1, subscription()));
+    }
+}

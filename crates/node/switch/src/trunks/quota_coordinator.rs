@@ -1,0 +1,106 @@
+//! A trunk's quota coordinator (`Leader` in the code), which allocates the trunk's channels and CPS to the nodes. It
+//! runs on the node that owns the trunk's shard and lasts for one term.
+
+use super::fencings::FencingTracker;
+use crate::cluster::Cluster;
+use ::trunk::quota::{self, Leader, Limits, Peer, Reply, Request, Term};
+use placement::{Liveness, NodeId, shard_of};
+use primitives::clock::Instant;
+use schema::Trunk;
+
+/// The state machine that allocates a trunk's channels and CPS to the nodes, while this node is the trunk's quota
+/// coordinator. It outlives the trunk's actor, because a second coordinator in the same term would allocate quota
+/// twice.
+///
+/// A node that briefly loses its lease keeps the state machine, inactive. A new one in the same term would not know of
+/// grants that the members have not received yet.
+#[derive(Default)]
+pub(super) struct QuotaCoordinator {
+    leader: Option<(Term, Leader)>,
+    /// Whether this node may currently act as the trunk's quota coordinator.
+    acts: bool,
+    /// The failed or restarted nodes, with their incarnations, that have already been reported to the trunk's quota
+    /// coordinator.
+    reported: Vec<(NodeId, u64)>,
+}
+
+impl QuotaCoordinator {
+    /// Checks whether this node is the trunk's quota coordinator and, if so, updates the coordinator with the current
+    /// cluster members and limits.
+    pub(super) fn follow(&mut self, now: Instant, trunk: &Trunk, cluster: &Cluster, fencings: &FencingTracker) {
+        let shard = shard_of(&trunk.name);
+        let limits = Limits::of(trunk);
+        let epoch = cluster.replicated().shard(shard).epoch.into();
+        let term = Term { epoch, incarnation: cluster.incarnation() };
+        self.acts = cluster.acts_for(shard, now);
+        let is_over = limits.is_none() || !self.acts && self.leader.as_ref().is_none_or(|(known, _)| *known != term);
+        if is_over {
+            self.leader = None;
+            return;
+        }
+        let members = members(cluster);
+        let is_new = self.leader.as_ref().is_none_or(|(known, _)| *known != term);
+        if is_new {
+            self.leader = Some((term, Leader::new(now, cluster.me(), term, limits, &members)));
+            self.reported.clear();
+        }
+        let Some((_, leader)) = &mut self.leader else { return };
+        let recent = fencings.recent(now);
+        for (node, incarnation, at) in recent.iter().copied() {
+            if !self.reported.contains(&(node, incarnation)) {
+                leader.handle_input(now, quota::leader::Input::Fenced { node, incarnation, at });
+            }
+        }
+        self.reported = recent.into_iter().map(|(node, incarnation, _)| (node, incarnation)).collect();
+        if !is_new {
+            leader.handle_input(now, quota::leader::Input::Members(members));
+            leader.resize(now, limits);
+        }
+    }
+
+    /// The number of the trunk's channels that are allocated to nodes; `None` unless this node is its quota coordinator
+    /// and has finished counting them.
+    pub(super) fn lent(&self) -> Option<u32> {
+        self.leader
+            .as_ref()
+            .filter(|(_, leader)| self.acts && !leader.is_counting())
+            .map(|(_, leader)| leader.granted())
+    }
+
+    /// Handles a node's request for trunk quota. If this node is not the trunk's quota coordinator it ignores the
+    /// request, and the sender retries once it knows which node is.
+    pub(super) fn asked(&mut self, now: Instant, request: Request) {
+        if let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) {
+            leader.handle_input(now, quota::leader::Input::Request(request));
+        }
+    }
+
+    /// Runs the due work of the trunk's quota coordinator, if that is this node. Returns its replies with their
+    /// recipients, and its next deadline.
+    pub(super) fn settle(&mut self, now: Instant) -> (Vec<(NodeId, Reply)>, Option<Instant>) {
+        let Some((_, leader)) = self.leader.as_mut().filter(|_| self.acts) else { return (Vec::new(), None) };
+        leader.handle_timeout(now);
+        let (mut superseded, mut replies) = (false, Vec::new());
+        while let Some(effect) = leader.poll_effect() {
+            match effect {
+                quota::leader::Effect::Send { to, reply } => replies.push((to, reply)),
+                quota::leader::Effect::Superseded(_) => superseded = true,
+            }
+        }
+        let next = leader.poll_timeout();
+        if superseded {
+            self.leader = None;
+        }
+        (replies, next)
+    }
+}
+
+/// All nodes that may hold quota of a trunk.
+fn members(cluster: &Cluster) -> Vec<Peer> {
+    let replicated = cluster.replicated();
+    let takes_part =
+        replicated.members().values().filter(|member| !member.witness && member.liveness != Liveness::Fenced);
+    takes_part
+        .map(|member| Peer { node: member.id, incarnation: member.incarnation, alive: cluster.is_up(member.id) })
+        .collect()
+}

@@ -1,0 +1,96 @@
+//! Media after a takeover: the same SDP with new ports. Nothing is renegotiated, so both sides can be re-invited in
+//! parallel.
+
+use crate::effect::{Effect, MediaSide, PortRequest, PortRequests};
+use crate::media::{Codecs, Media, Ports, recoding};
+use bytes::Bytes;
+use sip::sdp::{Error, NO_TELEPHONE_EVENT, Session, negotiated};
+use std::collections::VecDeque;
+use std::sync::Arc;
+
+impl Media {
+    /// Adapts the media state after a takeover, and returns the relay ports to allocate, in the address families used
+    /// so far. SDP versions skip past those of the call's previous node. An unanswered offer is discarded unless
+    /// `waits` is set, which means that it is the callee's offer and its answer is still expected.
+    pub(crate) fn take_over(&mut self, waits: bool, spare: u32) -> PortRequests {
+        self.legs.iter_mut().for_each(|leg| leg.local.take_over(spare));
+        self.offer.take_if(|_| !waits);
+        self.resumes = true;
+        self.ports.iter().map(|sides| sides.map(|former| PortRequest { peer: former.ip(), held: None })).collect()
+    }
+
+    /// Raises the version of the next SDP to a side above any that a previous owner may have sent.
+    pub(crate) fn renumber(&mut self, side: MediaSide, spare: u32) {
+        self.legs[side.index()].local.take_over(spare);
+    }
+
+    /// Configures the new node's relay from the negotiated session, so that audio flows as soon as a party sends to it.
+    pub(crate) fn move_to(&mut self, out: &mut VecDeque<Effect>, ports: Ports) {
+        self.ports = ports;
+        let (offerer, answerer) = (self.offerer, self.offerer.other());
+        if let (Some(offer), Some(answer)) = (self.received(offerer), self.received(answerer)) {
+            self.update_media(out, offerer, (&offer, &answer));
+        }
+    }
+
+    /// Repeats the SDP last sent to a side, negotiated or still unanswered, as our own offer. `narrow` restricts it to
+    /// the negotiated codecs; otherwise the allowed ones are used. `None` if the other side never sent SDP.
+    pub(crate) fn repeat(&mut self, to: MediaSide, narrow: bool) -> Option<Bytes> {
+        let allowed = &self.legs[to.index()].codecs.clone();
+        let session = self.received(to.other()).map(Arc::new).or_else(|| self.waiting(to.other()))?;
+        if let Some(recoded) = self.recoding().and_then(|_| self.history(to).repeat(&session, narrow)) {
+            return self.write_formats(to, &recoded, &recoding::widened(allowed, &recoded), true).ok();
+        }
+        let agreed = if narrow { self.agreed_codecs() } else { None };
+        let codecs = agreed.or_else(|| allowed.clone());
+        let narrowed = self.write_offer(to, &session, &codecs, true);
+        narrowed.or_else(|_| self.write_offer(to, &session, &None, true)).ok()
+    }
+
+    /// The SDP last sent to a side, with all streams inactive. It is not stored, so the next offer resumes the session,
+    /// also on another node.
+    pub(crate) fn inactive_offer(&mut self, to: MediaSide) -> Option<Bytes> {
+        self.legs[to.index()].local.interpose_inactive()
+    }
+
+    /// Applies the SDP answer from side `from` to an offer that we generated: [`Self::repeat`] or a session refresh. It
+    /// may also answer a pending offer of the other side.
+    pub(crate) fn repeated(&mut self, out: &mut VecDeque<Effect>, from: MediaSide, body: &Bytes) -> Result<(), Error> {
+        let Some(offer) = self.received(from.other()) else {
+            return self.answer(out, from, body, true, true).map(drop);
+        };
+        let answer = self.read_answer(from, &offer, body)?;
+        self.check_keys(from, &answer)?;
+        self.update_media(out, from.other(), (&offer, &answer));
+        self.set_received(from, &answer, true);
+        self.offerer = from.other();
+        Ok(())
+    }
+
+    /// A side's unanswered offer.
+    pub(crate) fn waiting(&self, side: MediaSide) -> Option<Arc<Session>> {
+        self.offer.as_ref().filter(|offer| offer.from == side).map(|offer| offer.session.clone())
+    }
+
+    /// The last negotiated SDP received from a side.
+    pub(crate) fn received(&self, side: MediaSide) -> Option<Session> {
+        Session::from_bytes(self.legs[side.index()].remote.clone()?).ok()
+    }
+
+    /// The names of the negotiated codecs of all streams, in the order of the last answer.
+    fn agreed_codecs(&self) -> Codecs {
+        let (offer, answer) = (self.received(self.offerer)?, self.received(self.offerer.other())?);
+        let mut names: Vec<Arc<str>> = Vec::new();
+        for stream in 0..offer.media_count() {
+            for common in negotiated(&offer, &answer, stream).iter().flat_map(|agreed| &agreed.payloads) {
+                if !names.iter().any(|name| name.eq_ignore_ascii_case(common.answer.name)) {
+                    names.push(common.answer.name.into());
+                }
+            }
+        }
+        if !names.is_empty() && !names.iter().any(|name| name.eq_ignore_ascii_case("telephone-event")) {
+            names.push(NO_TELEPHONE_EVENT.into());
+        }
+        (!names.is_empty()).then(|| names.into())
+    }
+}

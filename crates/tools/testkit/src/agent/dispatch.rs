@@ -1,0 +1,114 @@
+//! Dispatches an agent's incoming messages and timers.
+
+use super::{Agent, Answer, ClientMachine, Ring, ScheduledAction, ServerMachine};
+use bytes::Bytes;
+use primitives::clock::{Instant, Now};
+use sip::transaction::{Action, AnswerRetransmit, ReliableProvisional};
+use sip::{Message, Method};
+use std::net::SocketAddr;
+
+impl Agent {
+    /// Handles a datagram.
+    pub fn receive(&mut self, now: Now, from: SocketAddr, bytes: Bytes) {
+        if self.script.unresponsive {
+            return;
+        }
+        let Ok(message) = Message::parse(bytes) else { return };
+        message.check().expect("the switch sends valid messages");
+        self.seen.last = Some(message.clone());
+        if super::isup::has_isup(&message) {
+            self.seen.isup.push(message.clone());
+        }
+        if message.is_request() {
+            self.on_request(now, from, message);
+        } else {
+            self.on_response(now, &message);
+        }
+    }
+
+    pub(super) fn perform(&mut self, action: Action) -> bool {
+        match action {
+            Action::Send(bytes) => {
+                self.out.push(bytes);
+                false
+            }
+            Action::SendAndDeliver(bytes) => {
+                self.out.push(bytes);
+                true
+            }
+            Action::Deliver => true,
+            Action::Timeout => {
+                self.seen.timeouts += 1;
+                false
+            }
+            Action::Nothing | Action::Over => false,
+        }
+    }
+
+    pub(super) fn heed(&mut self, message: &Message) {
+        if message.has_sdp() {
+            self.heeded_sdp = Some(message.body());
+        }
+    }
+
+    /// The agent's next timer deadline.
+    #[must_use]
+    pub fn poll_timeout(&self) -> Option<Instant> {
+        let clients = self.clients.iter().filter_map(|client| match &client.machine {
+            ClientMachine::Invite(machine) => machine.poll_timeout(),
+            ClientMachine::Other(machine) => machine.poll_timeout(),
+        });
+        let servers = self.servers.iter().filter_map(|server| match &server.machine {
+            ServerMachine::Invite(machine) => machine.poll_timeout(),
+            ServerMachine::Other(machine) => machine.poll_timeout(),
+        });
+        let answers = self.answers.iter().filter_map(AnswerRetransmit::poll_timeout);
+        let reliable = self.reliable.iter().filter_map(ReliableProvisional::poll_timeout);
+        let plans = self.plans.iter().map(|(at, _)| *at);
+        clients.chain(servers).chain(answers).chain(reliable).chain(plans).min()
+    }
+
+    /// Handles due timers.
+    pub fn handle_timeout(&mut self, now: Now) {
+        let mut actions = Vec::new();
+        for client in &mut self.clients {
+            actions.push(match &mut client.machine {
+                ClientMachine::Invite(machine) => machine.handle_timeout(now.mono),
+                ClientMachine::Other(machine) => machine.handle_timeout(now.mono),
+            });
+        }
+        for server in &mut self.servers {
+            actions.push(match &mut server.machine {
+                ServerMachine::Invite(machine) => machine.handle_timeout(now.mono),
+                ServerMachine::Other(machine) => machine.handle_timeout(now.mono),
+            });
+        }
+        actions.extend(self.answers.iter_mut().map(|answer| answer.handle_timeout(now.mono)));
+        actions.extend(self.reliable.iter_mut().map(|response| response.handle_timeout(now.mono)));
+        for action in actions {
+            self.perform(action);
+        }
+        let (due, later) = std::mem::take(&mut self.plans).into_iter().partition(|(at, _)| *at <= now.mono);
+        self.plans = later;
+        let mut due: Vec<(Instant, ScheduledAction)> = due;
+        due.sort_by_key(|(at, _)| *at);
+        for (_, plan) in due {
+            self.follow(now, plan);
+        }
+    }
+
+    fn follow(&mut self, now: Now, plan: ScheduledAction) {
+        match plan {
+            ScheduledAction::Ring(Ring { code, sdp, reliable, fork, .. }) => {
+                self.respond_to(now, Method::Invite, code, fork, sdp, reliable);
+            }
+            ScheduledAction::Answer(Answer { code, fork, .. }) => {
+                let sdp = self.script.sdp && !self.script.quiet_answer && code < 300;
+                self.respond_to(now, Method::Invite, code, fork, sdp, false);
+            }
+            ScheduledAction::Hangup => self.hang_up(now),
+            ScheduledAction::Cancel => self.cancel(now),
+            ScheduledAction::Brood => self.respond_last_invite(now, 100),
+        }
+    }
+}
