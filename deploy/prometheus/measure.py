@@ -36,7 +36,7 @@ SCRAPE, TARGET = 10, 2.0
 WARM_UP, CYCLE, SCRAPED_HISTORY, RECORDED_HISTORY, DAY = 30, 240, 300, 4_800, 86_400
 UNITS = {"s": 1, "m": 60, "h": 3_600, "d": DAY}
 SITES = ("fra", "lon", "ams")
-# The buckets of crates/node/switch/src/trunks/trunk_metrics.rs. No rule reads those of the call duration, so they are left out.
+# The buckets of crates/runtime/switch/src/trunks/trunk_metrics.rs. No rule reads those of the call duration, so they are left out.
 PDD = ["0.05", "0.1", "0.25", "0.5", "1", "1.5", "2", "3", "4", "5", "7.5", "10", "15", "30", "+Inf"]
 MOS = ["1.5", "2", "2.5", "2.8", "3", "3.2", "3.4", "3.6", "3.8", "4", "4.1", "4.2", "4.3", "4.4", "+Inf"]
 

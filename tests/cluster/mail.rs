@@ -193,7 +193,7 @@ fn invoice_has_arrived_once(lab: &Lab, member: &Member, server: &Server) {
         let downloaded = Command::new(member.executable()).args(show).output().expect("it runs").stdout;
         assert!(std::fs::read(lab.path(&format!("INV-000001.{format}"))).expect("attached") == downloaded, "{format}");
     }
-    let validator = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/billing/documents/tests/documents/validate.py");
+    let validator = concat!(env!("CARGO_MANIFEST_DIR"), "/../crates/invoices/documents/tests/documents/validate.py");
     let report =
         Command::new(prerequisites::python()).arg(validator).arg(lab.path("INV-000001.xml")).output().expect("it runs");
     assert!(report.status.success() && report.stdout.is_empty(), "{report:?}");

@@ -36,10 +36,10 @@ const BOXED_FIELDS: &[&str] = &[
 fn inter_node_messages_are_current() {
     let mut files = compile(PROTOCOL);
     files.file.retain(|file| !is_mesh(file));
-    assert_current("crates/cluster/proto/generated/methods.rs", &methods(&files.file));
-    assert_current("crates/cluster/proto/generated/convert.rs", &convert(&files.file));
+    assert_current("crates/base/proto/generated/methods.rs", &methods(&files.file));
+    assert_current("crates/base/proto/generated/convert.rs", &convert(&files.file));
     let code = output(|out| prost_build::Config::new().bytes(["."]).btree_map(["."]).out_dir(out).compile_fds(files));
-    assert_current("crates/cluster/proto/generated/messages.rs", &code);
+    assert_current("crates/base/proto/generated/messages.rs", &code);
 }
 
 #[test]

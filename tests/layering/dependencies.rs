@@ -5,7 +5,11 @@ use std::process::Command;
 
 use serde_json::Value;
 
-use crate::source::all_crates;
+use crate::source::{all_crates, crates};
+
+/// The folders of `crates`, from the bottom. A crate may depend on its own subject and on lower ones.
+const SUBJECTS: &str =
+    "base media config billing messages signalling cdr invoices cluster runtime management tools node";
 
 /// The crates of each layer, from the bottom. A crate may depend on its own layer and on lower ones.
 const LAYERS: [&str; 7] = [
@@ -170,5 +174,17 @@ fn every_crate_has_its_layer() {
     for name in all_crates() {
         let known = layer(&name).is_some() || DEV_ONLY.contains(&name.as_str());
         assert!(known, "add {name} to LAYERS in tests/layering/dependencies.rs");
+    }
+}
+
+#[test]
+fn subjects_depend_one_way() {
+    let rank = |name: &str| SUBJECTS.split(' ').position(|subject| crates().join(subject).join(name).exists());
+    let graph = graph();
+    for name in all_crates() {
+        assert!(rank(&name).is_some(), "add the folder of {name} to SUBJECTS");
+        for dependency in graph.get(&name).into_iter().flatten() {
+            assert!(rank(dependency) <= rank(&name), "{name} depends on {dependency}, of a higher subject");
+        }
     }
 }

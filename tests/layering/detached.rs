@@ -12,7 +12,8 @@ use crate::syntax::tokens;
 /// Code that does not run in a node, and the supervisors themselves.
 const EXEMPT_PATHS: [&str; 4] = ["tools/", "management/cli/", "node/tandem/src/demo", "base/supervise/"];
 /// The code that starts a node. Its tasks come from other crates.
-const STARTUP_PATHS: [&str; 3] = ["node/tandem/", "node/switch/src/node.rs", "management/control/src/live/services.rs"];
+const STARTUP_PATHS: [&str; 3] =
+    ["node/tandem/", "runtime/switch/src/node.rs", "management/control/src/live/services.rs"];
 
 /// The exceptions: file, number of spawns, and reason.
 const ALLOWED_SPAWNS: &[(&str, usize, &str)] = &[

@@ -13,7 +13,7 @@ const CALL_ENDING_FILES: [&str; 5] = [
     "signalling/call/src",
     "signalling/routing/src/plan.rs",
     "signalling/sip/src/tls_fault.rs",
-    "node/switch/src/media.rs",
+    "runtime/switch/src/media.rs",
     "signalling/trunk/src/cause.rs",
 ];
 /// All files that write reasons, including one-word reasons.
@@ -25,7 +25,7 @@ const REASON_FILES: [&str; 11] = [
     "signalling/routing/src",
     "signalling/sip/src",
     "signalling/stir/src",
-    "node/switch/src",
+    "runtime/switch/src",
     "node/tandem/src",
     "config/schema/src/dialled.rs",
     "signalling/trunk/src",

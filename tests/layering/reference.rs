@@ -74,7 +74,7 @@ fn has_value(line: &str, value: &str) -> bool {
     })
 }
 
-/// The mismatch, if any, in a line that names its sources: `<!-- node/switch/src/node.rs MAX_CALLS -->`.
+/// The mismatch, if any, in a line that names its sources: `<!-- runtime/switch/src/node.rs MAX_CALLS -->`.
 fn outdated(line: &str) -> Vec<String> {
     let mut parts = line.split("<!-- ");
     let output = parts.next().unwrap_or_default();
