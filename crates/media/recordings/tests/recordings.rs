@@ -1,6 +1,6 @@
 //! Recordings from frames to a WAV file, on disk and in a bucket.
 //!
-//! The bucket is a stand-in. `tests/cluster/buckets.rs` tests a real server.
+//! The bucket is a stand-in. `tests/cluster/media/buckets.rs` tests a real server.
 
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
