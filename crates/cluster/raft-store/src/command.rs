@@ -115,15 +115,7 @@ pub(crate) enum RowLocation {
 impl fmt::Display for Command {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Change(ChangeEntry { money: Some(_), .. }) => write!(f, "a change of the ledger"),
-            Self::Change(ChangeEntry { tokens: Some(_), .. }) => write!(f, "a change of the API tokens"),
-            Self::Change(ChangeEntry { fraud: Some(_), .. }) => write!(f, "a change of fraud control"),
-            Self::Change(ChangeEntry { logins: Some(_), .. }) => write!(f, "a change of the logins"),
-            Self::Change(ChangeEntry { mail: Some(_), .. }) => write!(f, "a change of the mail queue"),
-            Self::Change(ChangeEntry { voicemail: Some(_), .. }) => write!(f, "a change of a mailbox"),
-            Self::Change(ChangeEntry { messaging: Some(_), .. }) => write!(f, "a change of the text messages"),
-            Self::Change(ChangeEntry { receipts: Some(_), .. }) => write!(f, "a change of the receipts"),
-            Self::Change(ChangeEntry { availability: Some(_), .. }) => write!(f, "a record of availability"),
+            Self::Change(entry) if entry.revisions.is_empty() => write!(f, "a change next to the tables"),
             Self::Change(ChangeEntry { base, revisions, .. }) => write!(f, "{} revisions on {base}", revisions.len()),
             Self::Cluster { .. } => write!(f, "a change of the cluster"),
             Self::Stage { piece, body, .. } => write!(f, "chunk {piece} of a revision, {} bytes", body.len()),

@@ -4,10 +4,7 @@ use crate::Error;
 use crate::blocking::blocking;
 use crate::chunk::{Chunker, MAX_CHUNKS_IN_FLIGHT, StagedChunk, sent};
 use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry};
-use crate::compatibility::{
-    all_can_apply, all_keep_availability, all_keep_incidents, all_keep_logins, all_keep_mail, all_keep_receipts,
-    all_keep_texts, all_keep_tokens, may_join_with, may_join_with_blocks, may_join_with_logins,
-};
+use crate::compatibility::{may_join_with, may_join_with_blocks, may_join_with_logins};
 use crate::leader_op::LeaderOp;
 use crate::limits::MAX_ENTRY_BYTES;
 use crate::outcome::{Outcome, Reply};
@@ -103,59 +100,32 @@ async fn queued(shared: &SharedState, id: RequestId, ask: Arc<LeaderOp>, place: 
 }
 
 async fn direct(shared: &SharedState, running: &RaftInstance, id: RequestId, ask: &LeaderOp) -> Result<Reply, Error> {
-    let cluster = || shared.core.replica.publisher.cluster();
-    let beside_rows = |entry: ChangeEntry| async move {
-        let base = shared.core.replica.publisher.guard().revision;
-        let (index, outcome) = running.write(Command::Change(ChangeEntry { base, ..entry })).await?;
-        Ok(Reply { index, outcome })
-    };
-    let index = match ask {
+    let write = |command| async { running.write(command).await.map(|(index, outcome)| Reply { index, outcome }) };
+    let done = |index| Reply { index, outcome: Outcome::Nothing };
+    let publisher = &shared.core.replica.publisher;
+    let mut entry = ChangeEntry { base: publisher.guard().revision, ..ChangeEntry::default() };
+    match ask {
+        LeaderOp::Money(change) => entry.money = Some(change.clone()),
+        LeaderOp::Tokens(change) => entry.tokens = Some(change.clone()),
+        LeaderOp::Fraud(change) => entry.fraud = Some(change.clone()),
+        LeaderOp::Logins(change) => entry.logins = Some(change.clone()),
+        LeaderOp::Messaging(change) => entry.messaging = Some(change.clone()),
+        LeaderOp::Voicemail(change) => entry.voicemail = Some(change.clone()),
+        LeaderOp::Mail(change) => entry.mail = Some(change.clone()),
+        LeaderOp::Availability(change) => entry.availability = Some(change.clone()),
+        LeaderOp::Receipts(change) => entry.receipts = Some(change.clone()),
         LeaderOp::Cluster(change) => {
             admit(shared, change).await?;
-            let (index, outcome) = running.write(Command::Cluster { id, change: change.clone() }).await?;
-            return Ok(Reply { index, outcome });
+            return write(Command::Cluster { id, change: change.clone() }).await;
         }
-        LeaderOp::Money(change) => {
-            all_can_apply(&cluster(), change)?;
-            return beside_rows(ChangeEntry { money: Some(change.clone()), ..ChangeEntry::default() }).await;
+        LeaderOp::Stage { import, piece, body } => {
+            return stage(running, *import, *piece, body.clone()).await.map(done);
         }
-        LeaderOp::Tokens(change) => {
-            all_keep_tokens(&cluster())?;
-            return beside_rows(ChangeEntry { tokens: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Fraud(change) => {
-            all_keep_incidents(&cluster())?;
-            return beside_rows(ChangeEntry { fraud: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Logins(change) => {
-            all_keep_logins(&cluster(), change)?;
-            return beside_rows(ChangeEntry { logins: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Messaging(change) => {
-            all_keep_texts(&cluster())?;
-            return beside_rows(ChangeEntry { messaging: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Voicemail(change) => {
-            return beside_rows(ChangeEntry { voicemail: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Mail(change) => {
-            all_keep_mail(&cluster())?;
-            return beside_rows(ChangeEntry { mail: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Availability(change) => {
-            all_keep_availability(&cluster())?;
-            return beside_rows(ChangeEntry { availability: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Receipts(change) => {
-            all_keep_receipts(&cluster())?;
-            return beside_rows(ChangeEntry { receipts: Some(change.clone()), ..ChangeEntry::default() }).await;
-        }
-        LeaderOp::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await?,
-        LeaderOp::Discard { import } => running.write(Command::Discard { import: *import }).await?.0,
-        LeaderOp::ReadIndex => running.read_index().await?,
-        LeaderOp::AddLearner { node, address } => running.add_learner(*node, address.clone()).await?,
-        LeaderOp::SetVoters(voters) => running.set_voters(voters.clone()).await?,
-        LeaderOp::RemoveLearner(node) => running.remove_learner(*node).await?,
+        LeaderOp::Discard { import } => return write(Command::Discard { import: *import }).await,
+        LeaderOp::ReadIndex => return running.read_index().await.map(done),
+        LeaderOp::AddLearner { node, address } => return running.add_learner(*node, address.clone()).await.map(done),
+        LeaderOp::SetVoters(voters) => return running.set_voters(voters.clone()).await.map(done),
+        LeaderOp::RemoveLearner(node) => return running.remove_learner(*node).await.map(done),
         LeaderOp::Edit(_)
         | LeaderOp::Propose { .. }
         | LeaderOp::Apply { .. }
@@ -163,8 +133,11 @@ async fn direct(shared: &SharedState, running: &RaftInstance, id: RequestId, ask
         | LeaderOp::Commit { .. } => {
             return Err(Error::Fault("a revision must go through the proposal queue".into()));
         }
-    };
-    Ok(Reply { index, outcome: Outcome::Nothing })
+    }
+    if let Some(command) = entry.side_command() {
+        command.check_members(&publisher.cluster())?;
+    }
+    write(Command::Change(entry)).await
 }
 
 /// Rejects a joining or restarting node if it runs an older release that would lose part of the tables.

@@ -15,6 +15,7 @@ mod messaging;
 mod money;
 mod receipts;
 mod reply_cache;
+mod side_command;
 mod snapshot;
 pub(crate) mod spool;
 mod tokens;

@@ -130,49 +130,13 @@ impl Replica {
         command: Command,
     ) -> Result<RequestResult, Error> {
         match command {
-            Command::Change(ChangeEntry { money: Some(change), .. }) => {
-                effects.money = true;
-                self.enter(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { tokens: Some(change), .. }) => {
-                self.change_tokens(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { fraud: Some(change), .. }) => {
-                effects.fraud = true;
-                self.change_fraud(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { logins: Some(change), .. }) => {
-                self.change_logins(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { messaging: Some(change), .. }) => {
-                effects.money = true;
-                self.change_messaging(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { voicemail: Some(change), .. }) => {
-                self.change_mailbox(state, &mut effects.batch, &change).map(|()| Ok(Outcome::Nothing))
-            }
-            Command::Change(ChangeEntry { mail: Some(change), .. }) => {
-                self.change_mail(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { availability: Some(change), .. }) => {
-                self.change_availability(&mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry { receipts: Some(change), .. }) => {
-                self.change_receipts(state, &mut effects.batch, &change).map(Ok)
-            }
-            Command::Change(ChangeEntry {
-                base,
-                revisions,
-                money: None,
-                tokens: None,
-                fraud: None,
-                logins: None,
-                voicemail: None,
-                mail: None,
-                messaging: None,
-                receipts: None,
-                availability: None,
-            }) => {
+            Command::Change(entry) => {
+                if let Some(command) = entry.side_command() {
+                    effects.money |= command.changes_balances();
+                    effects.fraud |= command.changes_blocks();
+                    return command.apply_to(self, state, &mut effects.batch).map(Ok);
+                }
+                let ChangeEntry { base, revisions, .. } = entry;
                 let rows = |RevisionEntry { id, info, change }: RevisionEntry| (id, info, RowLocation::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }

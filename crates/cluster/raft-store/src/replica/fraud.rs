@@ -1,11 +1,13 @@
 //! Fraud incidents and account histories, stored next to the rows. They are in no revision, export or backup, so
 //! applying or rolling back the tables never lifts a block.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use fraud::{Change, Incident, RecordKey, Store};
+use placement::Cluster;
 use schema::Name;
 
 /// The key prefix of incidents in [`Family::Cluster`], followed by the ID in decimal digits.
@@ -21,16 +23,14 @@ pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
     Ok(Store { incidents: incidents.collect(), histories: histories.collect() })
 }
 
-impl Replica {
-    /// Applies a change of fraud control and adds its writes to the batch.
-    pub(super) fn change_fraud(
-        &self,
-        state: &mut ReplicaState,
-        batch: &mut Batch,
-        change: &Change,
-    ) -> Result<Outcome, Error> {
-        let mut fraud = self.fraud.write();
-        let (outcome, keys) = fraud.apply(change);
+impl SideCommand for Change {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+        crate::compatibility::all_keep_incidents(cluster)
+    }
+
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let mut fraud = replica.fraud.write();
+        let (outcome, keys) = fraud.apply(self);
         for key in keys {
             let (key, value) = match key {
                 RecordKey::Incident(id) => {
@@ -47,5 +47,9 @@ impl Replica {
         }
         state.advance_mark(batch)?;
         Ok(Outcome::Fraud(outcome))
+    }
+
+    fn changes_blocks(&self) -> bool {
+        true
     }
 }

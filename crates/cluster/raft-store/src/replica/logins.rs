@@ -1,11 +1,13 @@
 //! The console's logins and audit log, stored next to the rows. They are in no revision, export or backup file, so
 //! none of these can revive or reveal a login.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family, LOGIN_PREFIX};
 use access::logins::{LoginChange, LoginStore, RecordKey};
+use placement::Cluster;
 
 /// The key prefix of the audit log in [`Family::Cluster`], followed by an entry's number in decimal digits.
 const AUDIT_PREFIX: &[u8] = b"$a";
@@ -23,20 +25,20 @@ pub(super) fn load(engine: &Engine) -> Result<LoginStore, Error> {
     })
 }
 
-impl Replica {
-    /// Applies a change of the logins and adds its writes to the batch.
-    pub(super) fn change_logins(
-        &self,
-        state: &mut ReplicaState,
-        batch: &mut Batch,
-        change: &LoginChange,
-    ) -> Result<Outcome, Error> {
-        let mut logins = self.logins.write();
-        let (outcome, keys) = logins.apply(change, |account| state.tables.accounts().contains_key(account));
+impl SideCommand for LoginChange {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+        crate::compatibility::all_keep_logins(cluster, self)
+    }
+
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let mut logins = replica.logins.write();
+        let (outcome, keys) = logins.apply(self, |account| state.tables.accounts().contains_key(account));
         write(&logins, &keys, state, batch)?;
         Ok(Outcome::Logins(outcome))
     }
+}
 
+impl Replica {
     /// Deletes the logins of the accounts that a revision has just deleted.
     pub(super) fn delete_orphaned_logins(&self, state: &mut ReplicaState, batch: &mut Batch) -> Result<(), Error> {
         let mut logins = self.logins.write();

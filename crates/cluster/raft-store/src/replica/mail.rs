@@ -1,11 +1,13 @@
 //! The mail queue, stored next to the rows. It is in no backup, so a restored cluster sends nothing again.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family, MAIL_PREFIX};
 use ledger::BillingRecord;
 use mail_queue::{Change, Content, Mail, Message, Queue};
+use placement::Cluster;
 
 pub(super) fn load(engine: &Engine) -> Result<Queue, Error> {
     Ok(Queue {
@@ -13,20 +15,20 @@ pub(super) fn load(engine: &Engine) -> Result<Queue, Error> {
     })
 }
 
-impl Replica {
-    /// Applies a change of the mail queue and adds its writes to the batch.
-    pub(super) fn change_mail(
-        &self,
-        state: &mut ReplicaState,
-        batch: &mut Batch,
-        change: &Change,
-    ) -> Result<Outcome, Error> {
-        let mut queue = self.mail.write();
-        let (outcome, changed) = queue.apply(change);
+impl SideCommand for Change {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+        crate::compatibility::all_keep_mail(cluster)
+    }
+
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let mut queue = replica.mail.write();
+        let (outcome, changed) = queue.apply(self);
         write(&queue, &changed, state, batch)?;
         Ok(Outcome::Mail(outcome))
     }
+}
 
+impl Replica {
     /// Queues a new invoice or credit note in the log entry that issues it, so that no failure can separate the two.
     pub(super) fn mail_invoice(
         &self,

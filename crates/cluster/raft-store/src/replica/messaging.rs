@@ -1,11 +1,13 @@
 //! The messaging state, stored next to the rows.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family, MESSAGING_PREFIX};
 use messaging::{Change, Notice, RecordKey, Store};
 use parking_lot::RwLock;
+use placement::Cluster;
 use tokio::sync::broadcast;
 
 /// How many notices a reader may be behind before it has to check all users.
@@ -29,31 +31,35 @@ pub(super) fn load(engine: &Engine) -> Result<Store, Error> {
     Ok(loaded)
 }
 
-impl Replica {
-    /// Has the phones of a user updated. Call it once the change can be read.
-    pub(super) fn announce(&self, notice: Notice) {
-        // A node that is starting has no reader yet, and checks all users later.
-        let _ = self.messaging.notices.send(notice);
+impl SideCommand for Change {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+        crate::compatibility::all_keep_texts(cluster)
     }
 
-    /// Applies a change, and adds its writes and those of its charge to the batch.
-    pub(super) fn change_messaging(
-        &self,
-        state: &mut ReplicaState,
-        batch: &mut Batch,
-        change: &Change,
-    ) -> Result<Outcome, Error> {
-        let applied = self.messaging.store.write().apply(change, &state.tables, self.money.read().books());
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let applied = replica.messaging.store.write().apply(self, &state.tables, replica.money.read().books());
         let applied = match applied {
             Ok(applied) => applied,
             Err(refusal) => return Ok(Outcome::Messaging(refusal)),
         };
         if let Some((amount, entry)) = applied.posting {
-            self.post_entry(state, batch, amount, entry)?;
+            replica.post_entry(state, batch, amount, entry)?;
         }
-        self.write_messaging(state, batch, applied.key.as_slice())?;
-        applied.notice.into_iter().for_each(|notice| self.announce(notice));
+        replica.write_messaging(state, batch, applied.key.as_slice())?;
+        applied.notice.into_iter().for_each(|notice| replica.announce(notice));
         Ok(Outcome::Messaging(messaging::Outcome::Done))
+    }
+
+    fn changes_balances(&self) -> bool {
+        true
+    }
+}
+
+impl Replica {
+    /// Has the phones of a user updated. Call it once the change can be read.
+    pub(super) fn announce(&self, notice: Notice) {
+        // A node that is starting has no reader yet, and checks all users later.
+        let _ = self.messaging.notices.send(notice);
     }
 
     /// Deletes the texts of users that the tables no longer have.

@@ -3,6 +3,7 @@
 //! Each part has its own key, so a posting writes only what it changes. Payments are kept only on disk, since they may
 //! be numerous and are looked up by reference.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::command::{ChangeEntry, Command};
@@ -10,6 +11,7 @@ use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use ledger::{ApplyContext, Change, Ledger, Payment, RecordCounter, StorageKey, StorageValue, StorageWrites};
 use parking_lot::{RwLock, RwLockReadGuard};
+use placement::Cluster;
 use std::collections::BTreeSet;
 use tokio::sync::watch;
 
@@ -103,29 +105,32 @@ pub(super) fn looks_at_payments(command: &Command) -> bool {
     matches!(**change, Change::Pay(_) | Change::Restore(_))
 }
 
-impl Replica {
-    /// Applies a ledger change and adds its writes to the batch.
-    pub(super) fn enter(&self, state: &mut ReplicaState, batch: &mut Batch, change: &Change) -> Result<Outcome, Error> {
-        let payments: &[Payment] = match change {
-            Change::Pay(payment) => std::slice::from_ref(payment),
-            Change::Restore(payments) => payments,
-            Change::Enter(_) | Change::Book(_) | Change::Warned { .. } => &[],
-            Change::Renew(_) | Change::RestorePlans { .. } => &[],
-            Change::Bill { .. } | Change::RestoreBilling(_) | Change::Recover(_) => &[],
+impl SideCommand for Change {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+        crate::compatibility::all_can_apply(cluster, self)
+    }
+
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let payments: &[Payment] = match self {
+            Self::Pay(payment) => std::slice::from_ref(payment),
+            Self::Restore(payments) => payments,
+            Self::Enter(_) | Self::Book(_) | Self::Warned { .. } => &[],
+            Self::Renew(_) | Self::RestorePlans { .. } => &[],
+            Self::Bill { .. } | Self::RestoreBilling(_) | Self::Recover(_) => &[],
         };
         let mut known = Vec::new();
         for payment in payments {
-            known.extend(self.payment(&payment.account, &payment.reference)?);
+            known.extend(replica.payment(&payment.account, &payment.reference)?);
         }
-        let mut ledger = self.money.ledger.write();
+        let mut ledger = replica.money.ledger.write();
         let around = ApplyContext { tables: &state.tables, cluster: &state.cluster };
-        let (outcome, StorageWrites { keys: changed, entries, records }) = ledger.apply(change, around, &known);
+        let (outcome, StorageWrites { keys: changed, entries, records }) = ledger.apply(self, around, &known);
         write(&ledger, &changed, batch)?;
         drop(ledger);
         entries.iter().try_for_each(|entry| super::entries::put(batch, entry))?;
         records.iter().try_for_each(|record| super::billing::put(batch, record))?;
-        if matches!(change, Change::Bill { .. }) {
-            records.iter().try_for_each(|record| self.mail_invoice(state, batch, record))?;
+        if matches!(self, Self::Bill { .. }) {
+            records.iter().try_for_each(|record| replica.mail_invoice(state, batch, record))?;
         }
         if outcome == ledger::ChangeOutcome::Done {
             for payment in payments.iter().filter(|payment| !known.iter().any(|known| known.is_of(payment))) {
@@ -138,6 +143,12 @@ impl Replica {
         Ok(Outcome::Money(outcome))
     }
 
+    fn changes_balances(&self) -> bool {
+        true
+    }
+}
+
+impl Replica {
     /// Applies [`Ledger::post_entry`] and adds its writes to the batch.
     pub(super) fn post_entry(
         &self,

@@ -1,12 +1,14 @@
 //! The API tokens, stored next to the rows. They are in no revision, export or backup file, so none of these can
 //! revive or reveal one.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
 use crate::history::RevisionInfo;
 use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use access::tokens::{ChangeStamp, TokenChange, Tokens};
+use placement::Cluster;
 
 /// The key prefix in [`Family::Cluster`], followed by a token's name.
 const TOKEN_PREFIX: &[u8] = b"$t";
@@ -23,20 +25,20 @@ pub(super) fn load(engine: &Engine) -> Result<Tokens, Error> {
     Ok(tokens)
 }
 
-impl Replica {
-    /// Applies a change of the tokens and adds its writes to the batch.
-    pub(super) fn change_tokens(
-        &self,
-        state: &mut ReplicaState,
-        batch: &mut Batch,
-        change: &TokenChange,
-    ) -> Result<Outcome, Error> {
-        let mut tokens = self.tokens.write();
-        let (outcome, changed) = tokens.apply(change, |account| state.tables.accounts().contains_key(account));
+impl SideCommand for TokenChange {
+    fn check_members(&self, cluster: &Cluster) -> Result<(), Error> {
+        crate::compatibility::all_keep_tokens(cluster)
+    }
+
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let mut tokens = replica.tokens.write();
+        let (outcome, changed) = tokens.apply(self, |account| state.tables.accounts().contains_key(account));
         write(&tokens, &changed, state, batch)?;
         Ok(Outcome::Tokens(outcome))
     }
+}
 
+impl Replica {
     /// Revokes the tokens of the accounts that a revision has just deleted.
     pub(super) fn revoke_orphans(
         &self,

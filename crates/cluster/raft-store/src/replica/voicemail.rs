@@ -1,10 +1,13 @@
 //! The index of voicemail, stored next to the rows. A mailbox begins and ends in the log entry that changes its user.
 
+use super::side_command::SideCommand;
 use super::{Replica, ReplicaState};
 use crate::Error;
+use crate::outcome::Outcome;
 use crate::store::{self, Batch, Engine, Family};
 use mail_queue::Content;
 use mailboxes::{Change, Index, Mailbox, Operation};
+use placement::Cluster;
 use primitives::clock::Wall;
 use schema::{Tables, User};
 use std::sync::Arc;
@@ -18,29 +21,33 @@ pub(super) fn load(engine: &Engine, revision: u64) -> Result<Index, Error> {
     Ok(Index { revision, mailboxes: store::read_all(engine, MAILBOX_PREFIX)?.into_iter().collect() })
 }
 
-impl Replica {
+impl SideCommand for Change {
+    /// No mailbox exists while a member would ignore it.
+    fn check_members(&self, _: &Cluster) -> Result<(), Error> {
+        Ok(())
+    }
+
     /// Applies a change of a mailbox. The same entry queues the mail of a new message, so no failure separates the two.
-    pub(super) fn change_mailbox(
-        &self,
-        state: &mut ReplicaState,
-        batch: &mut Batch,
-        change: &Change,
-    ) -> Result<(), Error> {
-        let Change { user, since, operation } = change;
-        let Some(mut mailbox) = self.mailbox(user).filter(|it| it.since == *since) else { return Ok(()) };
+    fn apply_to(&self, replica: &Replica, state: &mut ReplicaState, batch: &mut Batch) -> Result<Outcome, Error> {
+        let Self { user, since, operation } = self;
+        let Some(mut mailbox) = replica.mailbox(user).filter(|it| it.since == *since) else {
+            return Ok(Outcome::Nothing);
+        };
         let count = mailbox.messages.len();
         mailbox.apply(operation);
         if let Operation::Deliver(envelope, message) = operation
             && mailbox.messages.len() > count
             && !envelope.is_restored
             && let Some(mail) = mail_of(&state.tables, user, &message.id)
-            && self.has_room_for(&mail)
+            && replica.has_room_for(&mail)
         {
-            self.change_mail(state, batch, &mail_queue::Change::Enqueue(vec![mail]))?;
+            mail_queue::Change::Enqueue(vec![mail]).apply_to(replica, state, batch)?;
         }
-        self.put_mailbox(state, batch, user, Some(mailbox))
+        replica.put_mailbox(state, batch, user, Some(mailbox)).map(|()| Outcome::Nothing)
     }
+}
 
+impl Replica {
     /// Creates and deletes the mailboxes of the users that a revision has changed. Another account gets an empty one.
     pub(super) fn follow_mailbox_owners(
         &self,
@@ -108,7 +115,7 @@ impl Replica {
             };
             let obsolete: Vec<u64> = self.mail.read().mails.values().filter(is_obsolete).map(|mail| mail.id).collect();
             for id in obsolete {
-                self.change_mail(state, batch, &mail_queue::Change::Cancel(id))?;
+                mail_queue::Change::Cancel(id).apply_to(self, state, batch)?;
             }
         }
         state.advance_mark(batch)
