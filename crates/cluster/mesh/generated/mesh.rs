@@ -397,9 +397,7 @@ pub mod parcel_reply {
 /// No answer is expected.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Tell {
-    /// The type of the body: 1 and 2 ForwardedSip, 3 TrunkMessage, 4 RegistrarMessage, 5 FindDeliveredCall,
-    /// 6 a query of protocol 13 or lower, 7 TakeoverMessage, 8 CdrLogMessage, 9 WatchedUsers, 10 CountDependentCalls,
-    /// 20 ReachMessage, 60 AuthEvents, 210 EmergencyCallbacks, 220 BridgeMessage, 230 EventRecords, 240 VisitMessage.
+    /// A MessageKind. A forwarding node also passes on those that it does not know.
     #[prost(uint32, tag = "1")]
     pub kind: u32,
     /// The message, which carries its own format version.
@@ -513,6 +511,95 @@ impl Hearing {
             "HEARING_UP" => Some(Self::Up),
             "HEARING_SUSPECT" => Some(Self::Suspect),
             "HEARING_DEAD" => Some(Self::Dead),
+            _ => None,
+        }
+    }
+}
+/// The type of the body of a Tell or Ask.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum MessageKind {
+    /// Never sent.
+    Unspecified = 0,
+    /// `ForwardedSip`. A SIP message for a call or registration of the other node.
+    Sip = 1,
+    /// `ForwardedSip`. The reply to send for a forwarded SIP message.
+    SipReply = 2,
+    /// `TrunkMessage`. A message to the actor of a trunk.
+    Trunk = 3,
+    /// `RegistrarMessage`. A message about a registration.
+    Registration = 4,
+    /// `FindDeliveredCall`. A query about recent calls.
+    Call = 5,
+    /// A query about the other node's calls or state, in the form that nodes before protocol 14 use.
+    Query = 6,
+    /// `TakeoverMessage`. A snapshot of a call's state (a checkpoint), sent to the standby node that would take the call over.
+    Checkpoint = 7,
+    /// `CdrLogMessage`. CDRs, for the node that holds their replica.
+    Records = 8,
+    /// `WatchedUsers`. The states of SIP users in the other node's calls, for BLF. Since protocol 7.
+    Lines = 9,
+    /// `CountDependentCalls`. A count of the other node's calls that signal through this node's sockets. Since protocol 8.
+    Dependents = 10,
+    /// `ReachMessage`. A report of the SIP peers that a node can reach. Since protocol 8.
+    Reach = 20,
+    /// `AuthEvents`. Failed and successful authentications, and bans. Since protocol 9.
+    Auth = 60,
+    /// `EmergencyCallbacks`. The DIDs that expect a callback from an emergency service. Since protocol 12.
+    Callbacks = 210,
+    /// `BridgeMessage`. Reports and audio between the calls of a bridge. Since protocol 16.
+    Bridge = 220,
+    /// `EventRecords`. Copies of subscriptions and of published presence. Since protocol 20.
+    Subscriptions = 230,
+    /// `VisitMessage`. Reports, verdicts and audio of queues and conference rooms. Since protocol 20.
+    Visit = 240,
+}
+impl MessageKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "MESSAGE_KIND_UNSPECIFIED",
+            Self::Sip => "MESSAGE_KIND_SIP",
+            Self::SipReply => "MESSAGE_KIND_SIP_REPLY",
+            Self::Trunk => "MESSAGE_KIND_TRUNK",
+            Self::Registration => "MESSAGE_KIND_REGISTRATION",
+            Self::Call => "MESSAGE_KIND_CALL",
+            Self::Query => "MESSAGE_KIND_QUERY",
+            Self::Checkpoint => "MESSAGE_KIND_CHECKPOINT",
+            Self::Records => "MESSAGE_KIND_RECORDS",
+            Self::Lines => "MESSAGE_KIND_LINES",
+            Self::Dependents => "MESSAGE_KIND_DEPENDENTS",
+            Self::Reach => "MESSAGE_KIND_REACH",
+            Self::Auth => "MESSAGE_KIND_AUTH",
+            Self::Callbacks => "MESSAGE_KIND_CALLBACKS",
+            Self::Bridge => "MESSAGE_KIND_BRIDGE",
+            Self::Subscriptions => "MESSAGE_KIND_SUBSCRIPTIONS",
+            Self::Visit => "MESSAGE_KIND_VISIT",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "MESSAGE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "MESSAGE_KIND_SIP" => Some(Self::Sip),
+            "MESSAGE_KIND_SIP_REPLY" => Some(Self::SipReply),
+            "MESSAGE_KIND_TRUNK" => Some(Self::Trunk),
+            "MESSAGE_KIND_REGISTRATION" => Some(Self::Registration),
+            "MESSAGE_KIND_CALL" => Some(Self::Call),
+            "MESSAGE_KIND_QUERY" => Some(Self::Query),
+            "MESSAGE_KIND_CHECKPOINT" => Some(Self::Checkpoint),
+            "MESSAGE_KIND_RECORDS" => Some(Self::Records),
+            "MESSAGE_KIND_LINES" => Some(Self::Lines),
+            "MESSAGE_KIND_DEPENDENTS" => Some(Self::Dependents),
+            "MESSAGE_KIND_REACH" => Some(Self::Reach),
+            "MESSAGE_KIND_AUTH" => Some(Self::Auth),
+            "MESSAGE_KIND_CALLBACKS" => Some(Self::Callbacks),
+            "MESSAGE_KIND_BRIDGE" => Some(Self::Bridge),
+            "MESSAGE_KIND_SUBSCRIPTIONS" => Some(Self::Subscriptions),
+            "MESSAGE_KIND_VISIT" => Some(Self::Visit),
             _ => None,
         }
     }

@@ -1,5 +1,6 @@
 //! Inter-node messages ("parcels") between actors. The mesh transports them without inspecting them.
 
+pub use crate::proto::MessageKind;
 use crate::proto::{Answer, ParcelReply, parcel_reply};
 use crate::queue::Queue;
 use ::proto::Method;
@@ -19,44 +20,6 @@ pub struct NodeMessage {
     pub body: Bytes,
 }
 
-/// The type of a message body. The numbers are part of the wire format and never change their meaning.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Hash)]
-#[repr(u8)]
-pub enum MessageKind {
-    /// A SIP message for a call or registration of the other node.
-    Sip = 1,
-    /// The reply to send for a forwarded SIP message.
-    SipReply = 2,
-    /// A message to the actor of a trunk.
-    Trunk = 3,
-    /// A message about a registration.
-    Registration = 4,
-    /// A query about recent calls.
-    Call = 5,
-    /// A query about the other node's calls or state, in the form that nodes before protocol 14 use.
-    Query = 6,
-    /// A snapshot of a call's state (a checkpoint), sent to the standby node that would take the call over.
-    Checkpoint = 7,
-    /// CDRs, for the node that holds their replica.
-    Records = 8,
-    /// The states of SIP users in the other node's calls, for BLF. Since protocol 7.
-    Lines = 9,
-    /// A count of the other node's calls that signal through this node's sockets. Since protocol 8.
-    Dependents = 10,
-    /// A report of the SIP peers that a node can reach. Since protocol 8.
-    Reach = 20,
-    /// Failed and successful authentications, and bans. Since protocol 9.
-    Auth = 60,
-    /// The DIDs that expect a callback from an emergency service. Since protocol 12.
-    Callbacks = 210,
-    /// Reports and audio between the calls of a bridge. Since protocol 16.
-    Bridge = 220,
-    /// Copies of subscriptions and of published presence. Since protocol 20.
-    Subscriptions = 230,
-    /// Reports, verdicts and audio of queues and conference rooms. Since protocol 20.
-    Visit = 240,
-}
-
 impl MessageKind {
     /// The number on the wire.
     #[must_use]
@@ -66,26 +29,8 @@ impl MessageKind {
 
     /// Decodes the wire number; `None` if this release does not know it.
     #[must_use]
-    pub const fn from_code(code: u32) -> Option<Self> {
-        Some(match code {
-            1 => Self::Sip,
-            2 => Self::SipReply,
-            3 => Self::Trunk,
-            4 => Self::Registration,
-            5 => Self::Call,
-            6 => Self::Query,
-            7 => Self::Checkpoint,
-            8 => Self::Records,
-            9 => Self::Lines,
-            10 => Self::Dependents,
-            20 => Self::Reach,
-            60 => Self::Auth,
-            210 => Self::Callbacks,
-            220 => Self::Bridge,
-            230 => Self::Subscriptions,
-            240 => Self::Visit,
-            _ => return None,
-        })
+    pub fn from_code(code: u32) -> Option<Self> {
+        Self::try_from(code.cast_signed()).ok().filter(|kind| *kind != Self::Unspecified)
     }
 }
 

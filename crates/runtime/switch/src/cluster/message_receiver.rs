@@ -70,6 +70,7 @@ impl Receiver for MessageReceiver {
             MessageKind::Records => reply.is_some_and(|reply| {
                 inside.calls.effects.records.receive(&*inside.calls, from, &message.body, |answer| reply.send(answer))
             }),
+            MessageKind::Unspecified => false,
             MessageKind::Auth => auth_events::receive(&inside.calls.contexts.auth, &message.body),
             MessageKind::Callbacks => inside.calls.effects.callbacks.receive(&message.body),
             MessageKind::Visit => visits::receive(&inside.calls, from, &message.body, reply).is_some(),
