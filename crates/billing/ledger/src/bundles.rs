@@ -101,7 +101,7 @@ impl UsageSums {
         self.0.len()
     }
 
-    /// The sums, for [`Booking::usage`](crate::CdrPosting::usage).
+    /// The sums, for [`CdrPosting::usage`](crate::CdrPosting::usage).
     #[must_use]
     pub fn into_vec(self) -> Vec<BundleUsage> {
         self.0.into_values().collect()

@@ -95,7 +95,7 @@ pub struct StoredCharge {
     pub number: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
     pub deck: ::prost::alloc::string::String,
-    /// The charge's tariff, encoded with postcard like the tariffs of a `Deal`.
+    /// The charge's tariff, encoded with postcard like the tariffs of a `LegRating`.
     #[prost(bytes = "vec", tag = "5")]
     pub tariff: ::prost::alloc::vec::Vec<u8>,
     #[prost(message, optional, tag = "6")]
@@ -499,7 +499,7 @@ pub struct AttemptPayer {
     /// `true` if the paying account placed the call, and `false` if it forwarded it.
     #[prost(bool, tag = "4")]
     pub is_caller: bool,
-    /// The name of the account's `rating::ChargeRole`. Older releases write only `is_caller`.
+    /// The name of the account's `rating::Role`. Older releases write only `is_caller`.
     #[prost(string, tag = "5")]
     pub role: ::prost::alloc::string::String,
     #[prost(string, optional, tag = "6")]
@@ -528,7 +528,7 @@ pub struct StoredLegPayers {
     #[prost(bool, tag = "3")]
     pub is_answered: bool,
 }
-/// The member of a ring group that an attempt calls: the stored form of a `routing::GroupMember`.
+/// The member of a ring group that an attempt calls: the stored form of a `routing::Member`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AttemptMember {
     /// The index of the attempt, as in `AttemptPayer`.

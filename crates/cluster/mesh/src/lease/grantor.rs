@@ -72,7 +72,7 @@ impl Grantor {
     ///
     /// `former` is the previous leader, if no other node can have granted anything since and any lease that others
     /// granted it has expired. The lease that it granted itself ended before any node voted for this one
-    /// ([`OWN_LEASE`](crate::timing::LEADER_LEASE)). On a repeated call in the same term, `former` applies only if this
+    /// ([`LEADER_LEASE`](crate::timing::LEADER_LEASE)). On a repeated call in the same term, `former` applies only if this
     /// node has not granted it a lease since.
     pub fn lead(&mut self, now: Instant, term: u64, former: Option<NodeId>) {
         let former = former.filter(|_| self.term != term || self.former == former);

@@ -125,7 +125,7 @@ impl Handle {
     }
 
     /// How long ago this node, as Raft leader, sent the last message that a quorum acknowledged; `None` if it is not
-    /// the leader. For [`NO_VOTE`](crate::NO_VOTE_PERIOD) after that message, no other leader can be elected unless this node
+    /// the leader. For [`NO_VOTE_PERIOD`](crate::NO_VOTE_PERIOD) after that message, no other leader can be elected unless this node
     /// transfers leadership.
     #[must_use]
     pub fn quorum_age(&self) -> Option<Duration> {
@@ -140,7 +140,7 @@ impl Handle {
         }
     }
 
-    /// Whether another node has acted as this node's leader within [`NO_VOTE`](crate::NO_VOTE_PERIOD).
+    /// Whether another node has acted as this node's leader within [`NO_VOTE_PERIOD`](crate::NO_VOTE_PERIOD).
     #[must_use]
     pub fn was_just_led(&self) -> bool {
         self.shared.running().is_ok_and(|running| running.was_just_led())

@@ -240,7 +240,7 @@ impl RaftInstance {
     }
 
     /// Age of the last message from this leader that a quorum acknowledged; `None` if it is not the leader. For
-    /// `NO_VOTE` after that message, no other leader is elected unless this one transfers leadership.
+    /// `NO_VOTE_PERIOD` after that message, no other leader is elected unless this one transfers leadership.
     pub(crate) fn quorum_age(&self) -> Option<Duration> {
         let now = metrics_of(&self.raft);
         if now.current_leader != Some(self.me) {

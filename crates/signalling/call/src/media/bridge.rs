@@ -107,7 +107,7 @@ pub(crate) struct MailboxSession {
     pub(crate) pending: Option<VoicemailRequest>,
     /// The keys that were pressed meanwhile.
     pub(crate) typed: Vec<transcoder::Digit>,
-    /// The message or greeting that the prompt [`Self::LOADED`] plays.
+    /// The message or greeting that the prompt [`Self::LOADED_SOUND_PROMPT`] plays.
     pub(crate) sound: Option<Sound>,
 }
 

@@ -152,7 +152,7 @@ impl CallingState {
         State::Calling(self)
     }
 
-    #[allow(clippy::wildcard_enum_match_arm, reason = "`Dialling::awaits` selects among the other events")]
+    #[allow(clippy::wildcard_enum_match_arm, reason = "`Dialler::awaits` selects among the other events")]
     fn handle(mut self: Box<Self>, core: &mut Core, env: &Env<'_>, event: Event) -> State {
         if let (Event::Timer, Some(caller_probe)) = (&event, &mut self.caller_probe) {
             caller_probe.on_timer(core, env);
