@@ -80,7 +80,7 @@ impl Recorder {
 }
 
 impl Script for Received {
-    const TICK: Duration = Duration::from_millis(4);
+    const TICK_INTERVAL: Duration = Duration::from_millis(4);
 
     fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
         let here = endpoint.sockets.address();

@@ -52,7 +52,7 @@ impl HandsetScript {
 }
 
 impl Script for HandsetScript {
-    const TICK: Duration = Duration::from_millis(4);
+    const TICK_INTERVAL: Duration = Duration::from_millis(4);
 
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
         if !self.stream.supports(invite.body()) {

@@ -38,7 +38,7 @@ mod plain {
     // SAFETY: `repr(C)`, integers only and no padding, so every byte is initialised and any bytes are valid.
     unsafe impl aya::Pod for super::Tuple {}
     // SAFETY: as above.
-    unsafe impl aya::Pod for super::Flow {}
+    unsafe impl aya::Pod for crate::layout::Flow {}
     // SAFETY: as above.
     unsafe impl aya::Pod for super::Settings {}
 }

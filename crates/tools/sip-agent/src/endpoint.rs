@@ -20,7 +20,7 @@ const MAX_CHALLENGES: u8 = 2;
 /// The behaviour of a party. The endpoint itself responds to all requests except INVITE and UPDATE.
 pub trait Script {
     /// The longest interval between two calls of [`Self::on_tick`], and between two reads of the connections.
-    const TICK: Duration = Duration::from_millis(50);
+    const TICK_INTERVAL: Duration = Duration::from_millis(50);
 
     /// A new call has arrived. The script calls [`Endpoint::respond`], now or later.
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {

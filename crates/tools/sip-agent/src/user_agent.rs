@@ -30,7 +30,8 @@ struct SharedAgent<S> {
 impl<S: Script + Send + 'static> UserAgent<S> {
     /// Starts the thread, which inherits the network namespace and the priority of the calling thread.
     pub fn start(endpoint: Endpoint, script: S) -> Self {
-        let (udp, tick) = (Arc::clone(&endpoint.sockets.udp), Timespec::try_from(S::TICK).expect("a tick is short"));
+        let (udp, tick) =
+            (Arc::clone(&endpoint.sockets.udp), Timespec::try_from(S::TICK_INTERVAL).expect("a tick is short"));
         let shared = Arc::new(SharedAgent {
             party: Mutex::new((endpoint, script)),
             polled: Condvar::new(),

@@ -40,7 +40,7 @@ impl Carrier {
 }
 
 impl Script for Carrier {
-    const TICK: Duration = Duration::from_millis(2);
+    const TICK_INTERVAL: Duration = Duration::from_millis(2);
 
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
         let behaviour = invite.text.split('@').next().and_then(|start| start.chars().last()).expect("a number");

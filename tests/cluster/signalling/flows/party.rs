@@ -100,7 +100,7 @@ impl Party {
 }
 
 impl Script for Phone {
-    const TICK: Duration = Duration::from_millis(5);
+    const TICK_INTERVAL: Duration = Duration::from_millis(5);
 
     fn on_offer(&mut self, endpoint: &mut Endpoint, id: DialogId, request: &Message) {
         if request.method == "UPDATE" {

@@ -74,7 +74,7 @@ impl Leg {
 }
 
 impl Script for PeerScript {
-    const TICK: Duration = Duration::from_millis(20);
+    const TICK_INTERVAL: Duration = Duration::from_millis(20);
 
     fn on_call(&mut self, endpoint: &mut Endpoint, id: DialogId, invite: &Message) {
         let ring = Duration::from_millis(invite.header("X-Ring-Ms").parse().unwrap_or(0));
