@@ -175,11 +175,23 @@ mod tests {
         files.map(named).collect()
     }
 
+    /// All Rust code in and below a path.
+    fn rust_source(path: &Path) -> String {
+        if path.extension().is_some_and(|extension| extension == "rs") {
+            return std::fs::read_to_string(path).expect("it is text");
+        }
+        std::fs::read_dir(path)
+            .into_iter()
+            .flatten()
+            .map(|entry| rust_source(&entry.expect("readable").path()))
+            .collect()
+    }
+
     /// An untested runbook eventually becomes wrong.
     #[test]
     fn every_runbook_is_typed_by_a_test() {
-        let tests: String =
-            ["cluster", "chaos", "network", "console"].into_iter().flat_map(files).map(|(_, text)| text).collect();
+        let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let tests = ["cluster", "chaos", "network", "console"].map(|suite| rust_source(&root.join(suite))).concat();
         let (mut typed, mut untyped) = (0, Vec::new());
         for page in RUNBOOK_DIRS.into_iter().flat_map(pages).filter(|page| !EXAMPLE_PAGES.contains(&page.name.as_str()))
         {
