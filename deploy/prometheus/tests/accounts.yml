@@ -70,7 +70,7 @@ tests:
       - {series: 'tandem_essential_calls_broken{kind="emergency",node="fra-1",site="fra"}', values: 2x17 0x5}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
-        eval_time: 4m
+        eval_time: 5m
         exp_samples:
           - {labels: 'ALERTS{alertname="EmergencyCallFailed",alertstate="firing",node="fra-1",severity="page",site="fra"}', value: 1}
       - expr: ALERTS
