@@ -157,10 +157,8 @@ async fn a_removed_node_is_notified_and_does_not_come_back() {
     leaving.entered().await.expect("joins");
     let node = leaving.handle.me();
     nodes[0].tables.change_cluster(ClusterChange::Remove(node)).await.expect("removes");
-    let received = tokio::time::timeout(crate::lab::STEP_TIMEOUT, leaving.handle.expelled())
-        .await
-        .expect("it is told")
-        .to_string();
+    let received =
+        tokio::time::timeout(crate::lab::STEP_TIMEOUT, leaving.handle.expelled()).await.expect("expelled").to_string();
     assert!(received.contains("removed"), "{received}");
     leaving.stop().await;
     let again = lab.start(lab.options("par", 4), folder(&dir, "data")).await;

@@ -14,7 +14,7 @@ async fn a_member_that_has_lost_its_disk_founds_no_second_cluster() {
     nodes.remove(0).stop().await;
     // As after installation, with an empty `join`.
     let again = lab.start(lab.options("fra", 1), Storage::Memory).await;
-    let error = tokio::time::timeout(STEP_TIMEOUT, again.handle.expelled()).await.expect("it is told").to_string();
+    let error = tokio::time::timeout(STEP_TIMEOUT, again.handle.expelled()).await.expect("expelled").to_string();
     assert!(error.contains("lon-2 of cluster") && error.contains("in `join`"), "{error}");
     assert!(!again.leased());
 }
@@ -37,7 +37,7 @@ async fn member_that_lost_its_disk_is_contacted_before_it_founds_a_cluster() {
     first.stop().await;
     for start in 0..8 {
         let again = lab.start(options("fra", 1), Storage::Memory).await;
-        let error = tokio::time::timeout(STEP_TIMEOUT, again.handle.expelled()).await.expect("it is told").to_string();
+        let error = tokio::time::timeout(STEP_TIMEOUT, again.handle.expelled()).await.expect("expelled").to_string();
         assert!(error.contains("empty `data_dir`"), "{error}");
         assert!(again.tables.identity().is_none(), "start {start}: it has founded a cluster");
         again.stop().await;

@@ -21,8 +21,7 @@ async fn the_only_voter_is_removed_and_the_other_goes_on() {
     assert!(nodes[1].handle.give_vote_on(1).await.expect("it is given"));
     nodes[1].tables.change_cluster(ClusterChange::Remove(1)).await.expect("it is removed");
     goes_on(&nodes[1]).await;
-    let received =
-        tokio::time::timeout(crate::lab::STEP_TIMEOUT, nodes[0].handle.expelled()).await.expect("it is told");
+    let received = tokio::time::timeout(crate::lab::STEP_TIMEOUT, nodes[0].handle.expelled()).await.expect("expelled");
     assert!(received.to_string().contains("removed"), "{received}");
 }
 

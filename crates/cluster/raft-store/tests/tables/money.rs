@@ -37,7 +37,7 @@ async fn a_payment_counts_once_over_lost_answers_and_restarts() {
     let follower = fleet.follower().await;
     fleet.net.lose_answers(follower.id, RaftCall::Forward, 2);
     let paid = follower.handle.pay(payment("SEPA 1", 100)).await.expect("booked");
-    assert_eq!(paid, ChangeOutcome::Done, "whoever asked again has not paid twice");
+    assert_eq!(paid, ChangeOutcome::Done, "a repeated payment is posted only once");
     assert_eq!(balance(follower), "350.000000", "who asked sees it at once");
     until("all have it", || fleet.up().all(|node| balance(node) == "350.000000")).await;
     let again = fleet.node(1).handle.pay(payment("SEPA 1", 100)).await.expect("answered");

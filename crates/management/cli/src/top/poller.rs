@@ -130,7 +130,7 @@ mod tests {
         const UNAVAILABLE: (&str, u16, &str) = ("/api/v1/calls/3", 503, r#"{"error":"lon-1 does not answer"}"#);
         let (client, _asked) = node(&[CLUSTER, TRUNKS, GONE, FORBIDDEN, UNAVAILABLE], 9);
         let why = |id: &str| {
-            let answer = look(&client, &PollTarget::Call(id.to_owned())).expect("the cluster and its trunks are told");
+            let answer = look(&client, &PollTarget::Call(id.to_owned())).expect("the cluster and trunks are returned");
             answer.call.expect("of the call").1.expect_err("nothing is told of it")
         };
         assert_eq!(why("1"), "there is no call `1`; see cdr");

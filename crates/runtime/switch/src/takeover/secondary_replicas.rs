@@ -146,7 +146,7 @@ mod tests {
         );
         assert_eq!(verdict(&mut copies, 3_900, &moved, &up), ReplicaVerdict::Give, "it never came");
         copies.retain(|_| false);
-        assert_eq!(verdict(&mut copies, 9_000, &moved, &up), ReplicaVerdict::Wait, "forgotten, so counted anew");
+        assert_eq!(verdict(&mut copies, 9_000, &moved, &up), ReplicaVerdict::Wait, "the timer has been restarted");
     }
 
     #[test]
