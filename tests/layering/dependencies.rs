@@ -17,7 +17,7 @@ const LAYERS: [&str; 7] = [
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
      registrar coordinator call mail-queue mailboxes messaging availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
-     events documents smtp backups enrolment store-memory transport trace load local-cluster test-call audio-file \
+     events documents smtp backups enrolment kv-store transport trace load local-cluster test-call audio-file \
      state-file",
     "switch",
     "control",

@@ -12,7 +12,7 @@ pub(crate) const PLAN_NAME: &str = "disks";
 #[derive(Clone, Default)]
 pub(crate) struct MemoryStorage {
     pub(crate) node: switch::MemoryStorage,
-    pub(crate) history: cdr_store::MemoryStorage,
+    pub(crate) history: cdr_store::MemoryStore,
     pub(crate) events: events::MemoryStore,
 }
 

@@ -4,7 +4,7 @@ mod append;
 mod retention;
 
 use crate::day::{Day, DayState, day_of, key};
-use crate::engine::{Change, Engine, MemoryStorage};
+use crate::engine::Engine;
 use crate::error::{Result, failed};
 use crate::privacy::{Erasure, Erasures};
 use crate::rollup;
@@ -12,6 +12,7 @@ use crate::search::Finder;
 use crate::term::Term;
 use crate::wire::CallIds;
 use cdr::{Cdr, Grouper, Order, Page, Search, Totals, TotalsQuery};
+use kv_store::{Change, MemoryStore};
 use parking_lot::{Mutex, RwLock};
 use primitives::clock::{DAY_MS, Wall};
 use serde::Serialize;
@@ -47,9 +48,10 @@ impl Database {
     }
 
     /// Opens a simulated node's database. `folder` gets only the record of the loaded CSV files.
-    pub(crate) fn in_memory(memory: &MemoryStorage, folder: &Path) -> Result<Self> {
+    pub(crate) fn in_memory(memory: &MemoryStore, folder: &Path) -> Result<Self> {
         std::fs::create_dir_all(folder).map_err(failed)?;
-        Self::load(Engine::Memory(memory.clone()), memory.days())
+        let (db, days) = Engine::in_memory(memory);
+        Self::load(db, days)
     }
 
     fn load(db: Engine, days: Vec<u64>) -> Result<Self> {

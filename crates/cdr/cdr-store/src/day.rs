@@ -5,10 +5,11 @@
 //! their arrival, which lets another node copy them incrementally. `docs/internals/formats.md` lists the keys.
 
 use crate::block::{self, RequiredValue};
-use crate::engine::{Engine, Snapshot};
+use crate::engine::Engine;
 use crate::error::{Result, damaged, failed};
 use crate::term::{self, Term};
 use cdr::Cdr;
+use kv_store::{Snapshot, uncached};
 use primitives::clock::{DAY_MS, Wall};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -93,7 +94,7 @@ impl<'d> Day<'d> {
     }
 
     pub(crate) fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>> {
-        self.snapshot.get(key)
+        self.snapshot.get(key, rocksdb::ReadOptions::default()).map_err(failed)
     }
 
     pub(crate) fn json<T: DeserializeOwned>(&self, key: &[u8]) -> Result<Option<T>> {
@@ -111,7 +112,8 @@ impl<'d> Day<'d> {
     /// At least those rows of a block that have the needed values.
     pub(crate) fn block_with(&self, number: u32, needed: &[RequiredValue<'_>]) -> Result<Vec<(u16, Cdr)>> {
         // Decoding costs far more than reading, and the operating system caches the file anyway.
-        block::decode(&self.snapshot.get_uncached(&key(b'b', number))?.ok_or_else(damaged)?, needed)
+        // The cache is left to the filters and indexes that every write needs.
+        block::decode(&self.snapshot.get(&key(b'b', number), uncached()).map_err(failed)?.ok_or_else(damaged)?, needed)
     }
 
     /// Visits the batches of the tail that have rows from number `from` on, with their keys. A batch's key is the number
@@ -121,7 +123,12 @@ impl<'d> Day<'d> {
             return Ok(());
         }
         let keys = key(b't', from.max(self.state.sealed) + 1)..key(b't', self.state.rows + 1);
-        self.snapshot.scan(keys, |key, value| visit(key, block::unpack(value)?))
+        // The blocks of the tail would stay in the cache long after it is sealed.
+        let mut cursor = self.snapshot.scan(keys, uncached());
+        while let Some((key, value)) = cursor.advance().map_err(failed)? {
+            visit(key, block::unpack(value)?)?;
+        }
+        Ok(())
     }
 
     /// Visits the rows of the tail one at a time, because together they take megabytes and every query reads them.

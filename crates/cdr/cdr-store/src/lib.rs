@@ -21,7 +21,7 @@ mod tests;
 mod wire;
 
 pub use cluster::{Cluster, Expiry, Member};
-pub use engine::MemoryStorage;
 pub use files::CsvFiles;
+pub use kv_store::MemoryStore;
 pub use node::{Extent, History, Options};
 pub use privacy::{Erasure, Redaction};

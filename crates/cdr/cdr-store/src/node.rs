@@ -9,12 +9,12 @@ mod tallies;
 use crate::cluster::{Cluster, Member, REPLICATION_FACTOR, by_priority};
 use crate::database::{Database, TOTALS_TIMEOUT};
 use crate::day::day_of;
-use crate::engine::MemoryStorage;
 use crate::error::{Result, failed};
 use crate::files::{AddedFileScan, forget_loaded_files, is_storable};
 use crate::privacy::{Erasure, Erasures, Redaction};
 use crate::wire::{DayCopy, EncodedRows, Reply, Request, Status};
 use cdr::{Cdr, Error, Page, RejectedRow, Search, Sink, Store, Totals, TotalsQuery};
+use kv_store::MemoryStore;
 use parking_lot::Mutex;
 use primitives::clock::Wall;
 use proto::legacy;
@@ -39,7 +39,7 @@ pub struct Options {
     /// The directory of the database.
     pub folder: PathBuf,
     /// Replaces the database on disk in a simulation.
-    pub memory: Option<MemoryStorage>,
+    pub memory: Option<MemoryStore>,
     /// Whether the node takes part in the history.
     pub is_on: bool,
 }

@@ -4,11 +4,12 @@
 //! the rollups do not cover is added from the rows, so totals are always exact.
 
 use crate::day::{Day, SEGMENT_BLOCKS, key};
-use crate::engine::{Batch, Change};
+use crate::engine::Batch;
 use crate::error::Result;
 use crate::term::ExactValue;
 use crate::{cube, summary};
 use cdr::{Cdr, Dimension, Error, Fact, GroupKey, Grouper, Measures, TotalsQuery};
+use kv_store::Change;
 use primitives::clock::Wall;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

@@ -4,10 +4,11 @@
 //! a summary is computed from the rows once the day is over, and covers the segments that the day had then.
 
 use crate::day::{Day, key};
-use crate::engine::{Batch, Change};
+use crate::engine::Batch;
 use crate::error::Result;
 use crate::{cube, term};
 use cdr::{Dimension, Group, GroupKey, Grouper, Measures, TotalsQuery};
+use kv_store::Change;
 
 /// The combinations of dimensions that have summaries, each with its account first. Part of the stored format.
 const SUMMARY_CUBES: [&[Dimension]; 2] = [

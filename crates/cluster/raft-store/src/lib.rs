@@ -51,6 +51,7 @@ pub use handle::access_backup::AccessBackup;
 pub use history::RevisionInfo;
 pub use import::{ImportOptions, ImportProgress};
 pub use keyring::Keyring;
+pub use kv_store::MemoryStore;
 pub use leadership::{Identity, Leadership};
 pub use priority::{LowPriority, give_way, set_has_calls};
 pub use proposal::{ApplyOptions, ApplyOutcome, Proposal};
@@ -58,7 +59,6 @@ pub use raft::NO_VOTE_PERIOD;
 pub use rebase::Rebase;
 pub use schema::revision::{Authorship, Error, Revision};
 pub use shared::Message;
-pub use store::MemoryStore;
 pub use tables_digest::TablesDigest;
 pub use transport::{RaftCall, ReplyFuture, StandaloneTransport, Transport, UnreachableError};
 
@@ -66,7 +66,7 @@ use placement::{Liveness, Member, PROTOCOL_VERSION};
 use std::path::PathBuf;
 
 /// The storage backend.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub enum Storage {
     /// In RocksDB, in this dedicated directory, which is created if needed.
     Disk(PathBuf),

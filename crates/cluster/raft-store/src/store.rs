@@ -8,14 +8,14 @@ mod encryption;
 mod engine;
 mod folder;
 mod load;
-mod memory_store;
+
 mod revision;
 mod wal;
 
 pub(crate) use batch::{Batch, Family};
 pub(crate) use engine::Engine;
 pub(crate) use load::{count, load};
-pub use memory_store::MemoryStore;
+
 pub(crate) use revision::put_revision;
 
 use crate::Error;

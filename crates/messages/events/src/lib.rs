@@ -7,11 +7,11 @@
 
 mod cursor;
 mod demand;
-mod engine;
 mod event;
 mod log;
 mod push;
 mod replication;
+mod storage;
 mod stream;
 #[cfg(test)]
 mod tests;
@@ -19,10 +19,11 @@ mod webhook;
 
 pub use cursor::Cursor;
 pub use demand::SubscribedTypes;
-pub use engine::{MemoryStore, Storage};
 pub use event::{Event, Filter, Message};
+pub use kv_store::MemoryStore;
 pub use push::PushGateways;
 pub use replication::{Reply, Request};
+pub use storage::Storage;
 pub use stream::Subscription;
 pub use webhook::attempts::Attempt;
 pub use webhook::post::{Client, signed_headers};
@@ -62,7 +63,7 @@ const SERVICE_NAME: &str = "events";
 pub enum Error {
     /// RocksDB failed.
     #[error("cannot use the event log: {0}; check the disk of data_dir")]
-    Database(#[from] rocksdb::Error),
+    Database(#[from] kv_store::Error),
     /// The directory cannot be changed.
     #[error("cannot use the event log: {0}; check the disk of data_dir")]
     Folder(#[from] std::io::Error),

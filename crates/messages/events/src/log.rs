@@ -11,13 +11,13 @@
 //! | `m` | [`Meta`], as JSON |
 
 use crate::cursor::Cursor;
-use crate::engine::{Engine, Storage};
 use crate::event::Event;
+use crate::storage::Storage;
 use crate::{EVENT_RETENTION, Error};
+use kv_store::{Change, DEFAULT_FAMILY, Database, uncached};
 use parking_lot::{Mutex, MutexGuard};
 use primitives::clock::Wall;
 use rand::{Rng as _, SeedableRng as _};
-use rocksdb::{ErrorKind, WriteBatch};
 use schema::EventType;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -105,7 +105,7 @@ pub(crate) struct Log {
     pub(crate) origin: String,
     /// The RocksDB store. `None` until the first write, so that a node without subscribers has no store. Also `None`
     /// after a failed write, since RocksDB then accepts no more until it is reopened.
-    db: Mutex<Option<Arc<Engine>>>,
+    db: Mutex<Option<Arc<Database>>>,
     /// The log's metadata as it is on disk. Its lock serialises writes, and is the only one held while waiting for the
     /// disk.
     written: Mutex<Meta>,
@@ -120,13 +120,13 @@ impl Log {
     pub(crate) fn open(storage: Storage) -> Result<Self, Error> {
         let mut found = None;
         if storage.exists() {
-            let stored = storage.open().and_then(|db| Ok((db.get(b"m")?, db)));
+            let stored = storage.open().and_then(|db| Ok((db.get(DEFAULT_FAMILY, b"m", &uncached())?, db)));
             found = match stored {
                 Ok((meta, db)) => meta
                     .and_then(|meta| serde_json::from_slice::<Meta>(&meta).ok())
                     .filter(|meta| meta.format == FORMAT_VERSION)
                     .map(|meta| (meta, Some(Arc::new(db)))),
-                Err(error) if error.kind() == ErrorKind::Corruption => None,
+                Err(error) if error.is_corruption() => None,
                 Err(error) => return Err(error.into()),
             };
             if found.is_none()
@@ -183,7 +183,7 @@ impl Log {
 
     /// Whether an event with this ID is stored, from any origin.
     pub(crate) fn knows(&self, id: &str) -> Result<bool, Error> {
-        Ok(self.db()?.get(&id_key(id))?.is_some())
+        Ok(self.db()?.get(DEFAULT_FAMILY, &id_key(id), &uncached())?.is_some())
     }
 
     /// Appends events to this node's own event log, skipping those whose ID is already stored.
@@ -332,34 +332,34 @@ impl Log {
         Ok((runs, bytes == 0))
     }
 
-    fn db(&self) -> Result<Arc<Engine>, Error> {
+    fn db(&self) -> Result<Arc<Database>, Error> {
         let mut db = self.db.lock();
         if let Some(db) = &*db {
             return Ok(Arc::clone(db));
         }
         let opened = Arc::new(self.storage.open()?);
         // A write that was reported as failed may have reached the disk, and its events are then visible already.
-        if let Some(meta) = opened.get(b"m")? {
+        if let Some(meta) = opened.get(DEFAULT_FAMILY, b"m", &uncached())? {
             *self.index.lock() = serde_json::from_slice::<Meta>(&meta)?.index;
         }
         Ok(Arc::clone(db.insert(opened)))
     }
 
     /// Applies a change atomically. It is synced before anybody can read it, so a crash never takes an event back.
-    fn write(&self, change: impl FnOnce(&mut Index, &mut WriteBatch) -> Result<(), Error>) -> Result<(), Error> {
+    fn write(&self, change: impl FnOnce(&mut Index, &mut Vec<Change>) -> Result<(), Error>) -> Result<(), Error> {
         let mut written = self.written.lock();
         if self.db.lock().is_none() && self.storage.exists() {
             self.db()?;
         }
-        let (mut index, mut batch) = (self.index.lock().clone(), WriteBatch::default());
+        let (mut index, mut batch) = (self.index.lock().clone(), Vec::new());
         change(&mut index, &mut batch)?;
         let subscriptions = self.subscriptions().clone();
         if index == written.index && subscriptions == written.subscriptions {
             return Ok(());
         }
         let meta = Meta { format: FORMAT_VERSION, origin: self.origin.clone(), index, subscriptions };
-        batch.put(b"m", serde_json::to_vec(&meta)?);
-        self.db()?.write(batch).inspect_err(|_| *self.db.lock() = None)?;
+        batch.push(Change::Put(b"m".into(), serde_json::to_vec(&meta)?));
+        self.db()?.write(DEFAULT_FAMILY, batch, true).inspect_err(|_| *self.db.lock() = None)?;
         self.index.lock().clone_from(&meta.index);
         *written = meta;
         self.changed.send_replace(());
@@ -372,12 +372,12 @@ impl Index {
         (self.origins.get(origin).map_or(0, |span| span.head) + 1).max(now.0 * 1000)
     }
 
-    fn add(&mut self, batch: &mut WriteBatch, origin: &str, sequence: u64, event: &Event) -> Result<(), Error> {
+    fn add(&mut self, batch: &mut Vec<Change>, origin: &str, sequence: u64, event: &Event) -> Result<(), Error> {
         let value = serde_json::to_vec(event)?;
         self.bytes += value.len() as u64;
         self.origins.entry(origin.to_owned()).or_default().head = sequence;
-        batch.put(event_key(origin, sequence), value);
-        batch.put(id_key(&event.id), b"");
+        batch.push(Change::Put(event_key(origin, sequence), value));
+        batch.push(Change::Put(id_key(&event.id), Vec::new()));
         if let Some(kind @ (EventType::TrunkDown | EventType::TrunkUp)) = EventType::of_word(&event.kind) {
             let latest = self.trunks.entry(event.subject.clone()).or_default();
             *latest = (*latest).max((sequence, kind == EventType::TrunkDown));
@@ -385,13 +385,13 @@ impl Index {
         Ok(())
     }
 
-    fn remove(&mut self, batch: &mut WriteBatch, origin: &str, sequence: u64, value: &[u8]) -> Result<(), Error> {
+    fn remove(&mut self, batch: &mut Vec<Change>, origin: &str, sequence: u64, value: &[u8]) -> Result<(), Error> {
         let event: Event = serde_json::from_slice(value)?;
         self.bytes = self.bytes.saturating_sub(value.len() as u64);
         let span = self.origins.entry(origin.to_owned()).or_default();
         (span.swept, span.trimmed) = (sequence, span.trimmed.max(sequence));
-        batch.delete(event_key(origin, sequence));
-        batch.delete(id_key(&event.id));
+        batch.push(Change::Delete(event_key(origin, sequence)));
+        batch.push(Change::Delete(id_key(&event.id)));
         if self.trunks.get(&event.subject) == Some(&(sequence, false)) {
             self.trunks.remove(&event.subject);
         }
@@ -401,13 +401,15 @@ impl Index {
 
 /// The sequence numbers and values of an origin's events after `after`.
 fn scan<'d>(
-    db: &'d Engine,
+    db: &'d Database,
     origin: &str,
     after: u64,
 ) -> impl Iterator<Item = Result<(u64, Box<[u8]>), Error>> + use<'d> {
-    db.scan(&event_key(origin, after.saturating_add(1)), &event_key(origin, u64::MAX)).map(|found| {
-        let (key, value) = found?;
-        Ok((key.last_chunk().copied().map_or(0, u64::from_be_bytes), value))
+    let keys = event_key(origin, after.saturating_add(1))..event_key(origin, u64::MAX);
+    let mut cursor = db.scan(DEFAULT_FAMILY, keys, uncached());
+    std::iter::from_fn(move || {
+        let found = cursor.advance().map_err(Error::from).transpose()?;
+        Some(found.map(|(key, value)| (key.last_chunk().copied().map_or(0, u64::from_be_bytes), value.into())))
     })
 }
 

@@ -18,12 +18,12 @@
 
 #![allow(unsafe_code, reason = "an allocator is unsafe by its trait")]
 
+use kv_store::bulk;
 use libmimalloc_sys::{
     mi_free, mi_malloc, mi_malloc_aligned, mi_realloc, mi_realloc_aligned, mi_zalloc, mi_zalloc_aligned,
 };
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::ffi::{c_int, c_long, c_void};
-use store_memory::bulk;
 use tokio::runtime::Builder;
 
 /// mimalloc's minimum alignment for blocks of at least this size (`MI_MAX_ALIGN_SIZE`). Smaller ones get half.

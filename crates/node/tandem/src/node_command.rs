@@ -72,7 +72,7 @@ pub(crate) fn run(arguments: Arguments) -> anyhow::Result<ExitCode> {
         net::certificates::trust::add_private(file.certificates()?);
     }
     allocator::configure();
-    store_memory::set_budget(config.node.store_megabytes);
+    kv_store::budget::set_budget(config.node.store_megabytes);
     let mut relay = media(&config);
     let unshared = fast_path::share_sockets(config.media.shared_sockets, &mut relay).map_err(|error| {
         let text = format!("[media] shared_sockets is set, but is unavailable: {error}");

@@ -103,7 +103,7 @@ pub(crate) struct LegacyOutbox(DB);
 impl LegacyOutbox {
     /// Opens the database and replays the journal. The journal is kept, since replay is idempotent.
     pub(crate) fn open(folder: &Path) -> Result<Self, Error> {
-        let mut settings = store_memory::portable_options();
+        let mut settings = kv_store::budget::portable_options();
         settings.create_if_missing(true);
         settings.create_missing_column_families(true);
         settings.set_keep_log_file_num(1);

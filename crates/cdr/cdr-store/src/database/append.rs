@@ -3,11 +3,12 @@
 use super::Database;
 use crate::day::{BLOCK_ROWS, DayState, SEGMENT_BLOCKS, SEGMENT_ROWS, STATE_KEY, Segment};
 use crate::day::{bucket_key, day_of, id_key, key, posting};
-use crate::engine::{Batch, Change};
+use crate::engine::Batch;
 use crate::error::{Result, damaged, failed};
 use crate::term::Term;
 use crate::{block, rollup};
 use cdr::{Cdr, Column};
+use kv_store::Change;
 use rand::{Rng as _, SeedableRng as _};
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashSet};
@@ -74,7 +75,7 @@ impl Database {
 
     /// The same, with `new` rows after the tail.
     fn seal_with(&self, number: u64, new: &[&Cdr]) -> Result<()> {
-        let _bulk = store_memory::bulk::enter();
+        let _bulk = kv_store::bulk::enter();
         let Some(day) = self.day(number)?.filter(|day| day.state.rows > day.state.sealed || !new.is_empty()) else {
             return Ok(());
         };

@@ -3,11 +3,12 @@
 use super::Database;
 use super::append::Postings;
 use crate::day::{DayState, key};
-use crate::engine::{Batch, Change};
+use crate::engine::Batch;
 use crate::error::Result;
 use crate::privacy::{Erasure, Erasures};
 use crate::{block, summary};
 use cdr::{Cdr, Error};
+use kv_store::Change;
 use primitives::clock::{DAY_MS, Wall};
 use std::sync::Arc;
 

@@ -78,7 +78,7 @@ impl History {
     /// Loads the CSV files, unless that is done, and those that were added since.
     pub(crate) fn load(&self, files: &CsvFiles) -> Result<()> {
         let bulk = std::cell::OnceCell::new();
-        let begin = || _ = bulk.get_or_init(store_memory::bulk::enter);
+        let begin = || _ = bulk.get_or_init(kv_store::bulk::enter);
         if !self.0.progress.lock().has_loaded_files {
             // Opening creates the directory, or replaces a damaged one together with its record of loaded files.
             let database = self.0.database()?;

@@ -182,7 +182,7 @@ fn erasure_and_masking_remove_numbers_and_keep_totals() {
 #[test]
 fn full_list_of_erasures_refuses_or_widens_but_never_forgets() {
     let folder = tempfile::tempdir().unwrap();
-    let database = Database::in_memory(&crate::engine::MemoryStorage::default(), folder.path()).unwrap();
+    let database = Database::in_memory(&kv_store::MemoryStore::default(), folder.path()).unwrap();
     let number = |index: u64| (440_000_000_000 + index).to_string();
     let erasure = |index, at| Erasure::new(&number(index), at).unwrap();
     database.merge_erasures(&Vec::from_iter((0..100_000).map(|index| erasure(index, Wall(START_MS + index))))).unwrap();

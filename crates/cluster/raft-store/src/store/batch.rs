@@ -1,7 +1,9 @@
 //! Write batches and column families, for both RocksDB and in-memory storage.
 
 use crate::priority::give_way;
-use rocksdb::{DB, WriteBatch};
+use kv_store::{Change, RocksDb, keys_from};
+use rocksdb::{BoundColumnFamily, WriteBatch};
+use std::sync::Arc;
 
 /// A column family. Its number appears in snapshots and must never change.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,18 +53,10 @@ pub(super) const FLUSH_THRESHOLD_BYTES: usize = 8 << 20;
 /// Maximum overhead per batch operation, in bytes: type, column family, and key and value lengths.
 const OP_OVERHEAD_BYTES: usize = 16;
 
-#[derive(Clone)]
-pub(super) enum Op {
-    Put(Family, Vec<u8>, Vec<u8>),
-    Delete(Family, Vec<u8>),
-    /// Deletes from the first key up to but excluding the second, or to the end if that is `None`.
-    DeleteRange(Family, Vec<u8>, Option<Vec<u8>>),
-}
-
 /// An atomic, ordered batch of writes.
 #[derive(Clone, Default)]
 pub(crate) struct Batch {
-    pub(super) ops: Vec<Op>,
+    pub(super) ops: Vec<(Family, Change)>,
     pub(super) size: usize,
 }
 
@@ -70,21 +64,21 @@ impl Batch {
     pub(crate) fn put(&mut self, family: Family, key: impl Into<Vec<u8>>, value: Vec<u8>) {
         let key = key.into();
         self.size += key.len() + value.len();
-        self.ops.push(Op::Put(family, key, value));
+        self.ops.push((family, Change::Put(key, value)));
     }
 
     pub(crate) fn delete(&mut self, family: Family, key: impl Into<Vec<u8>>) {
         let key = key.into();
         self.size += key.len();
-        self.ops.push(Op::Delete(family, key));
+        self.ops.push((family, Change::Delete(key)));
     }
 
     pub(crate) fn delete_range(&mut self, family: Family, from: impl Into<Vec<u8>>, to: impl Into<Vec<u8>>) {
-        self.ops.push(Op::DeleteRange(family, from.into(), Some(to.into())));
+        self.ops.push((family, Change::DeleteRange(from.into()..to.into())));
     }
 
     pub(crate) fn delete_all(&mut self, family: Family) {
-        self.ops.push(Op::DeleteRange(family, Vec::new(), None));
+        self.ops.push((family, Change::DeleteRange(keys_from(&[]))));
     }
 
     pub(crate) fn append(&mut self, mut other: Self) {
@@ -101,34 +95,24 @@ impl Batch {
         self.ops.is_empty()
     }
 
-    pub(super) fn into_ops(self) -> Vec<Op> {
-        self.ops
+    pub(super) fn into_changes(self) -> impl Iterator<Item = (&'static str, Change)> {
+        self.ops.into_iter().map(|(family, change)| (family.name(), change))
     }
 }
 
 /// A column family's handle. All families are opened with the store, so it always exists.
-pub(super) fn handle(db: &DB, family: Family) -> &rocksdb::ColumnFamily {
+pub(super) fn handle(db: &RocksDb, family: Family) -> Arc<BoundColumnFamily<'_>> {
     db.cf_handle(family.name()).expect("a column family that was opened with the store")
 }
 
-pub(super) fn rocks_batch(db: &DB, batch: Batch) -> WriteBatch {
+pub(super) fn rocks_batch(db: &RocksDb, batch: Batch) -> WriteBatch {
     let mut written = WriteBatch::default();
     if batch.size > FLUSH_THRESHOLD_BYTES {
         // Reserve capacity with a dummy put, to avoid copying on every doubling.
         written.put(b"", vec![0; batch.size + batch.ops.len() * OP_OVERHEAD_BYTES]);
         written.clear();
     }
-    for op in batch.ops {
-        give_way();
-        match op {
-            Op::Put(family, key, value) => written.put_cf(handle(db, family), key, value),
-            Op::Delete(family, key) => written.delete_cf(handle(db, family), key),
-            Op::DeleteRange(family, from, to) => {
-                // This sorts after every real key.
-                let to = to.unwrap_or_else(|| vec![0xff; 64]);
-                written.delete_range_cf(handle(db, family), from, to);
-            }
-        }
-    }
+    let changes = batch.into_changes().inspect(|_| give_way());
+    kv_store::encode(db, &mut written, changes).expect("a column family that was opened with the store");
     written
 }

@@ -3,7 +3,7 @@
 //! Encryption is local to a node's disk. Nodes exchange plain values over their authenticated links, so they may have
 //! different keys, and a node of an older release can stay in the cluster.
 
-use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family, Op};
+use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family};
 use super::{ENCRYPTED_FORMAT, Engine, FORMAT_KEY, FORMAT_VERSION, LOGIN_PREFIX, MAIL_PREFIX, MESSAGING_PREFIX};
 use crate::Error;
 use crate::keyring::{DecryptError, Keyring};
@@ -42,7 +42,7 @@ impl Batch {
     /// The batch with its secret values encrypted.
     pub(super) fn encrypted(mut self, keys: &Keyring) -> Self {
         for op in self.ops.iter_mut().take_while(|_| keys.current().is_some()) {
-            if let Op::Put(family, key, value) = op
+            if let (family, kv_store::Change::Put(key, value)) = op
                 && is_secret(*family, key, value)
             {
                 let length = value.len();

@@ -1,23 +1,19 @@
-//! A key-value store with column families and atomic batches: RocksDB in a directory, or maps in memory.
-//!
-//! It does not interpret the data, except to [encrypt secrets](super::encryption) on disk. After a failed write, it rejects writes until reopened.
+//! The tables' database. It adds to [`kv_store`] a lock on the directory, a check of the write-ahead log, and the
+//! [encryption of secrets](super::encryption) on disk. After a failed write, it rejects writes until reopened.
 
-use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family, Op, handle, rocks_batch};
+use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family, handle, rocks_batch};
 use super::folder::LockedDir;
-use super::memory_store::MemoryStore;
 use super::wal::WriteMarker;
 use crate::priority::give_way;
 use crate::{Error, Keyring, Storage};
-use parking_lot::{Mutex, RwLock};
+use kv_store::{Change, Cursor, Database, KeyValue, MemoryStore, RocksDb, keys_from};
+use parking_lot::{MappedRwLockReadGuard, Mutex, RwLock, RwLockReadGuard};
 use rocksdb::{
-    BottommostLevelCompaction, CompactOptions, DB, FlushOptions, IngestExternalFileOptions, ReadOptions, SstFileWriter,
+    BottommostLevelCompaction, CompactOptions, FlushOptions, IngestExternalFileOptions, ReadOptions, SstFileWriter,
     WriteOptions,
 };
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-
-/// A key and its value.
-type KeyValue = (Vec<u8>, Vec<u8>);
 
 /// A key and its new value; `None` deletes it.
 type KeyUpdate = (Vec<u8>, Option<Vec<u8>>);
@@ -28,26 +24,18 @@ type ScanCallback<'t> = &'t mut dyn FnMut(&[u8], &[u8]) -> Result<bool, Error>;
 /// An open store, with exclusive use of its directory.
 pub(crate) struct Engine {
     dir: PathBuf,
-    kind: Backend,
+    /// The simulated disk, if the store is not in `dir`.
+    memory: Option<MemoryStore>,
+    /// `None` after closing, and after a failed reopen.
+    db: RwLock<Option<Database>>,
+    folder: Mutex<Option<LockedDir>>,
+    /// The marker appended to the last write, for checking the write-ahead log. It is locked during each write, which
+    /// costs nothing because RocksDB serialises writes anyway.
+    marker: Mutex<WriteMarker>,
     failed: AtomicBool,
     keys: Keyring,
     /// See [`crate::Options::batch_bytes`].
     pub(super) batch_bytes: usize,
-}
-
-enum Backend {
-    Disk(RwLock<DiskStore>),
-    Memory(MemoryStore),
-}
-
-/// A store in RocksDB. `folder` and `db` are `None` after closing; `db` is also `None` after a failed reopen.
-#[derive(Default)]
-struct DiskStore {
-    folder: Option<LockedDir>,
-    db: Option<DB>,
-    /// The marker appended to the last write, for checking the write-ahead log. It is locked during each write, which
-    /// costs nothing because RocksDB serialises writes anyway.
-    mark: Mutex<WriteMarker>,
 }
 
 impl std::fmt::Debug for Engine {
@@ -65,12 +53,13 @@ impl Engine {
 
     /// Opens the store, creating it if needed, and converts it to the current key.
     pub(crate) fn open_with(storage: &Storage, keys: Keyring, batch_bytes: usize) -> Result<Self, Error> {
-        let (dir, kind) = match storage {
-            Storage::Disk(dir) => (dir.clone(), Backend::Disk(RwLock::default())),
-            Storage::Memory => (PathBuf::from("memory"), Backend::Memory(MemoryStore::default())),
-            Storage::MemoryStore(memory) => (PathBuf::from("memory"), Backend::Memory(memory.clone())),
+        let (dir, memory) = match storage {
+            Storage::Disk(dir) => (dir.clone(), None),
+            Storage::Memory => (PathBuf::from("memory"), Some(MemoryStore::default())),
+            Storage::MemoryStore(memory) => (PathBuf::from("memory"), Some(memory.clone())),
         };
-        let engine = Self { dir, kind, failed: AtomicBool::new(false), keys, batch_bytes };
+        let (db, folder, marker, failed) = Default::default();
+        let engine = Self { dir, memory, db, folder, marker, failed, keys, batch_bytes };
         engine.reopen()?;
         engine.convert()?;
         Ok(engine)
@@ -87,23 +76,21 @@ impl Engine {
 
     /// Rewrites all files of these column families and drops the write-ahead log, so that no overwritten value remains.
     pub(super) fn rewrite_files(&self, families: &[Family]) -> Result<(), Error> {
-        let Backend::Disk(disk) = &self.kind else { return Ok(()) };
-        let disk = disk.read();
-        let db = disk.db.as_ref().ok_or_else(closed)?;
+        let Database::Disk(db) = &*self.db()? else { return Ok(()) };
         let mut options = CompactOptions::default();
         options.set_bottommost_level_compaction(BottommostLevelCompaction::Force);
         for family in Family::ALL {
-            db.flush_cf(handle(db, family)).map_err(|error| Error::Write(error.into_string()))?;
+            db.flush_cf(&handle(db, family)).map_err(|error| Error::Write(error.into_string()))?;
         }
         for family in families {
-            db.compact_range_cf_opt(handle(db, *family), None::<&[u8]>, None::<&[u8]>, &options);
+            db.compact_range_cf_opt(&handle(db, *family), None::<&[u8]>, None::<&[u8]>, &options);
         }
         Ok(())
     }
 
     /// Whether operations may block.
     pub(crate) const fn blocks(&self) -> bool {
-        matches!(self.kind, Backend::Disk(_))
+        self.memory.is_none()
     }
 
     /// The directory for snapshots in transit; `None` for in-memory storage.
@@ -113,20 +100,19 @@ impl Engine {
 
     /// Closes and reopens the store, keeping the directory lock.
     pub(crate) fn reopen(&self) -> Result<(), Error> {
-        match &self.kind {
-            Backend::Memory(memory) => memory.start()?,
-            Backend::Disk(disk) => {
-                let mut disk = disk.write();
-                self.failed.store(true, Ordering::SeqCst);
-                disk.db = None;
-                let folder = match disk.folder.take() {
-                    Some(folder) => folder,
-                    None => LockedDir::lock(&self.dir)?,
-                };
-                let db = disk.folder.insert(folder).open_db()?;
-                disk.mark = Mutex::new(WriteMarker::new(&db));
-                disk.db = Some(db);
+        let (mut db, mut folder) = (self.db.write(), self.folder.lock());
+        self.failed.store(true, Ordering::SeqCst);
+        *db = None;
+        if let Some(memory) = &self.memory {
+            *db = Some(Database::in_memory(memory));
+            if memory.families().is_empty() {
+                memory.write(super::first_content()?.into_changes(), true);
             }
+        } else {
+            let locked = folder.take().map_or_else(|| LockedDir::lock(&self.dir), Ok)?;
+            let opened = folder.insert(locked).open_db()?;
+            *self.marker.lock() = WriteMarker::new(&opened);
+            *db = Some(Database::Disk(opened));
         }
         self.failed.store(false, Ordering::SeqCst);
         Ok(())
@@ -134,11 +120,16 @@ impl Engine {
 
     /// Releases the directory. Later operations fail until it is reopened.
     pub(crate) fn close(&self) {
-        if let Backend::Disk(disk) = &self.kind {
-            let mut disk = disk.write();
+        if self.blocks() {
+            let mut db = self.db.write();
             self.failed.store(true, Ordering::SeqCst);
-            *disk = DiskStore::default();
+            *db = None;
+            *self.folder.lock() = None;
         }
+    }
+
+    fn db(&self) -> Result<MappedRwLockReadGuard<'_, Database>, Error> {
+        RwLockReadGuard::try_map(self.db.read(), Option::as_ref).map_err(|_| closed())
     }
 
     /// Whether a write has failed since the store was last opened, or the store is closed.
@@ -148,16 +139,14 @@ impl Engine {
 
     /// Writes a batch. With `sync` it is durable on return; otherwise after the next synced batch.
     pub(crate) fn write(&self, batch: Batch, sync: bool) -> Result<(), Error> {
-        match &self.kind {
-            Backend::Memory(memory) => memory.lock().write(batch, sync),
-            Backend::Disk(disk) => {
-                let disk = disk.read();
-                let db = disk.db.as_ref().ok_or_else(closed)?;
+        match &*self.db()? {
+            Database::Memory(memory) => memory.write(batch.into_changes(), sync),
+            Database::Disk(db) => {
                 let large = batch.size > FLUSH_THRESHOLD_BYTES;
                 let mut options = WriteOptions::default();
                 options.set_sync(sync);
                 let mut written = rocks_batch(db, batch.encrypted(&self.keys));
-                let mut mark = disk.mark.lock();
+                let mut mark = self.marker.lock();
                 if self.is_failed() {
                     return Err(closed());
                 }
@@ -182,34 +171,31 @@ impl Engine {
     /// file. The data is durable on return, though earlier unsynced writes may not be. Range deletions are written
     /// first, unsynced. Keys must be unique.
     pub(super) fn write_apart(&self, batch: Batch) -> Result<(), Error> {
-        match &self.kind {
-            Backend::Memory(memory) => memory.lock().write_apart(&batch),
-            Backend::Disk(disk) => {
-                let mut ranges = Batch::default();
-                let mut files: [Vec<KeyUpdate>; Family::ALL.len()] = Default::default();
-                for op in batch.encrypted(&self.keys).ops {
-                    match op {
-                        Op::Put(family, key, value) => files[family as usize].push((key, Some(value))),
-                        Op::Delete(family, key) => files[family as usize].push((key, None)),
-                        Op::DeleteRange(..) => ranges.ops.push(op),
-                    }
-                }
-                if !ranges.ops.is_empty() {
-                    self.write(ranges, false)?;
-                }
-                let disk = disk.read();
-                let db = disk.db.as_ref().ok_or_else(closed)?;
-                for (family, content) in Family::ALL.into_iter().zip(files) {
-                    if !content.is_empty() {
-                        self.take_in(db, family, content)?;
-                    }
-                }
+        if let Some(memory) = &self.memory {
+            memory.ingest(batch.into_changes());
+            return Ok(());
+        }
+        let mut ranges = Batch::default();
+        let mut files: [Vec<KeyUpdate>; Family::ALL.len()] = Default::default();
+        for (family, change) in batch.encrypted(&self.keys).ops {
+            match change {
+                Change::Put(key, value) => files[family as usize].push((key, Some(value))),
+                Change::Delete(key) => files[family as usize].push((key, None)),
+                Change::DeleteRange(_) | Change::Append(..) => ranges.ops.push((family, change)),
+            }
+        }
+        if !ranges.is_empty() {
+            self.write(ranges, false)?;
+        }
+        if let Database::Disk(db) = &*self.db()? {
+            for (family, content) in Family::ALL.into_iter().zip(files).filter(|(_, content)| !content.is_empty()) {
+                self.ingest(db, family, content)?;
             }
         }
         Ok(())
     }
 
-    fn take_in(&self, db: &DB, family: Family, mut content: Vec<KeyUpdate>) -> Result<(), Error> {
+    fn ingest(&self, db: &RocksDb, family: Family, mut content: Vec<KeyUpdate>) -> Result<(), Error> {
         if self.is_failed() {
             return Err(closed());
         }
@@ -230,7 +216,7 @@ impl Engine {
             file.finish()?;
             let mut options = IngestExternalFileOptions::default();
             options.set_move_files(true);
-            db.ingest_external_file_cf_opts(handle(db, family), &options, vec![&path])
+            db.ingest_external_file_cf_opts(&handle(db, family), &options, vec![&path])
         };
         let made = std::fs::create_dir_all(&dir).map_err(|error| format!("{}: {error}", dir.display()));
         made.and_then(|()| write().map_err(rocksdb::Error::into_string)).map_err(|what| {
@@ -240,15 +226,9 @@ impl Engine {
     }
 
     pub(crate) fn get(&self, family: Family, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
-        match &self.kind {
-            Backend::Memory(memory) => Ok(memory.lock().family(family).get(key).cloned()),
-            Backend::Disk(disk) => {
-                let disk = disk.read();
-                let db = disk.db.as_ref().ok_or_else(closed)?;
-                let value = db.get_cf(handle(db, family), key).map_err(|error| self.broken(error.into_string()))?;
-                value.map(|value| Ok(self.decrypt(key, &value)?.unwrap_or(value))).transpose()
-            }
-        }
+        let value = self.db()?.get(family.name(), key, &ReadOptions::default());
+        let value = value.map_err(|error| self.broken(error.to_string()))?;
+        value.map(|value| Ok(self.decrypt(key, &value)?.unwrap_or(value))).transpose()
     }
 
     /// Scans a consistent view of the keys from `from` until `take` returns `false`.
@@ -258,41 +238,15 @@ impl Engine {
         from: &[u8],
         mut take: impl FnMut(&[u8], &[u8]) -> Result<bool, Error>,
     ) -> Result<(), Error> {
-        match &self.kind {
-            Backend::Memory(memory) => {
-                for (key, value) in memory.lock().family(family).range(from.to_vec()..) {
-                    if !take(key, value)? {
-                        break;
-                    }
-                }
-                Ok(())
-            }
-            Backend::Disk(disk) => {
-                let disk = disk.read();
-                let db = disk.db.as_ref().ok_or_else(closed)?;
-                let mut cursor = db.raw_iterator_cf_opt(handle(db, family), careful());
-                self.walk(&mut cursor, from, &mut take)
-            }
-        }
+        self.walk(self.db()?.scan(family.name(), keys_from(from), sequential()), &mut take)
     }
 
     /// The last key of a family.
     pub(crate) fn last(&self, family: Family) -> Result<Option<KeyValue>, Error> {
-        match &self.kind {
-            Backend::Memory(memory) => {
-                let last = |(key, value): (&Vec<u8>, &Vec<u8>)| (key.clone(), value.clone());
-                Ok(memory.lock().family(family).last_key_value().map(last))
-            }
-            Backend::Disk(disk) => {
-                let disk = disk.read();
-                let db = disk.db.as_ref().ok_or_else(closed)?;
-                let mut cursor = db.raw_iterator_cf_opt(handle(db, family), careful());
-                cursor.seek_to_last();
-                cursor.status().map_err(|error| self.broken(error.into_string()))?;
-                let Some((key, value)) = cursor.item() else { return Ok(None) };
-                Ok(Some((key.to_vec(), self.decrypt(key, value)?.unwrap_or_else(|| value.to_vec()))))
-            }
-        }
+        let last = self.db()?.last(family.name()).map_err(|error| self.broken(error.to_string()))?;
+        let Some((key, value)) = last else { return Ok(None) };
+        let value = self.decrypt(&key, &value)?.unwrap_or(value);
+        Ok(Some((key, value)))
     }
 
     /// Scans one consistent snapshot of several column families while writes continue. `at_rest` is a guard that blocks
@@ -303,43 +257,23 @@ impl Engine {
         at_rest: impl Sized,
         mut take: impl FnMut(Family, &[u8], &[u8]) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        match &self.kind {
-            Backend::Memory(memory) => {
-                let content = memory.lock();
-                drop(at_rest);
-                families.iter().try_for_each(|family| {
-                    content.family(*family).iter().try_for_each(|(key, value)| take(*family, key, value))
-                })
-            }
-            Backend::Disk(disk) => {
-                let disk = disk.read();
-                let db = disk.db.as_ref().ok_or_else(closed)?;
-                let moment = db.snapshot();
-                drop(at_rest);
-                for family in families {
-                    let mut cursor = moment.raw_iterator_cf_opt(handle(db, *family), careful());
-                    self.walk(&mut cursor, &[], &mut |key, value| take(*family, key, value).map(|()| true))?;
-                }
-                Ok(())
-            }
-        }
+        let db = self.db()?;
+        let snapshots: Vec<_> = families.iter().filter_map(|it| Some((*it, db.snapshot(it.name())?))).collect();
+        drop(at_rest);
+        snapshots.iter().try_for_each(|(family, snapshot)| {
+            let cursor = snapshot.scan(keys_from(&[]), sequential());
+            self.walk(cursor, &mut |key, value| take(*family, key, value).map(|()| true))
+        })
     }
 
-    fn walk(
-        &self,
-        cursor: &mut rocksdb::DBRawIteratorWithThreadMode<'_, DB>,
-        from: &[u8],
-        take: ScanCallback<'_>,
-    ) -> Result<(), Error> {
-        cursor.seek(from);
-        while let Some((key, value)) = cursor.item() {
+    fn walk(&self, mut cursor: Cursor<'_>, take: ScanCallback<'_>) -> Result<(), Error> {
+        while let Some((key, value)) = cursor.advance().map_err(|error| self.broken(error.to_string()))? {
             give_way();
             if !take(key, self.decrypt(key, value)?.as_deref().unwrap_or(value))? {
-                return Ok(());
+                break;
             }
-            cursor.next();
         }
-        cursor.status().map_err(|error| self.broken(error.into_string()))
+        Ok(())
     }
 
     pub(crate) fn broken(&self, what: impl Into<String>) -> Error {
@@ -355,21 +289,19 @@ fn closed() -> Error {
     Error::Write("the store is closed after a failed write".into())
 }
 
-fn careful() -> ReadOptions {
-    let mut options = ReadOptions::default();
-    options.set_verify_checksums(true);
+fn sequential() -> ReadOptions {
+    let mut options = kv_store::uncached();
     options.set_readahead_size(1 << 20);
-    options.fill_cache(false);
     options
 }
 
 /// Flushes a large change from the memtables and WAL, so that it is not replayed at the next start. The next write
 /// reports any failure.
-fn start_flush(db: &DB) {
+fn start_flush(db: &RocksDb) {
     let mut options = FlushOptions::default();
     options.set_wait(false);
     for family in Family::ALL {
-        if let Err(error) = db.flush_cf_opt(handle(db, family), &options) {
+        if let Err(error) = db.flush_cf_opt(&handle(db, family), &options) {
             tracing::warn!(%error, "tables: RocksDB failed to flush a large change; it is not lost, but stays in the write-ahead log");
         }
     }
@@ -383,9 +315,7 @@ mod tests {
     fn a_large_batch_writes_what_was_put_and_no_more() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
-        let Backend::Disk(disk) = &engine.kind else { panic!("it is on disk") };
-        let disk = disk.read();
-        let db = disk.db.as_ref().expect("it is open");
+        let Database::Disk(db) = &*engine.db().expect("it is open") else { panic!("it is on disk") };
         let value = vec![7; 1 << 20];
         let mut batch = Batch::default();
         for key in 0..10u8 {
@@ -395,17 +325,15 @@ mod tests {
         let written = rocks_batch(db, batch);
         assert_eq!(written.len(), 10);
         db.write(written).expect("a write");
-        assert_eq!(db.get_cf(handle(db, Family::Rows), [9]).expect("a read"), Some(value));
+        assert_eq!(db.get_cf(&handle(db, Family::Rows), [9]).expect("a read"), Some(value));
     }
 
     #[test]
     fn overwritten_state_stays_in_one_file() {
         let folder = tempfile::tempdir().expect("a folder");
         let engine = Engine::open(&Storage::Disk(folder.path().into())).expect("a store");
-        let Backend::Disk(disk) = &engine.kind else { panic!("it is on disk") };
-        let disk = disk.read();
-        let db = disk.db.as_ref().expect("it is open");
-        let family = handle(db, Family::Cluster);
+        let Database::Disk(db) = &*engine.db().expect("it is open") else { panic!("it is on disk") };
+        let family = &handle(db, Family::Cluster);
         for value in 0..3 {
             db.put_cf(family, b"key", [value]).expect("a write");
             db.flush_cf(family).expect("a flush");
@@ -523,5 +451,48 @@ mod tests {
             engine.reopen().expect("it opens again");
             assert_eq!(content(&engine, Family::Rows).len(), 10);
         }
+    }
+
+    fn put_row(engine: &Engine, key: &str, sync: bool) {
+        let mut batch = Batch::default();
+        batch.put(Family::Rows, key, b"1".to_vec());
+        engine.write(batch, sync).expect("memory");
+    }
+
+    #[test]
+    fn crash_loses_exactly_the_unsynced_writes() {
+        let memory = MemoryStore::default();
+        let engine = Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
+        put_row(&engine, "early", false);
+        put_row(&engine, "synced", true);
+        put_row(&engine, "late", false);
+        drop(engine);
+        let engine = Engine::open(&Storage::MemoryStore(memory)).expect("opens again");
+        let there = |key: &str| engine.get(Family::Rows, key.as_bytes()).expect("memory").is_some();
+        assert_eq!(["early", "synced", "late"].map(there), [true, true, false]);
+        assert!(engine.get(Family::Meta, b"format").expect("memory").is_some());
+    }
+
+    #[test]
+    fn ingested_batch_survives_a_crash_but_earlier_unsynced_writes_do_not() {
+        let memory = MemoryStore::default();
+        let open = || Engine::open(&Storage::MemoryStore(memory.clone())).expect("opens");
+        let engine = open();
+        put_row(&engine, "early", false);
+        let mut apart = Batch::default();
+        apart.put(Family::Rows, "apart", b"1".to_vec());
+        engine.write_apart(apart).expect("memory");
+        drop(engine);
+        let there = |engine: &Engine| {
+            ["early", "apart", "late"].map(|key| engine.get(Family::Rows, key.as_bytes()).expect("memory").is_some())
+        };
+        let engine = open();
+        assert_eq!(there(&engine), [false, true, false]);
+        let mut late = Batch::default();
+        late.delete(Family::Rows, "apart");
+        engine.write(late, false).expect("memory");
+        put_row(&engine, "late", true);
+        drop(engine);
+        assert_eq!(there(&open()), [false, false, true]);
     }
 }

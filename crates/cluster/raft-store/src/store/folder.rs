@@ -7,11 +7,12 @@ use super::batch::{Family, rocks_batch};
 use super::{ENCRYPTED_FORMAT, FORMAT_KEY, FORMAT_VERSION, first_content, wal};
 use crate::Error;
 use crate::priority::lower_rocksdb;
-use rocksdb::{ColumnFamilyDescriptor, DB, DBCompressionType, DBRecoveryMode, LogLevel, Options, WriteOptions};
+use kv_store::RocksDb;
+use kv_store::budget::Store;
+use rocksdb::{ColumnFamilyDescriptor, DBCompressionType, DBRecoveryMode, Options, WriteOptions};
 use std::fs::{self, DirBuilder, File, TryLockError};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
-use store_memory::Store;
 
 /// The storage format of releases before Raft. It has the same rows but lacks Raft's column families, and is migrated
 /// in place.
@@ -47,7 +48,7 @@ impl LockedDir {
     }
 
     /// Opens the database, creating it if needed.
-    pub(super) fn open_db(&self) -> Result<DB, Error> {
+    pub(super) fn open_db(&self) -> Result<RocksDb, Error> {
         let path = self.dir.join(DATABASE_DIR);
         if !path.try_exists().map_err(|error| file_error(&path, error))? {
             self.create(&path)?;
@@ -55,7 +56,7 @@ impl LockedDir {
         if let Some(what) = wal::repair(&path).map_err(|error| file_error(&path, error))? {
             return Err(self.broken(what));
         }
-        let mut families = DB::list_cf(&Options::default(), &path).map_err(|error| self.not_opened(error))?;
+        let mut families = RocksDb::list_cf(&Options::default(), &path).map_err(|error| self.not_opened(error))?;
         let lacks = |name: &&str| !families.iter().any(|found| found == name);
         let missing: Vec<&str> = Family::ALL.map(Family::name).into_iter().filter(lacks).collect();
         let mut options = options();
@@ -66,7 +67,7 @@ impl LockedDir {
             return Err(self.broken(format!("there is no column family `{missing}`")));
         }
         let descriptors = families.iter().map(|name| ColumnFamilyDescriptor::new(name, family_options(name)));
-        let db = DB::open_cf_descriptors(&options, &path, descriptors);
+        let db = RocksDb::open_cf_descriptors(&options, &path, descriptors);
         let db = db.map_err(|error| self.not_opened(error))?;
         lower_rocksdb();
         self.check_format(&db)?;
@@ -84,11 +85,11 @@ impl LockedDir {
     /// Classifies an open error. RocksDB reports missing files as corruption, so I/O errors must come from the
     /// environment.
     fn not_opened(&self, error: rocksdb::Error) -> Error {
-        use rocksdb::ErrorKind::{Aborted, Busy, IOError};
-        if matches!(error.kind(), IOError | Aborted | Busy) {
-            return Error::Database { dir: self.dir.clone(), what: error.into_string() };
+        let error = kv_store::Error::from(error);
+        if error.is_environmental() {
+            return Error::Database { dir: self.dir.clone(), what: error.to_string() };
         }
-        self.broken(error.into_string())
+        self.broken(error.to_string())
     }
 
     fn create(&self, path: &Path) -> Result<(), Error> {
@@ -109,19 +110,19 @@ impl LockedDir {
         let write_error = |error: rocksdb::Error| Error::Write(error.into_string());
         let families = Family::ALL.map(Family::name);
         let descriptors = families.map(|name| ColumnFamilyDescriptor::new(name, family_options(name)));
-        let db = DB::open_cf_descriptors(&options, path, descriptors).map_err(write_error)?;
+        let db = RocksDb::open_cf_descriptors(&options, path, descriptors).map_err(write_error)?;
         db.write_opt(rocks_batch(&db, first_content()?), &synced()).map_err(write_error)
     }
 
-    fn check_format(&self, db: &DB) -> Result<(), Error> {
+    fn check_format(&self, db: &RocksDb) -> Result<(), Error> {
         let meta = db.cf_handle(Family::Meta.name()).expect("a column family that was opened with the store");
-        let bytes = db.get_cf(meta, FORMAT_KEY).map_err(|error| self.broken(error.into_string()))?;
+        let bytes = db.get_cf(&meta, FORMAT_KEY).map_err(|error| self.broken(error.into_string()))?;
         let text = bytes.and_then(|bytes| String::from_utf8(bytes).ok());
         match text.and_then(|text| text.parse::<u32>().ok()) {
             Some(FORMAT_VERSION | ENCRYPTED_FORMAT) => Ok(()),
             Some(PRE_RAFT_FORMAT) => {
                 tracing::info!(dir = %self.dir.display(), "tables: migrated the store to format {FORMAT_VERSION}");
-                let migrated = db.put_cf_opt(meta, FORMAT_KEY, FORMAT_VERSION.to_string(), &synced());
+                let migrated = db.put_cf_opt(&meta, FORMAT_KEY, FORMAT_VERSION.to_string(), &synced());
                 migrated.map_err(|error| Error::Write(error.into_string()))
             }
             Some(found) if found > FORMAT_VERSION => {
@@ -158,11 +159,6 @@ fn options() -> Options {
     // `wal.rs` has already truncated unacknowledged writes. Any other damage must be reported, not skipped.
     options.set_wal_recovery_mode(DBRecoveryMode::TolerateCorruptedTailRecords);
     options.set_max_total_wal_size(64 << 20);
-    // A RocksDB built with assertions, like Debian's, aborts on the second write to its info log after a full disk. So
-    // log only the header; important failures are returned as errors anyway.
-    options.set_log_level(LogLevel::Header);
-    options.set_stats_dump_period_sec(0);
-    options.set_keep_log_file_num(1);
     options.set_max_open_files(256);
     options
 }

@@ -9,7 +9,8 @@
 
 use super::batch::{Family, handle};
 use crc::{CRC_32_ISCSI, Crc, Table};
-use rocksdb::{DB, WriteBatch};
+use kv_store::RocksDb;
+use rocksdb::WriteBatch;
 use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
@@ -41,15 +42,15 @@ pub(super) struct WriteMarker {
 impl WriteMarker {
     /// Creates the initial write marker for a database that was just opened. Its previous write-ahead log has been
     /// flushed to SST files by then.
-    pub(super) fn new(db: &DB) -> Self {
+    pub(super) fn new(db: &RocksDb) -> Self {
         Self { generation: db.latest_sequence_number(), ..Self::default() }
     }
 
     /// Appends the next write's marker to the end of a batch.
-    pub(super) fn put(&mut self, db: &DB, batch: &mut WriteBatch) {
+    pub(super) fn put(&mut self, db: &RocksDb, batch: &mut WriteBatch) {
         self.number += 1;
         let numbers = [self.generation, self.number, self.synced].map(u64::to_be_bytes);
-        batch.put_cf(handle(db, Family::Meta), MARKER_KEY, numbers.concat());
+        batch.put_cf(&handle(db, Family::Meta), MARKER_KEY, numbers.concat());
     }
 
     /// Records that all writes so far are durable.

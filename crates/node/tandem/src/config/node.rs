@@ -57,7 +57,7 @@ pub(crate) struct Node {
 }
 
 const fn default_store_megabytes() -> usize {
-    store_memory::DEFAULT_MEGABYTES
+    kv_store::budget::DEFAULT_MEGABYTES
 }
 
 const fn default_drain_seconds() -> u32 {

@@ -10,20 +10,19 @@
 use super::contacts::Contacts;
 use super::wire::AorReplicas;
 use crate::error::Error;
+use kv_store::{Change, DEFAULT_FAMILY, Database, keys_from, uncached};
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::Wall;
 use proto::legacy::binary;
-use rocksdb::ErrorKind::{Aborted, Busy, IOError};
-use rocksdb::{DB, IteratorMode, LogLevel, WriteBatch};
 use rustc_hash::FxHashSet;
 use serde::{Deserialize, Serialize};
 use std::fmt::Display;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
-use std::{fs, io};
 use tokio::sync::{Notify, watch};
 
 /// The most AoRs written to disk in one batch.
@@ -40,7 +39,7 @@ const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct DiskStore {
     folder: PathBuf,
     /// The database; `None` after a failure, until it is reopened.
-    db: Mutex<Option<DB>>,
+    db: Mutex<Option<Database>>,
     noted: Mutex<DirtyAors>,
     wake: Notify,
     /// The sequence number of the last registration change that has been written to disk.
@@ -79,19 +78,14 @@ impl DiskStore {
         Ok(Self { folder, db, noted, wake, written, unsynced: Mutex::default(), fails: AtomicBool::new(false) })
     }
 
-    fn open_db(folder: &Path) -> Result<DB, Error> {
+    fn open_db(folder: &Path) -> Result<Database, Error> {
         let failed = |source| Error::DataDir { path: folder.to_owned(), source };
         match db(folder) {
             Ok(db) => Ok(db),
-            // A full disk or another process; the data is not damaged.
-            Err(error) if matches!(error.kind(), IOError | Aborted | Busy) => Err(failed(io::Error::other(error))),
+            Err(error) if error.is_environmental() => Err(failed(io::Error::other(error))),
             Err(error) => {
-                let aside = folder.with_extension("damaged");
+                let aside = kv_store::set_aside(folder).map_err(failed)?;
                 tracing::error!(%error, aside = %aside.display(), "registrar: the stored registrations are unreadable and were set aside");
-                if aside.exists() {
-                    fs::remove_dir_all(&aside).map_err(failed)?;
-                }
-                fs::rename(folder, &aside).map_err(failed)?;
                 db(folder).map_err(|error| failed(io::Error::other(error)))
             }
         }
@@ -107,8 +101,7 @@ impl DiskStore {
             Ok(opened) => opened,
             Err(error) => return self.log_result(Err(error)),
         };
-        let keys =
-            opened.iterator(IteratorMode::Start).filter_map(|entry| String::from_utf8(entry.ok()?.0.into()).ok());
+        let keys = entries(&opened).map_while(Result::ok).filter_map(|(key, _)| String::from_utf8(key).ok());
         // Collect before locking `noted`, which is also locked while a shard's rows are held.
         let names: Vec<Arc<str>> = keys.map(Arc::from).chain(contacts.names()).collect();
         self.noted.lock().names.extend(names);
@@ -117,7 +110,7 @@ impl DiskStore {
     }
 
     /// Runs `work` on the database and returns whether it succeeded.
-    fn with_db(&self, work: impl FnOnce(&DB) -> Result<(), rocksdb::Error>) -> bool {
+    fn with_db(&self, work: impl FnOnce(&Database) -> Result<(), kv_store::Error>) -> bool {
         match &*self.db.lock() {
             Some(db) => self.log_result(work(db)),
             None => false,
@@ -127,8 +120,8 @@ impl DiskStore {
     /// Loads an earlier process's registrations and deletes those that have expired.
     pub(super) fn load(&self, contacts: &Contacts) {
         let now = supervise::now();
-        let (db, mut gone) = (self.db.lock(), WriteBatch::default());
-        for entry in db.iter().flat_map(|db| db.iterator(IteratorMode::Start)) {
+        let (db, mut gone) = (self.db.lock(), Vec::new());
+        for entry in db.iter().flat_map(entries) {
             let (key, value) = match entry {
                 Ok(entry) => entry,
                 Err(error) => {
@@ -142,11 +135,11 @@ impl DiskStore {
                 contacts.bring_back(&kept.copies.complete(), passed, kept.edge, now)
             });
             if !taken {
-                gone.delete(&key);
+                gone.push(Change::Delete(key));
             }
         }
         drop(db);
-        self.with_db(|db| db.write(gone));
+        self.with_db(|db| db.write(DEFAULT_FAMILY, gone, false));
     }
 
     /// Marks an AoR as changed.
@@ -187,7 +180,7 @@ impl DiskStore {
         }
         *unsynced = None;
         drop(unsynced);
-        self.with_db(|db| db.flush_wal(true))
+        self.with_db(Database::sync)
     }
 
     /// Writes the changed AoRs and returns whether that succeeded. Unwritten ones stay marked.
@@ -201,18 +194,19 @@ impl DiskStore {
         };
         let names: Vec<Arc<str>> = names.into_iter().collect();
         for (at, some) in names.chunks(MAX_BATCH_AORS).enumerate() {
-            let mut batch = WriteBatch::default();
+            let mut batch = Vec::new();
             for name in some {
                 let now = supervise::now();
                 let copies = contacts.copies([&**name], now);
                 if copies.rows.iter().all(|(_, row)| row.is_none()) {
-                    batch.delete(name.as_bytes());
+                    batch.push(Change::Delete(name.as_bytes().into()));
                 } else {
-                    batch.put(name.as_bytes(), binary::encode(&StoredAor { written: now.wall, edge, copies }));
+                    let stored = StoredAor { written: now.wall, edge, copies };
+                    batch.push(Change::Put(name.as_bytes().into(), binary::encode(&stored).into()));
                 }
             }
             self.unsynced.lock().get_or_insert_with(Instant::now);
-            if !self.with_db(|db| db.write(batch)) {
+            if !self.with_db(|db| db.write(DEFAULT_FAMILY, batch, false)) {
                 self.noted.lock().names.extend(names[at * MAX_BATCH_AORS..].iter().cloned());
                 return false;
             }
@@ -236,15 +230,14 @@ impl DiskStore {
     }
 }
 
-fn db(folder: &Path) -> Result<DB, rocksdb::Error> {
-    let mut settings = store_memory::Store::Registrations.options();
-    settings.create_if_missing(true);
+fn db(folder: &Path) -> Result<Database, kv_store::Error> {
+    let mut settings = kv_store::budget::Store::Registrations.options();
     settings.set_max_background_jobs(1);
     settings.set_max_total_wal_size(32 << 20);
-    settings.set_keep_log_file_num(1);
-    // A RocksDB built with assertions, such as Debian's, aborts on its second write to its info log after the disk was
-    // full.
-    settings.set_log_level(LogLevel::Header);
-    settings.set_stats_dump_period_sec(0);
-    DB::open(&settings, folder)
+    Ok(Database::open(folder, |_| settings.clone())?.0)
+}
+
+fn entries(db: &Database) -> impl Iterator<Item = Result<(Vec<u8>, Vec<u8>), kv_store::Error>> {
+    let mut cursor = db.scan(DEFAULT_FAMILY, keys_from(&[]), uncached());
+    std::iter::from_fn(move || Some(cursor.advance().transpose()?.map(|(key, value)| (key.into(), value.into()))))
 }

@@ -5,8 +5,6 @@
 //!
 //! The options also fix the file format, so that data moves between builds with different versions of RocksDB.
 
-pub mod bulk;
-
 use rocksdb::{BlockBasedOptions, Cache, DBCompressionType, Options};
 use std::sync::{LazyLock, OnceLock};
 
@@ -81,6 +79,11 @@ impl Store {
         options.set_write_buffer_size(bytes / 2);
         // Even a nearly empty column family counts with a whole block.
         options.set_arena_block_size((bytes / 64).min(1 << 20));
+        // A RocksDB built with assertions, such as Debian's, aborts when it writes its info log after the disk was full.
+        // Failures are returned as errors anyway.
+        options.set_log_level(rocksdb::LogLevel::Header);
+        options.set_stats_dump_period_sec(0);
+        options.set_keep_log_file_num(1);
         options
     }
 }
