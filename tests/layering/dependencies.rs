@@ -18,7 +18,7 @@ const LAYERS: [&str; 7] = [
      registrar coordinator call mail-queue mailboxes messaging availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
      events documents smtp backups enrolment kv-store transport trace load local-cluster test-call audio-file \
-     state-file",
+     state-file side-state",
     "switch",
     "control",
     "cli http-server console",

@@ -42,7 +42,7 @@ impl Submissions {
     async fn mail(&self, node: &RunningNode, subject: String) {
         let content = Content::Text { subject: subject.clone(), body: "Hello\n".to_owned() };
         let message = Message { key: subject.clone(), to: "noc@example.com".to_owned(), account: None, content };
-        if let Ok(Outcome::Done(_)) = node.tables.change_mail(Change::Enqueue(vec![message])).await {
+        if let Ok(Outcome::Done(_)) = node.tables.submit(Change::Enqueue(vec![message])).await {
             self.mails.borrow_mut().push(subject);
         }
     }

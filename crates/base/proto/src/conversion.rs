@@ -89,6 +89,32 @@ macro_rules! convert_with {
     };
 }
 
+/// Defines a private trait `Enumeration`, which converts enums of other crates to and from the numbers of generated
+/// enums with the same variants.
+#[macro_export]
+macro_rules! enumerations {
+    ($($type:ty => $wire:ident { $($variant:ident),* })*) => {
+        trait Enumeration: Sized {
+            fn number(&self) -> i32;
+            fn from_number(number: i32) -> Result<Self, String>;
+        }
+
+        $(impl Enumeration for $type {
+            fn number(&self) -> i32 {
+                match self {
+                    $(Self::$variant => $crate::$wire::$variant as i32,)*
+                }
+            }
+
+            fn from_number(number: i32) -> Result<Self, String> {
+                Ok(match $crate::$wire::try_from(number).map_err(|_| "its outcome is unknown to this release")? {
+                    $($crate::$wire::$variant => Self::$variant,)*
+                })
+            }
+        })*
+    };
+}
+
 macro_rules! unchanged {
     ($($type:ty),*) => {$(
         impl Convert<Self> for $type {

@@ -12,14 +12,12 @@ use crate::store::count;
 use crate::{Keyring, Revision, limits};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use ledger::credit::Money;
-use ledger::{BillingRecord, Change, DayCharge, Payment, PlanBackup, RecoveryStep};
 use primitives::secret::hex;
 use routing::View;
-use schema::{Name, Row, Tables};
+use schema::{Row, Tables};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
-use std::collections::BTreeMap;
+pub use side_state::LedgerBackup;
 
 /// The newest supported backup format, which has encrypted rows.
 const ENCRYPTED_FORMAT: u32 = 3;
@@ -34,8 +32,6 @@ const CHUNK_BYTES: usize = 256 << 10;
 /// The most bytes of account balances in one line of a backup file. The same limit applies to payments, to
 /// fees and bundles, and to billing records.
 const MAX_LEDGER_PART_BYTES: usize = (limits::MAX_ROW_BYTES + (1 << 20)) / 4;
-/// The most bytes of payments that one ledger change restores from a backup.
-const RESTORE_BATCH_BYTES: usize = 1 << 20;
 
 /// The first line of a backup.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -62,105 +58,6 @@ impl BackupHeader {
     #[must_use]
     pub const fn is_encrypted(&self) -> bool {
         self.tandem_backup >= ENCRYPTED_FORMAT
-    }
-}
-
-/// The ledger as stored in a backup: enough to restore balances and payment references in another cluster.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-pub struct LedgerBackup {
-    /// Each account with its balance.
-    pub accounts: Vec<(Name, Money)>,
-    /// Payments and corrections, the newest first.
-    pub payments: Vec<Payment>,
-    /// The fees, bundle usage and ledger entries of each account that has any.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub plans: Vec<PlanBackup>,
-    /// All invoices, credit notes and re-ratings, each account's in order.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub billing: Vec<BillingRecord>,
-    /// The charges of each account's last two days, which show the calls that its balance lacks.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub recent: Vec<DayCharge>,
-    /// See [`ledger::Ledger::logs`]. Empty in the backups of releases that wrote no `recent`.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub logs: Vec<u64>,
-    /// The outages and the time in service, on which customers' SLA credits depend.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub availability: Vec<availability::Span>,
-}
-
-impl LedgerBackup {
-    /// The most payments that a backup includes. Older payments are left out, because they are needed only to detect a
-    /// repeated payment.
-    pub(crate) const MAX_PAYMENTS: usize = 50_000;
-
-    /// The most fee and bundle entries that a backup includes, besides the bundle credits of the last months. Older
-    /// ones are restored as part of the account's correction.
-    pub(crate) const MAX_ENTRIES: usize = 200_000;
-
-    fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
-
-    /// Splits the statement into parts that each fit in one line of the backup file.
-    fn parts(self) -> Vec<Self> {
-        let mut accounts = limits::portions(self.accounts, MAX_LEDGER_PART_BYTES).into_iter();
-        let mut payments = limits::portions(self.payments, MAX_LEDGER_PART_BYTES).into_iter();
-        let mut plans = limits::portions(self.plans, MAX_LEDGER_PART_BYTES).into_iter();
-        let mut billing = limits::portions(self.billing, MAX_LEDGER_PART_BYTES).into_iter();
-        let (mut recent, mut logs) = (limits::portions(self.recent, MAX_LEDGER_PART_BYTES / 2).into_iter(), self.logs);
-        let mut spans = limits::portions(self.availability, MAX_LEDGER_PART_BYTES / 4).into_iter();
-        let next = || {
-            let (accounts, payments) = (accounts.next().unwrap_or_default(), payments.next().unwrap_or_default());
-            let (plans, billing) = (plans.next().unwrap_or_default(), billing.next().unwrap_or_default());
-            let (recent, logs) = (recent.next().unwrap_or_default(), std::mem::take(&mut logs));
-            let availability = spans.next().unwrap_or_default();
-            Some(Self { accounts, payments, plans, billing, recent, logs, availability })
-                .filter(|part| !part.is_empty())
-        };
-        std::iter::from_fn(next).collect()
-    }
-
-    /// Builds the ledger changes that restore this backup's balances and payments in another cluster. Applying them
-    /// twice has no further effect. `cluster` is the ID of the cluster that was backed up, `at` is the time to record
-    /// for balance corrections, and `opening` returns the opening balance that an account already has in the new
-    /// cluster.
-    #[must_use]
-    pub fn changes_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Change> {
-        let payments = limits::portions(self.payments_from(cluster, at, opening), RESTORE_BATCH_BYTES);
-        let plans = limits::portions(self.plans.clone(), RESTORE_BATCH_BYTES).into_iter();
-        let plans = plans.map(|plans| Change::RestorePlans { cluster: cluster.to_owned(), plans });
-        let billing =
-            limits::portions(self.billing.clone(), RESTORE_BATCH_BYTES).into_iter().map(Change::RestoreBilling);
-        plans.chain(payments.into_iter().map(Change::Restore)).chain(billing).collect()
-    }
-
-    /// The steps that restore `recent` from the backup of `cluster`.
-    #[must_use]
-    pub fn days_from(&self, cluster: &str) -> Vec<RecoveryStep> {
-        let parts = (0..).zip(limits::portions(self.recent.clone(), RESTORE_BATCH_BYTES));
-        parts.map(|(part, charges)| RecoveryStep::Days { cluster: cluster.to_owned(), part, charges }).collect()
-    }
-
-    /// Lists the payments that restore this backup's balances: the original payments, plus one correction per account
-    /// for what its calls had cost. The correction's payment reference names the backed-up `cluster`, so restoring a
-    /// second backup of that cluster does not deduct the cost again. Corrections of zero are omitted, because any
-    /// payment would start enforcing the balance of a prepaid account that was never funded.
-    fn payments_from(&self, cluster: &str, at: u64, opening: impl Fn(&str) -> Money) -> Vec<Payment> {
-        let mut paid = BTreeMap::<&str, Money>::new();
-        self.payments.iter().for_each(|payment| *paid.entry(&payment.account).or_default() += payment.amount);
-        self.plans.iter().for_each(|plan| *paid.entry(&plan.account).or_default() += ledger::total(&plan.entries));
-        let corrections = self.accounts.iter().map(|(account, balance)| Payment {
-            account: account.clone(),
-            reference: format!("{}{cluster}", Payment::RESTORE_REFERENCE_PREFIX),
-            amount: *balance - opening(account) - paid.get(&**account).copied().unwrap_or_default(),
-            at,
-            who: String::new(),
-            token: String::new(),
-            correction: "what calls had cost when the backup was made".to_owned(),
-            request: 0,
-        });
-        corrections.filter(|payment| payment.amount != Money::ZERO).chain(self.payments.iter().cloned()).collect()
     }
 }
 
@@ -196,7 +93,8 @@ pub fn write(
     keys: &Keyring,
     mut take: impl FnMut(Vec<u8>) -> bool,
 ) {
-    let (cluster, made, mut parts) = (cluster.to_owned(), made.to_owned(), ledger.parts().into_iter());
+    let (cluster, made, mut parts) =
+        (cluster.to_owned(), made.to_owned(), ledger.parts(MAX_LEDGER_PART_BYTES).into_iter());
     let ledger = parts.next().unwrap_or_default();
     let (is_encrypted, plain_format) =
         (keys.current().is_some(), if parts.len() == 0 { INLINE_LEDGER_FORMAT } else { LEDGER_LINES_FORMAT });
@@ -331,12 +229,7 @@ impl BackupReader {
         }
         if let Ok(LedgerLine { ledger }) = serde_json::from_slice(line) {
             self.sum.update(line);
-            head.ledger.accounts.extend(ledger.accounts);
-            head.ledger.payments.extend(ledger.payments);
-            head.ledger.plans.extend(ledger.plans);
-            head.ledger.billing.extend(ledger.billing);
-            head.ledger.recent.extend(ledger.recent);
-            head.ledger.availability.extend(ledger.availability);
+            head.ledger.extend(ledger);
             return;
         }
         if let Ok(EncryptedLine { encrypted }) = serde_json::from_slice(line) {

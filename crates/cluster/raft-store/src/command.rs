@@ -5,7 +5,10 @@ use crate::history::RevisionInfo;
 use bytes::Bytes;
 use placement::ClusterChange;
 use schema::Change;
+use serde::de::{Error as _, MapAccess, Visitor};
+use serde::ser::SerializeMap as _;
 use serde::{Deserialize, Serialize};
+use side_state::AnySideCommand;
 use std::fmt;
 
 /// Identifies a request, so that a retry never executes it twice.
@@ -60,37 +63,52 @@ pub(crate) enum Command {
 }
 
 /// Consecutive revisions of the tables, which the leader computed on top of revision `base`, or one other change.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default)]
 pub(crate) struct ChangeEntry {
     pub(crate) base: Revision,
     pub(crate) revisions: Vec<RevisionEntry>,
-    /// A change of account balances. An entry that has one changes no tables. Releases without balances ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) money: Option<Box<ledger::Change>>,
-    /// A change of the API tokens, in an entry of its own. Releases without tokens ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) tokens: Option<Box<access::tokens::TokenChange>>,
-    /// A change of fraud control, in an entry of its own. Releases without fraud control ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) fraud: Option<Box<fraud::Change>>,
-    /// A change of the logins or the audit log, in an entry of its own. Releases without a console ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) logins: Option<Box<access::logins::LoginChange>>,
-    /// A change of the mail queue, in an entry of its own. Releases without mail ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) mail: Option<Box<mail_queue::Change>>,
-    /// A change of a mailbox, in an entry of its own. No mailbox exists while a member would ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) voicemail: Option<Box<mailboxes::Change>>,
-    /// A change of the messaging state, in an entry of its own. Releases without it ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) messaging: Option<Box<messaging::Change>>,
-    /// A change of the receipts of API requests, in an entry of its own. Releases without receipts ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) receipts: Option<Box<access::receipts::ReceiptChange>>,
-    /// Outages and time in service, in an entry of their own. Releases that do not record them ignore it.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) availability: Option<Box<availability::Change>>,
+    /// An entry that has one changes no tables. It is stored in a field that is named after the command.
+    pub(crate) side: Option<AnySideCommand>,
+}
+
+impl Serialize for ChangeEntry {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let mut fields = to.serialize_map(None)?;
+        fields.serialize_entry("base", &self.base)?;
+        fields.serialize_entry("revisions", &self.revisions)?;
+        self.side.iter().try_for_each(|command| command.write_field(&mut fields))?;
+        fields.end()
+    }
+}
+
+impl<'de> Deserialize<'de> for ChangeEntry {
+    fn deserialize<D: serde::Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_map(ChangeEntryVisitor)
+    }
+}
+
+struct ChangeEntryVisitor;
+
+impl<'de> Visitor<'de> for ChangeEntryVisitor {
+    type Value = ChangeEntry;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a change")
+    }
+
+    fn visit_map<M: MapAccess<'de>>(self, mut fields: M) -> Result<ChangeEntry, M::Error> {
+        let (mut base, mut revisions, mut side) = (None, None, None);
+        while let Some(name) = fields.next_key::<String>()? {
+            match name.as_str() {
+                "base" => base = fields.next_value()?,
+                "revisions" => revisions = fields.next_value()?,
+                name => side = side.or(AnySideCommand::read_field(name, &mut fields)?),
+            }
+        }
+        let (base, revisions) =
+            base.zip(revisions).ok_or_else(|| M::Error::custom("it lacks `base` or `revisions`"))?;
+        Ok(ChangeEntry { base, revisions, side })
+    }
 }
 
 /// One revision of a [`Command::Change`].
@@ -129,25 +147,33 @@ impl fmt::Display for Command {
 mod tests {
     use super::*;
 
-    /// The fields of an entry that members before protocol 6 read.
-    #[derive(Deserialize)]
-    enum LegacyCommand {
-        Change { base: Revision, revisions: Vec<RevisionEntry> },
+    fn rewritten(fields: &str) -> String {
+        let head = r#"{"Change":{"base":7,"revisions":[]"#;
+        let command: Command = serde_json::from_str(&[head, fields, "}}"].concat()).expect("it is readable");
+        let json = serde_json::to_string(&command).expect("written");
+        json.strip_prefix(head).and_then(|rest| rest.strip_suffix("}}")).expect("older members read it").to_owned()
     }
 
     #[test]
-    fn ledger_change_is_a_no_op_for_older_members() {
-        let money = Some(Box::new(ledger::Change::Enter(Vec::new())));
-        let written = serde_json::to_string(&Command::Change(ChangeEntry {
-            base: 7,
-            revisions: Vec::new(),
-            money,
-            ..ChangeEntry::default()
-        }))
-        .expect("written");
-        let LegacyCommand::Change { base, revisions } = serde_json::from_str(&written).expect("they read it");
-        assert!(base == 7 && revisions.is_empty());
-        let usual = Command::Change(ChangeEntry { base: 7, revisions: Vec::new(), ..ChangeEntry::default() });
-        assert_eq!(serde_json::to_string(&usual).expect("written"), r#"{"Change":{"base":7,"revisions":[]}}"#);
+    fn side_commands_keep_their_released_fields() {
+        for fields in [
+            "",
+            r#","money":{"Enter":[]}"#,
+            r#","tokens":{"Revoke":{"hash":"h","stamp":{"at":5,"by":"b"}}}"#,
+            r#","fraud":{"learn":[["a",null]]}"#,
+            r#","logins":{"id":3,"entry":{"at":5,"by":"b","address":"a","action":"x"},"login":null}"#,
+            r#","voicemail":{"user":"alice","since":3,"operation":{"Delete":["1.2.3.4"]}}"#,
+            r#","mail":{"Cancel":3}"#,
+            r#","messaging":{"Delete":{"user":"a","id":3}}"#,
+            r#","availability":{"spans":[{"subject":"Cluster","condition":"InService","since":1,"until":2}],"expire":1}"#,
+            r#","receipts":{"Put":{"key":"k","owner":{"Account":"a"},"attempt":3,"progress":{"RunningUntil":5}}}"#,
+        ] {
+            assert_eq!(rewritten(fields), fields);
+        }
+    }
+
+    #[test]
+    fn side_command_of_a_later_release_is_ignored() {
+        assert_eq!(rewritten(r#","fax":{"Send":[1]},"money":null"#), "");
     }
 }

@@ -4,8 +4,6 @@
 use crate::Authorship;
 use crate::Revision;
 use crate::command::RequestId;
-use ledger::Ledger;
-use schema::Tables;
 use schema::resource::{Edits, JsonRow};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -52,37 +50,4 @@ impl IdempotencyKey {
         let process = hash(format!("{client}\0{key}").as_bytes());
         Self(RequestId { process, number: hash(request) | RequestId::IDEMPOTENCY_BIT })
     }
-}
-
-/// Warnings about the account balances that a change of the tables would abandon, or relabel with another currency.
-pub(crate) fn balance_losses(before: &Tables, after: &Tables, ledger: &Ledger) -> Vec<String> {
-    let mut lines = Vec::new();
-    before.accounts().differences(after.accounts(), |name, was, now| {
-        if let Some(was) = was {
-            lines.extend(ledger.vendor_balance_loss(was, now.map(|now| &**now)));
-        }
-        let balance = ledger
-            .books()
-            .book(name)
-            .map(ledger::credit::AccountBook::balance)
-            .filter(|left| *left != ledger::credit::Money::ZERO);
-        let Some(balance) = balance else { return };
-        let Some(was) = was else {
-            // The ledger does not record a currency, so this cannot be limited to a different one.
-            lines.extend(now.map(|now| {
-                let (balance, currency) = (ledger::shown(balance, Some(now.currency)), now.currency);
-                format!("account {name} inherits a deleted account's balance of {balance}, unconverted, as {currency}")
-            }));
-            return;
-        };
-        let balance = format!("{} {}", ledger::shown(balance, Some(was.currency)), was.currency);
-        match now {
-            None => lines.push(format!("account {name} is deleted with a balance of {balance}")),
-            Some(now) if now.currency != was.currency => {
-                lines.push(format!("account {name}: its balance of {balance} is not converted to {}", now.currency));
-            }
-            Some(_) => {}
-        }
-    });
-    lines
 }

@@ -1,6 +1,5 @@
 //! Framing of requests to the leader. Those too long for one message are split and reassembled there.
 
-mod json_fields;
 mod reply;
 mod request;
 #[cfg(test)]

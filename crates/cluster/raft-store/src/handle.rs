@@ -1,19 +1,8 @@
 //! The public handle to the tables.
 
-pub(crate) mod access_backup;
-mod availability;
-mod billing;
 mod cluster;
-mod entries;
-mod fraud;
-mod logins;
-mod mail;
-mod messaging;
-mod money;
-mod receipts;
-mod tokens;
+mod side;
 mod undo;
-mod voicemail;
 
 use crate::Authorship;
 use crate::Revision;
@@ -28,7 +17,7 @@ use crate::replica::Replica;
 use crate::shared::{CUSTOMER_QUEUE_CAPACITY, SharedState};
 use crate::store::Engine;
 use crate::{EditReply, EditRequest, IdempotencyKey};
-use crate::{Error, Options, Transport, client, compatibility, identity, limits, lost_updates};
+use crate::{Error, Options, Transport, client, identity, limits, lost_updates};
 use arc_swap::Guard;
 use futures_util::future::BoxFuture;
 use placement::Cluster;
@@ -36,6 +25,7 @@ use ractor::{Actor, ActorCell};
 use routing::View;
 use schema::resource::EditErrorCode;
 use schema::{Document, Row, VersionGate};
+use side_state::SideHandle;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 use supervise::Slot;
@@ -43,10 +33,14 @@ use supervise::Slot;
 /// Timeout for this node to catch up with a revision that the leader has, and for a customer's turn in the queue.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// The first protocol version that supports edits and idempotency keys.
+const EDITS_PROTOCOL: u32 = 9;
+
 /// A handle for reading the published view of the tables and proposing changes. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Handle {
     pub(crate) shared: Arc<SharedState>,
+    side: SideHandle,
 }
 
 impl Tables {
@@ -64,7 +58,7 @@ impl Tables {
             tracing::warn!("tables: carrier passwords are stored unencrypted; set `key_file` in [node] of node.toml");
         }
         let shared = Arc::new(SharedState::new(options, replica, transport, identity::read(&engine)?));
-        Ok((Self::new(shared.clone()), Handle { shared }))
+        Ok((Self::new(shared.clone()), Handle { side: SideHandle::new(shared.clone()), shared }))
     }
 
     /// Runs [`Tables::open`] on a blocking thread, or inline for in-memory storage.
@@ -177,7 +171,7 @@ impl Handle {
     /// # Errors
     /// [`Error::Edit`] with the reasons, [`Error::Older`] during an upgrade, or as [`Handle::propose`].
     pub async fn edit(&self, request: EditRequest, key: Option<IdempotencyKey>) -> Result<EditReply, Error> {
-        compatibility::all_know_edits(&self.cluster())?;
+        all_know_edits(&self.cluster())?;
         let key = key.filter(|_| !request.dry_run);
         let ask = LeaderOp::Edit(request);
         let place = match ask.customer() {
@@ -207,7 +201,7 @@ impl Handle {
         apply: ApplyOptions,
         key: Option<IdempotencyKey>,
     ) -> Result<ApplyOutcome, Error> {
-        key.map_or(Ok(()), |_| compatibility::all_know_edits(&self.cluster()))?;
+        key.map_or(Ok(()), |_| all_know_edits(&self.cluster()))?;
         let ApplyOptions { prune, dry_run, by, expect, since } = apply;
         let (mut document, since, replica) = (document, Arc::new(since), &self.shared.core.replica);
         let mut was_overtaken = false;
@@ -389,4 +383,10 @@ fn would_apply(view: &View, document: &Document, prune: bool, expect: Option<Rev
     }
     let lines = change_of(view.tables(), document, prune)?.lines(view.tables());
     Ok(ApplyOutcome { revision: view.revision, lines })
+}
+
+/// Returns an error while any member runs a release without support for edits of single rows. Such a member could not
+/// execute an edit if it became leader, and would discard idempotency keys too early.
+fn all_know_edits(cluster: &Cluster) -> Result<(), Error> {
+    side_state::all_support(cluster, EDITS_PROTOCOL, "single rows and idempotency keys cannot be written")
 }

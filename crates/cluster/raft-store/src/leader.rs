@@ -4,7 +4,6 @@ use crate::Error;
 use crate::blocking::blocking;
 use crate::chunk::{Chunker, MAX_CHUNKS_IN_FLIGHT, StagedChunk, sent};
 use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry};
-use crate::compatibility::{may_join_with, may_join_with_blocks, may_join_with_logins};
 use crate::leader_op::LeaderOp;
 use crate::limits::MAX_ENTRY_BYTES;
 use crate::outcome::{Outcome, Reply};
@@ -16,6 +15,7 @@ use futures_util::future::BoxFuture;
 use futures_util::{StreamExt, TryStreamExt};
 use placement::ClusterChange;
 use schema::{Change, VersionGate};
+use side_state::SideCommand as _;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -103,49 +103,34 @@ async fn direct(shared: &SharedState, running: &RaftInstance, id: RequestId, ask
     let write = |command| async { running.write(command).await.map(|(index, outcome)| Reply { index, outcome }) };
     let done = |index| Reply { index, outcome: Outcome::Nothing };
     let publisher = &shared.core.replica.publisher;
-    let mut entry = ChangeEntry { base: publisher.guard().revision, ..ChangeEntry::default() };
     match ask {
-        LeaderOp::Money(change) => entry.money = Some(change.clone()),
-        LeaderOp::Tokens(change) => entry.tokens = Some(change.clone()),
-        LeaderOp::Fraud(change) => entry.fraud = Some(change.clone()),
-        LeaderOp::Logins(change) => entry.logins = Some(change.clone()),
-        LeaderOp::Messaging(change) => entry.messaging = Some(change.clone()),
-        LeaderOp::Voicemail(change) => entry.voicemail = Some(change.clone()),
-        LeaderOp::Mail(change) => entry.mail = Some(change.clone()),
-        LeaderOp::Availability(change) => entry.availability = Some(change.clone()),
-        LeaderOp::Receipts(change) => entry.receipts = Some(change.clone()),
+        LeaderOp::Side(command) => {
+            command.check_members(&publisher.cluster())?;
+            let base = publisher.guard().revision;
+            write(Command::Change(ChangeEntry { base, revisions: Vec::new(), side: Some(command.clone()) })).await
+        }
         LeaderOp::Cluster(change) => {
             admit(shared, change).await?;
-            return write(Command::Cluster { id, change: change.clone() }).await;
+            write(Command::Cluster { id, change: change.clone() }).await
         }
-        LeaderOp::Stage { import, piece, body } => {
-            return stage(running, *import, *piece, body.clone()).await.map(done);
-        }
-        LeaderOp::Discard { import } => return write(Command::Discard { import: *import }).await,
-        LeaderOp::ReadIndex => return running.read_index().await.map(done),
-        LeaderOp::AddLearner { node, address } => return running.add_learner(*node, address.clone()).await.map(done),
-        LeaderOp::SetVoters(voters) => return running.set_voters(voters.clone()).await.map(done),
-        LeaderOp::RemoveLearner(node) => return running.remove_learner(*node).await.map(done),
+        LeaderOp::Stage { import, piece, body } => stage(running, *import, *piece, body.clone()).await.map(done),
+        LeaderOp::Discard { import } => write(Command::Discard { import: *import }).await,
+        LeaderOp::ReadIndex => running.read_index().await.map(done),
+        LeaderOp::AddLearner { node, address } => running.add_learner(*node, address.clone()).await.map(done),
+        LeaderOp::SetVoters(voters) => running.set_voters(voters.clone()).await.map(done),
+        LeaderOp::RemoveLearner(node) => running.remove_learner(*node).await.map(done),
         LeaderOp::Edit(_)
         | LeaderOp::Propose { .. }
         | LeaderOp::Apply { .. }
         | LeaderOp::Rollback { .. }
-        | LeaderOp::Commit { .. } => {
-            return Err(Error::Fault("a revision must go through the proposal queue".into()));
-        }
+        | LeaderOp::Commit { .. } => Err(Error::Fault("a revision must go through the proposal queue".into())),
     }
-    if let Some(command) = entry.side_command() {
-        command.check_members(&publisher.cluster())?;
-    }
-    write(Command::Change(entry)).await
 }
 
 /// Rejects a joining or restarting node if it runs an older release that would lose part of the tables.
 async fn admit(shared: &SharedState, change: &ClusterChange) -> Result<(), Error> {
     let (ClusterChange::Join(node) | ClusterChange::Start(node)) = change else { return Ok(()) };
-    may_join_with(&shared.core.replica.tokens.read(), node)?;
-    may_join_with_logins(&shared.core.replica.logins.read(), node)?;
-    may_join_with_blocks(shared.core.replica.publisher.guard().blocks(), node)?;
+    shared.core.replica.side.check_joining(node)?;
     let withheld = VersionGate::from_node(&node.name, node.protocol);
     if withheld.is_empty() {
         return Ok(());
@@ -231,10 +216,7 @@ async fn commit(
     if revisions.is_empty() {
         return Ok(None);
     }
-    running
-        .write(Command::Change(ChangeEntry { base, revisions, ..ChangeEntry::default() }))
-        .await
-        .map(|(index, _)| Some(index))
+    running.write(Command::Change(ChangeEntry { base, revisions, side: None })).await.map(|(index, _)| Some(index))
 }
 
 /// Commits a revision too large for one entry, staging its rows in chunks first.

@@ -10,10 +10,12 @@ use placement::{ClusterChange, NodeId};
 use schema::resource::Audience;
 use schema::{Change, Document, RowKey};
 use serde::{Deserialize, Serialize};
+use side_state::{AnySideCommand, SideCommand as _};
 use std::collections::BTreeSet;
 
 /// A request to the leader.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(crate) enum LeaderOp {
     Propose {
         change: Change,
@@ -39,24 +41,8 @@ pub(crate) enum LeaderOp {
     /// Edits of single rows. Supported since inter-node protocol 9.
     Edit(crate::EditRequest),
     Cluster(ClusterChange),
-    /// A ledger change. Supported since inter-node protocol 6.
-    Money(Box<ledger::Change>),
-    /// A change of the API tokens. Supported since inter-node protocol 9.
-    Tokens(Box<access::tokens::TokenChange>),
-    /// A change of fraud control. Supported since inter-node protocol 10.
-    Fraud(Box<fraud::Change>),
-    /// A change of the logins or the audit log. Supported since inter-node protocol 11.
-    Logins(Box<access::logins::LoginChange>),
-    /// A change of the mail queue. Supported since inter-node protocol 15.
-    Mail(Box<mail_queue::Change>),
-    /// A change of a mailbox. Supported since inter-node protocol 20.
-    Voicemail(Box<mailboxes::Change>),
-    /// A change of the messaging state. Supported since inter-node protocol 20.
-    Messaging(Box<messaging::Change>),
-    /// A change of the receipts of API requests. Supported since inter-node protocol 17.
-    Receipts(Box<access::receipts::ReceiptChange>),
-    /// Outages and time in service. Supported since inter-node protocol 19.
-    Availability(Box<availability::Change>),
+    #[serde(skip)]
+    Side(AnySideCommand),
     /// A chunk of an import. Its body follows the header.
     Stage {
         import: RequestId,
@@ -85,6 +71,8 @@ pub(crate) enum LeaderOp {
     SetVoters(BTreeSet<NodeId>),
     RemoveLearner(NodeId),
 }
+
+crate::legacy_json::with_side_variants!(LeaderOp, AnySideCommand, Self::Side);
 
 impl LeaderOp {
     /// Whether the request changes table rows, and must therefore go through the leader's queue of proposed changes.
@@ -116,15 +104,7 @@ impl LeaderOp {
             }
             Self::Cluster(_) | Self::Stage { .. } | Self::Discard { .. } | Self::ReadIndex => Ok(()),
             Self::Edit(request) => limits::check_signature(&request.by),
-            Self::Tokens(_)
-            | Self::Fraud(_)
-            | Self::Logins(_)
-            | Self::Mail(_)
-            | Self::Voicemail(_)
-            | Self::Messaging(_)
-            | Self::Receipts(_)
-            | Self::Availability(_) => Ok(()),
-            Self::Money(change) => limits::check_ledger(change),
+            Self::Side(command) => command.check_size(),
             Self::AddLearner { .. } | Self::SetVoters(_) | Self::RemoveLearner(_) => Ok(()),
         }
     }

@@ -2,10 +2,8 @@
 //! commits until it is.
 
 use crate::{Authorship, Error};
-use ledger::Change;
 use schema::{Document, Row, RowKey};
-use serde::Serialize;
-use std::io::{self, Write};
+pub(crate) use side_state::size::{MAX_ENTRY_BYTES, length};
 
 /// The maximum stored size of a row in bytes, which is enough for 1.7 million prefixes.
 pub(crate) const MAX_ROW_BYTES: usize = 32 << 20;
@@ -15,11 +13,6 @@ const MAX_UNMEASURED_VALUES: usize = MAX_ROW_BYTES >> 10;
 /// The maximum length of a change's author, in bytes. `MAX_COMMENT_BYTES` limits its comment.
 const MAX_AUTHOR_BYTES: usize = 256;
 const MAX_COMMENT_BYTES: usize = 16 << 10;
-/// Maximum bytes per log entry. An inter-node message holds 4 MB.
-pub(crate) const MAX_ENTRY_BYTES: usize = 3 << 20;
-/// A ledger change's size is measured only if it has more items than this. Each item is under 8 KB, so a change with
-/// fewer cannot be too large.
-const MAX_UNMEASURED_ITEMS: usize = MAX_ENTRY_BYTES >> 13;
 
 /// Rejects oversized rows, with their file and line in the document.
 pub(crate) fn check_rows<'r>(
@@ -48,43 +41,6 @@ pub(crate) fn check_signature(by: &Authorship) -> Result<(), Error> {
         }
     }
     Ok(())
-}
-
-/// Rejects a ledger change too large for an inter-node message.
-pub(crate) fn check_ledger(change: &Change) -> Result<(), Error> {
-    let parts = match change {
-        Change::Enter(entries) => entries.len(),
-        Change::Restore(payments) => payments.len(),
-        Change::Book(booking) => booking.charges.len() + booking.usage.len(),
-        Change::Renew(renewals) => renewals.len(),
-        // One account's entries may be long.
-        Change::RestorePlans { .. } | Change::Bill { .. } | Change::RestoreBilling(_) | Change::Recover(_) => {
-            usize::MAX
-        }
-        Change::Pay(_) | Change::Warned { .. } => 1,
-    };
-    let bytes = if parts > MAX_UNMEASURED_ITEMS { length(change) } else { 0 };
-    if bytes <= MAX_ENTRY_BYTES {
-        return Ok(());
-    }
-    Err(Error::Fault(format!("a ledger change has {bytes} bytes, but the limit is {MAX_ENTRY_BYTES}; split it")))
-}
-
-/// Splits items, in order, into groups of at most `most` bytes of JSON. A larger item forms its own group.
-pub(crate) fn portions<T: Serialize>(items: Vec<T>, most: usize) -> Vec<Vec<T>> {
-    let (mut portions, mut bytes) = (Vec::<Vec<T>>::new(), 0);
-    for item in items {
-        let length = length(&item) + 1;
-        bytes += length;
-        match portions.last_mut() {
-            Some(last) if bytes <= most => last.push(item),
-            _ => {
-                bytes = length;
-                portions.push(vec![item]);
-            }
-        }
-    }
-    portions
 }
 
 /// The error for a row so long that it would have to be split over several log entries, which members of an older
@@ -121,24 +77,6 @@ fn values(row: &Row) -> usize {
     }
 }
 
-/// The length of a value as JSON. Serialisation errors surface later, when it is written.
-pub(crate) fn length(what: &impl Serialize) -> usize {
-    struct ByteCounter(usize);
-    impl Write for ByteCounter {
-        fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-            self.0 += bytes.len();
-            Ok(bytes.len())
-        }
-
-        fn flush(&mut self) -> io::Result<()> {
-            Ok(())
-        }
-    }
-    let mut count = ByteCounter(0);
-    let _fails_again = serde_json::to_writer(&mut count, what);
-    count.0
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,26 +103,6 @@ mod tests {
         );
         let few = blocking(10);
         assert!(values(&few) <= MAX_UNMEASURED_VALUES && check_rows([&few], None).is_ok());
-    }
-
-    #[test]
-    fn a_change_of_the_ledger_is_refused_before_it_is_too_long_for_a_message() {
-        let open = |count: usize| {
-            let entry = |at| ledger::credit::BalanceOperation::Open { account: format!("{at:0>64}").into() };
-            Change::Enter((0..count).map(entry).collect())
-        };
-        assert!(check_ledger(&open(20_000)).is_ok());
-        assert!(check_ledger(&open(50_000)).expect_err("too long").to_string().contains("split it"));
-    }
-
-    #[test]
-    fn portions_keep_item_order_and_have_the_requested_length() {
-        let items: Vec<String> = (0..100).map(|at| "x".repeat(at)).collect();
-        let cut = portions(items.clone(), 120);
-        assert!(cut.iter().all(|some| some.len() == 1 || length(some) <= 121));
-        assert!(cut.len() < 70, "{}", cut.len());
-        assert_eq!(cut.concat(), items);
-        assert!(portions(Vec::<u8>::new(), 1).is_empty());
     }
 
     #[test]

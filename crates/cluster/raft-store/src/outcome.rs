@@ -4,28 +4,28 @@ use crate::Error;
 use crate::proposal::ApplyOutcome;
 use placement::Outcome as ClusterOutcome;
 use serde::{Deserialize, Serialize};
+use side_state::SideOutcome;
 
 /// A successful result. The variant names are part of the wire format, so other releases depend on them.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+#[serde(remote = "Self")]
 pub(crate) enum Outcome {
     /// The resulting revision, with diff lines where needed.
     Revision(ApplyOutcome),
     Cluster(ClusterOutcome),
     Nothing,
-    /// The result of a ledger change.
-    Money(ledger::ChangeOutcome),
     /// The result of an edit of single rows.
     Edited(Box<crate::EditReply>),
-    /// The result of a change of the API tokens.
-    Tokens(access::tokens::TokenOutcome),
-    /// The result of a change of fraud control.
-    Fraud(fraud::ChangeOutcome),
-    /// The result of a change of the logins.
-    Logins(access::logins::LoginOutcome),
-    /// The result of a change of the mail queue.
-    Mail(mail_queue::Outcome),
-    /// The result of a change of the messaging state.
-    Messaging(messaging::Outcome),
+    #[serde(skip)]
+    Side(SideOutcome),
+}
+
+crate::legacy_json::with_side_variants!(Outcome, SideOutcome, Self::from);
+
+impl From<SideOutcome> for Outcome {
+    fn from(outcome: SideOutcome) -> Self {
+        if outcome == SideOutcome::Nothing { Self::Nothing } else { Self::Side(outcome) }
+    }
 }
 
 /// An outcome or an error.
@@ -58,28 +58,12 @@ impl Outcome {
         if let Self::Cluster(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
     }
 
-    pub(crate) fn of_ledger(self) -> Result<ledger::ChangeOutcome, Error> {
-        if let Self::Money(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
-    }
-
-    pub(crate) fn of_fraud(self) -> Result<fraud::ChangeOutcome, Error> {
-        if let Self::Fraud(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
-    }
-
-    pub(crate) fn of_logins(self) -> Result<access::logins::LoginOutcome, Error> {
-        if let Self::Logins(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
-    }
-
-    pub(crate) fn of_mail(self) -> Result<mail_queue::Outcome, Error> {
-        if let Self::Mail(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
-    }
-
-    pub(crate) fn of_messaging(self) -> Result<messaging::Outcome, Error> {
-        if let Self::Messaging(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
-    }
-
-    pub(crate) fn of_tokens(self) -> Result<access::tokens::TokenOutcome, Error> {
-        if let Self::Tokens(outcome) = self { Ok(outcome) } else { Err(misplaced()) }
+    pub(crate) fn of_side_command(self) -> Result<SideOutcome, Error> {
+        match self {
+            Self::Side(outcome) => Ok(outcome),
+            Self::Nothing => Ok(SideOutcome::Nothing),
+            Self::Revision(_) | Self::Cluster(_) | Self::Edited(_) => Err(misplaced()),
+        }
     }
 }
 

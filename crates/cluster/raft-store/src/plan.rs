@@ -6,7 +6,7 @@ use crate::Error;
 use crate::Revision;
 use crate::command::RequestId;
 use crate::delta::{self, Delta, RowCounts, owner};
-use crate::edit::{EditReply, EditRequest, balance_losses};
+use crate::edit::{EditReply, EditRequest};
 use crate::history::RevisionInfo;
 use crate::leader_op::LeaderOp;
 use crate::limits;
@@ -191,17 +191,10 @@ impl Draft<'_> {
             | LeaderOp::Stage { .. }
             | LeaderOp::Discard { .. }
             | LeaderOp::ReadIndex
-            | LeaderOp::Tokens(_)
-            | LeaderOp::Logins(_)
-            | LeaderOp::Mail(_)
-            | LeaderOp::Voicemail(_)
-            | LeaderOp::Messaging(_)
-            | LeaderOp::Receipts(_)
-            | LeaderOp::Availability(_)
-            | LeaderOp::Fraud(_) => Err(misplaced()),
-            LeaderOp::AddLearner { .. } | LeaderOp::SetVoters(_) | LeaderOp::RemoveLearner(_) | LeaderOp::Money(_) => {
-                Err(misplaced())
-            }
+            | LeaderOp::Side(_)
+            | LeaderOp::AddLearner { .. }
+            | LeaderOp::SetVoters(_)
+            | LeaderOp::RemoveLearner(_) => Err(misplaced()),
         }
     }
 
@@ -209,7 +202,7 @@ impl Draft<'_> {
         let EditRequest { edits, dry_run, by } = request;
         let EditOutcome { change, after, mut losses } =
             edits.apply_on(&self.tables, &self.nodes).map_err(Error::Edit)?;
-        losses.extend(balance_losses(&self.tables, &after, &self.replica.money.read()));
+        losses.extend(self.replica.side.losses(&self.tables, &after));
         if !losses.is_empty() && !edits.permits.losses {
             let refusal =
                 |loss| EditError::new(EditErrorCode::Unconfirmed, loss, "if that is intended, add `confirm=true`");

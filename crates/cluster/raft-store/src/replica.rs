@@ -4,22 +4,10 @@
 //! group. The leader has already validated them; only a wrong base revision is rejected here.
 
 mod apply;
-mod availability;
-mod billing;
-pub(crate) mod entries;
-mod fraud;
 mod imports;
-mod logins;
-mod mail;
-mod messaging;
-mod money;
-mod receipts;
 mod reply_cache;
-mod side_command;
 mod snapshot;
 pub(crate) mod spool;
-mod tokens;
-mod voicemail;
 
 pub(crate) use apply::LogPayload;
 pub(crate) use imports::{filled, heads};
@@ -34,14 +22,13 @@ use crate::publisher::Publisher;
 use crate::raft_types::{EntryId, Members};
 use crate::store::{self, Batch, Engine, Family};
 use crate::tables_digest::{DigestHistory, RowsDigest, TablesDigest};
-use access::tokens::Tokens;
 use imports::Imports;
-use money::SharedLedger;
 use parking_lot::{Mutex, MutexGuard, RwLock};
 use placement::{Cluster, NodeId};
 use reply_cache::ReplyCache;
 use routing::View;
 use schema::{Change, Tables};
+use side_state::SideState;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -64,15 +51,7 @@ pub(crate) struct Replica {
     pub(crate) publisher: Publisher,
     /// The IP addresses of this node's SIP listeners. They are not replicated.
     pub(crate) listeners: RwLock<Vec<std::net::IpAddr>>,
-    pub(crate) money: SharedLedger,
-    pub(crate) tokens: RwLock<Tokens>,
-    pub(crate) voicemail: RwLock<mailboxes::Index>,
-    pub(crate) logins: RwLock<access::logins::LoginStore>,
-    pub(crate) mail: RwLock<mail_queue::Queue>,
-    pub(crate) messaging: messaging::Messaging,
-    pub(crate) receipts: RwLock<access::receipts::Receipts>,
-    pub(crate) availability: RwLock<::availability::Log>,
-    pub(crate) fraud: RwLock<::fraud::Store>,
+    pub(crate) side: SideState,
     /// The index of the last Raft log entry whose changes are written to the store and published.
     pub(crate) applied: watch::Sender<u64>,
     /// Recent table digests, for detecting divergence.
@@ -114,47 +93,23 @@ pub(crate) struct ReplicaState {
     pub(crate) members: Members,
     pub(crate) answers: ReplyCache,
     pub(crate) imports: Imports,
-    /// A hash of the history of the ledger and the API tokens, equal on members that have applied the same changes to
-    /// them.
-    mark: u64,
+    /// See [`side_state::history_hash`].
+    side_history_hash: u64,
 }
 
 impl Replica {
     /// Loads the state from the store.
     pub(crate) fn open(engine: Arc<Engine>, options: &Options) -> Result<Self, Error> {
         let (state, history) = ReplicaState::load(&engine)?;
-        let fraud = fraud::load(&engine)?;
-        let view = View::build(&state.tables, state.revision).with_blocks(fraud.blocks());
+        let side = SideState::load(&*engine, state.revision)?;
+        let view = side.add_to_view(View::build(&state.tables, state.revision));
         let publisher = Publisher::new(view, history, Arc::clone(&state.cluster), options.revisions_kept);
         let kept = options.revisions_kept.max(1) as u64;
         let applied = watch::channel(state.applied.map_or(0, |id| id.index)).0;
         let (summary, past) = (Mutex::new(state.summary()), Mutex::default());
         let whole = AtomicBool::new(engine.get(Family::Meta, RESYNC_KEY)?.is_none());
-        let voicemail = RwLock::new(voicemail::load(&engine, state.revision)?);
-        let (money, tokens) = (SharedLedger::load(&engine)?, RwLock::new(tokens::load(&engine)?));
-        let (logins, fraud, state) = (RwLock::new(logins::load(&engine)?), RwLock::new(fraud), Mutex::new(state));
-        let availability = RwLock::new(availability::load(&engine)?);
-        let (mail, receipts) = (RwLock::new(mail::load(&engine)?), RwLock::new(receipts::load(&engine)?));
-        let replica = Self {
-            messaging: messaging::Messaging::open(&engine)?,
-            engine,
-            publisher,
-            listeners: RwLock::default(),
-            money,
-            tokens,
-            voicemail,
-            logins,
-            mail,
-            receipts,
-            availability,
-            fraud,
-            applied,
-            past,
-            whole,
-            summary,
-            state,
-            kept,
-        };
+        let (listeners, state) = (RwLock::default(), Mutex::new(state));
+        let replica = Self { engine, publisher, listeners, side, applied, past, whole, summary, state, kept };
         replica.settle(&replica.state());
         Ok(replica)
     }
@@ -164,20 +119,12 @@ impl Replica {
         let mut state = self.state.lock();
         let (loaded, history) = ReplicaState::load(&self.engine)?;
         *state = loaded;
-        self.money.reload(&self.engine)?;
-        *self.tokens.write() = tokens::load(&self.engine)?;
-        *self.voicemail.write() = voicemail::load(&self.engine, state.revision)?;
-        *self.logins.write() = logins::load(&self.engine)?;
-        *self.mail.write() = mail::load(&self.engine)?;
-        *self.messaging.store.write() = messaging::load(&self.engine)?;
-        *self.availability.write() = availability::load(&self.engine)?;
-        *self.receipts.write() = receipts::load(&self.engine)?;
-        *self.fraud.write() = fraud::load(&self.engine)?;
+        self.side.reload(&*self.engine, state.revision)?;
         if self.publisher.guard().revision != state.revision {
-            let view = View::build(&state.tables, state.revision).with_blocks(self.fraud.read().blocks());
+            let view = self.side.add_to_view(View::build(&state.tables, state.revision));
             self.publisher.publish(Arc::new(view));
         }
-        self.publish_blocks();
+        self.refresh_view();
         self.publisher.set_history(history);
         if !state.cluster.id.is_empty() {
             // A resynchronising node keeps its list of members.
@@ -187,11 +134,11 @@ impl Replica {
         Ok(())
     }
 
-    /// Publishes the current view again if the fraud blocks have changed.
-    fn publish_blocks(&self) {
-        let (view, blocks) = (self.publisher.view(), self.fraud.read().blocks());
-        if *view.blocks() != blocks {
-            self.publisher.publish(Arc::new(View::clone(&view).with_blocks(blocks)));
+    /// Publishes the current view again if the side state has changed its part of it.
+    fn refresh_view(&self) {
+        let view = self.publisher.view();
+        if !self.side.is_in_view(&view) {
+            self.publisher.publish(Arc::new(self.side.add_to_view(View::clone(&view))));
         }
     }
 
@@ -310,8 +257,8 @@ impl ReplicaState {
             content: TablesDigest {
                 entry: self.applied.map_or(0, |id| id.index),
                 revision: self.revision,
-                // The ledger counts as cluster state too.
-                cluster: self.cluster.version.wrapping_add(self.mark),
+                // The side state counts as cluster state too.
+                cluster: self.cluster.version.wrapping_add(self.side_history_hash),
                 digest: self.sum.0,
             },
         }
@@ -330,7 +277,7 @@ impl ReplicaState {
             members: store::read(engine, Family::Cluster, MEMBERS_KEY)?.unwrap_or_default(),
             answers: ReplyCache::load(engine)?,
             imports: Imports::load(engine)?,
-            mark: money::read_mark(engine)?,
+            side_history_hash: side_state::history_hash(engine)?,
             former: None,
         };
         Ok((state, loaded.history))

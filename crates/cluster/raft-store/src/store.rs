@@ -33,12 +33,7 @@ const FORMAT_VERSION: u32 = 2;
 const ENCRYPTED_FORMAT: u32 = 3;
 /// The key of the format number, in decimal digits. Every version can read it.
 const FORMAT_KEY: &[u8] = b"format";
-/// The key prefix of logins in [`Family::Cluster`], followed by the login's name. They contain TOTP secrets.
-pub(crate) const LOGIN_PREFIX: &[u8] = b"$l";
-/// The key prefix of mails in [`Family::Cluster`], followed by the ID in decimal digits. Their text may be confidential.
-pub(crate) const MAIL_PREFIX: &[u8] = b"$q";
-/// The key prefix of the messaging state in [`Family::Cluster`]. Texts are confidential.
-pub(crate) const MESSAGING_PREFIX: &[u8] = b"$x";
+
 /// The key of the [`Head`] record, which describes the current revision.
 pub(crate) const HEAD_KEY: &[u8] = b"head";
 /// The key of the revision whose rows are being written, if they are too many for one batch.
@@ -158,14 +153,16 @@ pub(crate) fn read<T: DeserializeOwned>(engine: &Engine, family: Family, key: &[
     serde_json::from_slice(&bytes).map(Some).map_err(|error| engine.broken(format!("{}: {error}", named())))
 }
 
-/// The values under a key prefix in [`Family::Cluster`], each with the rest of its key.
-pub(crate) fn read_all<T: DeserializeOwned>(engine: &Engine, prefix: &[u8]) -> Result<Vec<(String, T)>, Error> {
-    let mut values = Vec::new();
-    engine.scan(Family::Cluster, prefix, |key, value| {
-        let Some(rest) = key.strip_prefix(prefix) else { return Ok(false) };
-        let broken = |error| engine.broken(format!("the value of {}: {error}", String::from_utf8_lossy(key)));
-        values.push((String::from_utf8_lossy(rest).into_owned(), serde_json::from_slice(value).map_err(broken)?));
-        Ok(true)
-    })?;
-    Ok(values)
+impl side_state::StoredRecords for Engine {
+    fn value(&self, key: &[u8]) -> Result<Option<Vec<u8>>, Error> {
+        self.get(Family::Cluster, key)
+    }
+
+    fn scan_from(&self, first: &[u8], visitor: side_state::RecordVisitor<'_>) -> Result<(), Error> {
+        self.scan(Family::Cluster, first, visitor)
+    }
+
+    fn damaged(&self, what: String) -> Error {
+        self.broken(what)
+    }
 }

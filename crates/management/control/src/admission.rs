@@ -62,7 +62,7 @@ impl Admission {
             expires: Some(expires),
             revoked: None,
         };
-        if tables.change_tokens(TokenChange::Create(stored)).await? != TokenOutcome::Done {
+        if tables.submit(TokenChange::Create(stored)).await? != TokenOutcome::Done {
             return Err(Problem::new(409, "the token cannot be stored").hint("revoke tokens that are no longer used"));
         }
         // The host will present it to this node, perhaps at once.

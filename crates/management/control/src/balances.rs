@@ -146,7 +146,7 @@ impl BalanceAlertState {
     async fn record(&mut self, tables: &Handle, BalanceAlert { account, below, result, .. }: BalanceAlert) {
         if let Err(error) = result {
             tracing::warn!(account = &*account.name, %error, "ledger: failed to send a low-balance warning; retrying");
-        } else if let Err(error) = tables.change_ledger(Change::Warned { account: account.name.clone(), below }).await {
+        } else if let Err(error) = tables.submit(Change::Warned { account: account.name.clone(), below }).await {
             tracing::debug!(%error, "ledger: failed to record that a low-balance warning was sent; retrying");
         } else {
             self.published.remove(&account.name);

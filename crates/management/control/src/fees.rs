@@ -50,7 +50,7 @@ pub(crate) async fn post(tables: &Handle, clock: &Clock) {
 async fn expire_texts(tables: &Handle, earlier: &BTreeSet<(Name, u64)>) -> BTreeSet<(Name, u64)> {
     let unsettled = tables.messaging().unsettled();
     for (account, id) in &unsettled & earlier {
-        if let Err(error) = tables.change_messaging(messaging::Change::Expire { account, id }).await {
+        if let Err(error) = tables.submit(messaging::Change::Expire { account, id }).await {
             tracing::debug!(%error, "ledger: failed to refund a text; retrying");
             break;
         }

@@ -50,7 +50,7 @@ pub async fn resume(tables: &Handle, request: &ResumeInvoices) -> Result<NextInv
         return Err(refuse(what, "name the last number of that series, or add --none-issued"));
     }
     let next = last.iter().map(|(series, serial)| BillingRecord::number_in(series, serial + 1)).collect();
-    tables.change_ledger(Change::Recover(RecoveryStep::ResumeInvoices(last.into_iter().collect()))).await?;
+    tables.submit(Change::Recover(RecoveryStep::ResumeInvoices(last.into_iter().collect()))).await?;
     Ok(NextInvoices { next })
 }
 

@@ -243,7 +243,7 @@ impl Invoicing {
         if matches!(&change, Change::Bill { record, .. } if record.series.is_some()) {
             crate::invoice_numbers::check(&self.tables)?;
         }
-        let outcome = self.tables.change_ledger(change.clone()).await?;
+        let outcome = self.tables.submit(change.clone()).await?;
         let (ledger::ChangeOutcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else {
             return Ok(None);
         };

@@ -203,7 +203,7 @@ impl Auditor {
         let (by, address) = (self.by.clone(), self.address.map(|ip| ip.to_string()).unwrap_or_default());
         let entry = AuditEntry { at: now(), by: by.clone(), address: address.clone(), action: action.clone() };
         let id = StdRng::from_os_rng().random();
-        let result = self.tables.change_logins(LoginChange { id, entry, login, policy }).await;
+        let result = self.tables.submit(LoginChange { id, entry, login, policy }).await;
         match &result {
             Ok(LoginOutcome::Done) => tracing::info!(by, address, action, "audit: recorded an action"),
             Ok(_) => {}

@@ -111,7 +111,7 @@ pub(crate) async fn warn_of_low_balance(
     }
     let (key, content) =
         (format!("balance {} {occurrence}", account.name), compose::low_balance(account, balance, below));
-    if tables.change_mail(Change::Enqueue(addressed(account, &key, &content))).await? == Outcome::Full {
+    if tables.submit(Change::Enqueue(addressed(account, &key, &content))).await? == Outcome::Full {
         metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         tracing::warn!(account = &*account.name, "mail: the queue is full, so a low-balance warning is not mailed");
     }
@@ -182,7 +182,7 @@ fn require_open(tables: &Handle, id: u64) -> Result<(), Problem> {
 }
 
 async fn change(tables: &Handle, change: Change) -> Result<Mails, Problem> {
-    let Outcome::Done(ids) = tables.change_mail(change).await? else {
+    let Outcome::Done(ids) = tables.submit(change).await? else {
         metrics::counter!("tandem_queue_full_total", "queue" => "mail").increment(1);
         let what = format!("the mail queue holds at most {MAX_UNSENT} unsent mails");
         return Err(Problem::new(409, what).hint("retry or cancel the failed ones"));

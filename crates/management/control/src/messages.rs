@@ -98,7 +98,7 @@ pub async fn send(
         body: new.text.into_bytes(),
     };
     let stored = listed(&text);
-    if tables.change_messaging(Change::Store(Box::new(text))).await? != Outcome::Done {
+    if tables.submit(Change::Store(Box::new(text))).await? != Outcome::Done {
         let hint = "delete waiting texts, or register a phone that receives them";
         return Err(Problem::new(409, format!("no more texts can be stored for {}", new.to)).hint(hint));
     }
@@ -114,7 +114,7 @@ pub async fn delete(tables: &Handle, principal: &Principal, account: &str, id: &
     let Some((text, id)) = found.zip(u64::from_str_radix(id, 16).ok()) else {
         return Err(Problem::new(404, format!("no text {id} is waiting")).hint("it may have been delivered"));
     };
-    tables.change_messaging(Change::Delete { user: text.to.into(), id }).await?;
+    tables.submit(Change::Delete { user: text.to.into(), id }).await?;
     Ok(())
 }
 
@@ -132,7 +132,7 @@ pub(crate) async fn erase(tables: &Handle, number: &str) -> Result<(), Problem> 
     let delete = |text: &Text| Change::Delete { user: text.user.clone(), id: text.id };
     let changes: Vec<Change> = tables.messaging().all_texts().filter(has_number).map(delete).collect();
     for change in changes {
-        tables.change_messaging(change).await?;
+        tables.submit(change).await?;
     }
     Ok(())
 }

@@ -63,7 +63,7 @@ pub async fn create(
     let token = Token { name, role: role.as_str().to_owned(), account, hash, created, expires, revoked: None };
     let outcome = match is_reserved(&token.name) {
         true => TokenOutcome::NameTaken,
-        false => tables.change_tokens(TokenChange::Create(token.clone())).await?,
+        false => tables.submit(TokenChange::Create(token.clone())).await?,
     };
     check(outcome, &token)?;
     Ok(CreatedToken { token: secret, info: shown(by, &token, now), warnings: Vec::new() })
@@ -125,7 +125,7 @@ pub async fn revoke(tables: &Handle, by: &Principal, name: &str) -> Result<(), P
         let hint = "check the name; a token of node.toml is removed by editing that file";
         Problem::new(404, format!("there is no token `{name}`")).hint(hint)
     })?;
-    tables.change_tokens(TokenChange::Revoke { hash, stamp: ChangeStamp { at: now(), by: by.token.clone() } }).await?;
+    tables.submit(TokenChange::Revoke { hash, stamp: ChangeStamp { at: now(), by: by.token.clone() } }).await?;
     Ok(())
 }
 

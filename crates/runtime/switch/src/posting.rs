@@ -44,15 +44,15 @@ impl Ledger for Calls {
             has_invoicing: false,
             restored_until,
         };
-        Box::pin(async move {
-            self.contexts.tables.change_ledger(Change::Recover(step)).await.map_err(|error| error.to_string())
-        })
+        Box::pin(
+            async move { self.contexts.tables.submit(Change::Recover(step)).await.map_err(|error| error.to_string()) },
+        )
     }
 
     fn book(&self, booking: CdrPosting) -> PostingFuture<'_> {
         Box::pin(async move {
             let change = Change::Book(booking);
-            self.contexts.tables.change_ledger(change).await.map_err(|error| error.to_string())
+            self.contexts.tables.submit(change).await.map_err(|error| error.to_string())
         })
     }
 }

@@ -25,7 +25,7 @@ pub(crate) async fn commit(tables: &raft_store::Handle, change: Change) -> Optio
     let attempts =
         if matches!(change, Change::Settle { .. } | Change::Delete { .. }) { MAX_COMMIT_ATTEMPTS } else { 1 };
     for left in (0..attempts).rev() {
-        match tables.change_messaging(change.clone()).await {
+        match tables.submit(change.clone()).await {
             Ok(outcome) => {
                 if outcome == Outcome::Full && matches!(change, Change::Store(_)) {
                     metrics::counter!("tandem_texts_refused_total").increment(1);

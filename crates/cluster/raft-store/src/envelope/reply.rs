@@ -1,6 +1,5 @@
 //! Converts the leader's replies to and from `LeaderReply` in `leader.proto`.
 
-use super::json_fields;
 use crate::outcome::{Outcome, Reply};
 use crate::raft::{Message, NO_OUTCOME};
 use crate::{ApplyOutcome, EditReply, Error};
@@ -8,41 +7,14 @@ use placement::RejectReason;
 use proto::cluster_outcome::Result as ClusterResult;
 use proto::leader_error::Reason;
 use proto::leader_reply::Outcome as Wire;
-use proto::ledger_outcome::Result as LedgerResult;
 use proto::{EditRefusal, EditedRow, Empty, ValidationError};
 use schema::SourceLine;
 use schema::resource::{EditError, EditErrorCode, JsonRow};
+use side_state::SideOutcome;
+use side_state::json_fields;
 use std::path::Path;
 
-/// An enum of another crate that has the same variants as a generated one.
-trait Enumeration: Sized {
-    fn number(&self) -> i32;
-    fn from_number(number: i32) -> Result<Self, String>;
-}
-
-macro_rules! enumerations {
-    ($($type:ty => $wire:ident { $($variant:ident),* })*) => {$(
-        impl Enumeration for $type {
-            fn number(&self) -> i32 {
-                match self {
-                    $(Self::$variant => proto::$wire::$variant as i32,)*
-                }
-            }
-
-            fn from_number(number: i32) -> Result<Self, String> {
-                Ok(match proto::$wire::try_from(number).map_err(|_| NO_OUTCOME)? {
-                    $(proto::$wire::$variant => Self::$variant,)*
-                })
-            }
-        }
-    )*};
-}
-
-enumerations! {
-    access::tokens::TokenOutcome => TokensOutcome { Done, NameTaken, NoAccount, Full }
-    access::logins::LoginOutcome => LoginsOutcome { Done, NameTaken, NoLogin, NoAccount, Stale, Full }
-    fraud::ChangeOutcome => FraudOutcome { Done, NotFound, Closed, Full }
-    messaging::Outcome => MessagingOutcome { Done, NotFound, TooLarge, Full, Unpriced, OverLimit, NoCredit }
+proto::enumerations! {
     EditErrorCode => RefusalCode {
         Invalid, NotFound, Exists, InUse, OtherAccount, Foreign, Forbidden, Stale, Unconfirmed, KeyReused
     }
@@ -59,6 +31,7 @@ impl Message for Result<Reply, Error> {
         Ok(proto::LeaderReply { index, outcome: Some(outcome) })
     }
 
+    #[allow(clippy::wildcard_enum_match_arm, reason = "all others are those of side commands")]
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
         let outcome = match wire.outcome.ok_or(NO_OUTCOME)? {
             Wire::Error(error) => return read_error(error.reason.ok_or(NO_OUTCOME)?).map(Err),
@@ -71,13 +44,7 @@ impl Message for Result<Reply, Error> {
                 Outcome::Edited(Box::new(EditReply { revision, rows, lines, losses, is_replayed }))
             }
             Wire::Cluster(outcome) => Outcome::Cluster(read_cluster(outcome.node, outcome.result.ok_or(NO_OUTCOME)?)),
-            Wire::Ledger(outcome) => Outcome::Money(read_ledger(outcome.result.ok_or(NO_OUTCOME)?)?),
-            Wire::Tokens(number) => Outcome::Tokens(Enumeration::from_number(number)?),
-            Wire::Fraud(number) => Outcome::Fraud(Enumeration::from_number(number)?),
-            Wire::Messaging(number) => Outcome::Messaging(Enumeration::from_number(number)?),
-            Wire::Logins(number) => Outcome::Logins(Enumeration::from_number(number)?),
-            Wire::Mail(outcome) if outcome.is_full => Outcome::Mail(mail_queue::Outcome::Full),
-            Wire::Mail(outcome) => Outcome::Mail(mail_queue::Outcome::Done(outcome.ids)),
+            other => SideOutcome::from_wire(other)?.into(),
         };
         Ok(Ok(Reply { index: wire.index, outcome }))
     }
@@ -95,13 +62,7 @@ fn write_outcome(outcome: Outcome) -> Result<Wire, Error> {
             Wire::Edited(proto::EditedRows { revision, rows, lines, losses, is_replayed })
         }
         Outcome::Cluster(outcome) => Wire::Cluster(write_cluster(outcome)),
-        Outcome::Money(outcome) => Wire::Ledger(proto::LedgerOutcome { result: Some(write_ledger(outcome)?) }),
-        Outcome::Tokens(outcome) => Wire::Tokens(outcome.number()),
-        Outcome::Fraud(outcome) => Wire::Fraud(outcome.number()),
-        Outcome::Messaging(outcome) => Wire::Messaging(outcome.number()),
-        Outcome::Logins(outcome) => Wire::Logins(outcome.number()),
-        Outcome::Mail(mail_queue::Outcome::Done(ids)) => Wire::Mail(proto::MailOutcome { ids, is_full: false }),
-        Outcome::Mail(mail_queue::Outcome::Full) => Wire::Mail(proto::MailOutcome { ids: Vec::new(), is_full: true }),
+        Outcome::Side(outcome) => outcome.into_wire()?,
     })
 }
 
@@ -156,26 +117,6 @@ fn read_cluster(node: placement::NodeId, result: ClusterResult) -> placement::Ou
 
 fn read_count(count: u64) -> usize {
     usize::try_from(count).unwrap_or(usize::MAX)
-}
-
-fn write_ledger(outcome: ledger::ChangeOutcome) -> Result<LedgerResult, Error> {
-    Ok(match outcome {
-        ledger::ChangeOutcome::Done => LedgerResult::Done(Empty {}),
-        ledger::ChangeOutcome::Known(payment) => LedgerResult::Duplicate(json_fields::write(&payment)?),
-        ledger::ChangeOutcome::NoAccount => LedgerResult::NoAccount(Empty {}),
-        ledger::ChangeOutcome::Elsewhere(expected) => LedgerResult::OutOfSequence(proto::LedgerPosition { expected }),
-        ledger::ChangeOutcome::Stranger => LedgerResult::NotMember(Empty {}),
-    })
-}
-
-fn read_ledger(result: LedgerResult) -> Result<ledger::ChangeOutcome, String> {
-    Ok(match result {
-        LedgerResult::Done(_) => ledger::ChangeOutcome::Done,
-        LedgerResult::Duplicate(payment) => ledger::ChangeOutcome::Known(json_fields::read(&payment)?),
-        LedgerResult::NoAccount(_) => ledger::ChangeOutcome::NoAccount,
-        LedgerResult::OutOfSequence(position) => ledger::ChangeOutcome::Elsewhere(position.expected),
-        LedgerResult::NotMember(_) => ledger::ChangeOutcome::Stranger,
-    })
 }
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "`Error::for_wire` has replaced the other variants")]

@@ -1,6 +1,6 @@
 //! Converts requests to and from `LeaderRequest` in `leader.proto`.
 
-use super::{Envelope, json_fields};
+use super::Envelope;
 use crate::command::RequestId;
 use crate::leader_op::LeaderOp;
 use crate::raft::Message;
@@ -11,6 +11,7 @@ use proto::{ChangeAuthor, EditPermits, Empty, ImportRebase, LeaderRequestId, edi
 use schema::document::PortableDocument;
 use schema::resource::{Audience, Edit, EditAction, EditPermissions, Edits};
 use schema::{Change, Document, SourceLine};
+use side_state::{AnySideCommand, json_fields};
 use std::path::Path;
 
 const UNKNOWN_OPERATION: &str = "its operation is unknown to this release";
@@ -29,6 +30,7 @@ impl Message for Envelope {
         Ok(proto::LeaderRequest { id: Some(write_id(id)), operation: Some(operation) })
     }
 
+    #[allow(clippy::wildcard_enum_match_arm, reason = "all others are side commands")]
     fn from_wire(wire: Self::Wire) -> Result<Self, String> {
         let id = read_id(wire.id)?;
         let ask = match wire.operation.ok_or(UNKNOWN_OPERATION)? {
@@ -71,15 +73,7 @@ impl Message for Envelope {
             Operation::SetVoters(voters) => LeaderOp::SetVoters(voters.nodes.into_iter().collect()),
             Operation::RemoveLearner(node) => LeaderOp::RemoveLearner(node),
             Operation::Cluster(change) => LeaderOp::Cluster(json_fields::read(&change)?),
-            Operation::Ledger(change) => LeaderOp::Money(json_fields::read(&change)?),
-            Operation::Tokens(change) => LeaderOp::Tokens(json_fields::read(&change)?),
-            Operation::Fraud(change) => LeaderOp::Fraud(json_fields::read(&change)?),
-            Operation::Logins(change) => LeaderOp::Logins(json_fields::read(&change)?),
-            Operation::Voicemail(change) => LeaderOp::Voicemail(json_fields::read(&change)?),
-            Operation::Mail(change) => LeaderOp::Mail(json_fields::read(&change)?),
-            Operation::Messaging(change) => LeaderOp::Messaging(json_fields::read(&change)?),
-            Operation::Availability(change) => LeaderOp::Availability(json_fields::read(&change)?),
-            Operation::Receipts(change) => LeaderOp::Receipts(json_fields::read(&change)?),
+            other => LeaderOp::Side(AnySideCommand::from_wire(&other)?),
         };
         Ok(Self::Whole { id, ask: Box::new(ask) })
     }
@@ -144,15 +138,7 @@ fn write_ask(ask: &LeaderOp) -> Result<Operation, Error> {
         LeaderOp::SetVoters(nodes) => Operation::SetVoters(proto::SetVoters { nodes: nodes.iter().copied().collect() }),
         LeaderOp::RemoveLearner(node) => Operation::RemoveLearner(*node),
         LeaderOp::Cluster(change) => Operation::Cluster(json_fields::write(change)?),
-        LeaderOp::Money(change) => Operation::Ledger(json_fields::write(change)?),
-        LeaderOp::Tokens(change) => Operation::Tokens(json_fields::write(change)?),
-        LeaderOp::Fraud(change) => Operation::Fraud(json_fields::write(change)?),
-        LeaderOp::Logins(change) => Operation::Logins(json_fields::write(change)?),
-        LeaderOp::Voicemail(change) => Operation::Voicemail(json_fields::write(change)?),
-        LeaderOp::Mail(change) => Operation::Mail(json_fields::write(change)?),
-        LeaderOp::Messaging(change) => Operation::Messaging(json_fields::write(change)?),
-        LeaderOp::Availability(change) => Operation::Availability(json_fields::write(change)?),
-        LeaderOp::Receipts(change) => Operation::Receipts(json_fields::write(change)?),
+        LeaderOp::Side(command) => command.to_wire()?,
     })
 }
 

@@ -1,6 +1,6 @@
 //! Applies log entries to the state.
 
-use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, ReplicaState, imports, money};
+use super::{APPLIED_KEY, CLUSTER_KEY, MEMBERS_KEY, Replica, ReplicaState, imports};
 use crate::Error;
 use crate::Revision;
 use crate::command::{ChangeEntry, Command, RequestId, RevisionEntry, RowLocation};
@@ -11,6 +11,7 @@ use crate::raft_types::{EntryId, Members};
 use crate::store::{self, Batch, Family};
 use placement::ClusterChange;
 use routing::{RebuildScope, View};
+use side_state::{SideCommand as _, SideEffects, SideTransaction};
 use std::sync::Arc;
 
 /// The payload of a log entry.
@@ -32,7 +33,8 @@ impl LogPayload {
     /// Whether applying this log entry reads data that earlier entries wrote to the store.
     fn reads_the_store(&self) -> bool {
         let Self::Command(command) = self else { return false };
-        matches!(command, Command::CommitStaged { .. }) || money::looks_at_payments(command)
+        matches!(command, Command::CommitStaged { .. })
+            || matches!(command, Command::Change(ChangeEntry { side: Some(side), .. }) if side.reads_records())
     }
 }
 
@@ -45,8 +47,7 @@ struct Effects {
     made: Vec<RevisionInfo>,
     cluster: bool,
     members: bool,
-    money: bool,
-    fraud: bool,
+    side: SideEffects,
 }
 
 impl Replica {
@@ -76,7 +77,7 @@ impl Replica {
                 LogPayload::Command(command) => self.command(state, &mut effects, command)?,
             });
             if state.revision != revision {
-                self.prune_messaging(state, &mut effects.batch)?;
+                self.side_transaction(state, &mut effects.side).after_last_revision()?;
             }
         }
         self.write(state, &mut effects)?;
@@ -89,6 +90,12 @@ impl Replica {
     /// themselves are already synced earlier in the same write-ahead log and can be applied again after a crash.
     fn write(&self, state: &mut ReplicaState, effects: &mut Effects) -> Result<(), Error> {
         let batch = &mut effects.batch;
+        for (key, value) in effects.side.writes.drain(..) {
+            match value {
+                Some(value) => batch.put(Family::Cluster, key, value),
+                None => batch.delete(Family::Cluster, key),
+            }
+        }
         batch.put(Family::Cluster, APPLIED_KEY, store::encode(&state.applied)?);
         if effects.cluster {
             batch.put(Family::Cluster, CLUSTER_KEY, store::encode(&state.cluster)?);
@@ -105,21 +112,36 @@ impl Replica {
     }
 
     fn publish(&self, state: &ReplicaState, effects: Effects) {
-        let has_new_rows = !effects.made.is_empty();
-        if has_new_rows {
+        if !effects.made.is_empty() {
             let before = self.publisher.view();
             let view = View::rebuild(&before, &state.tables, &effects.touched, state.revision);
             self.publisher.publish(Arc::new(view));
             self.publisher.remember(effects.made);
         }
-        if effects.fraud {
-            self.publish_blocks();
+        if effects.side.changes_view {
+            self.refresh_view();
         }
         if effects.cluster {
             self.publisher.publish_cluster(&state.cluster);
         }
-        if effects.money || has_new_rows {
-            self.money.notify();
+        if effects.side.wakes_readers {
+            self.side.wake_readers();
+        }
+    }
+
+    fn side_transaction<'t>(
+        &'t self,
+        state: &'t mut ReplicaState,
+        effects: &'t mut SideEffects,
+    ) -> SideTransaction<'t> {
+        SideTransaction {
+            state: &self.side,
+            records: &*self.engine,
+            tables: &state.tables,
+            cluster: &state.cluster,
+            entry: state.applied.map_or(0, |id| id.index ^ id.leader_id.term.rotate_left(32)),
+            history_hash: &mut state.side_history_hash,
+            effects,
         }
     }
 
@@ -130,13 +152,10 @@ impl Replica {
         command: Command,
     ) -> Result<RequestResult, Error> {
         match command {
-            Command::Change(entry) => {
-                if let Some(command) = entry.side_command() {
-                    effects.money |= command.changes_balances();
-                    effects.fraud |= command.changes_blocks();
-                    return command.apply_to(self, state, &mut effects.batch).map(Ok);
-                }
-                let ChangeEntry { base, revisions, .. } = entry;
+            Command::Change(ChangeEntry { side: Some(command), .. }) => {
+                Ok(Ok(command.apply(&mut self.side_transaction(state, &mut effects.side))?.into()))
+            }
+            Command::Change(ChangeEntry { base, revisions, side: None }) => {
                 let rows = |RevisionEntry { id, info, change }: RevisionEntry| (id, info, RowLocation::Here(change));
                 commit(self, state, effects, base, revisions.into_iter().map(rows).collect())
             }
@@ -208,11 +227,8 @@ fn make(
         }
     };
     state.revision = info.revision;
-    replica.follow_mailbox_owners(state, batch, &earlier, info.at)?;
-    replica.revoke_orphans(state, batch, &info)?;
-    if info.deleted > 0 {
-        replica.delete_orphaned_logins(state, batch)?;
-    }
+    let deleted_by = (info.deleted > 0).then_some(info.token.as_str());
+    replica.side_transaction(state, &mut effects.side).after_revision(&earlier, info.revision, info.at, deleted_by)?;
     state.answers.put(batch, id, &Outcome::revision(info.revision))?;
     effects.made.push(info);
     Ok(())

@@ -75,15 +75,8 @@ impl ReplyCache {
             }
             Outcome::Revision(applied) => StoredOutcome::Revision(applied.revision),
             Outcome::Cluster(outcome) => StoredOutcome::Cluster(outcome.clone()),
-            // Such a request is safe to repeat, or the ledger detects the duplicate. An edit is stored as its revision.
-            Outcome::Nothing
-            | Outcome::Money(_)
-            | Outcome::Edited(_)
-            | Outcome::Tokens(_)
-            | Outcome::Fraud(_)
-            | Outcome::Mail(_)
-            | Outcome::Messaging(_)
-            | Outcome::Logins(_) => {
+            // Such a request is safe to repeat. An edit is stored as its revision.
+            Outcome::Nothing | Outcome::Edited(_) | Outcome::Side(_) => {
                 return Ok(());
             }
         };

@@ -4,7 +4,7 @@
 //! different keys, and a node of an older release can stay in the cluster.
 
 use super::batch::{Batch, FLUSH_THRESHOLD_BYTES, Family};
-use super::{ENCRYPTED_FORMAT, Engine, FORMAT_KEY, FORMAT_VERSION, LOGIN_PREFIX, MAIL_PREFIX, MESSAGING_PREFIX};
+use super::{ENCRYPTED_FORMAT, Engine, FORMAT_KEY, FORMAT_VERSION};
 use crate::Error;
 use crate::keyring::{DecryptError, Keyring};
 use memchr::memmem;
@@ -27,15 +27,9 @@ fn is_secret(family: Family, key: &[u8], value: &[u8]) -> bool {
         Family::Changes => SECRET_TAGS.iter().any(|tag| memmem::find(value, tag.as_bytes()).is_some()),
         // These may be compressed, so they cannot be searched.
         Family::Log | Family::Staged => true,
-        Family::Cluster if key.starts_with(MESSAGING_PREFIX) => true,
-        Family::Cluster => key.starts_with(LOGIN_PREFIX) || (key.starts_with(MAIL_PREFIX) && has_body(value)),
+        Family::Cluster => side_state::is_secret(key, value),
         Family::History | Family::Meta => false,
     }
-}
-
-/// Whether a stored mail still has its text. Other mails stay readable if a release without mail changes the key.
-fn has_body(mail: &[u8]) -> bool {
-    memmem::find(mail, br#""body":"#).is_some() && memmem::find(mail, br#""body":"""#).is_none()
 }
 
 impl Batch {

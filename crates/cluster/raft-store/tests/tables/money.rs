@@ -77,9 +77,9 @@ async fn a_node_that_comes_later_has_the_ledger_and_all_can_compare_it() {
     for at in 0..20 {
         let after = (at > 0).then_some(at);
         let change = Change::Book(booking(after, at + 1));
-        assert_eq!(fleet.node(1).handle.change_ledger(change).await.expect("booked"), ChangeOutcome::Done);
+        assert_eq!(fleet.node(1).handle.submit(change).await.expect("booked"), ChangeOutcome::Done);
     }
-    let late = fleet.node(1).handle.change_ledger(Change::Book(booking(Some(3), 30))).await.expect("answered");
+    let late = fleet.node(1).handle.submit(Change::Book(booking(Some(3), 30))).await.expect("answered");
     assert_eq!(late, ChangeOutcome::Elsewhere(Some(20)));
     let newcomer = fleet.add().await;
     until("it has the ledger", || balance(fleet.node(newcomer)) == "249.999980").await;
@@ -98,7 +98,7 @@ async fn backup_omits_the_balances_of_accounts_that_never_prepaid() {
     let charges = vec![Charge { account: "acme".into(), run: None, day: ledger::credit::Day(1), amount: Money(7) }];
     let booking =
         CdrPosting { node: 1, outbox: 9, after: None, until: 1, charges, usage: Vec::new(), settled: Vec::new() };
-    assert_eq!(handle.change_ledger(Change::Book(booking)).await.expect("booked"), ChangeOutcome::Done);
+    assert_eq!(handle.submit(Change::Book(booking)).await.expect("booked"), ChangeOutcome::Done);
     assert_eq!(balance(fleet.node(1)), "-0.000007");
     // A correction of it would hold its calls to money elsewhere, and end them.
     assert!(handle.statement().await.expect("readable").accounts.is_empty());

@@ -56,9 +56,9 @@ pub(super) async fn begin(
             !head.ledger.billing.is_empty() || backup.tables.accounts().values().any(|it| it.invoice.is_some());
         let begin =
             RecoveryStep::Begin { cluster: head.cluster.clone(), made, has_invoicing, restored_until: BTreeMap::new() };
-        tables.change_ledger(Change::Recover(begin)).await?;
+        tables.submit(Change::Recover(begin)).await?;
         for step in head.ledger.days_from(&head.cluster) {
-            tables.change_ledger(Change::Recover(step)).await?;
+            tables.submit(Change::Recover(step)).await?;
         }
         if let Err(why) = charge_late_calls(control, &backup, made).await {
             answer
@@ -81,7 +81,7 @@ impl PendingLedgerRestore {
                 Change::Recover(RecoveryStep::Reach { cluster: head.cluster.clone(), stage: RecoveryStage::Balances });
             changes.extend(tables.ledger().restored_backup(&head.cluster).map(|_| reached));
             for change in changes {
-                tables.change_ledger(change).await?;
+                tables.submit(change).await?;
             }
             Ok::<_, raft_store::Error>(())
         };
@@ -168,7 +168,7 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
         let (stored, restored_until) =
             blocking(move || sum(&*store, &shared, made)).await.map_err(|error| error.to_string())?;
         let begin = RecoveryStep::Begin { cluster: head.cluster.clone(), made, has_invoicing: false, restored_until };
-        tables.change_ledger(Change::Recover(begin)).await.map_err(|error| error.to_string())?;
+        tables.submit(Change::Recover(begin)).await.map_err(|error| error.to_string())?;
         let late = ledger.late_charges(&stored, &head.cluster, &head.ledger.recent, &head.ledger.plans);
         if !late.is_empty() {
             tokio::time::timeout(CATCH_UP_TIMEOUT, until_posted(control))
@@ -177,7 +177,7 @@ async fn charge_late_calls(control: &Control, backup: &Arc<Backup>, made: Wall) 
         }
         let mut is_done = true;
         for books in late.chunks(MAX_BOOKS_PER_ENTRY) {
-            let outcome = tables.change_ledger(Change::Recover(RecoveryStep::Charge(books.to_vec()))).await;
+            let outcome = tables.submit(Change::Recover(RecoveryStep::Charge(books.to_vec()))).await;
             is_done &= outcome.map_err(|error| error.to_string())? == ChangeOutcome::Done;
         }
         if is_done {

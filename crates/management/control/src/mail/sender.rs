@@ -28,7 +28,7 @@ async fn begin_next(tables: &Handle) -> Option<Mail> {
         return None;
     }
     let mail = tables.mail().next_due(now_ms).cloned()?;
-    let begun = tables.change_mail(Change::Begin { id: mail.id, now_ms }).await;
+    let begun = tables.submit(Change::Begin { id: mail.id, now_ms }).await;
     let outcome =
         begun.inspect_err(|error| tracing::debug!(%error, "mail: failed to record an attempt; retrying")).ok()?;
     (outcome == Outcome::Done(vec![mail.id])).then_some(mail)
@@ -44,7 +44,7 @@ async fn attempt(tables: &Handle, audio: VoicemailReader<'_>, mail: &Mail) {
     }
     let finish = Change::Finish { id: mail.id, now_ms: supervise::now().wall.0, failure };
     // Without this record, the message would be sent again.
-    while let Err(error) = tables.change_mail(finish.clone()).await {
+    while let Err(error) = tables.submit(finish.clone()).await {
         tracing::debug!(%error, "mail: failed to record the result of an attempt; retrying");
         tokio::time::sleep(POLL_INTERVAL).await;
     }

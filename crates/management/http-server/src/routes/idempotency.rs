@@ -150,7 +150,7 @@ impl IdempotentRoute {
         if let Some(Receipt { progress: done @ RequestProgress::Done(_), .. }) = self.tables.receipt(&claim.key) {
             return Ok(Some(done));
         }
-        let holder = match self.tables.change_receipts(ReceiptChange::Put(claim.clone())).await {
+        let holder = match self.tables.submit(ReceiptChange::Put(claim.clone())).await {
             Ok(()) => Some(self.tables.receipt(&claim.key).ok_or(Error::Behind)?),
             // During an upgrade, only repeatable handlers recognise a retry.
             Err(error) if matches!(error, Error::Older(_)) || !self.needs_quorum => self.tables.receipt(&claim.key),
@@ -164,7 +164,7 @@ impl IdempotentRoute {
         let tables = self.tables.clone();
         let recording = supervise::spawn(async move {
             for _ in 0..RECEIPT_ATTEMPTS {
-                if matches!(tables.change_receipts(change.clone()).await, Ok(()) | Err(Error::Older(_))) {
+                if matches!(tables.submit(change.clone()).await, Ok(()) | Err(Error::Older(_))) {
                     return;
                 }
             }

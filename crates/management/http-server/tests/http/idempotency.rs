@@ -85,7 +85,7 @@ fn interrupted_request_is_run_again_only_if_that_is_safe() {
         ("timed out", RequestProgress::Unknown, 409, "outcome_unknown"),
     ] {
         let receipt = Receipt { key: stored(key), owner: ReceiptOwner::Token(String::new()), attempt: 0, progress };
-        server.runtime.block_on(server.tables.change_receipts(ReceiptChange::Put(receipt))).unwrap();
+        server.runtime.block_on(server.tables.submit(ReceiptChange::Put(receipt))).unwrap();
         keyed(&server, &format!("DELETE calls/{CALL}"), key, &Value::Null).fails(status, code, "");
         keyed(&server, "POST accounts/a/suspend", key, &json!({})).is(200);
     }

@@ -19,6 +19,7 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
     ("cdr_sinks::running", "cdr_sinks::sinks"),
     ("mesh::admit", "mesh::authorisation"),
     ("mesh::entry", "mesh::bootstrap"),
+    ("raft_store::replica::tokens", "side_state::commands::tokens"),
     ("raft_store::renewal", "raft_store::resync"),
     ("relay::worker::services", "relay::worker::engines"),
     ("switch::calls::shard", "switch::calls::supervisor"),

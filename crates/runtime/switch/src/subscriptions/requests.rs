@@ -217,7 +217,7 @@ impl Subscriptions {
     pub(super) async fn commit_relayed(&self) -> String {
         let mut queue = self.relayed.lock().await;
         while let Some((change, request, flow)) = queue.recv().await {
-            let is_done = matches!(self.calls.contexts.tables.change_messaging(change).await, Ok(Outcome::Done));
+            let is_done = matches!(self.calls.contexts.tables.submit(change).await, Ok(Outcome::Done));
             let answer = response(&request, if is_done { 200 } else { 503 }, None);
             self.clients.outlet.send_back(answer.finish(), &request, &flow);
         }

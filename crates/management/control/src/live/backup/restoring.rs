@@ -132,7 +132,7 @@ impl BackupWorker {
         let skipped = self.wait(async move {
             let skipped = tables.restore_access(access, entry).await?;
             tables
-                .change_ledger(Change::Recover(RecoveryStep::Reach { cluster, stage: RecoveryStage::Access }))
+                .submit(Change::Recover(RecoveryStep::Reach { cluster, stage: RecoveryStage::Access }))
                 .await
                 .map(|_| skipped)
         })?;

@@ -4,19 +4,23 @@ use crate::Error;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-pub(super) fn write(value: &impl Serialize) -> Result<String, Error> {
+/// Encodes a field.
+pub fn write(value: &impl Serialize) -> Result<String, Error> {
     serde_json::to_string(value).map_err(|error| Error::Fault(format!("failed to encode a message: {error}")))
 }
 
-pub(super) fn read<T: DeserializeOwned>(json: &str) -> Result<T, String> {
+/// Decodes a field.
+pub fn read<T: DeserializeOwned>(json: &str) -> Result<T, String> {
     // The log is read from slices too, so each type's parser is compiled once.
     serde_json::from_slice(json.as_bytes()).map_err(|error| error.to_string())
 }
 
-pub(super) fn write_all(values: &[impl Serialize]) -> Result<Vec<String>, Error> {
+/// Encodes a repeated field.
+pub fn write_all(values: &[impl Serialize]) -> Result<Vec<String>, Error> {
     values.iter().map(write).collect()
 }
 
-pub(super) fn read_all<T: DeserializeOwned>(values: Vec<String>) -> Result<Vec<T>, String> {
+/// Decodes a repeated field.
+pub fn read_all<T: DeserializeOwned>(values: Vec<String>) -> Result<Vec<T>, String> {
     values.into_iter().map(|json| read(&json)).collect()
 }

@@ -1,15 +1,11 @@
 //! The logins, API tokens, audit log and waiting texts: the part of a complete backup that only a lost cluster gets back.
 
-use super::Handle;
-use crate::Error;
-use crate::compatibility::all_can_recover;
+use crate::commands::money::all_can_recover;
+use crate::{Error, SideHandle};
 use access::logins::{self, AuditEntry, Login, LoginOperation, SignInPolicy};
 use access::tokens::{self, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
-
-/// The associated data of the encryption.
-const ENCRYPTION_CONTEXT: &[u8] = b"access";
 
 /// The credentials of a cluster, without sessions and revoked tokens, and its waiting texts.
 #[derive(Serialize, Deserialize)]
@@ -23,69 +19,51 @@ pub struct AccessBackup {
     texts: Vec<messaging::Text>,
 }
 
-impl Handle {
-    /// An [`AccessBackup`] as JSON, which is encrypted if the node has a key.
+impl SideHandle {
+    /// The current credentials and texts.
     #[must_use]
-    pub fn write_access(&self) -> Vec<u8> {
+    pub fn access_backup(&self) -> AccessBackup {
         let tokens = self.tokens().after(None).filter(|token| token.revoked.is_none()).cloned().collect();
         let logins =
             self.logins().logins.values().map(|login| Login { sessions: Vec::new(), ..login.clone() }).collect();
         let policy = self.logins().policy.clone();
         let texts = self.messaging().all_texts().cloned().collect();
-        let backup =
-            AccessBackup { tokens, logins, policy, texts, audit: self.logins().audit.values().cloned().collect() };
-        self.keys().encrypt(ENCRYPTION_CONTEXT, serde_json::to_vec(&backup).expect("it has no maps"))
-    }
-
-    /// Reads the result of [`Handle::write_access`].
-    ///
-    /// # Errors
-    /// This node lacks the key, or the format is unknown.
-    pub fn read_access(&self, bytes: &[u8]) -> Result<AccessBackup, String> {
-        let plain =
-            self.keys().decrypt(ENCRYPTION_CONTEXT, bytes).map_err(|error| format!("the backup's logins: {error}"))?;
-        serde_json::from_slice(plain.as_deref().unwrap_or(bytes))
-            .map_err(|_| "the backup's logins are unreadable".to_owned())
+        AccessBackup { tokens, logins, policy, texts, audit: self.logins().audit.values().cloned().collect() }
     }
 
     /// Adds a backup's credentials and texts, and returns warnings about those that are left out. `by` is the audit
     /// entry for each login.
     ///
     /// # Errors
-    /// As [`Handle::change_logins`]. It can then be repeated.
+    /// As [`SideHandle::submit`]. It can then be repeated.
     pub async fn restore_access(&self, backup: AccessBackup, by: AuditEntry) -> Result<Vec<String>, Error> {
-        all_can_recover(&self.cluster())?;
+        all_can_recover(&self.0.cluster())?;
         let mut skipped = Vec::new();
         let warning = |name: String| format!("the {name} is not restored: its name is taken, or its account is gone");
         for token in backup.tokens {
             let name = format!("token {}", token.name);
-            if self.change_tokens(tokens::TokenChange::Create(token)).await? != tokens::TokenOutcome::Done {
+            if self.submit(tokens::TokenChange::Create(token)).await? != tokens::TokenOutcome::Done {
                 skipped.push(warning(name));
             }
         }
         let known: BTreeSet<u64> = self.logins().audit.values().map(|(id, _)| *id).collect();
         for (id, entry) in backup.audit {
             if !known.contains(&id) {
-                self.change_logins(logins::LoginChange { id, entry, login: None, policy: None }).await?;
+                self.submit(logins::LoginChange { id, entry, login: None, policy: None }).await?;
             }
         }
         let mut policy = self.logins().policy.clone();
         if !policy.second_factor.is_superset(&backup.policy.second_factor) {
             policy.second_factor.extend(backup.policy.second_factor);
             let entry = AuditEntry { action: format!("{} login policy", by.action), ..by.clone() };
-            self.change_logins(logins::LoginChange {
-                id: self.shared.draw(),
-                entry,
-                login: None,
-                policy: Some(policy),
-            })
-            .await?;
+            self.submit(logins::LoginChange { id: self.0.random_id(), entry, login: None, policy: Some(policy) })
+                .await?;
         }
         for login in backup.logins {
             let name = format!("login {}", login.name);
             let entry = AuditEntry { action: format!("{} {name}", by.action), ..by.clone() };
             let login = Some((login.name.clone(), LoginOperation::Restore(Box::new(login))));
-            if self.change_logins(logins::LoginChange { id: self.shared.draw(), entry, login, policy: None }).await?
+            if self.submit(logins::LoginChange { id: self.0.random_id(), entry, login, policy: None }).await?
                 != logins::LoginOutcome::Done
             {
                 skipped.push(warning(name));
@@ -93,7 +71,7 @@ impl Handle {
         }
         let mut left_out = 0;
         for text in backup.texts {
-            let outcome = self.change_messaging(messaging::Change::Store(Box::new(text))).await?;
+            let outcome = self.submit(messaging::Change::Store(Box::new(text))).await?;
             left_out += usize::from(outcome != messaging::Outcome::Done);
         }
         if left_out > 0 {
