@@ -1,13 +1,18 @@
-//! Validates an ID token (OIDC Core §3.1.3.7): a JWS in compact form (RFC 7515) with a public-key signature.
+//! Validates an ID token (OIDC Core §3.1.3.7) with `openidconnect`, and adds the checks that it leaves out.
 
-use super::options::{OidcOptions, contains};
+use super::options::OidcOptions;
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
+use openidconnect::core::{CoreIdToken, CoreIdTokenVerifier, CoreJsonWebKey, CoreJwsSigningAlgorithm};
+use openidconnect::{ClaimsVerificationError, ClientId, IssuerUrl, JsonWebKey as _, JsonWebKeySet, Nonce};
 use primitives::clock::Wall;
-use ring::signature::{self, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey, VerificationAlgorithm};
+use serde::Deserialize as _;
 use serde_json::Value;
+use std::time::{Duration, UNIX_EPOCH};
 
 /// How far the clocks of the provider and this node may differ.
-const LEEWAY_SECONDS: f64 = 60.0;
+const MAX_PROVIDER_CLOCK_SKEW: Duration = Duration::from_secs(60);
+/// RFC 7518 §3.3.
+const MIN_RSA_MODULUS_BYTES: usize = 256;
 
 /// The claims of a token that one of `keys`, a JWK Set (RFC 7517 §5), has signed for this client and this sign-in.
 pub(super) fn verify(
@@ -17,26 +22,22 @@ pub(super) fn verify(
     nonce: &str,
     now: Wall,
 ) -> Result<Value, String> {
-    let jws = Jws::parse(token).ok_or("the ID token is not a signed JWT; turn off its encryption at the provider")?;
-    if !keys["keys"].as_array().into_iter().flatten().any(|key| jws.verify(key).is_some()) {
-        return Err(format!(
-            "no public key of the provider verifies the ID token, whose `alg` is {}",
-            jws.header["alg"]
-        ));
-    }
-    let (claims, client, now) = (jws.claims, options.client_id.as_str(), now.0 as f64 / 1000.0);
+    let now = Duration::from_millis(now.0);
+    let (header, claims) = part(token, 0)
+        .zip(part(token, 1))
+        .ok_or("the ID token is not a signed JWT; turn off its encryption at the provider")?;
+    // Each key is tried alone, because the library refuses to choose among keys without an ID.
+    let mut keys = keys["keys"].as_array().into_iter().flatten().filter(|key| is_strong(key));
+    let verdict = keys.find_map(|key| verify_with(key, token, options, nonce, now));
+    verdict.ok_or_else(|| {
+        format!("no public key of the provider verifies the ID token, whose `alg` is {}", header["alg"])
+    })??;
     let has_one_audience = claims["aud"].as_array().is_none_or(|all| all.len() == 1);
+    let latest_start = (now + MAX_PROVIDER_CLOCK_SKEW).as_secs_f64();
     let checks = [
-        ("iss", claims["iss"] == options.issuer),
-        ("aud", contains(&claims["aud"], client)),
-        ("azp", claims["azp"] == client || claims["azp"].is_null() && has_one_audience),
-        ("nonce", claims["nonce"] == nonce),
+        ("azp", claims["azp"] == options.client_id || claims["azp"].is_null() && has_one_audience),
         ("sub", claims["sub"].as_str().is_some_and(|subject| (1..=255).contains(&subject.len()))),
-        ("exp", claims["exp"].as_f64().is_some_and(|end| now < end + LEEWAY_SECONDS)),
-        (
-            "nbf",
-            claims.get("nbf").is_none_or(|start| start.as_f64().is_some_and(|start| start <= now + LEEWAY_SECONDS)),
-        ),
+        ("nbf", claims.get("nbf").is_none_or(|start| start.as_f64().is_some_and(|start| start <= latest_start))),
     ];
     match checks.into_iter().find(|(_, holds)| !holds) {
         Some((name, _)) => Err(format!("the ID token has an unacceptable `{name}`: {}", claims[name])),
@@ -55,50 +56,54 @@ pub(super) fn with_user_info(claims: Value, info: Value) -> Result<Value, String
     }
 }
 
-struct Jws<'t> {
-    header: Value,
-    claims: Value,
-    signed: &'t [u8],
-    signature: Vec<u8>,
+/// The library's verdict; `None` if another key has signed. As a public client, it accepts neither `none` nor HMAC.
+fn verify_with(
+    key: &Value,
+    token: &str,
+    options: &OidcOptions,
+    nonce: &str,
+    now: Duration,
+) -> Option<Result<(), String>> {
+    let renamed = verify_ed25519(key, token);
+    let keys = JsonWebKeySet::new(CoreJsonWebKey::deserialize(key).into_iter().collect());
+    let (client, issuer) = (ClientId::new(options.client_id.clone()), IssuerUrl::new(options.issuer.clone()).ok()?);
+    let verifier = CoreIdTokenVerifier::new_public_client(client, issuer, keys)
+        .allow_any_alg()
+        .allow_all_jose_types()
+        .set_other_audience_verifier_fn(|_| true)
+        .set_time_fn(move || (UNIX_EPOCH + now - MAX_PROVIDER_CLOCK_SKEW).into());
+    let verifier = if renamed.is_some() { verifier.insecure_disable_signature_check() } else { verifier };
+    let parsed = match renamed.as_deref().unwrap_or(token).parse::<CoreIdToken>() {
+        Ok(parsed) => parsed,
+        Err(_) if renamed.is_none() && part(token, 0)?["alg"] == "Ed25519" => return None,
+        Err(error) => return Some(Err(format!("the ID token is malformed: {error}"))),
+    };
+    match parsed.claims(&verifier, &Nonce::new(nonce.to_owned())) {
+        Err(ClaimsVerificationError::SignatureVerification(_)) => None,
+        verdict => Some(verdict.map(drop).map_err(|error| format!("the ID token is unacceptable: {error}"))),
+    }
 }
 
-impl<'t> Jws<'t> {
-    fn parse(token: &'t str) -> Option<Self> {
-        let (signed, signature) = token.rsplit_once('.')?;
-        let (header, claims) = signed.split_once('.')?;
-        let json = |part: &str| serde_json::from_slice::<Value>(&decode(part)?).ok();
-        // No extension is supported (RFC 7515 §4.1.11).
-        let header = json(header).filter(|header| header.get("crit").is_none())?;
-        Some(Self { header, claims: json(claims)?, signed: signed.as_bytes(), signature: decode(signature)? })
-    }
+/// The library knows `Ed25519` (RFC 9864) only as `EdDSA`. If `key` has signed such a token, returns it under that name.
+fn verify_ed25519(key: &Value, token: &str) -> Option<String> {
+    let mut header = part(token, 0).filter(|header| header["alg"] == "Ed25519")?;
+    let mut key = key.as_object()?.clone();
+    key.retain(|name, value| name != "alg" || value != "Ed25519");
+    let (signed, signature) = token.rsplit_once('.')?;
+    let key = CoreJsonWebKey::deserialize(&Value::Object(key)).ok()?;
+    key.verify_signature(&CoreJwsSigningAlgorithm::EdDsa, signed.as_bytes(), &decode(signature)?).ok()?;
+    header["alg"] = "EdDSA".into();
+    Some(format!("{}.{}", BASE64_URL_SAFE_NO_PAD.encode(header.to_string()), token.split_once('.')?.1))
+}
 
-    /// `Some` if this JWK has made the signature (RFC 7518 §3, RFC 8037 §3.1). `none` and HMAC never verify.
-    fn verify(&self, key: &Value) -> Option<()> {
-        let differs = |name: &str| key.get(name).zip(self.header.get(name)).is_some_and(|(own, named)| own != named);
-        if differs("kid") || differs("alg") || key.get("use").is_some_and(|purpose| purpose != "sig") {
-            return None;
-        }
-        let number = |name: &str| decode(key[name].as_str()?);
-        let rsa = |padding: &RsaParameters| {
-            // Some providers write the modulus with a sign byte (RFC 7518 §6.3.1.1).
-            let n: Vec<u8> = number("n")?.into_iter().skip_while(|byte| *byte == 0).collect();
-            RsaPublicKeyComponents { n, e: number("e")? }.verify(padding, self.signed, &self.signature).ok()
-        };
-        let curve = |algorithm: &'static dyn VerificationAlgorithm, point: Vec<u8>| {
-            UnparsedPublicKey::new(algorithm, point).verify(self.signed, &self.signature).ok()
-        };
-        let uncompressed = || Some([vec![4], number("x")?, number("y")?].concat());
-        match (self.header["alg"].as_str()?, key["kty"].as_str()?) {
-            ("RS256", "RSA") => rsa(&signature::RSA_PKCS1_2048_8192_SHA256),
-            ("RS384", "RSA") => rsa(&signature::RSA_PKCS1_2048_8192_SHA384),
-            ("RS512", "RSA") => rsa(&signature::RSA_PKCS1_2048_8192_SHA512),
-            ("PS256", "RSA") => rsa(&signature::RSA_PSS_2048_8192_SHA256),
-            ("ES256", "EC") => curve(&signature::ECDSA_P256_SHA256_FIXED, uncompressed()?),
-            ("ES384", "EC") => curve(&signature::ECDSA_P384_SHA384_FIXED, uncompressed()?),
-            ("EdDSA" | "Ed25519", "OKP") => curve(&signature::ED25519, number("x")?),
-            _ => None,
-        }
-    }
+fn is_strong(key: &Value) -> bool {
+    let modulus = key["n"].as_str().and_then(decode).unwrap_or_default();
+    key["kty"] != "RSA" || modulus.iter().skip_while(|byte| **byte == 0).count() >= MIN_RSA_MODULUS_BYTES
+}
+
+/// The header or the payload of a compact JWS (RFC 7515 §7.1).
+fn part(token: &str, index: usize) -> Option<Value> {
+    serde_json::from_slice(&decode(token.split('.').nth(index)?)?).ok()
 }
 
 fn decode(text: &str) -> Option<Vec<u8>> {

@@ -144,6 +144,6 @@ fn claim<'c>(claims: &'c Value, name: &str) -> &'c Value {
 }
 
 /// Whether a claim is this string, or a list with it.
-pub(super) fn contains(claim: &Value, value: &str) -> bool {
+fn contains(claim: &Value, value: &str) -> bool {
     claim == value || claim.as_array().is_some_and(|all| all.iter().any(|one| one == value))
 }

@@ -18,16 +18,18 @@ fn options(changes: &Value) -> OidcOptions {
 
 fn claims(changes: &Value) -> Value {
     let usual = json!({
-        "iss": "https://id.example", "aud": "tandem", "sub": "7", "nonce": "n", "exp": 1000, "email": "anna@example.com"
+        "iss": "https://id.example", "aud": "tandem", "sub": "7", "nonce": "n", "iat": 900, "exp": 1000,
+        "email": "anna@example.com"
     });
     merged(usual, changes)
 }
 
-/// Verifies a token from the key `seed` at 1,000 s. The provider's key is 1.
+/// Verifies a token from the key `seed` at 1,000 s. The provider's keys are 3 and 1.
 fn verify(seed: u8, header: &Value, changes: &Value) -> Result<Value, String> {
     let key = |seed: u8| Ed25519KeyPair::from_seed_unchecked(&[seed; 32]).unwrap();
-    let keys =
-        json!({ "keys": [{ "kty": "OKP", "kid": "a", "x": BASE64_URL_SAFE_NO_PAD.encode(key(1).public_key()) }] });
+    let public = |seed: u8| BASE64_URL_SAFE_NO_PAD.encode(key(seed).public_key());
+    let keys = [3, 1].map(|seed| json!({ "kty": "OKP", "crv": "Ed25519", "kid": "a", "x": public(seed) }));
+    let keys = json!({ "keys": keys });
     let parts = [merged(json!({ "alg": "EdDSA" }), header), claims(changes)];
     let signed = parts.map(|part| BASE64_URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
     let token = format!("{signed}.{}", BASE64_URL_SAFE_NO_PAD.encode(key(seed).sign(signed.as_bytes())));
@@ -37,8 +39,11 @@ fn verify(seed: u8, header: &Value, changes: &Value) -> Result<Value, String> {
 #[test]
 fn token_needs_the_providers_signature() {
     let none = json!({});
-    assert_eq!(verify(1, &none, &none), Ok(claims(&none)));
-    assert!(verify(2, &none, &none).is_err());
+    for header in [json!({}), json!({ "alg": "Ed25519" })] {
+        assert_eq!(verify(1, &header, &none), Ok(claims(&none)));
+        assert!(verify(2, &header, &none).is_err());
+        assert!(verify(1, &header, &json!({ "nonce": "m" })).is_err());
+    }
     for header in [json!({ "alg": "none" }), json!({ "alg": "HS256" }), json!({ "kid": "b" }), json!({ "crit": ["x"] })]
     {
         assert!(verify(1, &header, &none).is_err(), "{header}");
