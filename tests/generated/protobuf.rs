@@ -56,6 +56,14 @@ fn stored_messages_are_current() {
     for field in BOXED_FIELDS {
         config.boxed(format!(".tandem.stored.v1.{field}"));
     }
+    let mut records = compile(STORED);
+    records.file.retain(|file| file.name().ends_with("/cdr.proto"));
+    let code = output(|out| config.out_dir(out).compile_fds(records.clone()));
+    assert_current("crates/signalling/call-record/generated/stored.rs", &code);
+    let FileDescriptorProto { message_type, enum_type, .. } = &records.file[0];
+    for name in message_type.iter().map(|it| it.name()).chain(enum_type.iter().map(|it| it.name())) {
+        config.extern_path(format!(".tandem.stored.v1.{name}"), format!("::call_record::stored::{name}"));
+    }
     let code = output(|out| config.out_dir(out).compile_fds(compile(STORED)));
     assert_current("crates/signalling/call/generated/stored.rs", &code);
 }

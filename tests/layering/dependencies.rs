@@ -15,7 +15,7 @@ const SUBJECTS: &str =
 const LAYERS: [&str; 7] = [
     "primitives dtls transcoder prompts srtp stir placement proto sheets rules sip isup",
     "schema importer access protection rating ledger sell-decks invoicing fraud cdr cdr-reports lookup routing trunk \
-     registrar coordinator call mail-queue mailboxes messaging availability",
+     registrar coordinator call call-record mail-queue mailboxes messaging availability",
     "net rocksdb-sys supervise api fastpath relay recordings audio-stream raft-store mesh cdr-log cdr-store cdr-sinks \
      events documents smtp backups enrolment kv-store transport trace load local-cluster test-call audio-file \
      state-file side-state",
@@ -26,11 +26,12 @@ const LAYERS: [&str; 7] = [
 ];
 
 /// Dependencies that the layers allow, but that would rebuild the first crate after unrelated changes.
-const FORBIDDEN_DEPENDENCIES: [(&str, &str); 8] = [
+const FORBIDDEN_DEPENDENCIES: [(&str, &str); 9] = [
     ("switch", "audio-file"),
     ("switch", "importer"),
     ("switch", "sheets"),
     ("cli", "switch"),
+    ("cdr-log", "call"),
     ("api", "raft-store"),
     ("transport", "relay"),
     ("relay", "sip"),

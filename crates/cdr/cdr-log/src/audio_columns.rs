@@ -1,6 +1,6 @@
 //! The values of the CDR columns `silent_side`, `silent_ms` and `audio_legs`.
 
-use call::record::{AudioLeg, AudioRecord};
+use call_record::{AudioLeg, AudioRecord};
 
 /// The side whose audio was missing, and for how many milliseconds; the longer time if both were silent.
 pub(crate) fn silence(audio: &AudioRecord) -> Option<(&'static str, u32)> {

@@ -1,6 +1,6 @@
 //! The [`Terms`] of a row's charges: what their tariffs record beyond the other CDR columns.
 
-use call::record::CdrRow;
+use call_record::CdrRow;
 use cdr::{Conversion, Terms};
 use rating::Tariff;
 use schema::Prefix;

@@ -2,7 +2,7 @@
 //! on live calls.
 
 use bytes::Bytes;
-use call::CallId;
+use call_record::CallId;
 use placement::NodeId;
 use serde::{Deserialize, Serialize};
 use std::pin::Pin;

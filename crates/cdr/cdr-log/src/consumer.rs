@@ -7,7 +7,7 @@ use crate::finished_row::{FinishedRow, Origin};
 use crate::outbox::Outbox;
 use crate::outbox::reader::Reader;
 use crate::read::Columns;
-use call::record::CdrRow;
+use call_record::CdrRow;
 use std::sync::Arc;
 
 /// A consumer's position in the CDR log. While the consumer is open, the log keeps the rows that it has not committed,

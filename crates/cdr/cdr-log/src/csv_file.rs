@@ -3,7 +3,7 @@
 use super::csv_cell::csv_cell;
 use super::finished_row::{FinishedRow, Origin};
 use super::{audio_columns, charge_terms, other_charges};
-use call::record::{CdrRow, EndedBy};
+use call_record::{CdrRow, EndedBy};
 pub use cdr::COLUMNS;
 use csv::ByteRecord;
 use jiff::Timestamp;
@@ -228,8 +228,8 @@ impl RowBuffers {
         self.text(&row.extension.caller_shown);
         // Only a correction has `corrects` and `corrected_duration_ms`.
         self.columns.extend(["", ""]);
-        self.some(call::record::address::unpack(&row.extension.ingress_address));
-        self.some(call::record::address::unpack(&row.extension.egress_address));
+        self.some(call_record::address::unpack(&row.extension.ingress_address));
+        self.some(call_record::address::unpack(&row.extension.egress_address));
     }
 
     /// Appends the columns from `sell_destination` to `buy_connect_fee`.

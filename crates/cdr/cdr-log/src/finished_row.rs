@@ -2,9 +2,9 @@
 //! ledger" flag and the extension block. Older releases stop reading after the last field they know.
 
 use crate::error::{Error, failed};
-use call::CallId;
-use call::record::{CdrRow, DealTerms, Extension, StoredCharge};
-use call::tail::{ExtensionBlock, Tail};
+use call_record::CallId;
+use call_record::tail::{ExtensionBlock, Tail};
+use call_record::{CdrRow, DealTerms, Extension, StoredCharge};
 use cdr::{Cdr, Column};
 use rating::LegRating;
 use serde::{Deserialize, Serialize};
@@ -40,7 +40,7 @@ impl Origin {
 }
 
 impl FinishedRow {
-    pub(super) fn read(bytes: &[u8]) -> Result<Self, call::Error> {
+    pub(super) fn read(bytes: &[u8]) -> Result<Self, call_record::Error> {
         let (mut row, mut tail) = Tail::after::<CdrRow>(bytes)?;
         let origin = tail.field::<Origin>()?.filter(|origin| !origin.node.is_empty());
         let mut deal = tail.field::<LegRating>()?;
@@ -132,6 +132,6 @@ pub(super) fn written(row: &CdrRow) -> Result<Vec<u8>, Error> {
 }
 
 /// Decodes a stored row of any origin.
-pub(super) fn row_of(bytes: &[u8]) -> Result<CdrRow, call::Error> {
+pub(super) fn row_of(bytes: &[u8]) -> Result<CdrRow, call_record::Error> {
     FinishedRow::read(bytes).map(|found| found.row)
 }

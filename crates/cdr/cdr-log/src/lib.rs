@@ -36,7 +36,7 @@ mod row_charges;
 mod tests;
 mod wire;
 
-use call::record::CdrOperation;
+use call_record::CdrOperation;
 pub use cluster::{Cluster, Peer, ResponseFuture, TakeoverClaims};
 pub use consumer::Consumer;
 pub use csv_cell::csv_cell;
@@ -158,13 +158,13 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn hold(&self, row: &call::record::CdrRow) -> Result<(), Error> {
+    pub fn hold(&self, row: &call_record::CdrRow) -> Result<(), Error> {
         self.outbox.put_held(row)
     }
 
     /// Gives up a call that another node may have taken over. The call's provisional CDR rows are kept until it is
     /// known whether another node has it.
-    pub fn abandon(&self, call: call::CallId) {
+    pub fn abandon(&self, call: call_record::CallId) {
         self.outbox.abandon(call);
     }
 
@@ -173,7 +173,7 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn defer(&self, row: Box<call::record::CdrRow>) -> Result<(), Error> {
+    pub fn defer(&self, row: Box<call_record::CdrRow>) -> Result<(), Error> {
         self.outbox.defer(row)
     }
 
@@ -182,14 +182,14 @@ impl Handle {
     ///
     /// # Errors
     /// As [`Handle::put`].
-    pub fn finalise(&self, call: call::CallId) -> Result<(), Error> {
+    pub fn finalise(&self, call: call_record::CallId) -> Result<(), Error> {
         self.outbox.finalise(call)
     }
 
     /// Whether the call has ended on this node, but its final CDR row is held back because the standby node may still
     /// take the call over.
     #[must_use]
-    pub fn is_deferred(&self, call: call::CallId) -> bool {
+    pub fn is_deferred(&self, call: call_record::CallId) -> bool {
         self.outbox.state().deferred.contains_key(&call)
     }
 
@@ -227,13 +227,13 @@ impl Handle {
     /// How many times the call had been taken over when this node last handled it; `None` if this node has no undecided
     /// CDR rows for the call.
     #[must_use]
-    pub fn waiting_takeovers(&self, call: call::CallId) -> Option<u32> {
+    pub fn waiting_takeovers(&self, call: call_record::CallId) -> Option<u32> {
         self.outbox.state().waiting_takeovers(call)
     }
 
     /// The duration in the call's undecided final CDR row, if this node has one.
     #[must_use]
-    pub fn waiting_duration_ms(&self, call: call::CallId) -> Option<u64> {
+    pub fn waiting_duration_ms(&self, call: call_record::CallId) -> Option<u64> {
         self.outbox.state().waiting_duration_ms(call)
     }
 
@@ -241,45 +241,45 @@ impl Handle {
     ///
     /// # Errors
     /// [`Error::Storage`].
-    pub fn discard(&self, call: call::CallId) -> Result<(), Error> {
+    pub fn discard(&self, call: call_record::CallId) -> Result<(), Error> {
         self.outbox.state().discard(call)
     }
 
     /// Whether this node has written the call's final row in the last few days, after a takeover or a failure.
     #[must_use]
-    pub fn has_published(&self, call: call::CallId) -> bool {
+    pub fn has_published(&self, call: call_record::CallId) -> bool {
         self.outbox.state().has_published(call)
     }
 
     /// Whether this node took the call over in the last few days and has not lost it to another node since.
     #[must_use]
-    pub fn has_taken(&self, call: call::CallId) -> bool {
+    pub fn has_taken(&self, call: call_record::CallId) -> bool {
         self.outbox.state().has_taken(call)
     }
 
     /// Whether this node left the call's CDRs to another node in the last few days.
     #[must_use]
-    pub fn has_passed_on(&self, call: call::CallId) -> bool {
+    pub fn has_passed_on(&self, call: call_record::CallId) -> bool {
         self.outbox.state().has_passed_on(call)
     }
 
     /// Whether another node took the call over from this one in the last few seconds. A node that is asking all members
     /// for the call may then have asked the new owner before the call arrived there.
     #[must_use]
-    pub fn has_just_passed_on(&self, call: call::CallId) -> bool {
+    pub fn has_just_passed_on(&self, call: call_record::CallId) -> bool {
         self.outbox.state().has_just_passed_on(call, supervise::now().wall)
     }
 
     /// Whether the current process took the call over and has not lost it since.
     #[must_use]
-    pub fn has_retaken(&self, call: call::CallId) -> bool {
+    pub fn has_retaken(&self, call: call_record::CallId) -> bool {
         self.outbox.state().retaken.has(call)
     }
 
     /// Whether it is still undecided which node closes this call's CDRs. That is so if the call may be in a removed
     /// node's replica held here, or another node has only just taken it over from this one.
     #[must_use]
-    pub fn is_undecided(&self, replicated: &placement::Cluster, call: call::CallId) -> bool {
+    pub fn is_undecided(&self, replicated: &placement::Cluster, call: call_record::CallId) -> bool {
         let state = self.outbox.state();
         state.kept.is_undecided(replicated, call) || state.has_just_passed_on(call, supervise::now().wall)
     }

@@ -1,6 +1,6 @@
 //! The CDR column `other_charges`: a JSON array of the charges beyond those in the sell and buy columns.
 
-use call::record::CdrRow;
+use call_record::CdrRow;
 use rating::{Charge, ChargeRole};
 use serde::{Deserialize, Serialize};
 

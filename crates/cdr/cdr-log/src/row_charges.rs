@@ -1,7 +1,7 @@
 //! Computes what a CDR row posts to the ledger.
 
 use crate::ChargeFn;
-use call::record::CdrRow;
+use call_record::CdrRow;
 use cdr::{Cdr, Charge, Column};
 use ledger::BundleUsage;
 use ledger::credit::Calendar;

@@ -15,8 +15,8 @@ mod replicas;
 
 use super::*;
 use crate::finished_row::{FinishedRow, Origin};
-use call::CallId;
-use call::record::{CdrRow, EndedBy};
+use call_record::CallId;
+use call_record::{CdrRow, EndedBy};
 use primitives::clock::Wall;
 use std::path::Path;
 use std::sync::atomic::Ordering;
@@ -61,7 +61,7 @@ fn row(call: u64, attempt: u32) -> CdrRow {
         ingress_call_id: "a@x".into(),
         egress_call_id: "b@y".into(),
         deal: None,
-        extension: call::record::Extension::default(),
+        extension: call_record::Extension::default(),
     }
 }
 

@@ -7,7 +7,7 @@ use super::{Handle, apart};
 use crate::cluster::Cluster;
 use crate::finished_row::Origin;
 use bytes::Bytes;
-use call::CallId;
+use call_record::CallId;
 use placement::NodeId;
 use proto::Encoding;
 use proto::legacy::binary;

@@ -1,7 +1,7 @@
 //! The outbox of a process that was killed: another process, SIGKILL, and what the next one finds.
 
-use call::CallId;
-use call::record::{CdrOperation, CdrRow, EndedBy};
+use call_record::CallId;
+use call_record::{CdrOperation, CdrRow, EndedBy};
 use cdr_log::{Handle, Options, read};
 use ractor::{Actor, ActorProcessingErr, ActorRef};
 use std::path::{Path, PathBuf};
@@ -51,7 +51,7 @@ fn row(call: u64, answered: bool) -> Box<CdrRow> {
         ingress_call_id: "a".into(),
         egress_call_id: "b".into(),
         deal: None,
-        extension: call::record::Extension::default(),
+        extension: call_record::Extension::default(),
     })
 }
 

@@ -61,10 +61,10 @@ pub use tls::{Certificates, TlsFiles};
 
 use crate::connections::{Connections, RaftTransport};
 use crate::core::Core;
-use ractor::{Actor, ActorCell, ActorRef};
+use ractor::{Actor, ActorCell};
 use raft_store::Transport;
 use std::sync::Arc;
-use supervise::{Child, StatusRequest, Strategy, Supervisor, SupervisorSpec, tasked};
+use supervise::{Child, Strategy, Supervisor, SupervisorSpec, tasked};
 
 /// The mesh before it runs. The tables are opened with its transport, and it is then spawned with the tables.
 pub struct Mesh {
@@ -134,14 +134,6 @@ impl Service {
             }
             None => spawn.await,
         }
-    }
-
-    /// As [`Service::spawn`], with no supervisor above: for tests and tools.
-    ///
-    /// # Errors
-    /// As [`Service::spawn`].
-    pub async fn spawn_alone(&self) -> Result<ActorRef<StatusRequest>, ractor::SpawnErr> {
-        Actor::spawn(None, Supervisor, self.plan()).await.map(|(actor, _)| actor)
     }
 
     /// The supervision plan. The control loop restarts on its own, and starts after the links because it sends through

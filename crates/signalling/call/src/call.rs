@@ -1,5 +1,6 @@
 //! The public sans-I/O interface of a call: inputs and time go in, effects come out.
 
+use crate::Error;
 use crate::context::{Context, Env};
 use crate::core::Core;
 use crate::core::event::Event;
@@ -7,7 +8,6 @@ use crate::core::pending::TransferReinvite;
 use crate::core::transactions::{ClientTransaction, RequestPurpose};
 use crate::dialog::{digits, linked_pause};
 use crate::effect::{CheckpointKind, Effect, MediaSide, SIDES};
-use crate::error::Error;
 use crate::id::CallId;
 use crate::input::{AudioGaps, Input};
 use crate::media::NOT_RECORDED;

@@ -10,14 +10,11 @@
 
 mod edge;
 pub mod effect;
-pub mod id;
 pub mod input;
 pub mod inquiry;
 pub mod note;
 pub mod preview;
-pub mod record;
 pub mod rejection;
-pub mod tail;
 
 mod audio_watch;
 mod blf;
@@ -28,7 +25,6 @@ mod capabilities;
 mod context;
 mod core;
 mod dialog;
-mod error;
 mod hop;
 mod identity;
 mod inspect;
@@ -55,12 +51,11 @@ pub use self::core::actions::MAX_ACTIONS;
 pub use audio_watch::Connectivity;
 pub use blf::{BlfUser, BlfUsers, EngagementState};
 pub use call::Call;
+pub use call_record::{self as record, CallId, Error, id, tail};
 pub use callbacks::{EmergencyCallbacks, EmergencyCaller};
 pub use context::{Context, LocalListener, LocalListeners};
 pub use edge::{EdgeDependence, RemoteParty};
 pub use effect::Effect;
-pub use error::Error;
-pub use id::CallId;
 pub use identity::authentication::{identify_trunk, is_partner, secret_of};
 pub use identity::rejected::record_wrong_credentials;
 pub use input::Input;

@@ -1,6 +1,7 @@
 //! The part of a call that its node keeps on disk, so that it can end the call after a crash. Unlike a
 //! checkpoint it has no SDP, and so no SRTP keys.
 
+use crate::Error;
 use crate::call::Call;
 use crate::context::{Context, Env};
 use crate::core::Core;
@@ -10,7 +11,6 @@ use crate::core::resources::Resources;
 use crate::core::trunk_rules::RuleState;
 use crate::dialog::bye::ByeReason;
 use crate::effect::{MediaSide, SIDES};
-use crate::error::Error;
 use crate::id::CallId;
 use crate::note::Party;
 use crate::record::{CdrRow, EndedBy};

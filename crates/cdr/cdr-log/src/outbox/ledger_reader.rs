@@ -12,7 +12,7 @@ use crate::error::Error;
 use crate::finished_row::FinishedRow;
 use crate::log::{cursor_key, number_of};
 use crate::op::{Batch, row_key};
-use call::record::CdrRow;
+use call_record::CdrRow;
 use ledger::credit::{Day, Money, NodeRun};
 use ledger::{BundleUsage, Charge, UsageSums};
 use placement::NodeId;

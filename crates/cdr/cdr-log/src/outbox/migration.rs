@@ -11,7 +11,7 @@ use super::{OpenRowId, Outbox, name_of};
 use crate::error::{Error, failed};
 use crate::log::{CSV_READER, cursor_key};
 use crate::op::{Batch, Op, open_key, open_number, row_key, row_number};
-use call::record::CdrRow;
+use call_record::CdrRow;
 use rocksdb::{ColumnFamilyDescriptor, DB, IteratorMode, WriteBatch, WriteOptions};
 use rustc_hash::FxHashMap;
 use serde::{Deserialize, Serialize};

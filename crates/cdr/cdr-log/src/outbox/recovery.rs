@@ -11,7 +11,7 @@ use crate::finished_row::FinishedRow;
 use crate::log::number_of;
 use crate::op::{Batch, OUTDATED_KEY, Op, row_number};
 use crate::wire::ReplicaRowPage;
-use call::record::CdrRow;
+use call_record::CdrRow;
 use placement::NodeId;
 use primitives::clock::Wall;
 use rustc_hash::FxHashSet;

@@ -11,7 +11,7 @@ use crate::finished_row::Origin;
 use crate::log::Log;
 use crate::op::{Batch, Op, ROWS_END, ROWS_START, copied_key, copy_key};
 use crate::wire::{ReplicaVersion, ReplicationBatch};
-use call::CallId;
+use call_record::CallId;
 use placement::{Cluster as Replicated, NodeId};
 use primitives::clock::Wall;
 use rustc_hash::FxHashSet;

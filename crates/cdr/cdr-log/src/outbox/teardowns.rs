@@ -5,13 +5,13 @@ use super::{FINAL_ROW, Outbox, OutboxState};
 use crate::Handle;
 use crate::error::Error;
 use crate::op::Batch;
-use call::CallId;
-use call::record::CdrRow;
+use call_record::CallId;
+use call_record::CdrRow;
 
 const KEY_PREFIX: u8 = b'd';
 
 impl Handle {
-    /// Stores a call's [teardown](call::Call::teardown) until its final row is closed. The same write opens `row`, unless
+    /// Stores a call's teardown until its final row is closed. The same write opens `row`, unless
     /// it is unanswered and the call has an open row of a later attempt.
     ///
     /// # Errors

@@ -110,7 +110,7 @@ impl Cluster for Node {
         Box::pin(async { None })
     }
 
-    fn has_call(&self, _: call::CallId) -> bool {
+    fn has_call(&self, _: call_record::CallId) -> bool {
         false
     }
 

@@ -116,8 +116,8 @@ fn extension_block_of_a_later_release_is_skipped_and_a_corrupt_one_is_an_error()
     let with_block = |block: &[u8]| FinishedRow::read(&[&stored.written().expect("encodes")[..], block].concat());
     // Three bytes: tag 2000 as a varint with the value 1.
     assert_eq!(with_block(&[3, 0x80, 0x7d, 1]).expect("decodes"), stored);
-    assert!(matches!(with_block(&[3, 0x80, 0x7d]), Err(call::Error::Malformed(_))));
-    assert!(matches!(with_block(&[1, 0xff]), Err(call::Error::Extension(_))));
+    assert!(matches!(with_block(&[3, 0x80, 0x7d]), Err(call_record::Error::Malformed(_))));
+    assert!(matches!(with_block(&[1, 0xff]), Err(call_record::Error::Extension(_))));
 }
 
 #[test]
@@ -128,7 +128,7 @@ fn truncated_prices_are_an_error_and_not_a_free_call() {
 
 #[test]
 fn a_stored_row_keeps_its_destination_and_the_terms_of_its_tariffs() {
-    use call::record::{CallDirection, Destination};
+    use call_record::{CallDirection, Destination};
     let mut row = CdrRow { ingress_account: "hotel".into(), ..priced(1) };
     row.extension.destination = Some(Destination::new("+447700900123;npdi", CallDirection::Forwarded));
     let deal = Arc::make_mut(row.deal.as_mut().expect("prices"));

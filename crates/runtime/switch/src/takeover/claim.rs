@@ -368,7 +368,7 @@ impl Claims {
             call.adopt_audio(now, (has_failed || reach.is_unreachable(incarnation.node)).then_some(alive));
         }
         // Only this node has the call now, so replicate it to the standby before contacting its peers.
-        here.replication.renew(here, id, &slot, &entry.waiting_for(None), alive);
+        here.replication.renew(here, id, &*slot, &entry.waiting_for(None), alive);
         slot.replica(|replica| replica.came(alive));
         let not_before = since + Duration::from_millis(id.call % JITTER_MS);
         let requests =

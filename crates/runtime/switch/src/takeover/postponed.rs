@@ -230,7 +230,7 @@ impl PostponedTakeovers {
         }
         let (entry, limit) =
             (entry.waiting_for(Some(former)), call.duration_limit().map(|limit| limit + NODE_DOWN_GRACE));
-        here.replication.renew(here, id, &slot, &entry, entry.alive);
+        here.replication.renew(here, id, &*slot, &entry, entry.alive);
         let (stage, found) = (if is_stale { PostponedStage::Outdated } else { PostponedStage::Searching }, Vec::new());
         let has_tied_party = awaited.iter().any(|party| party.is_tied);
         let has_peer = !call.party_flows(&here.contexts.locals).is_empty();
@@ -330,7 +330,7 @@ impl PostponedTakeovers {
                 call.slot.take_channels().iter().for_each(|trunk| here.effects.trunks.release(trunk));
             } else if now.since(call.renewed) >= REPLICA_REFRESH_INTERVAL && here.cluster.holds_lease(now) {
                 call.renewed = now;
-                here.replication.renew(here, *id, &call.slot, &call.entry, call.entry.alive);
+                here.replication.renew(here, *id, &*call.slot, &call.entry, call.entry.alive);
             }
         }
         if !has_calls {
@@ -343,7 +343,7 @@ impl PostponedTakeovers {
 impl PostponedState {
     fn remove(&mut self, here: &Arc<Calls>, id: CallId) {
         let Some(call) = self.calls.remove(&id) else { return };
-        here.replication.release(here, id, &call.slot);
+        here.replication.release(here, id, &*call.slot);
         here.effects.give_back(&call.slot);
         here.effects.media.end_reservation(id);
     }

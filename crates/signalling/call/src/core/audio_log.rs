@@ -2,7 +2,8 @@
 //! for a CDR row that a transfer closes.
 
 use crate::input::{AudioGaps, MediaStats};
-use crate::stored::{AudioRecord, StoredGaps};
+use crate::record::AudioRecord;
+use crate::stored::StoredGaps;
 use primitives::clock::Instant;
 use std::time::Duration;
 

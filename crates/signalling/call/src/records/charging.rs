@@ -105,7 +105,7 @@ impl Callee {
             call_id: attempt.call_id.clone(),
             payer: attempt.requester.as_ref().and_then(|requester| requester.payer.clone()),
             user: attempt.callee().user_name(),
-            destination: Destination::of(&attempt.plan),
+            destination: destination_of(&attempt.plan),
             signed: attempt.signed.clone(),
             address: attempt.hops.front().map(|hop| hop.remote),
             ..Self::default()
@@ -425,4 +425,15 @@ impl Core {
     pub(crate) fn count_failure(&mut self, trunk: Arc<str>, direction: Direction, code: u16) {
         self.out.push_back(Effect::Event(Count::Failed { trunk, direction, code }));
     }
+}
+
+/// The destination of an attempt, as far as it does not depend on the caller.
+fn destination_of(attempt: &routing::Attempt) -> Destination {
+    let direction = match (attempt.forwarded_by.is_some(), attempt.plan.is_some()) {
+        (false, true) => CallDirection::Outbound,
+        (true, false) => CallDirection::Inbound,
+        (true, true) => CallDirection::Forwarded,
+        (false, false) => CallDirection::Internal,
+    };
+    Destination::new(&attempt.called, direction)
 }

@@ -1,12 +1,12 @@
 //! Creates checkpoints of a call, for the node that may have to take it over.
 
+use crate::Error;
 use crate::core::Core;
 use crate::core::attempt::{CallAttempt, Route, diversion_reason};
 use crate::core::caller::Caller;
 use crate::core::leg::Leg;
 use crate::core::transactions::RequestPurpose;
 use crate::effect::{MediaSide, SIDES};
-use crate::error::Error;
 use crate::input::Hop;
 use crate::note::Party;
 use crate::record::address;

@@ -3,11 +3,11 @@
 //! Times are stored as durations and trunks by name, because the node that takes over has its own clock but the same
 //! tables.
 
+use crate::Error;
 use crate::core::attempt::Signature;
 use crate::core::pending::Subscription;
 use crate::core::rng::CallRng;
 use crate::effect::MediaSide;
-use crate::error::Error;
 use crate::id::CallId;
 use crate::input::Hop;
 use crate::media::{Media, MediaSecurity};

@@ -2,7 +2,7 @@
 
 use super::business::SeededRng;
 use crate::csv_file::time_text;
-use call::record::CdrRow;
+use call_record::CdrRow;
 use primitives::clock::Wall;
 use routing::View;
 use std::fmt::Write as _;

@@ -54,7 +54,7 @@ impl<M: Message> Serialize for ExtensionBlock<'_, M> {
 }
 
 /// Serializes a protobuf message as a [`ExtensionBlock`], for use with `#[serde(serialize_with)]`.
-pub(crate) fn write_block<S: Serializer>(message: &impl Message, to: S) -> Result<S::Ok, S::Error> {
+pub fn write_block<S: Serializer>(message: &impl Message, to: S) -> Result<S::Ok, S::Error> {
     to.serialize_bytes(&message.encode_to_vec())
 }
 

@@ -1,4 +1,4 @@
-//! Errors of the call API. Failures *within* a call are SIP statuses, not errors.
+//! Errors in stored data.
 
 /// Why a checkpoint or a stored CDR cannot be decoded.
 #[derive(Debug, thiserror::Error)]

@@ -2,20 +2,25 @@
 
 pub mod address;
 mod destination;
+mod error;
 mod extension;
 mod findings;
+pub mod id;
+pub mod stored;
 mod stored_charge;
+pub mod tail;
 
 pub use crate::stored::{AudioLeg, AudioRecord, StirRecord};
 pub use destination::{CallDirection, Destination};
+pub use error::Error;
 pub use extension::{Extension, RecordedHeader};
 pub use findings::{EmergencyRole, Findings};
+pub use id::CallId;
 pub use stored_charge::{DealTerms, StoredCharge};
 
-use crate::id::CallId;
 use primitives::clock::Wall;
 use rating::{Bill, LegRating};
-use serde::de::{Deserializer, Error, Visitor};
+use serde::de::{self, Deserializer, Visitor};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use std::sync::Arc;
@@ -36,7 +41,7 @@ pub const ENDED_WHILE_DOWN: &str = "ended_while_down";
 /// The reason in the extra row of a carrier's answer that was released at once.
 pub const ANSWER_NOT_USED: &str = "answer not used";
 /// The CDR reason of a call that a fraud incident ends.
-pub(crate) const ENDED_BY_FRAUD_CONTROL: &str = "ended by fraud control";
+pub const ENDED_BY_FRAUD_CONTROL: &str = "ended by fraud control";
 
 /// The CDR reason for a call that ended because none of a party's media could be decrypted.
 pub const UNDECRYPTABLE_MEDIA: &str = "media cannot be decrypted";
@@ -173,7 +178,7 @@ fn text<'de, D: Deserializer<'de>>(from: D) -> Result<Arc<str>, D::Error> {
             to.write_str("a text")
         }
 
-        fn visit_str<E: Error>(self, text: &str) -> Result<Arc<str>, E> {
+        fn visit_str<E: de::Error>(self, text: &str) -> Result<Arc<str>, E> {
             Ok(if text.is_empty() { Arc::default() } else { text.into() })
         }
     }

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, SocketAddr};
 
 /// Empty for no address, or for that of a local party.
-pub(crate) fn pack(address: Option<SocketAddr>) -> Vec<u8> {
+pub fn pack(address: Option<SocketAddr>) -> Vec<u8> {
     let Some(address) = address.filter(|it| !it.ip().is_unspecified()) else { return Vec::new() };
     let [high, low] = address.port().to_be_bytes();
     match address.ip().to_canonical() {

@@ -1,7 +1,7 @@
 //! Where a call leg went, independent of the number formats of its trunks.
 
 pub use crate::stored::{CallDirection, Destination};
-use routing::Attempt;
+
 use schema::E164;
 
 impl CallDirection {
@@ -24,17 +24,6 @@ impl Destination {
     pub fn new(called: &str, direction: CallDirection) -> Self {
         let number = called.split_once(';').map_or(called, |(number, _)| number).parse::<E164>();
         Self { packed_number: number.map_or(0, |number| number.digits().word()), direction: direction.into() }
-    }
-
-    /// The destination of an attempt, as far as it does not depend on the caller.
-    pub(crate) fn of(attempt: &Attempt) -> Self {
-        let direction = match (attempt.forwarded_by.is_some(), attempt.plan.is_some()) {
-            (false, true) => CallDirection::Outbound,
-            (true, false) => CallDirection::Inbound,
-            (true, true) => CallDirection::Forwarded,
-            (false, false) => CallDirection::Internal,
-        };
-        Self::new(&attempt.called, direction)
     }
 
     /// The called number, if it is an E.164 number.

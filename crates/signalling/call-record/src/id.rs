@@ -4,8 +4,10 @@
 //! call without a lookup. The call part is random, and each tag adds 64 random bits of its own.
 
 use serde::{Deserialize, Serialize};
-use sip::via::MAGIC_COOKIE;
 use std::fmt;
+
+/// The start of every Via branch (RFC 3261 §8.1.1.7).
+const MAGIC_COOKIE: &str = "z9hG4bK";
 
 /// Identifies a call across the cluster.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize, Default)]
@@ -72,7 +74,7 @@ fn number(text: &[u8]) -> Option<(u64, &[u8])> {
 }
 
 /// The digits of a number in hexadecimal, without leading zeros.
-pub(crate) fn hex(number: u64) -> impl Iterator<Item = u8> {
+pub fn hex(number: u64) -> impl Iterator<Item = u8> {
     let digits = (64 - number.leading_zeros()).div_ceil(4).max(1);
     (0..digits).rev().map(move |at| b"0123456789abcdef"[(number >> (4 * at)) as usize & 0xf])
 }

@@ -18,22 +18,22 @@ impl EmergencyRole {
 
 impl Findings {
     /// The LRN of the dialled number.
-    pub(crate) fn lrn(&self) -> Option<RoutingNumber> {
+    pub fn lrn(&self) -> Option<RoutingNumber> {
         RoutingNumber::of_word(self.packed_lrn)
     }
 
     /// Records that the dialled number is ported to `lrn`, or is not ported.
-    pub(crate) fn set_lrn(&mut self, lrn: Option<RoutingNumber>) {
+    pub fn set_lrn(&mut self, lrn: Option<RoutingNumber>) {
         (self.is_dipped, self.packed_lrn) = (true, lrn.map_or(0, RoutingNumber::word));
     }
 
     /// The details of an attempt that transfers the call to an emergency number; `None` for any other attempt.
-    pub(crate) fn of_transfer(&self, attempt: u32) -> Option<&Self> {
+    pub fn of_transfer(&self, attempt: u32) -> Option<&Self> {
         self.transfer.as_deref().filter(|_| self.transfer_attempts.contains(&attempt))
     }
 
     /// A copy with only the fields that are CDR columns.
-    pub(crate) fn for_cdr(&self) -> Self {
+    pub fn for_cdr(&self) -> Self {
         let (lookups, caller_name, address) = (self.lookups.clone(), self.caller_name.clone(), self.address.clone());
         Self {
             lookups,
