@@ -11,11 +11,7 @@ use crate::syntax::{Token, is_of_word, tokens};
 
 /// Folders where modules do need each other: which these are, and why. Any other one there has to stay out of it.
 const ALLOWED_CYCLES: &[(&str, &[&str], &str)] = &[
-    (
-        "control",
-        &["balances", "imports", "live", "plane", "simulate"],
-        "a simulation reads CDRs through the interface that carries it",
-    ),
+    ("control", &["imports", "plane", "simulate"], "a simulation reads CDRs through the interface that carries it"),
     ("http-server", &["preview", "routes"], "the preview of a document runs on the blocking pool of the routes"),
     ("tandem", &["node_command", "reload"], "a reload repeats a part of the start"),
     ("load", &["call", "callee", "caller"], "a party and its call are one machine in several files"),

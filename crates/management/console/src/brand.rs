@@ -10,7 +10,7 @@ use axum::http::header::{CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE};
 use axum::response::IntoResponse as _;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use control::self_service::{mail_origin, provider_name};
+use control::permissions::self_service::{mail_origin, provider_name};
 use maud::html;
 use schema::column::{Column, JsonType};
 use schema::{Brand, Kind, RowKey};

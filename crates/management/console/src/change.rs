@@ -11,7 +11,7 @@ pub(crate) use scheduling::{scheduled_time, time_field};
 use crate::context::{Cx, EarlyReturn};
 use crate::ui::{self, Field, Tone};
 use api::{Code, Problem};
-use control::advice::ChangeAdvice;
+use control::changes::advice::ChangeAdvice;
 use control::logins::random_secret;
 use maud::{Markup, Render, html};
 use raft_store::{Authorship, EditRequest};
@@ -174,7 +174,7 @@ impl Change {
 
     pub(crate) fn edits(&self, cx: &Cx) -> Edits {
         let mut edits = Edits { edits: self.edits.clone(), audience: cx.audience(), permits: self.permits };
-        control::rows::add_defaults(&mut edits, cx.tables());
+        control::changes::rows::add_defaults(&mut edits, cx.tables());
         edits
     }
 

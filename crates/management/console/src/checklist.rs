@@ -3,7 +3,7 @@
 
 use crate::{Cx, ui, url};
 use api::Scope;
-use control::setup;
+use control::changes::setup;
 use maud::{Markup, html};
 use schema::tables::IndexTerm;
 use schema::{NumberStatus, Tables};

@@ -21,7 +21,7 @@ pub(crate) mod settings;
 
 use crate::{Cx, MenuGroup, Page, icon, segment, ui};
 use api::Scope;
-use control::invoice_files::Format;
+use control::invoices::invoice_files::Format;
 use invoicing::Amendment;
 use maud::{Markup, Render, html};
 use std::time::Duration;

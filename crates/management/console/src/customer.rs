@@ -31,7 +31,7 @@ async fn show(cx: Cx) -> Reply {
         found => found?,
     };
     let (row, here) = (view.account(name), customer_url(name));
-    let is_customer = row.is_none_or(|row| control::setup::is_customer(view.tables(), row));
+    let is_customer = row.is_none_or(|row| control::changes::setup::is_customer(view.tables(), row));
     let actions = html! {
         (ui::link_button(url("/calls", &[("account", name)]), "Calls"))
         (ui::link_button(url("/profit", &[(if is_customer { "account" } else { "vendor" }, name)]), "Profit"))
@@ -75,7 +75,7 @@ async fn statement(cx: Cx) -> Reply {
 fn incidents(cx: &Cx, account: &str) -> Markup {
     let filter = IncidentFilter { account: Some(account.to_owned()), limit: Some(5), ..IncidentFilter::default() };
     html! {
-        @for incident in &control::incidents::list(cx.tables(), &filter).incidents {
+        @for incident in &control::billing::incidents::list(cx.tables(), &filter).incidents {
             (ui::notice(Tone::Bad, html! {
                 p {
                     strong { "A fraud incident is open." } " " (ui::sentence(&incident.reason)) " "

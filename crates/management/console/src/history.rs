@@ -131,7 +131,7 @@ async fn undo(cx: Cx) -> Reply {
         ),
         false => (format!("Undo revision {revision}"), Vec::new()),
     };
-    warnings.extend(control::advice::ChangeAdvice::on_rollback(tables, revision, !is_rollback).await.warnings);
+    warnings.extend(control::changes::advice::ChangeAdvice::on_rollback(tables, revision, !is_rollback).await.warnings);
     let by = Review::new(&title).lines(labelled(&lines)).warnings(warnings).confirm(&cx)?;
     let made = run(by, false).await.map_err(reworded)?.revision;
     cx.audit(format!("{title}: revision {made}"));

@@ -7,7 +7,7 @@ use crate::{assets, demo, icon, service_state};
 use api::Problem;
 use axum::http::StatusCode;
 use axum::response::{Html, IntoResponse as _};
-use control::self_service::provider_name;
+use control::permissions::self_service::provider_name;
 use maud::{DOCTYPE, Markup, html};
 
 impl Cx {

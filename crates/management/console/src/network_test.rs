@@ -14,7 +14,7 @@ pub(crate) fn pages() -> Vec<Page> {
 
 async fn page(cx: Cx) -> Reply {
     let account = cx.account().or_else(|_| cx.required("account"))?;
-    let latest = cx.blocking(|| control::echo_tests::latest(cx.control(), &cx.view(), cx.principal(), account))?;
+    let latest = cx.blocking(|| control::pbx::echo_tests::latest(cx.control(), &cx.view(), cx.principal(), account))?;
     let server = cx.control().sip_addresses().addresses.into_iter().find(|it| it.transport == "udp");
     let server = server.map_or_else(|| "SERVER".to_owned(), |it| it.address);
     let by_phone = html! {

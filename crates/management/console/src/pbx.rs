@@ -17,7 +17,7 @@ pub(crate) use owner::staff_url;
 
 use crate::Page;
 use api::Scope;
-use control::announcements::UPLOAD_TIMEOUT;
+use control::pbx::announcements::UPLOAD_TIMEOUT;
 use schema::{CustomerRight, Kind};
 
 /// The path of a page for staff, and in the portal.

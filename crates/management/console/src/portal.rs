@@ -16,7 +16,7 @@ use crate::operations::recording;
 use crate::ui;
 use crate::{Cx, MenuGroup, Page, Reply, icon, pbx, url};
 use api::Problem;
-use control::invoice_files::Format;
+use control::invoices::invoice_files::Format;
 use maud::{Markup, html};
 use schema::resource::JsonRow;
 use schema::{CustomerRight, Kind, Row, RowKey};

@@ -156,7 +156,7 @@ async fn admit(
         });
     }
     if let Some(right) = page.right {
-        control::visibility::require(&cx.view(), cx.principal(), right)?;
+        control::permissions::visibility::require(&cx.view(), cx.principal(), right)?;
     }
     if !page.is_post {
         return Ok(());

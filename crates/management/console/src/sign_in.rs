@@ -12,7 +12,7 @@ use crate::{Cx, Page, Reply, url};
 use access::logins::{AuditEntry, ExpiringSecret, Login, LoginChange, LoginOperation};
 use api::{Code, Problem};
 use control::logins::ticket;
-use control::self_service::{claim, sign_in_name};
+use control::permissions::self_service::{claim, sign_in_name};
 use maud::{Markup, html};
 
 pub(crate) fn pages() -> Vec<Page> {

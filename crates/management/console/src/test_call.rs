@@ -46,7 +46,8 @@ async fn page(cx: Cx) -> Reply {
 async fn place(cx: Cx) -> Reply {
     cx.principal().require(Scope::Calls)?;
     let (trunk, number) = (cx.required("trunk")?, cx.required("number")?);
-    let country = control::setup::company(cx.view().tables()).and_then(|company| company.invoice.as_ref()?.country);
+    let country =
+        control::changes::setup::company(cx.view().tables()).and_then(|company| company.invoice.as_ref()?.country);
     let international =
         |text: &str| importer::typed_number(text, country).map_or_else(|| text.to_owned(), |it| it.to_string());
     let asked = TestCall {

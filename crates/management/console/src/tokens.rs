@@ -5,7 +5,7 @@ use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, MenuGroup, Page, Reply, icon, url};
 use api::{NewToken, Problem, Role, Scope};
-use control::tokens;
+use control::permissions::tokens;
 use maud::{Markup, html};
 use schema::{CustomerRight, Kind};
 

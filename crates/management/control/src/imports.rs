@@ -2,6 +2,8 @@
 //!
 //! A file is never buffered whole: chunks wait in a short queue, which applies backpressure to the sender.
 
+pub mod workbook;
+
 use crate::simulate::RecentCalls;
 use api::Problem;
 use bytes::Bytes;

@@ -4,12 +4,14 @@
 pub(crate) mod automatic;
 mod closing;
 mod corrections;
+pub mod invoice_files;
+pub mod invoice_numbers;
 mod listing;
 pub(crate) mod tax_reserves;
 mod vendors;
 
 use crate::ControlPlane;
-use crate::accounts::unknown;
+use crate::billing::accounts::unknown;
 use api::{Principal, Problem, Rerate, Rerated, ReratedAccount};
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use invoicing::{AccountSnapshot, BalanceSide, BillingHistory, Invoice, Period, RerateOptions, Statement};
@@ -241,7 +243,7 @@ impl Invoicing {
     /// retry after a lost response, after which the caller finds that nothing is left to do.
     async fn commit(&self, account: &str, change: Change) -> Result<Option<BillingRecord>, Problem> {
         if matches!(&change, Change::Bill { record, .. } if record.series.is_some()) {
-            crate::invoice_numbers::check(&self.tables)?;
+            crate::invoices::invoice_numbers::check(&self.tables)?;
         }
         let outcome = self.tables.submit(change.clone()).await?;
         let (ledger::ChangeOutcome::Done, Change::Bill { record: wanted, .. }) = (outcome, change) else {
@@ -271,7 +273,7 @@ fn without_lines(invoice: Invoice) -> Invoice {
 /// The details that a draft lacks as a legal document, or else as XML.
 fn shortcomings(billing: &AccountSnapshot<'_>, draft: &Invoice) -> Vec<String> {
     let missing = billing.missing_details(draft);
-    if missing.is_empty() { Vec::from_iter(crate::invoice_files::xml_warning(draft)) } else { missing }
+    if missing.is_empty() { Vec::from_iter(crate::invoices::invoice_files::xml_warning(draft)) } else { missing }
 }
 
 fn contended() -> Problem {

@@ -3,6 +3,7 @@
 mod actors;
 mod aors;
 mod backup;
+pub(crate) mod balances;
 mod bans;
 mod call_control;
 mod cluster;
@@ -37,8 +38,8 @@ mod traces;
 mod traffic;
 mod voicemail;
 
-use crate::machine::Machine;
-use crate::policy::{NodeSettings, StoragePolicy};
+use crate::node::machine::Machine;
+use crate::storage::policy::{NodeSettings, StoragePolicy};
 use crate::{ControlPlane, Import, ReplyFuture, Sample};
 use ::events::{Cursor, Filter, Subscription};
 use api::Problem;
@@ -71,7 +72,7 @@ pub struct Control {
     uptime: parking_lot::Mutex<availability::Uptime>,
     /// Notified once per second with the update of the gauges, which spares an idle node a timer.
     second: tokio::sync::Notify,
-    essential_calls: crate::essential_calls::EssentialCalls,
+    essential_calls: crate::changes::essential_calls::EssentialCalls,
 }
 
 impl Control {
@@ -292,10 +293,10 @@ impl ControlPlane for Control {
             Sample::new("tandem_webhook_lag_seconds", &[("webhook", &*name)], lag.as_secs_f64())
         };
         all.extend(self.events().lags().into_iter().map(lag));
-        all.extend(crate::balances::samples(&self.parts.tables));
-        all.extend(crate::route_health::samples(&self.parts.trunks.quality));
-        all.extend(crate::incidents::samples(&self.parts.tables));
-        all.extend(crate::schedules::sample(&self.parts.tables));
+        all.extend(crate::live::balances::samples(&self.parts.tables));
+        all.extend(crate::routes::route_health::samples(&self.parts.trunks.quality));
+        all.extend(crate::billing::incidents::samples(&self.parts.tables));
+        all.extend(crate::changes::schedules::sample(&self.parts.tables));
         all.extend(crate::mail::samples(&self.parts.tables));
         all
     }
@@ -468,7 +469,7 @@ impl ControlPlane for Control {
         if matches!(import.what, crate::ImportTarget::Backup) {
             return Box::pin(restore::run(self, import));
         }
-        Box::pin(imports::run(self.parts.tables.clone(), import, crate::decks::kept_since(self)))
+        Box::pin(imports::run(self.parts.tables.clone(), import, crate::changes::decks::kept_since(self)))
     }
 
     fn cdrs(&self, filter: api::CdrFilter) -> ReplyFuture<'_, api::Cdrs> {
@@ -485,7 +486,7 @@ impl ControlPlane for Control {
         Box::pin(async move {
             let erased = number.clone();
             let cdrs = local::blocking(move || crate::cdr_search::erase(&stores, &erased)).await?;
-            crate::messages::erase(&self.parts.tables, &number).await.map(|()| cdrs)
+            crate::pbx::messages::erase(&self.parts.tables, &number).await.map(|()| cdrs)
         })
     }
 

@@ -3,7 +3,7 @@
 mod compose;
 pub(crate) mod sender;
 
-use crate::{Sample, decks};
+use crate::{Sample, changes::decks};
 use api::{MailFilter, MailNotice, Mails, Principal, Problem, RateNotice};
 use invoicing::Invoice;
 use mail_queue::{Change, Content, MAX_UNSENT, Mail, Message, Outcome, Status};

@@ -1,7 +1,11 @@
 //! Serves reports from the CDR store. The `cdr-reports` crate does the calculations.
 
 mod customer;
+pub mod degradation;
+pub mod filters;
+pub(crate) mod migration;
 mod outages;
+pub mod reconciliation;
 
 use crate::ControlPlane;
 use crate::cdr_search::{problem, switched_off};

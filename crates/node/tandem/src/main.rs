@@ -29,7 +29,7 @@ use std::process::ExitCode;
 static ALLOCATOR: allocator::Allocator = allocator::Allocator;
 
 fn main() -> ExitCode {
-    if let Some(code) = fastpath::run_if_keeper().or_else(control::workbook::run_if_child) {
+    if let Some(code) = fastpath::run_if_keeper().or_else(control::imports::workbook::run_if_child) {
         return code;
     }
     let cli = match commands::parse() {

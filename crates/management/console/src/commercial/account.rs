@@ -95,7 +95,9 @@ pub(super) fn credit_usage(account: &api::Account, warn_below: Option<rust_decim
 pub(crate) fn find(cx: &Cx, name: &str) -> Result<api::Account, Problem> {
     let view = cx.view();
     let mut found =
-        control::visibility::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |it| it == name);
+        control::permissions::visibility::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |it| {
+            it == name
+        });
     found.pop().ok_or_else(|| Problem::new(404, format!("there is no account `{name}`")))
 }
 
@@ -182,7 +184,7 @@ pub(crate) async fn ledger(cx: &Cx, account: &api::Account) -> Result<Markup, Ea
     // The store reads all of an account's entries for any limit. One too many shows the list that it is incomplete.
     let entries = cx.tables().entries(&account.name, Day(0)..Day(i32::MAX), None, ROWS_MAX + 1).await?;
     let rows = entries.iter().map(|entry| {
-        let entry = control::ledger_entries::entry(entry, currency(account).parse().ok());
+        let entry = control::billing::ledger_entries::entry(entry, currency(account).parse().ok());
         let details: Vec<_> =
             [Some(entry.name), entry.reason].into_iter().flatten().filter(|it| !it.is_empty()).collect();
         vec![

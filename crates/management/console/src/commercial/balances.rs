@@ -36,12 +36,13 @@ fn channel_usage(trunks: &[api::Trunk]) -> HashMap<&str, LimitUsage> {
 
 pub(super) async fn page(cx: Cx) -> Reply {
     let (view, (trunks, missing)) = (cx.view(), trunk_states(&cx).await?);
-    let accounts = control::visibility::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |_| true);
+    let accounts =
+        control::permissions::visibility::accounts(view.tables(), &cx.tables().ledger(), cx.principal(), |_| true);
     let mut channels = channel_usage(&trunks);
     let mut customers = Vec::new();
     for account in &accounts {
         let row = view.account(&account.name);
-        if row.is_none_or(|row| control::setup::is_customer(view.tables(), row)) {
+        if row.is_none_or(|row| control::changes::setup::is_customer(view.tables(), row)) {
             let credit = credit_usage(account, row.and_then(|row| row.warn_below));
             customers.push(CustomerLimits { account, credit, channels: channels.remove(&*account.name) });
         }

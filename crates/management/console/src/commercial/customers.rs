@@ -30,12 +30,15 @@ fn state(row: &Account, balance: &api::Account, has_incident: bool) -> Cell {
 pub(super) async fn list(cx: Cx) -> Reply {
     let view = cx.view();
     let tables = view.tables();
-    let balances = control::visibility::accounts(tables, &cx.tables().ledger(), cx.principal(), |_| true);
+    let balances = control::permissions::visibility::accounts(tables, &cx.tables().ledger(), cx.principal(), |_| true);
     let open = api::IncidentFilter { limit: Some(api::LIMIT_MAX), ..api::IncidentFilter::default() };
-    let suspected: BTreeSet<String> =
-        control::incidents::list(cx.tables(), &open).incidents.into_iter().map(|incident| incident.account).collect();
+    let suspected: BTreeSet<String> = control::billing::incidents::list(cx.tables(), &open)
+        .incidents
+        .into_iter()
+        .map(|incident| incident.account)
+        .collect();
     let rows = balances.iter().filter_map(|balance| {
-        let row = view.account(&balance.name).filter(|row| control::setup::is_customer(tables, row))?;
+        let row = view.account(&balance.name).filter(|row| control::changes::setup::is_customer(tables, row))?;
         let deck = row.sell_deck.as_deref();
         Some(vec![
             Cell::text(&balance.name).link(customer_url(&row.name)),

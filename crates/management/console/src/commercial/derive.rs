@@ -18,7 +18,7 @@ fn derive_url(cx: &Cx, deck: &str) -> String {
 /// Leads to the customer's deck, unless deriving that would change the prices of others.
 pub(super) async fn choose_deck(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.param("name"));
-    let account = view.account(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
+    let account = view.account(name).ok_or_else(|| control::billing::accounts::unknown(view.tables(), name))?;
     let deck = account.sell_deck.as_deref();
     let mut others = deck.map(|deck| DeckUsage::of(view.tables()).customers(deck)).unwrap_or_default();
     others.retain(|other| *other != name);
@@ -48,7 +48,7 @@ pub(super) async fn choose_deck(cx: Cx) -> Reply {
 
 pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let (view, name, deck) = (cx.view(), cx.param("name"), cx.required("deck")?);
-    let account = view.account(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
+    let account = view.account(name).ok_or_else(|| control::billing::accounts::unknown(view.tables(), name))?;
     let (old, mut row) = (account.sell_deck.as_ref(), json!({ "name": deck, "currency": account.currency }));
     if let Some(old) = old.and_then(|old| view.deck(old)) {
         let fields = view.tables().to_json(&Row::Deck(old.head.clone()), &cx.audience());
@@ -61,7 +61,7 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let change = Change::new(&title).create(Kind::Deck, None, row);
     let change = change.patch(keys[1].clone(), json!({ "sell_deck": deck }), cx.value("etag"));
     let (after, edits) = (change.view_after(&cx)?, change.edits(&cx));
-    let warnings = control::advice::ChangeAdvice::on_edits(cx.tables(), &edits).await.warnings;
+    let warnings = control::changes::advice::ChangeAdvice::on_edits(cx.tables(), &edits).await.warnings;
     let rates = old.map_or("no rates".to_owned(), |old| format!("the current and future rates of {old}"));
     let lines = vec![
         format!("+ deck {deck}: {rates}"),
@@ -70,11 +70,11 @@ pub(super) async fn give_own_deck(cx: Cx) -> Reply {
     let by = Review::new(title).lines(lines).warnings(warnings).confirm(&cx)?;
     // A deck may be too large for an edit, so both rows are committed with an import of its rates.
     let rows = keys.iter().filter_map(|key| after.tables().get(key)).collect();
-    let sources = control::decks::sources(view.tables(), account.sell_deck.as_deref());
+    let sources = control::changes::decks::sources(view.tables(), account.sell_deck.as_deref());
     let rebase = Some(raft_store::Rebase { sources, ..raft_store::Rebase::default() });
     let import =
         raft_store::ImportOptions { by, expect: Some(after.revision), rebase, ..raft_store::ImportOptions::default() };
-    control::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
+    control::changes::decks::copy(cx.tables(), cx.principal(), (old.cloned(), deck.into()), rows, import).await?;
     cx.redirect(derive_url(&cx, deck), &format!("{name} now pays by the deck {deck}."))
 }
 
@@ -143,7 +143,8 @@ pub(super) async fn derive(cx: Cx) -> Reply {
     };
     let notice_url = format!("{}/notice", page_url(&cx, "rates", name));
     let draft =
-        control::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request.clone()).await?;
+        control::changes::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request.clone())
+            .await?;
     if !draft.changed {
         return cx.redirect(notice_url, "The deck already has these prices.");
     }
@@ -159,7 +160,8 @@ pub(super) async fn derive(cx: Cx) -> Reply {
         .button("Apply prices")
         .confirm(&cx)?;
     let request = DeriveDeck { dry_run: false, who: by.who, comment: by.comment, ..request };
-    let derived = control::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request).await?;
+    let derived =
+        control::changes::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request).await?;
     cx.audit(format!("Derive {name}: revision {}", derived.revision));
     cx.redirect(
         notice_url,

@@ -4,7 +4,7 @@ use super::invoices::{invoicing, months};
 use super::rates::download;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
-use control::invoice_files::{self, Format};
+use control::invoices::invoice_files::{self, Format};
 use maud::html;
 
 pub(crate) async fn invoice(cx: Cx, format: Format) -> Reply {

@@ -78,7 +78,7 @@ pub(super) async fn post(cx: Cx) -> Reply {
         correction: correction.unwrap_or_default().to_owned(),
         who: String::new(),
     };
-    let paid = control::payments::post(cx.tables(), &account.name, &book, cx.principal(), request).await?;
+    let paid = control::billing::payments::post(cx.tables(), &account.name, &book, cx.principal(), request).await?;
     let outcome = if paid.known { "was already posted" } else { "is posted" };
     cx.audit(format!("{title}: the {kind} {reference} of {written} {currency} {outcome}"));
     let notice = format!("The {kind} {reference} {outcome}. The balance is {}.", amount::text(&paid.balance, currency));

@@ -7,7 +7,7 @@ use crate::{Cx, EarlyReturn, Reply, row_url, url};
 use api::{
     ExportQuery, ExportedRate, NoticeQuery, Problem, RateChange, RateNotice, RateQualifiers, Scope, SheetFormat,
 };
-use control::decks::{self, Download};
+use control::changes::decks::{self, Download};
 use maud::{Markup, html};
 use schema::{RowKey, Tables};
 use std::collections::{BTreeMap, BTreeSet};

@@ -22,7 +22,7 @@ pub(super) async fn page(cx: Cx) -> Reply {
 
 pub(super) fn render(cx: &Cx, name: &str, added: Option<AddedCustomer<'_>>) -> Reply {
     let view = cx.view();
-    let account = view.account(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
+    let account = view.account(name).ok_or_else(|| control::billing::accounts::unknown(view.tables(), name))?;
     let password = added.as_ref().and_then(|added| added.password);
     let text = text(view.tables(), account, &cx.control().sip_addresses().addresses, password);
     let body = html! {

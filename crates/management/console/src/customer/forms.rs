@@ -13,7 +13,8 @@ use std::sync::Arc;
 
 fn requested(cx: &Cx) -> Result<(RowKey, Arc<Account>), Problem> {
     let (view, name) = (cx.view(), cx.param("name"));
-    let row = view.tables().accounts().get(name).ok_or_else(|| control::accounts::unknown(view.tables(), name))?;
+    let row =
+        view.tables().accounts().get(name).ok_or_else(|| control::billing::accounts::unknown(view.tables(), name))?;
     Ok((RowKey::Account(row.name.clone()), Arc::clone(row)))
 }
 

@@ -4,7 +4,7 @@ use crate::change::Change;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply, url};
 use api::{CHANGES_MAX, NumberAction, NumberChange, NumberSearch, Problem};
-use control::numbers::{QUARANTINE_DAYS, RESERVATION_DAYS};
+use control::changes::numbers::{QUARANTINE_DAYS, RESERVATION_DAYS};
 use maud::{Markup, html};
 use schema::E164;
 use serde_json::{Map, Value};
@@ -79,7 +79,7 @@ fn selected(cx: &Cx) -> Result<Vec<E164>, Problem> {
         return Ok(cx.values("n").into_iter().filter_map(schema::phone::read).collect());
     }
     let (view, search) = (cx.view(), search(cx));
-    let filter = control::numbers::filter(&search, cx.value("account"))?;
+    let filter = control::changes::numbers::filter(&search, cx.value("account"))?;
     let numbers: Vec<E164> =
         view.tables().find_numbers(&filter, None).take(CHANGES_MAX + 1).map(|row| row.number).collect();
     if numbers.len() > CHANGES_MAX {
@@ -137,7 +137,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
     }
     row.extend(values.into_iter().filter_map(|(key, value)| Some((key.to_owned(), Value::from(value?)))));
     let change = NumberChange { action: task.action, numbers: entries(&cx), matching: None, row };
-    let edits = control::numbers::edits(cx.view().tables(), &change, api::now())?;
+    let edits = control::changes::numbers::edits(cx.view().tables(), &change, api::now())?;
     let title = format!("{} {} number{}", task.button, edits.len(), if edits.len() == 1 { "" } else { "s" });
     let change = edits.into_iter().fold(Change::new(&title), Change::edit);
     // A schedule does not check the status again, and a default `until` counts from today. The other actions could

@@ -43,7 +43,7 @@ pub(super) async fn submit(cx: Cx) -> Reply {
         stock: cx.value("into") != Some("service"),
         label: cx.value("label").map(Into::into),
     };
-    control::numbers::check_import(&options)?;
+    control::changes::numbers::check_import(&options)?;
     let mut profile = ImportOptions::default();
     let skipped = cx.value("skip").into_iter().flat_map(|headers| headers.split(','));
     let mapped = cx.value("column").map(|header| ("column", format!("{header}=number")));

@@ -14,7 +14,7 @@ const SELECTION_FORM_ID: &str = "selection";
 
 pub(super) async fn show(cx: Cx) -> Reply {
     let (view, search, may_change) = (cx.view(), bulk::search(&cx), cx.may(Scope::Tables));
-    let (tables, filter) = (view.tables(), control::numbers::filter(&search, cx.value("account")));
+    let (tables, filter) = (view.tables(), control::changes::numbers::filter(&search, cx.value("account")));
     let (from, most) = (cx.parsed::<E164>("after")?, batch(&cx, "numbers", 500));
     let mut rows: Vec<_> = filter.iter().flat_map(|filter| tables.find_numbers(filter, from)).take(most + 1).collect();
     let next = rows.get(most).map(|row| row.number.to_string());

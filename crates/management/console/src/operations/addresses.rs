@@ -21,7 +21,7 @@ pub(super) fn troubles(cx: &Cx) -> Vec<HealthIssue> {
 }
 
 pub(super) fn card(cx: &Cx, trunk: &Trunk) -> Markup {
-    let addresses = control::operations::customer_addresses(trunk);
+    let addresses = control::changes::operations::customer_addresses(trunk);
     let to = |verb: &str, address: &str| url(&format!("{}/{verb}", trunk_url(&trunk.name)), &[("address", address)]);
     let body = html! {
         p.muted { "A requested address does not work yet. An unverified one yields to all other accounts." }

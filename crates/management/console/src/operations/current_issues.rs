@@ -6,7 +6,7 @@ use super::snapshots::CustomerSnapshot;
 use super::snippets::{account_url, clock, counted, moment, spending_url, trunk_url};
 use super::status::ClusterSnapshot;
 use crate::{Cx, ui, url};
-use control::degradation::{Degradation, Survey};
+use control::reports::degradation::{Degradation, Survey};
 use routing::view::pool_of;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -97,7 +97,11 @@ fn of_fraud(cx: &Cx) -> Vec<HealthIssue> {
         HealthIssue::new(severity, format!("{state} at {}", incident.account), detail)
             .link(spending_url(&incident.account))
     };
-    control::incidents::list(cx.tables(), &api::IncidentFilter::default()).incidents.into_iter().map(trouble).collect()
+    control::billing::incidents::list(cx.tables(), &api::IncidentFilter::default())
+        .incidents
+        .into_iter()
+        .map(trouble)
+        .collect()
 }
 
 /// Until when a trunk is out of service, in words; `None` if it is in service.

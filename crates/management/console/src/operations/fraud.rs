@@ -7,8 +7,8 @@ use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
 use crate::{Cx, EarlyReturn, Reply, url};
 use api::{Incident, IncidentFilter, Problem, Scope};
-use control::exposure::Exposure;
-use control::{incidents, operations};
+use control::billing::exposure::Exposure;
+use control::{billing::incidents, changes::operations};
 use ledger::credit::Money;
 use maud::{Markup, html};
 use schema::{Account, Currency};
@@ -232,7 +232,8 @@ pub(super) async fn account(cx: Cx) -> Reply {
         .empty("No live calls", "This account has no call up or ringing.")
         .live()
         .render(&cx, spending.exposures.iter().map(row))?;
-    let books = control::accounts::all(cx.view().tables(), &cx.tables().ledger(), api::now(), |other| other == name);
+    let books =
+        control::billing::accounts::all(cx.view().tables(), &cx.tables().ledger(), api::now(), |other| other == name);
     let today = books.first().and_then(|it| it.spent_today.parse().ok()).map(Money::of_charge).unwrap_or_default();
     let running = spending.running.get(name).copied().unwrap_or_default();
     let live = counted(sums.calls, "live call");

@@ -10,7 +10,7 @@ use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use cdr::Measures;
 use cdr_reports::{Figures, Side};
-use control::degradation::{FIRST_RECENT_QUARTER, Survey, recent};
+use control::reports::degradation::{FIRST_RECENT_QUARTER, Survey, recent};
 use maud::{Markup, html};
 use primitives::clock::Wall;
 

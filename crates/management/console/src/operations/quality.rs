@@ -11,7 +11,7 @@ use crate::{Cx, EarlyReturn, Reply, url};
 use api::Problem;
 use cdr::Measures;
 use cdr_reports::{Figures, Side};
-use control::degradation::{
+use control::reports::degradation::{
     Degradation, FIRST_RECENT_QUARTER, SURVEY_QUARTERS, Subject, SubjectKind, Survey, Symptom, Trend, recent,
 };
 use maud::{Markup, html};

@@ -3,7 +3,7 @@
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use api::Scope;
-use control::recordings::{self, WAV_MEDIA_TYPE};
+use control::pbx::recordings::{self, WAV_MEDIA_TYPE};
 use maud::{Markup, html};
 
 /// The card of an ended call's recording, for the call's page.

@@ -4,7 +4,7 @@ use super::snippets::{DASH, sip_status, trunk_link};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{Attempt, Candidate, Charge, Problem, Route, RouteQuery, show_time};
-use control::explain;
+use control::routes::explain;
 use maud::{Markup, html};
 
 pub(super) async fn page(cx: Cx) -> Reply {

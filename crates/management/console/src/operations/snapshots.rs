@@ -5,8 +5,8 @@ use super::status::ClusterSnapshot;
 use crate::{Cx, ui};
 use api::Problem;
 use cdr::{Period, Store, Totals, TotalsQuery};
-use control::degradation::Survey;
-use control::exposure::{self, Exposure};
+use control::billing::exposure::{self, Exposure};
+use control::reports::degradation::Survey;
 use control::{ControlPlane, cdr_search};
 use ledger::credit::Money;
 use maud::{Markup, html};
@@ -170,7 +170,7 @@ pub(super) struct CustomerSnapshot {
 pub(super) async fn customers(cx: &Cx) -> Option<PollResult<CustomerSnapshot>> {
     let (control, tables) = (cx.control_arc(), cx.tables().clone());
     let reader: PollFn<CustomerSnapshot> = Arc::new(move |runtime, _| {
-        let accounts = control::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
+        let accounts = control::billing::accounts::all(tables.view().tables(), &tables.ledger(), api::now(), |_| true);
         Ok(CustomerSnapshot { accounts, rejections: runtime.block_on(control.rejections())? })
     });
     shared(cx).customers.get("", AUXILIARY_POLLING, reader).await

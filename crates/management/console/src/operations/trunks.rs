@@ -12,7 +12,7 @@ use crate::ui::{self, Tone};
 use crate::{Cx, Reply, row_url, url};
 use api::{Problem, Scope};
 use cdr_reports::Figures;
-use control::degradation::{Subject, SubjectKind, Survey, recent};
+use control::reports::degradation::{Subject, SubjectKind, Survey, recent};
 use maud::{Markup, html};
 use schema::RowKey;
 use std::cmp::Reverse;

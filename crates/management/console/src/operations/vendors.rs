@@ -5,7 +5,7 @@ use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply, segment};
 use api::{FalseAnswersQuery, Problem, RouteHealth, RouteHealthQuery, Scope};
-use control::route_health;
+use control::routes::route_health;
 use maud::html;
 use schema::{Prefix, RowKey};
 use serde_json::json;

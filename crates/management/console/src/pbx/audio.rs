@@ -5,7 +5,7 @@ use crate::change::Change;
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
 use api::Problem;
-use control::announcements;
+use control::pbx::announcements;
 use maud::{Markup, html};
 use schema::{Kind, RowKey};
 use serde_json::json;
@@ -54,5 +54,5 @@ pub(super) fn player(owner: &Owner, key: &RowKey) -> Markup {
 pub(super) async fn download(cx: Cx) -> Reply {
     let name = Owner::requested(&cx)?.row(&cx, Kind::Announcement, cx.param("id"))?.key().id();
     let file = announcements::wav(cx.view().tables(), &cx.audience(), &name)?;
-    cx.download(&format!("{name}.wav"), control::recordings::WAV_MEDIA_TYPE, file)
+    cx.download(&format!("{name}.wav"), control::pbx::recordings::WAV_MEDIA_TYPE, file)
 }

@@ -116,7 +116,9 @@ pub(crate) struct RegisteredNames {
 impl RegisteredNames {
     pub(crate) async fn of(cx: &Cx, account: Option<&str>) -> Self {
         let listing = Listing { account: account.map(str::to_owned), after: None, limit: Some(api::LIMIT_MAX) };
-        let Ok(page) = control::visibility::registrations(cx.control(), listing).await else { return Self::default() };
+        let Ok(page) = control::permissions::visibility::registrations(cx.control(), listing).await else {
+            return Self::default();
+        };
         let is_complete = !page.more && page.missing.is_empty();
         Self { names: page.registrations.into_iter().map(|it| it.name).collect(), is_complete }
     }

@@ -6,7 +6,7 @@ use crate::list::{Cell, Column, List};
 use crate::ui::{self, Tone};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{Problem, QueueWaits, Scope};
-use control::queues::{self, RoomAction};
+use control::pbx::queues::{self, RoomAction};
 use maud::{Markup, html};
 use schema::{Kind, Row};
 use serde_json::json;

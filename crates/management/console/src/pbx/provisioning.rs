@@ -5,7 +5,7 @@ use crate::change::Review;
 use crate::ui::{self, Tone};
 use crate::{Cx, Reply};
 use control::logins::portal_url;
-use control::provisioning;
+use control::pbx::provisioning;
 use maud::{Markup, html};
 use schema::{CustomerRight, Kind, RowKey};
 

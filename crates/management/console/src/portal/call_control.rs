@@ -5,7 +5,7 @@ use crate::commercial::page_url;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply};
 use api::{CallAction, CallActionKind as Kind, CallActionState as State, CallParty, NewCall, NewCallAction, Problem};
-use control::{call_control, visibility};
+use control::{pbx::call_control, permissions::visibility};
 use maud::{Markup, html};
 
 /// The choice among the account's SIP users; `None` if it has none.

@@ -7,7 +7,7 @@ use crate::operations::recording;
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{CallFilter, Cdr, CdrPage, CdrSearch, Problem};
-use control::visibility;
+use control::permissions::visibility;
 use maud::{Markup, html};
 use schema::CustomerRight;
 
@@ -255,7 +255,7 @@ pub(super) async fn show(cx: Cx) -> Reply {
         @if traced.is_some() { (ui::link_button(format!("{}/pcap", page_url(&cx, "calls", id)), "Download pcap")) }
     };
     let trace = match traced {
-        Some(call) => ladder::draw(call, control::self_service::provider_name(cx.view().tables())),
+        Some(call) => ladder::draw(call, control::permissions::self_service::provider_name(cx.view().tables())),
         None => ui::empty("No SIP trace", "Traces are kept for a limited time."),
     };
     // The phones of a ring group, and the parties before and after a transfer.

@@ -6,7 +6,7 @@ use crate::ui::{self, Field, Tone};
 use crate::{Cx, Reply, admin};
 use api::{NewLogin, Problem, Role};
 use control::logins::listed;
-use control::self_service::{self, mail_origin, sign_in_name};
+use control::permissions::self_service::{self, mail_origin, sign_in_name};
 use maud::html;
 
 pub(super) async fn list(cx: Cx) -> Reply {

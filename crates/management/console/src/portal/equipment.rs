@@ -18,7 +18,7 @@ const EQUIPMENT_PATH: &str = "/portal/equipment";
 pub(super) async fn list(cx: Cx) -> Reply {
     let (view, name) = (cx.view(), cx.account()?);
     let listing = Listing { account: Some(name.to_owned()), after: None, limit: Some(api::LIMIT_MAX) };
-    let page = control::visibility::registrations(cx.control(), listing).await?;
+    let page = control::permissions::visibility::registrations(cx.control(), listing).await?;
     let registered: HashSet<&str> = page.registrations.iter().map(|it| &*it.name).collect();
     let state = |name: &str| match registered.contains(name) {
         true => Cell::badge(Tone::Good, "registered"),

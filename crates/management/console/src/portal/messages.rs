@@ -5,7 +5,7 @@ use crate::list::{Cell, Column, List};
 use crate::ui::{self, Field, Tone};
 use crate::{Cx, EarlyReturn, Reply};
 use api::{NewTextMessage, UserPresence};
-use control::messages;
+use control::pbx::messages;
 use maud::{Markup, html};
 
 pub(super) async fn show(cx: Cx) -> Reply {

@@ -34,7 +34,7 @@ fn describe(destination: &str) -> String {
 pub(super) async fn list(cx: Cx) -> Reply {
     let (view, audience) = (cx.view(), cx.audience());
     let (tables, search, most) = (view.tables(), crate::numbers::search(&cx), batch(&cx, "numbers", DIDS_PER_PAGE));
-    let (filter, from) = (control::numbers::filter(&search, Some(cx.account()?)), cx.parsed::<E164>("after")?);
+    let (filter, from) = (control::changes::numbers::filter(&search, Some(cx.account()?)), cx.parsed::<E164>("after")?);
     let numbers: Vec<_> = filter.iter().flat_map(|filter| tables.find_numbers(filter, from)).take(most + 1).collect();
     let more = numbers.get(most).map(|row| row.number.to_string());
     let diversion = view.account(cx.account()?).and_then(|account| service_state::diversion(&cx, account));

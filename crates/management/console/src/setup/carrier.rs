@@ -34,8 +34,9 @@ pub(super) async fn form(cx: Cx) -> Reply {
     let profiles =
         catalogue.iter().map(|it| &it.profile).map(|it| (&*it.name, it.description.as_deref().unwrap_or(&it.name)));
     let profiles = [("", "Any other carrier")].into_iter().chain(profiles);
-    let currency = control::setup::company(tables).map(|company| company.currency.to_string()).unwrap_or_default();
-    let country = control::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
+    let currency =
+        control::changes::setup::company(tables).map(|company| company.currency.to_string()).unwrap_or_default();
+    let country = control::changes::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
     let mut emergency: Vec<&str> = country.into_iter().flat_map(schema::Country::emergency_numbers).collect();
     // The first also takes calls that name no service, so it must not be that of the police alone.
     emergency.sort_by_key(|number| !["112", "911", "999"].contains(number));
@@ -180,7 +181,7 @@ fn emergency_screens(cx: &Cx, tables: &Tables, trunk: &str) -> Result<BTreeMap<S
         let problem = Problem::new(422, "these are not the emergency numbers of the carrier's country");
         return Err(problem.field("emergency").hint(format!("write {}, or none", own.join(", "))));
     }
-    let home = control::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
+    let home = control::changes::setup::company(tables).and_then(|company| company.invoice.as_ref()?.country);
     for number in numbers {
         let is_same = |entry: &schema::Emergency| {
             entry.number.to_string() == number && entry.country.or(home) == country.or(home)
@@ -231,7 +232,7 @@ pub(super) async fn create(cx: Cx) -> Reply {
             None => change.create(Kind::Screen, None, json!({ "name": screen, "emergency": emergency })),
         };
     }
-    let is_live = control::setup::has_customer(view.tables());
+    let is_live = control::changes::setup::has_customer(view.tables());
     let revision = if is_live { change.commit(&cx).await? } else { change.apply(&cx).await? };
     let query =
         [("deck", name), ("file", cx.value("file").unwrap_or_default()), ("setup", if is_live { "" } else { "true" })];

@@ -27,7 +27,7 @@ const COLUMNS: [&str; 10] = [
 
 /// The form that edits the company, once it exists.
 fn editor(cx: &Cx) -> Result<Option<RowForm>, Problem> {
-    let key = control::setup::company(cx.view().tables()).map(|account| RowKey::Account(account.name.clone()));
+    let key = control::changes::setup::company(cx.view().tables()).map(|account| RowKey::Account(account.name.clone()));
     key.map(|key| RowForm::edit(cx, &key).map(|form| form.only(&COLUMNS))).transpose()
 }
 

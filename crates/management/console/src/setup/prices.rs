@@ -6,7 +6,7 @@ use crate::commercial::{form_card, page_url};
 use crate::ui::{self, Field};
 use crate::{Cx, Reply};
 use api::{DeriveDeck, Problem};
-use control::setup;
+use control::changes::setup;
 use maud::html;
 use schema::{Currency, Kind, RowKey, Tables};
 use serde_json::json;
@@ -91,7 +91,8 @@ pub(super) async fn create(cx: Cx) -> Reply {
         comment: by.comment,
         ..DeriveDeck::default()
     };
-    let derived = control::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request).await?;
+    let derived =
+        control::changes::decks::derive(cx.control(), cx.tables(), cx.principal(), name.to_owned(), request).await?;
     let notice = format!("The price list {name} has {} rates, {markup} % above your cost.", ui::count(derived.rates));
     if setup::has_customer(view.tables()) {
         cx.redirect(page_url(&cx, "rates", name), &notice)

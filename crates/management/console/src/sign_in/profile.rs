@@ -81,7 +81,11 @@ async fn totp_form(cx: Cx) -> Reply {
     let posted = cx.form.iter().find(|(name, _)| name == "secret");
     let secret = posted.map_or_else(credentials::new_totp_secret, |(_, secret)| secret.clone());
     let view = cx.view();
-    let issuer = if login.account.is_some() { control::self_service::provider_name(view.tables()) } else { "Tandem" };
+    let issuer = if login.account.is_some() {
+        control::permissions::self_service::provider_name(view.tables())
+    } else {
+        "Tandem"
+    };
     // Authenticator apps do not read `+` as a space.
     let [issuer, name, key] = [issuer, &login.name, &secret].map(segment);
     let uri = format!("otpauth://totp/{issuer}:{name}?secret={key}&issuer={issuer}");

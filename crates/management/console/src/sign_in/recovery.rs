@@ -7,7 +7,7 @@ use crate::{Cx, Reply};
 use access::logins::{Login, LoginOperation};
 use api::Problem;
 use control::logins::ticket;
-use control::self_service::{mail_origin, offer_recovery};
+use control::permissions::self_service::{mail_origin, offer_recovery};
 use maud::html;
 use std::time::{Duration, Instant};
 

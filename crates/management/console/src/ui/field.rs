@@ -24,7 +24,7 @@ pub(crate) fn form(cx: &Cx, action: impl AsRef<str>, submit: impl Render, fields
 
 /// A form that sets this page's query parameters.
 pub(crate) fn filters(cx: &Cx, submit: impl Render, fields: impl Render) -> Markup {
-    let unknown = |name| control::filters::unknown_name(cx.view().tables(), name, cx.value(name)?);
+    let unknown = |name| control::reports::filters::unknown_name(cx.view().tables(), name, cx.value(name)?);
     let names =
         ["trunk", "account", "payer", "vendor", "user"].into_iter().filter(|_| cx.principal().account.is_none());
     html! {

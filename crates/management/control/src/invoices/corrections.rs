@@ -14,7 +14,7 @@ impl Invoicing {
             let (request, token) = (request.clone(), self.principal.token.clone());
             let job = move |billing: &AccountSnapshot<'_>| {
                 let (entry, change) = billing.charge(&request, &token)?;
-                Ok((crate::ledger_entries::entry(&entry, Some(billing.account.currency)), change))
+                Ok((crate::billing::ledger_entries::entry(&entry, Some(billing.account.currency)), change))
             };
             let (entry, change) = self.compute(account, job).await?;
             let Some(change) = change else { return Ok(Charged { entry, known: true }) };

@@ -7,8 +7,8 @@ mod voicemail;
 
 use super::Control;
 use crate::BackupJobs;
-use crate::backup_plan::BackupPlan;
-use crate::policy::Cutoffs;
+use crate::storage::backup_plan::BackupPlan;
+use crate::storage::policy::Cutoffs;
 use api::{BackupAction, NewBackupJob, Problem};
 use backups::{Backup, CallArchive, Config, Day, Destination, Manifest};
 use primitives::clock::Wall;

@@ -3,7 +3,7 @@
 use super::Control;
 use super::local::{LocalResponder, blocking};
 use super::node_query::{NodeQuery, NodeReply};
-use crate::machine::Diagnosis;
+use crate::node::machine::Diagnosis;
 use api::Finding;
 use api::Severity::{Critical, Notice, Warning};
 use schema::resource::Audience;
@@ -145,7 +145,7 @@ fn wholesale(view: &routing::View, has_history: bool) -> Vec<Finding> {
             "set `kind` to `carrier` for wholesale failover, hidden peers and loop detection, or to `business`",
         )
     });
-    let uncounted = crate::volumes::counted_trunks(view).next().filter(|_| !has_history).map(|trunk| {
+    let uncounted = crate::routes::volumes::counted_trunks(view).next().filter(|_| !has_history).map(|trunk| {
         let what = format!("the commitment or cap of trunk {} has no effect without the CDR history", trunk.name);
         Warning.finding("accounts", what, "turn the CDR history on")
     });

@@ -9,7 +9,7 @@ use super::Control;
 use super::local::LocalResponder;
 use super::node_query::{EVENTS_PROTOCOL, NodeQuery, NodeReply, PAGE_BYTES, Page};
 use super::peers::{PeerReplies, Peers};
-use crate::policy::StoragePolicy;
+use crate::storage::policy::StoragePolicy;
 use api::{Deliveries, Delivery, DeliveryFilter, Problem, show_time};
 use events::{Attempt, Events, Reply, Request};
 use futures_util::future::BoxFuture;

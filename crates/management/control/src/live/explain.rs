@@ -316,7 +316,7 @@ fn words(note: &Note) -> (String, &'static str, String) {
         }
         Note::Rule { attempt, trunk, rule, what } => {
             let leg = if *attempt == 0 { "a".to_owned() } else { format!("b{attempt}") };
-            (leg, "rule", crate::invite_preview::rule_text(*attempt, trunk, *rule, what))
+            (leg, "rule", crate::routes::invite_preview::rule_text(*attempt, trunk, *rule, what))
         }
         Note::AudioGap { is_caller, gap_ms, has_ended } => {
             let side = if *is_caller { MediaSide::A } else { MediaSide::B };

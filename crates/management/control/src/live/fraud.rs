@@ -3,7 +3,7 @@
 
 use super::Control;
 use super::node_query::{NodeQuery, NodeReply};
-use crate::incidents;
+use crate::billing::incidents;
 use api::show_time;
 use call::CallId;
 use events::Event;

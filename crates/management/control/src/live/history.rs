@@ -3,7 +3,7 @@
 use super::Control;
 use super::node_query::{HISTORY_PROTOCOL, NodeQuery, NodeReply};
 use super::peers::exchange;
-use crate::policy::StoragePolicy;
+use crate::storage::policy::StoragePolicy;
 use cdr_log::{FeedOptions, STORE_SINK};
 use cdr_store::{CsvFiles, History, Member, Options};
 use primitives::clock::Wall;

@@ -2,8 +2,8 @@
 
 mod rates;
 
-use crate::advice::TablesDiff;
-use crate::forecast::{Forecast, MAX_IMPORT_LOOKUPS};
+use crate::changes::advice::TablesDiff;
+use crate::changes::forecast::{Forecast, MAX_IMPORT_LOOKUPS};
 use crate::{Import, ImportProgress, ImportTarget, RecentCalls, Upload};
 use api::Problem;
 use importer::{
@@ -72,7 +72,7 @@ pub(super) async fn run(tables: Handle, import: Import, kept_since: Wall) -> Res
             permits,
         };
         let memory = crate::upload_memory();
-        let parse = move |bytes| crate::workbook::parse(bytes, memory);
+        let parse = move |bytes| crate::imports::workbook::parse(bytes, memory);
         let how =
             ReadOptions { sheet, profile, stored: Vec::new(), memory: Some(memory), workbook: Some(Box::new(parse)) };
         read(&what, (Path::new(&file), how), upload, &weigher)

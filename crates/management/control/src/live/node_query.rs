@@ -325,7 +325,7 @@ pub(super) enum NodeReply {
         actors: Vec<api::Actor>,
     },
     /// The reply to [`NodeQuery::Diagnose`].
-    Diagnosis(crate::machine::Diagnosis),
+    Diagnosis(crate::node::machine::Diagnosis),
     /// The reply to [`NodeQuery::Calls`].
     Calls(Page<api::Call>),
     /// The reply to [`NodeQuery::Call`].
@@ -413,7 +413,7 @@ pub(super) enum NodeReply {
         more: bool,
     },
     /// The reply to [`NodeQuery::Settings`].
-    Settings(crate::policy::Settings),
+    Settings(crate::storage::policy::Settings),
     /// The reply to [`NodeQuery::Posted`].
     Posted {
         /// The number of the next row in the CDR log.
@@ -424,7 +424,7 @@ pub(super) enum NodeReply {
     /// The reply to [`NodeQuery::Inventories`].
     Inventories {
         /// Those that the node knows.
-        inventories: Vec<crate::inventory::Inventory>,
+        inventories: Vec<crate::storage::inventory::Inventory>,
     },
     /// The reply to [`NodeQuery::RecordingDigests`].
     RecordingDigests {

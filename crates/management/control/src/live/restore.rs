@@ -3,7 +3,7 @@
 use super::imports::feed;
 use super::{Control, recovery};
 use crate::Import;
-use crate::advice::TablesDiff;
+use crate::changes::advice::TablesDiff;
 use api::Problem;
 use raft_store::Proposal;
 use raft_store::backup::{Backup, BackupReader};

@@ -4,7 +4,8 @@
 use super::{Control, backup, copies, events, fraud, history, outages, publish, settings, traces};
 use crate::ControlPlane as _;
 use crate::{
-    Admission, EventStorage, HistoryOptions, Machine, NodeSettings, balances, fees, invoices, mail, schedules, vendors,
+    Admission, EventStorage, HistoryOptions, Machine, NodeSettings, billing::fees, billing::vendors,
+    changes::schedules, invoices, live::balances, mail,
 };
 use cdr_sinks::{SinkConfig, Sinks, StoreOptions};
 use std::io;
@@ -106,7 +107,7 @@ impl Services {
             }),
             Service::new("vendor_volumes", Arc::clone(control), |control| async move {
                 let control: &Control = &control;
-                crate::volumes::watch(control, &control.parts.tables).await;
+                crate::routes::volumes::watch(control, &control.parts.tables).await;
             }),
             Service::new("essential_calls", Arc::clone(control), |control| async move {
                 control.essential_calls.watch(&control.parts.tables).await;

@@ -3,7 +3,7 @@
 use super::Control;
 use super::node_query::{NodeQuery, NodeReply};
 use crate::Sample;
-use crate::policy::STORAGE_CHECKS;
+use crate::storage::policy::STORAGE_CHECKS;
 use cdr_sinks::{SinkConfig, SinkType};
 use schema::{CdrSink, Name, SinkKind, WebhookSecret};
 use std::collections::BTreeMap;

@@ -5,7 +5,7 @@ mod caller_id;
 
 use super::Control;
 use crate::ControlPlane;
-use crate::operations::not_international;
+use crate::changes::operations::not_international;
 use api::{GatewayTest, Problem, TestCall, TestCallReport, TestVerdict};
 use call::{CallId, TestCalls};
 use rand::{Rng as _, SeedableRng as _, rngs::StdRng};

@@ -1,7 +1,7 @@
 //! Writes the subject, text and attachments of a queued message.
 
-use crate::decks;
-use crate::invoice_files::file_name;
+use crate::changes::decks;
+use crate::invoices::invoice_files::file_name;
 use api::{NoticeQuery, Principal, Problem, RateNotice, SheetFormat};
 use documents::Format;
 use futures_util::future::BoxFuture;

@@ -3,7 +3,7 @@
 use super::{JOB_SLOTS, PERIODS, check_parameters, complete_until, dated, frame, grouping, with_store};
 use crate::ControlPlane;
 use crate::cdr_search::problem;
-use crate::visibility::check_trunk;
+use crate::permissions::visibility::check_trunk;
 use api::{Principal, Problem, Report, ReportQuery, ReportRow};
 use cdr::Period;
 use cdr_reports::{channels, incoming};

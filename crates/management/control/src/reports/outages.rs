@@ -2,7 +2,7 @@
 
 use super::{check_parameters, frame};
 use crate::ControlPlane;
-use crate::visibility::check_trunk;
+use crate::permissions::visibility::check_trunk;
 use api::{Principal, Problem, Report, ReportQuery, ReportRow, show_time};
 use availability::{Condition, ServiceTime, Span, Subject, Timeline};
 use cdr::{Dimension, GroupKey};

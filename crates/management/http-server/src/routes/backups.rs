@@ -67,5 +67,5 @@ async fn resume(
     State(state): State<AppState>,
     Body(request): Body<ResumeInvoices>,
 ) -> Result<Json<NextInvoices>, Problem> {
-    control::invoice_numbers::resume(&state.tables, &request).await.map(Json)
+    control::invoices::invoice_numbers::resume(&state.tables, &request).await.map(Json)
 }

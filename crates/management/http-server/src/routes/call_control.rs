@@ -6,8 +6,8 @@ use api::{CallActions, NewCall, NewCallAction, Principal, Problem, Scope};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
-use control::call_control;
 use control::logins::Auditor;
+use control::pbx::call_control;
 
 const ACTIONS_PATH: &str = "/api/v1/calls/{id}/actions";
 

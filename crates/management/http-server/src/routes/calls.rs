@@ -10,7 +10,7 @@ use axum::extract::{Path, State};
 use axum::http::header::{CACHE_CONTROL, CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
-use control::visibility;
+use control::permissions::visibility;
 use std::time::Duration;
 
 type CallsReply<T> = Result<Json<T>, Problem>;

@@ -9,7 +9,7 @@ use axum::extract::{Path, State};
 use axum::http::Method;
 use axum::http::header::{CONTENT_DISPOSITION, CONTENT_TYPE};
 use axum::response::{IntoResponse, Response};
-use control::decks::{self, Download};
+use control::changes::decks::{self, Download};
 
 pub(super) fn routes() -> Vec<Route> {
     let report = |route: Route| {

@@ -194,6 +194,7 @@ fn unknown_names(state: &super::AppState, request: &Request) -> Vec<(&'static st
     let query = request.uri().query().filter(|_| is_staff && request.method() == Method::GET).unwrap_or_default();
     // A name has no character that a query would escape, except a rare `+`.
     let pairs = std::collections::BTreeMap::from_iter(query.split('&').filter_map(|pair| pair.split_once('=')));
-    let warning = |(parameter, name)| control::filters::unknown_name(state.tables.view().tables(), parameter, name);
+    let warning =
+        |(parameter, name)| control::reports::filters::unknown_name(state.tables.view().tables(), parameter, name);
     pairs.into_iter().filter_map(warning).map(|text| ("x-tandem-warning", text)).collect()
 }

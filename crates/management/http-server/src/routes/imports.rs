@@ -131,7 +131,7 @@ async fn numbers(state: State<AppState>, request: Request) -> ImportReply {
     let (to, country) = (given("to", to)?, given("country", asked.country)?);
     let (account, label) = (asked.account.map(Into::into), asked.label.map(Into::into));
     let options = NumberOptions { replace: how.replace, account, to, country, stock: asked.stock, label };
-    control::numbers::check_import(&options)?;
+    control::changes::numbers::check_import(&options)?;
     let permits = EditPermissions { moves: asked.moves, foreign: asked.allow_foreign, ..EditPermissions::default() };
     import(state, ImportTarget::Numbers(options, permits), how, request).await
 }

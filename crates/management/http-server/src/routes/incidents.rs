@@ -6,7 +6,7 @@ use api::{Incident, IncidentChange, IncidentFilter, Incidents, Principal, Proble
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::Method;
-use control::incidents;
+use control::billing::incidents;
 
 pub(super) fn routes() -> Vec<Route> {
     let change = |route: Route| route.scope(Scope::Tables).body::<IncidentChange>().response::<Incident>();

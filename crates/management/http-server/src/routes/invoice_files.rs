@@ -9,8 +9,8 @@ use axum::extract::{Path, State};
 use axum::http::header::CONTENT_SECURITY_POLICY;
 use axum::http::{HeaderMap, Method};
 use axum::response::{IntoResponse, Response};
-use control::invoice_files::{self, Format};
 use control::invoices::Invoicing;
+use control::invoices::invoice_files::{self, Format};
 use schemars::JsonSchema;
 use serde::Deserialize;
 

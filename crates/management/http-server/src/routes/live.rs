@@ -69,7 +69,7 @@ async fn registrations(
     ScopedListing(mut listing): ScopedListing,
 ) -> LiveReply<Registrations> {
     listing.limit = Some(paging::limit(listing.limit)?);
-    control::visibility::registrations(&*state.control, listing).await.map(Json)
+    control::permissions::visibility::registrations(&*state.control, listing).await.map(Json)
 }
 
 async fn unregister(
@@ -100,7 +100,7 @@ async fn sip_addresses(State(state): State<AppState>) -> Json<api::SipAddresses>
 }
 
 async fn number_stock(State(state): State<AppState>) -> Json<api::NumberStock> {
-    Json(control::numbers::stock(state.tables.view().tables()))
+    Json(control::changes::numbers::stock(state.tables.view().tables()))
 }
 
 async fn numbers(
@@ -136,7 +136,7 @@ fn page_of_numbers(
     let after =
         listing.after.as_deref().map(|id| RowKey::of_id(Kind::Number, None, id).ok_or_else(paging::invalid_cursor));
     let after = if let Some(RowKey::Number(number)) = after.transpose()? { Some(number) } else { None };
-    let filter = NumberFilter { external_id, ..control::numbers::filter(search, listing.account.as_deref())? };
+    let filter = NumberFilter { external_id, ..control::changes::numbers::filter(search, listing.account.as_deref())? };
     let selected = view.tables().find_numbers(&filter, after).filter(|row| Some(row.number) != after).cloned();
     Ok(paging::page(selected, paging::limit(listing.limit)?, |row| row.number.to_string()))
 }

@@ -11,7 +11,7 @@ use axum::http::request::Parts;
 use axum::http::{Method, StatusCode};
 use axum::response::{IntoResponse, Response};
 use control::logins::{Auditor, listed, policy, with_portal_url};
-use control::{self_service, visibility};
+use control::{permissions::self_service, permissions::visibility};
 use schema::CustomerRight;
 
 pub(super) fn routes() -> Vec<Route> {

@@ -6,7 +6,7 @@ use api::{AccountPresence, NewTextMessage, Principal, Problem, Scope, TextMessag
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
-use control::messages;
+use control::pbx::messages;
 
 const MESSAGES_PATH: &str = "/api/v1/accounts/{name}/messages";
 

@@ -10,7 +10,7 @@ use axum::Json;
 use axum::extract::{FromRequestParts, Path, State};
 use axum::http::Method;
 use axum::http::request::Parts;
-use control::operations::{self, Requester};
+use control::changes::operations::{self, Requester};
 use schema::resource::AddressVerdict;
 use std::time::Duration;
 
@@ -199,7 +199,7 @@ async fn echo_tests(
     principal: Principal,
     Path(name): Path<String>,
 ) -> OperationReply<EchoTests> {
-    blocking(move || control::echo_tests::latest(&*state.control, &state.tables.view(), &principal, &name))
+    blocking(move || control::pbx::echo_tests::latest(&*state.control, &state.tables.view(), &principal, &name))
         .await
         .map(Json)
 }

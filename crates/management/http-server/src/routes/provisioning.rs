@@ -12,7 +12,7 @@ use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::IntoResponse;
 use axum::{Extension, Json};
 use control::logins::portal_url;
-use control::provisioning::{self, PROVISION_PATH};
+use control::pbx::provisioning::{self, PROVISION_PATH};
 
 pub(super) fn routes() -> Vec<Route> {
     let user = |verb| format!("/api/v1/users/{{name}}/{verb}");

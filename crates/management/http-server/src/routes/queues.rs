@@ -6,7 +6,7 @@ use api::{ParticipantChange, Principal, Problem, QueueStatistics, QueueStatus, R
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::{Method, StatusCode};
-use control::queues::{self, RoomAction};
+use control::pbx::queues::{self, RoomAction};
 
 const PARTICIPANT_PATH: &str = "/api/v1/rooms/{name}/participants/{id}";
 

@@ -9,8 +9,8 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use control::logins::Auditor;
-use control::recordings::{self, WAV_MEDIA_TYPE};
-use control::visibility;
+use control::pbx::recordings::{self, WAV_MEDIA_TYPE};
+use control::permissions::visibility;
 
 const RECORDING_PATH: &str = "/api/v1/calls/{id}/recording";
 

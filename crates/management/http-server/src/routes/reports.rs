@@ -88,7 +88,7 @@ async fn reconcile(
     principal.require(Scope::Records)?;
     let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
     let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_FILE_BYTES, Arc::default());
-    let compare = control::reconciliation::reconcile(&*state.control, &state.tables, query, profile, upload);
+    let compare = control::reports::reconciliation::reconcile(&*state.control, &state.tables, query, profile, upload);
     let (received, compared) = tokio::join!(pump.run(), compare);
     received.and(compared).map(Json)
 }
@@ -102,6 +102,6 @@ async fn simulate(
     let (profile, query) = with_profile(&request, Calls::OPTIONS)?;
     let (upload, pump) = upload(sent_as(request, "text/csv")?, MAX_FILE_BYTES, Arc::default());
     let (received, compared) =
-        tokio::join!(pump.run(), control::reconciliation::simulate(&state.tables, query, profile, upload));
+        tokio::join!(pump.run(), control::reports::reconciliation::simulate(&state.tables, query, profile, upload));
     received.and(compared).map(Json)
 }

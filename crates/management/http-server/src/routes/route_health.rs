@@ -6,7 +6,7 @@ use api::{FalseAnswers, FalseAnswersQuery, Problem, RouteHealthList, RouteHealth
 use axum::Json;
 use axum::extract::State;
 use axum::http::Method;
-use control::route_health;
+use control::routes::route_health;
 
 pub(super) fn routes() -> Vec<Route> {
     vec![

@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::header::CACHE_CONTROL;
 use axum::http::{Method, StatusCode};
 use axum::response::IntoResponse;
-use control::tokens;
+use control::permissions::tokens;
 use schemars::JsonSchema;
 use serde::Deserialize;
 

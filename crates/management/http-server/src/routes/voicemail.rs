@@ -9,8 +9,8 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, Method, StatusCode};
 use axum::response::Response;
 use control::logins::Auditor;
-use control::recordings::WAV_MEDIA_TYPE;
-use control::voicemail::Mailbox;
+use control::pbx::recordings::WAV_MEDIA_TYPE;
+use control::pbx::voicemail::Mailbox;
 
 const MESSAGE_PATH: &str = "/api/v1/voicemail/{user}/{id}";
 

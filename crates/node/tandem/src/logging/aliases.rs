@@ -27,6 +27,13 @@ const TARGET_ALIASES: &[(&str, &str)] = &[
     ("switch::registrations::placed", "switch::registrations::distributed"),
     ("switch::registrations::shard", "switch::registrations::supervisor"),
     ("transport::notices", "transport::warnings"),
+    ("control::fees", "control::billing::fees"),
+    ("control::vendors", "control::billing::vendors"),
+    ("control::schedules", "control::changes::schedules"),
+    ("control::volumes", "control::routes::volumes"),
+    ("control::backup_jobs", "control::storage::backup_jobs"),
+    ("control::balances", "control::live::balances"),
+    ("control::workbook", "control::imports::workbook"),
 ];
 
 /// Replaces the released targets in comma-separated filter directives.

@@ -100,7 +100,7 @@ impl<'c> Field<'c> {
         let mut field = Self { role: Some("customer"), ..Self::row(cx, "account", label, Kind::Account, None) };
         if let FieldControl::Select(choices) = &mut field.control {
             let view = cx.view();
-            let others = control::setup::non_customers(view.tables());
+            let others = control::changes::setup::non_customers(view.tables());
             choices.retain(|(name, _)| !others.contains(name.as_str()));
         }
         field

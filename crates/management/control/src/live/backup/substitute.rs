@@ -1,7 +1,7 @@
 //! Continues the backups of a node that is down or was removed, on a node without `[backup]`.
 
 use super::{BackupWorker, Control};
-use crate::backup_plan::BackupPlan;
+use crate::storage::backup_plan::BackupPlan;
 use backups::Manifest;
 use placement::NodeId;
 use primitives::clock::Instant;

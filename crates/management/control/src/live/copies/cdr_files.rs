@@ -1,9 +1,9 @@
 //! Mirrors this node's CDR files to another node, and passes on the mirrors of nodes that are gone.
 
 use super::{DataSet, INVENTORY_POLL_INTERVAL, REPAIR_INTERVAL, RepairRound, warn};
-use crate::inventory::ReplicaAudit;
 use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::{Control, backup};
+use crate::storage::inventory::ReplicaAudit;
 use backups::CallArchive;
 use cdr_log::mirror::{self, MirrorUpdate};
 use placement::NodeId;

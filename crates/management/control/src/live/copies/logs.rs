@@ -1,10 +1,10 @@
 //! The data that its own crate replicates continuously, so that a round only has to find out how far that has got.
 
 use super::{DataSet, RepairRound};
-use crate::inventory::ReplicaAudit;
 use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::{Control, backup};
-use crate::policy::Cutoffs;
+use crate::storage::inventory::ReplicaAudit;
+use crate::storage::policy::Cutoffs;
 use backups::{Backup, CallArchive, Day};
 use cdr_store::Extent;
 use events::Cursor;

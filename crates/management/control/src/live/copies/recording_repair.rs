@@ -4,12 +4,12 @@
 //! daily. Only the counts are kept.
 
 use super::{DISK_REQUEST_TIMEOUT, DataSet, REPAIR_INTERVAL, RepairRound, warn};
-use crate::inventory::ReplicaAudit;
 use crate::live::erasure::RecordingSweep;
 use crate::live::node_query::{NodeQuery, NodeReply};
 use crate::live::peers::pages;
 use crate::live::{Control, backup};
-use crate::policy::Cutoffs;
+use crate::storage::inventory::ReplicaAudit;
+use crate::storage::policy::Cutoffs;
 use backups::{Backup, CallArchive, Day};
 use futures_util::future::{join_all, try_join_all};
 use placement::NodeId;

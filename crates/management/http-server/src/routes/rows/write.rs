@@ -90,9 +90,9 @@ impl WriteContext {
         let permits = EditPermissions { losses: confirm, moves, foreign: allow_foreign };
         let mut edits = Edits { edits, audience: audience(&self.principal, account)?, permits };
         let key = RequestKey::of(&self.headers, &self.principal)?.map(|key| key.for_revision(&edits));
-        control::rows::add_defaults(&mut edits, &state.tables);
+        control::changes::rows::add_defaults(&mut edits, &state.tables);
         let by = self.principal.sign(who.unwrap_or_default(), comment.unwrap_or_default());
-        Ok(control::advice::edit(&state.tables, EditRequest { edits, dry_run, by }, key).await)
+        Ok(control::changes::advice::edit(&state.tables, EditRequest { edits, dry_run, by }, key).await)
     }
 
     /// Submits one action, and answers with its row unless `status` is 204.
@@ -246,7 +246,8 @@ pub(super) async fn numbers(
         state.tables.read_index().await?;
         let (view, change) = (state.tables.view(), change.clone());
         let edits =
-            crate::routes::blocking(move || control::numbers::edits(view.tables(), &change, api::now())).await?;
+            crate::routes::blocking(move || control::changes::numbers::edits(view.tables(), &change, api::now()))
+                .await?;
         match writer.clone().submit(&state, edits).await?.map_err(Problem::from) {
             Ok((reply, warnings)) => return Ok(changed(reply, warnings, writer.options.dry_run)),
             Err(problem) if problem.code == api::Code::PreconditionFailed && attempts.next().is_some() => {}

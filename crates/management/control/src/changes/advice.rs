@@ -4,9 +4,8 @@
 //! They are computed on the node that takes the request, and never delay the leader's queue. Only a document has all
 //! customers examined. For other changes, the work depends on the changed rows.
 
-use crate::essential_calls::findings;
-use crate::forecast::{self, Forecast, MAX_QUICK_LOOKUPS};
-
+use crate::changes::essential_calls::findings;
+use crate::changes::forecast::{self, Forecast, MAX_QUICK_LOOKUPS};
 use api::Problem;
 use ledger::PaymentError;
 use primitives::clock::Wall;
@@ -182,7 +181,7 @@ impl<'v> TablesDiff<'v> {
         reported: Option<&[Warning]>,
     ) -> ChangeAdvice {
         let (before, after, listed) = (self.before.tables(), self.after, document.unwrap_or(&self.rows));
-        let money = crate::accounts::BalanceAdvice::on(before, after, &handle.ledger(), api::now());
+        let money = crate::billing::accounts::BalanceAdvice::on(before, after, &handle.ledger(), api::now());
         let ambiguous = ambiguous_amount(before, after);
         let mut warnings = Vec::from_iter(ambiguous.as_ref().map(|problem| problem.error.clone()));
         warnings.extend(after.doubts(listed));
@@ -203,7 +202,7 @@ impl<'v> TablesDiff<'v> {
             warnings.extend(self.prices(customers, document, reported));
         }
         warnings.extend(money.warnings);
-        warnings.extend(crate::invoice_advice::warnings(before, after, &self.rows));
+        warnings.extend(crate::changes::invoice_advice::warnings(before, after, &self.rows));
         warnings.extend(self.broken_calls());
         warnings.extend(self.outages());
         warnings.extend(self.lost_caller_ids());

@@ -1,6 +1,6 @@
 //! Writes rates, rate notices and comparisons as JSON, CSV or XLSX.
 
-use crate::rate_terms::terms;
+use crate::changes::rate_terms::terms;
 use api::{ComparedDeck, ExportedRate, Problem, RateChange, RateNotice, RateQualifiers, SheetFormat};
 use primitives::clock::Wall;
 use schema::{Conditions, Deck, Price, Qualifier, Tables};

@@ -59,7 +59,7 @@ pub async fn simulate(
         if file.calls.is_empty() {
             return Err(Problem::new(422, "the file has no answered calls").hint("check its column of durations"));
         }
-        let mut result = crate::migration::check(&view, &file, query.current_rates.then(api::now));
+        let mut result = crate::reports::migration::check(&view, &file, query.current_rates.then(api::now));
         result.differences.retain(|_| query.differences);
         result.notes.extend(file_notes(&file));
         let lacking = ["amount", "vendor", "cost"]
@@ -103,7 +103,7 @@ fn scope(tables: &Tables, query: ReconcileQuery) -> Result<(Party, Option<Range<
 
 fn read(reader: Calls, profile: ImportOptions, mut upload: Upload) -> Result<CallList, Problem> {
     let memory = crate::upload_memory();
-    let parse = move |bytes| crate::workbook::parse(bytes, memory);
+    let parse = move |bytes| crate::imports::workbook::parse(bytes, memory);
     let reading =
         ReadOptions { profile, memory: Some(memory), workbook: Some(Box::new(parse)), ..ReadOptions::default() };
     let mut reader = reader.with(reading);

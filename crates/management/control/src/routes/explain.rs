@@ -1,9 +1,9 @@
 //! Explains a routing decision: `routing` plans the call and records every candidate, and this module formats the
 //! result.
 
-use crate::accounts;
-use crate::invite_preview;
-use crate::ledger_entries::bundle_step;
+use crate::billing::accounts;
+use crate::billing::ledger_entries::bundle_step;
+use crate::routes::invite_preview;
 use api::Problem;
 use api::{now, parse_time};
 use call::preview::SampleInvite;

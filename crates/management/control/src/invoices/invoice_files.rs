@@ -2,7 +2,7 @@
 
 pub use documents::Format;
 
-use crate::decks::{self, Download};
+use crate::changes::decks::{self, Download};
 use api::{Principal, Problem};
 use documents::journal::{self, JournalRow, Voucher};
 use invoicing::{Invoice, ParsePeriodError, Period};

@@ -64,7 +64,7 @@ impl<'v> Forecast<'v> {
 
     /// The first changes of rates without qualifiers.
     pub(crate) fn price_changes(&self) -> Vec<RateChange> {
-        let terms = |price: Price| crate::rate_terms::terms(PriceTerms::of(&price));
+        let terms = |price: Price| crate::changes::rate_terms::terms(PriceTerms::of(&price));
         let change = |&prefix: &Prefix| {
             let [old, new] = [self.before, self.after].map(|view| view.deck(self.deck)?.price(prefix, self.then));
             let [was, is] = [old, new].map(|price| price.filter(|price| !price.closed));

@@ -8,7 +8,7 @@ pub use addresses::{customer_addresses, decide_addresses};
 pub use hangup::hangup;
 
 use crate::ControlPlane;
-use crate::advice::{dead_routes, idle_diversion};
+use crate::changes::advice::{dead_routes, idle_diversion};
 use api::{Operation, Problem, show_time};
 use primitives::clock::Wall;
 use raft_store::{Authorship, EditRequest, Handle, IdempotencyKey};
@@ -134,8 +134,10 @@ async fn submit(tables: &Handle, by: Requester, edit: Edit) -> Result<Operation,
     let before = tables.view();
     let reply = tables.edit(EditRequest { edits, dry_run: false, by: by.signature }, by.key).await?;
     let after = tables.view();
-    let warnings =
-        supervise::blocking(move || crate::advice::TablesDiff::between(&before, after.tables()).broken_calls()).await;
+    let warnings = supervise::blocking(move || {
+        crate::changes::advice::TablesDiff::between(&before, after.tables()).broken_calls()
+    })
+    .await;
     Ok(Operation { revision: reply.revision, changes: reply.lines, warnings, ..Operation::default() })
 }
 

@@ -245,7 +245,7 @@ pub(crate) fn samples(tables: &Handle) -> Vec<Sample> {
         known.into_iter().chain(left).chain(of_day)
     };
     let of_customers = held.into_iter().chain(free).take(MAX_SAMPLED_ACCOUNTS).flat_map(sample);
-    of_customers.chain(crate::vendors::samples(view.tables(), &ledger)).collect()
+    of_customers.chain(crate::billing::vendors::samples(view.tables(), &ledger)).collect()
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Posts payments to the ledger, at most once per balance and reference.
 
-use crate::accounts::{payment, unknown};
+use crate::billing::accounts::{payment, unknown};
 use api::{Paid, Pay, Principal, Problem, now};
 use ledger::{ChangeOutcome, Payment, shown, vendor};
 use raft_store::Handle;

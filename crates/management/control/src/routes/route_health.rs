@@ -9,7 +9,6 @@ use cdr::{Cdr, Column, Filter, Outcome};
 use primitives::clock::Wall;
 use routing::health::{AnswerPattern, CallTimes, DestinationReport, HealthVerdict};
 use routing::{Quality, View};
-
 use schema::{Country, Name, Prefix};
 use std::collections::{BTreeMap, BTreeSet};
 

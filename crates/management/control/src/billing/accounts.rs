@@ -92,7 +92,7 @@ fn standing(account: &Account, ledger: &Ledger, now: Wall) -> api::Account {
         credit_limit: written(account.credit_limit),
         daily_spend_limit: written(account.daily_spend_limit),
         monthly_fees: ledger.subscription(&account.name).map(|fees| amount(fees.per_month(), currency)),
-        bundle_usage: crate::ledger_entries::bundle_usage(account, ledger, today),
+        bundle_usage: crate::billing::ledger_entries::bundle_usage(account, ledger, today),
         vendor: vendor_balance(account, ledger, today),
     }
 }

@@ -2,7 +2,7 @@
 
 use crate::ControlPlane;
 use crate::logins::Auditor;
-use crate::recordings::{AudioFile, audit};
+use crate::pbx::recordings::{AudioFile, audit};
 use api::{Principal, Problem, VoiceMessage};
 use axum::body::Body;
 use axum::http::HeaderMap;

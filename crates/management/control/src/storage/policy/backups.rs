@@ -1,7 +1,7 @@
 //! Which node makes the cluster's backups, and whether they are overdue.
 
 use super::{Settings, StoragePolicy};
-use crate::backup_plan::BackupPlan;
+use crate::storage::backup_plan::BackupPlan;
 use api::StorageWarning;
 use placement::{Liveness, NodeId};
 use primitives::clock::Wall;

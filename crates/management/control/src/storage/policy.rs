@@ -3,8 +3,8 @@
 mod backups;
 
 use self::backups::{BackupState, PLAN_FILE};
-use crate::backup_plan::BackupPlan;
 use crate::clock::Clock;
+use crate::storage::backup_plan::BackupPlan;
 use api::StorageWarning;
 use parking_lot::Mutex;
 use placement::NodeId;

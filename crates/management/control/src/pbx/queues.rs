@@ -2,7 +2,7 @@
 
 pub use proto::RoomAction;
 
-use crate::{ControlPlane, cdr_search, visibility};
+use crate::{ControlPlane, cdr_search, permissions::visibility};
 use api::{Participant, Principal, Problem, QueueAgent, QueueCaller, QueueStatistics, QueueStatus, RoomStatus};
 use call::record::{AGENT_ANSWERED, QUEUE_FULL, QUEUE_TIMEOUT};
 use cdr::{Column, Filter, Outcome};

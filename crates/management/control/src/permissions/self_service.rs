@@ -7,7 +7,7 @@
 //! `portal` is the node's `[http.portal] url` throughout. The callers check the scopes of staff.
 
 use crate::logins::{Auditor, check_name, portal_url, ticket, with_portal_url};
-use crate::{mail, visibility};
+use crate::{mail, permissions::visibility};
 use access::logins::{Login, LoginOperation};
 use api::{Code, Invitation, NewLogin, Principal, Problem, Role};
 use raft_store::Handle;

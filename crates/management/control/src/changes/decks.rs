@@ -6,7 +6,7 @@ mod sheet;
 pub use sheet::Download;
 
 use crate::ControlPlane;
-use crate::advice::TablesDiff;
+use crate::changes::advice::TablesDiff;
 use crate::imports::failure;
 use api::{Principal, Problem, SheetFormat, show_time};
 use primitives::clock::{DAY_MS, Wall};

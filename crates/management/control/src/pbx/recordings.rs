@@ -31,7 +31,7 @@ static RECENT_DOWNLOADS: Mutex<BTreeMap<String, Instant>> = Mutex::new(BTreeMap:
 /// 403 if the principal's account may not listen, 404 if there is no recording or it is not that account's, and 503 if
 /// its storage cannot be reached.
 pub async fn find(plane: &dyn ControlPlane, view: &View, by: &Principal, call: &str) -> Result<Recording, Problem> {
-    crate::visibility::require_recordings(view, by)?;
+    crate::permissions::visibility::require_recordings(view, by)?;
     let visible = |found: Recording| match &by.account {
         Some(own) => Some(Recording { timeline: found.timeline.of_account(own)?, ..found }),
         None => Some(found),

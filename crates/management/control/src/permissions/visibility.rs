@@ -157,7 +157,7 @@ pub fn accounts(
     selects: impl Fn(&str) -> bool,
 ) -> Vec<api::Account> {
     let mut accounts =
-        crate::accounts::all(tables, ledger, api::now(), |name| principal.sees(Some(name)) && selects(name));
+        crate::billing::accounts::all(tables, ledger, api::now(), |name| principal.sees(Some(name)) && selects(name));
     if principal.account.is_some() {
         // A vendor balance shows our costs.
         accounts.iter_mut().for_each(|account| account.vendor = None);

@@ -3,7 +3,7 @@
 //! These are estimates from the current rates. The exact cost so far is
 //! [`ControlPlane::running_costs`](crate::ControlPlane::running_costs).
 
-use crate::rates::Parties;
+use crate::billing::rates::Parties;
 use fraud::Leg;
 use ledger::credit::Money;
 use primitives::clock::Wall;

@@ -1,6 +1,6 @@
 //! Creates, lists and revokes API tokens, for staff and for customers. The callers check the scopes of staff.
 
-use crate::visibility;
+use crate::permissions::visibility;
 use access::tokens::{ChangeStamp, MAX_NAME_BYTES, MAX_TOKENS, Token, TokenChange, TokenOutcome};
 use api::{Code, CreatedToken, NewToken, Principal, Problem, Role, now, parse_time, show_time, span_ms};
 use primitives::clock::Wall;

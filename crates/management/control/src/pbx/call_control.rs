@@ -2,7 +2,7 @@
 //! parties is checked by the call itself. The caller checks the scope `calls`.
 
 use crate::logins::Auditor;
-use crate::{ControlPlane, visibility};
+use crate::{ControlPlane, permissions::visibility};
 use api::{CallActionKind as Kind, CallActions, CallParty, NewCall, NewCallAction};
 use api::{Principal, Problem, Scope};
 use proto::{ActionKind, CallAction, CallControlReply, ControlCallRequest, PlaceCallRequest};
@@ -99,7 +99,7 @@ async fn exchange(
 async fn audit(auditor: Auditor, actions: &[NewCallAction]) {
     let calls = Vec::from_iter(actions.iter().filter_map(|action| action.call.as_deref())).join(", ");
     if !calls.is_empty() {
-        crate::recordings::audit(auditor, format!("Asked to join or listen to call {calls}")).await;
+        crate::pbx::recordings::audit(auditor, format!("Asked to join or listen to call {calls}")).await;
     }
 }
 
