@@ -16,6 +16,7 @@ mod lingering;
 pub mod message;
 pub(crate) mod recording;
 mod redirect;
+mod replication_host;
 mod send_permission;
 pub mod slot;
 pub mod span;
@@ -182,7 +183,7 @@ impl Calls {
     /// The number of calls of silent nodes whose takeover this node has postponed.
     #[must_use]
     pub fn undecided_len(&self) -> usize {
-        self.takeover.postponed.len()
+        self.takeover.postponed_count()
     }
 
     /// Whether this node controls an active emergency call. Visits every call.
@@ -332,14 +333,14 @@ impl Calls {
     pub async fn show_one(&self, id: CallId) -> Option<::call::Summary> {
         match self.directory.find(id) {
             Some(call) => ask(call.actor()?).await,
-            None => self.takeover.postponed.summary(self, id),
+            None => self.takeover.postponed_summary(self, id),
         }
     }
 
     /// The calls of unreachable nodes that this node can neither take over nor declare ended.
     #[must_use]
     pub fn undecided(&self) -> Vec<CallId> {
-        self.takeover.postponed.undecided()
+        self.takeover.undecided_calls()
     }
 
     /// The SIP trace of a local call, if one is kept.
@@ -356,7 +357,7 @@ impl Calls {
 
     /// Ends a call; returns `false` if there is none with this ID.
     pub fn hangup(self: &Arc<Self>, id: CallId, reason: &'static str) -> bool {
-        self.deliver(id, ::call::Input::Hangup { reason }) || self.takeover.postponed.hang_up(self, id)
+        self.deliver(id, ::call::Input::Hangup { reason }) || self.takeover.hang_up_postponed(self, id)
     }
 
     /// Like [`Self::hangup`], for a fraud incident. An emergency call continues.

@@ -4,26 +4,21 @@
 //! are not made here, and only queries to other nodes wait.
 
 mod absence;
-mod auth_events;
+pub(crate) mod auth_events;
 pub(crate) mod body;
 pub(crate) mod callbacks;
 pub(crate) mod deliveries;
 pub(crate) mod forwarded_sip;
 mod isolation;
-mod message_receiver;
 pub(crate) mod reachability;
 mod shard_picker;
 pub(crate) mod sip_probe;
 mod time;
-mod watcher;
 
 pub(crate) use body::WireFormat;
 pub(crate) use forwarded_sip::ForwardedMessage;
-pub(crate) use message_receiver::MessageReceiver;
-pub use message_receiver::QueryHandler;
 pub(crate) use sip_probe::OptionsProbe as SipProbe;
 pub use time::majority_time;
-pub(crate) use watcher::spawn as spawn_follower;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;

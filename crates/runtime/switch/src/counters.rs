@@ -112,6 +112,14 @@ pub(crate) fn status(response: &[u8]) -> Option<u16> {
     std::str::from_utf8(response.get(8..11)?).ok()?.parse().ok()
 }
 
+/// Logs and counts a CDR that could not be stored.
+pub(crate) fn check_stored(result: Result<(), cdr_log::Error>) {
+    if let Err(error) = result {
+        tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
+        metrics::counter!("tandem_cdr_failed_total").increment(1);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -174,7 +174,7 @@ impl Dispatcher {
     fn in_dialog(&self, method: Method, tag: &[u8], bytes: &[u8], arrival: Arrival, tried: &[NodeId]) {
         let flow = arrival.flow;
         let id = CallId::in_tag(tag);
-        let takes_over = |id| self.calls.takeover.postponed.on_request(&self.calls, id, bytes, flow);
+        let takes_over = |id| self.calls.takeover.on_postponed_request(&self.calls, id, bytes, flow);
         if let Some(id) = id
             && let Some(call) = self.here(id)
         {
@@ -214,7 +214,7 @@ impl Dispatcher {
             InviteEntry::Vacant(place) => place,
         };
         if self.elsewhere.follow_invite(calls, key, peek, bytes, flow)
-            || calls.takeover.invites.absorbs(peek, bytes, flow)
+            || calls.takeover.absorbs_invite(peek, bytes, flow)
         {
             return;
         }
@@ -256,7 +256,7 @@ impl Dispatcher {
         let request = calls.directory.request_key(peek, called(bytes));
         let message = (Bytes::copy_from_slice(bytes), flow);
         match calls.invite((place, request), message, arrival.handling) {
-            Ok(()) => calls.takeover.invites.note_forwarded(key, peek, flow),
+            Ok(()) => calls.takeover.note_forwarded_invite(key, peek, flow),
             Err(NewCallError::Full | NewCallError::NoSupervisor | NewCallError::NoShard) => {
                 counters::reject("overload");
                 self.busy(bytes, flow);

@@ -7,6 +7,7 @@ use crate::calls::call_ref::CallRef;
 use crate::calls::message::{CallActorMessage, CallMessage};
 use crate::calls::slot::CallSlot;
 use crate::cluster::deliveries::{self, Deliveries};
+use crate::counters::check_stored;
 use crate::credit::Credit;
 use crate::feed::{EventFeed, EventReport};
 use crate::fraud_feed::FraudFeed;
@@ -134,14 +135,6 @@ impl ChannelWaiter for WaitingCall {
 
     fn refused(self: Box<Self>, trunk: &Arc<str>, why: ChannelRefusal) {
         Self::notify(&self.call, self.purpose, trunk, Err(why));
-    }
-}
-
-/// Logs and counts a CDR that could not be stored.
-pub(crate) fn check_stored(result: Result<(), cdr_log::Error>) {
-    if let Err(error) = result {
-        tracing::error!(%error, "cdr: failed to store a CDR; it is lost");
-        metrics::counter!("tandem_cdr_failed_total").increment(1);
     }
 }
 

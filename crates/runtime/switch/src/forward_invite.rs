@@ -149,7 +149,7 @@ impl InviteForwarder {
             });
         }
         for (key, (bytes, flow)) in lost {
-            let is_taken = Peek::of(&bytes).is_some_and(|peek| here.takeover.invites.is_taken(&peek));
+            let is_taken = Peek::of(&bytes).is_some_and(|peek| here.takeover.is_invite_taken(&peek));
             if !is_taken && !self.pass(&here.cluster, key, &bytes, flow, &[]) {
                 reject(here, bytes, flow);
             }
@@ -176,7 +176,7 @@ impl InviteForwarder {
         let carry = || here.cluster.carry(taker.node, bytes, flow, &[]);
         if is_recalled {
             // A node that returns from a partition may still have the call.
-            return here.takeover.invites.absorbs(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
+            return here.takeover.absorbs_invite(peek, bytes, flow) || here.cluster.is_up(taker.node) && carry();
         }
         let is_carried = !taker.is_over(&here.cluster.replicated()) && carry();
         if !is_carried && self.ways.lock().recalling.insert(taker) {
@@ -208,7 +208,7 @@ fn reject(here: &Calls, invite: Bytes, flow: Flow) {
 /// Finds out which of the INVITEs that were forwarded to a `failed` node have been taken over.
 async fn recall(here: Arc<Calls>, failed: NodeIncarnation) {
     let began = supervise::now().mono;
-    let ask = tokio::time::timeout(TAKEOVER_TIMEOUT, here.takeover.invites.recall_from(&here, failed));
+    let ask = tokio::time::timeout(TAKEOVER_TIMEOUT, here.takeover.recall_invites_from(&here, failed));
     supervise::catch_panic("takeover", ask).await;
     let mut ways = here.elsewhere.ways.lock();
     ways.recalling.remove(&failed);

@@ -44,6 +44,7 @@ mod uplink;
 pub use calls::recording::PauseOutcome;
 pub use components::Components;
 pub use error::Error;
+pub use node::message_receiver::QueryHandler;
 pub use node::{Environment, MemoryStorage, Node, Options};
 pub use protection::destinations::DestinationPolicy;
 pub use repositories::StirOptions;

@@ -1,10 +1,12 @@
 //! One node: the supervision tree of ARCHITECTURE.md, built bottom up and stopped top down.
 
 mod call_path;
+mod cluster_watcher;
+pub(crate) mod message_receiver;
 
 use crate::calls::{self, Calls};
 use crate::clients::ClientTransactions;
-use crate::cluster::{Cluster, MessageReceiver, QueryHandler, SipProbe};
+use crate::cluster::{Cluster, SipProbe};
 use crate::components::Components;
 use crate::contexts::ContextFactory;
 use crate::credit::Credit;
@@ -27,6 +29,7 @@ use crate::trunks::Trunks;
 use crate::uplink;
 use ::call::{KeySecret, LocalListener, LocalListeners, Settings};
 use mesh::Mesh;
+use message_receiver::{MessageReceiver, QueryHandler};
 use protection::destinations::DestinationPolicy;
 use ractor::{Actor, ActorRef};
 use rand::Rng;

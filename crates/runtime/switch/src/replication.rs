@@ -3,6 +3,7 @@
 //! Failure detection and shard ownership are decided by the mesh, and takeovers by [`crate::takeover`]. A call never
 //! waits here beyond its timeout: without a responding standby, it continues unreplicated and is counted.
 
+pub(crate) mod host;
 mod releases;
 mod replica;
 mod standbys;
@@ -10,13 +11,11 @@ pub(crate) mod store;
 mod stream;
 pub(crate) mod wire;
 
-use crate::calls::Calls;
-use crate::calls::call_ref::CallRef;
-use crate::calls::slot::CallSlot;
 use ::call::effect::CheckpointKind;
 use ::call::{CallId, Checkpoint};
 use arc_swap::ArcSwap;
 use bytes::Bytes;
+use host::{ReplicatedCall, ReplicationHost, SharedCall};
 use parking_lot::Mutex;
 use placement::NodeId;
 use primitives::clock::{Instant, Now};
@@ -90,7 +89,7 @@ impl Replication {
 
     /// Records that a call's state changed while it has no standby, so that a standby assigned later is sent that
     /// state.
-    pub(crate) fn note(&self, slot: &CallSlot, point: CheckpointKind, now: Now) {
+    pub(crate) fn note(&self, slot: &dyn ReplicatedCall, point: CheckpointKind, now: Now) {
         slot.replica(|replica| replica.write(None, point, now.mono, |_| ()));
     }
 
@@ -98,17 +97,17 @@ impl Replication {
     /// time of sending. Empty `bytes` mean that the standby can delete the checkpoint.
     pub(crate) fn write(
         &self,
-        here: &Arc<Calls>,
+        host: &impl ReplicationHost,
         id: CallId,
-        (slot, waiter): (&CallSlot, Option<CallRef>),
+        (slot, waiter): (&dyn ReplicatedCall, Option<SharedCall>),
         (bytes, point): (Option<Bytes>, CheckpointKind),
         now: Now,
     ) {
         if bytes.as_ref().is_some_and(Bytes::is_empty) {
-            return self.release(here, id, slot);
+            return self.release(host, id, slot);
         }
         let backup = self.backup(id);
-        let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
+        let to = backup.map(|backup| (backup.node, host.cluster().incarnation()));
         let until = now.mono + backup.map_or(Duration::ZERO, |backup| backup.timeout);
         let again =
             (waiter.as_ref().filter(|_| backup.is_some_and(|backup| backup.second.is_some())).cloned(), bytes.clone());
@@ -117,75 +116,89 @@ impl Replication {
             let is_known = point == CheckpointKind::Acknowledged && backup.acknowledges && is_known;
             let what = StandbyUpdate::at(point, is_known, (number, now.mono, bytes));
             let urgency = if is_awaited(point) { Urgency::Awaited } else { Urgency::Gathered };
-            self.put(here, backup.node, id, QueuedUpdate { waiter, what, since: now.mono, urgency });
-            self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
+            self.put(host, backup.node, id, QueuedUpdate { waiter, what, since: now.mono, urgency });
+            self.forget_at(host, id, former.filter(|former| Some(*former) != backup.second));
         };
         let number = slot.replica(|replica| replica.write(to, point, until, put));
         if let Some(backup) = backup {
             // A 2xx sent to the caller cannot be undone, so this replica must have it in case both other nodes fail
             // now.
             let urgency = if point == CheckpointKind::Answered { Urgency::Awaited } else { Urgency::Gathered };
-            self.write_second(here, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
+            self.write_second(host, id, (slot, again.0.as_ref()), backup, (number, now.mono, again.1), urgency);
         }
     }
 
     /// Sends a call's state to its second standby, if any, and asks a previous second standby to drop it.
     fn write_second(
         &self,
-        here: &Arc<Calls>,
+        host: &impl ReplicationHost,
         id: CallId,
-        (slot, waiter): (&CallSlot, Option<&CallRef>),
+        (slot, waiter): (&dyn ReplicatedCall, Option<&SharedCall>),
         backup: StandbyNodes,
         (number, written, bytes): OutgoingCheckpoint,
         urgency: Urgency,
     ) {
         let put = |former| {
-            self.forget_at(here, id, former);
+            self.forget_at(host, id, former);
             if let Some(second) = backup.second {
                 let what = StandbyUpdate::Second { first: backup.node, number, written, bytes };
                 let (waiter, since) = (waiter.cloned(), supervise::now().mono);
-                self.put(here, second, id, QueuedUpdate { waiter, what, since, urgency });
+                self.put(host, second, id, QueuedUpdate { waiter, what, since, urgency });
             }
         };
         slot.replica(|replica| replica.send_second(backup.second, number, put));
     }
 
     /// Asks a node to drop a call's checkpoint.
-    fn forget_at(&self, here: &Arc<Calls>, id: CallId, node: Option<NodeId>) {
+    fn forget_at(&self, host: &impl ReplicationHost, id: CallId, node: Option<NodeId>) {
         let Some(node) = node else { return };
         let since = supervise::now().mono;
-        let ticket = self.releases.expect(here, id, node, since);
+        let ticket = self.releases.expect(host, id, node, since);
         let item =
             QueuedUpdate { waiter: None, what: StandbyUpdate::Forget(ticket), since, urgency: Urgency::Gathered };
-        self.put(here, node, id, item);
+        self.put(host, node, id, item);
     }
 
     /// Records that `node` has stored checkpoint `number` of a call. Returns whether the call was waiting for that.
-    fn confirm(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, node: NodeId, number: u32) -> bool {
+    fn confirm(
+        &self,
+        host: &impl ReplicationHost,
+        id: CallId,
+        slot: &dyn ReplicatedCall,
+        node: NodeId,
+        number: u32,
+    ) -> bool {
         slot.replica(|replica| {
             let was_awaited = replica.confirm(node, number);
-            replica.dismiss_outgoing(|outgoing| self.forget_at(here, id, outgoing));
+            replica.dismiss_outgoing(|outgoing| self.forget_at(host, id, outgoing));
             was_awaited
         })
     }
 
     /// Asks the standbys of an ended call to drop its checkpoint.
-    pub(crate) fn release(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot) {
-        slot.replica(|replica| replica.release(|node| self.forget_at(here, id, Some(node))));
+    pub(crate) fn release(&self, host: &impl ReplicationHost, id: CallId, slot: &dyn ReplicatedCall) {
+        slot.replica(|replica| replica.release(|node| self.forget_at(host, id, Some(node))));
     }
 
     /// Sends a taken-over call's checkpoint to its new standby. It notes when the call was last known to be `alive`,
     /// because this node's keepalives and watermarks do not show that before the parties have moved.
-    pub(crate) fn renew(&self, here: &Arc<Calls>, id: CallId, slot: &CallSlot, entry: &ReplicaEntry, alive: Instant) {
+    pub(crate) fn renew(
+        &self,
+        host: &impl ReplicationHost,
+        id: CallId,
+        slot: &dyn ReplicatedCall,
+        entry: &ReplicaEntry,
+        alive: Instant,
+    ) {
         let state = entry.state();
         let bytes = Checkpoint::unconfirmed(&state, entry.written, alive).map_or(state, Bytes::from);
         let (backup, now) = (self.backup(id), supervise::now().mono);
-        let to = backup.map(|backup| (backup.node, here.cluster.incarnation()));
+        let to = backup.map(|backup| (backup.node, host.cluster().incarnation()));
         let put = |WrittenCheckpoint { number, former, .. }| {
-            self.forget_at(here, id, former);
+            self.forget_at(host, id, former);
             if let Some(StandbyNodes { node, .. }) = backup {
                 let what = StandbyUpdate::State { number, written: entry.written, bytes: Some(bytes) };
-                self.put(here, node, id, QueuedUpdate { waiter: None, what, since: now, urgency: Urgency::Awaited });
+                self.put(host, node, id, QueuedUpdate { waiter: None, what, since: now, urgency: Urgency::Awaited });
             }
         };
         slot.replica(|replica| replica.write(to, CheckpointKind::SessionChanged, now, put));
@@ -193,24 +206,24 @@ impl Replication {
 
     /// Brings call replication up to date with the cluster. Runs periodically and when members, shards or liveness may
     /// have changed.
-    pub(crate) fn follow(&self, here: &Arc<Calls>) {
-        let Some(mesh) = here.cluster.mesh() else { return };
-        let (now, incarnation) = (supervise::now().mono, here.cluster.incarnation());
+    pub(crate) fn follow(&self, host: &impl ReplicationHost) {
+        let Some(mesh) = host.cluster().mesh() else { return };
+        let (now, incarnation) = (supervise::now().mono, host.cluster().incarnation());
         if std::mem::replace(&mut *self.incarnation.lock(), incarnation) != incarnation {
             self.kept.clear();
-            here.takeover.postponed.clear(here);
+            host.on_new_incarnation();
         }
         let peers = mesh.peers();
-        self.releases.follow(here, &peers);
-        let backups = backups(&here.cluster, &peers);
+        self.releases.follow(host, &peers);
+        let backups = backups(host.cluster(), &peers);
         let moved = **self.backups.load() != backups;
         if moved {
             self.backups.store(Arc::new(backups));
         }
         let lost = self.streams.load().values().fold(false, |lost, (stream, _)| stream.has_lost() | lost);
-        self.look(here, now, moved || lost);
+        self.scan(host, now, moved || lost);
         for (node, (stream, _)) in self.streams.load().iter() {
-            if let Some(watermark) = self.releases.watermark(here, *node, now) {
+            if let Some(watermark) = self.releases.watermark(host, *node, now) {
                 stream.put_watermark(watermark, now);
             }
         }
@@ -221,13 +234,13 @@ impl Replication {
 
     /// Scans the next share of this node's calls, or all of them with `at_all`, and sends their standbys any missing
     /// state.
-    fn look(&self, here: &Arc<Calls>, now: Instant, at_all: bool) {
-        let parts = here.directory.parts();
+    fn scan(&self, host: &impl ReplicationHost, now: Instant, at_all: bool) {
+        let parts = host.partitions();
         let count = if at_all { parts } else { parts.div_ceil(SCAN_PASSES) };
         let first = self.next.fetch_add(count, Ordering::Relaxed);
         for part in (first..first + count).map(|part| part % parts) {
-            let calls = here.directory.part(part);
-            let unprotected = calls.iter().filter(|(id, call)| !self.look_at(here, now, *id, call)).count();
+            let calls = host.partition(part);
+            let unprotected = calls.iter().filter(|(id, call)| !self.sync_standby(host, now, *id, call)).count();
             let mut counts = self.unprotected.lock();
             counts.resize(parts, 0);
             counts[part] = unprotected;
@@ -235,86 +248,92 @@ impl Replication {
     }
 
     /// Sends a call's standby any missing state. Returns whether the call is already replicated.
-    fn look_at(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef) -> bool {
-        let slot = &call.slot;
-        if slot.is_of_former_incarnation(here.cluster.incarnation()) {
+    fn sync_standby(&self, host: &impl ReplicationHost, now: Instant, id: CallId, call: &SharedCall) -> bool {
+        let slot = &**call;
+        if slot.is_of_former_incarnation(host.cluster().incarnation()) {
             // Do not replicate the call until its owner is known.
-            here.takeover.reclaim.wake();
+            host.on_call_in_doubt();
             return false;
         }
         // Any previous standby is gone too, or carries no calls.
         let Some(backup) = self.backup(id) else {
             return slot.replica(|replica| replica.newest()) == PendingSync::Nothing;
         };
-        self.look_at_second(here, now, id, call, backup);
+        self.sync_second_standby(host, now, id, call, backup);
         let node = backup.node;
         let (wants, urgency) = slot.replica(|replica| (replica.wants(node), replica.urgency()));
         match wants {
             PendingSync::Nothing => true,
             PendingSync::Alive => {
-                slot.let_go(now);
+                slot.drop_cached_checkpoint(now);
                 let waiter = Some(call.clone());
-                self.put(here, node, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
+                self.put(host, node, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
                 true
             }
             PendingSync::State(number) => {
                 let Some((bytes, written)) = slot.checkpoint(supervise::now()) else { return true };
                 let put = |former: Option<NodeId>| {
                     let what = StandbyUpdate::State { number, written, bytes: Some(bytes) };
-                    self.put(here, node, id, QueuedUpdate { waiter: Some(call.clone()), what, since: now, urgency });
-                    self.forget_at(here, id, former.filter(|former| Some(*former) != backup.second));
+                    self.put(host, node, id, QueuedUpdate { waiter: Some(call.clone()), what, since: now, urgency });
+                    self.forget_at(host, id, former.filter(|former| Some(*former) != backup.second));
                 };
-                slot.replica(|replica| replica.send(node, here.cluster.incarnation(), number, put));
+                slot.replica(|replica| replica.send(node, host.cluster().incarnation(), number, put));
                 false
             }
         }
     }
 
     /// Sends a call's second standby any missing state.
-    fn look_at_second(&self, here: &Arc<Calls>, now: Instant, id: CallId, call: &CallRef, backup: StandbyNodes) {
-        let slot = &call.slot;
+    fn sync_second_standby(
+        &self,
+        host: &impl ReplicationHost,
+        now: Instant,
+        id: CallId,
+        call: &SharedCall,
+        backup: StandbyNodes,
+    ) {
+        let slot = &**call;
         let PendingSync::State(number) = slot.replica(|replica| replica.newest()) else { return };
         match backup.second {
             None => {
-                let put = |former| self.forget_at(here, id, former);
+                let put = |former| self.forget_at(host, id, former);
                 slot.replica(|replica| replica.send_second(None, number, put));
             }
             Some(second) if slot.replica(|replica| replica.has_second(second)) => {
                 let (waiter, urgency) = (Some(call.clone()), Urgency::Gathered);
-                self.put(here, second, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
+                self.put(host, second, id, QueuedUpdate { waiter, what: StandbyUpdate::Alive, since: now, urgency });
             }
             Some(_) => {
                 if let Some((bytes, written)) = slot.checkpoint(supervise::now()) {
                     let state = (number, written, Some(bytes));
-                    self.write_second(here, id, (slot, Some(call)), backup, state, Urgency::Gathered);
+                    self.write_second(host, id, (slot, Some(call)), backup, state, Urgency::Gathered);
                 }
             }
         }
     }
 
     /// Queues an update for a call on the checkpoint stream to a standby.
-    fn put(&self, here: &Arc<Calls>, node: NodeId, id: CallId, item: QueuedUpdate) {
+    fn put(&self, host: &impl ReplicationHost, node: NodeId, id: CallId, item: QueuedUpdate) {
         if let Some((stream, _)) = self.streams.load().get(&node) {
             stream.put(id, item);
         } else {
-            self.begin(here, node).put(id, item);
+            self.start_stream(host, node).put(id, item);
         }
     }
 
     /// Starts the checkpoint stream to a standby, unless another thread just did.
-    fn begin(&self, here: &Arc<Calls>, node: NodeId) -> Arc<CheckpointStream> {
+    fn start_stream(&self, host: &impl ReplicationHost, node: NodeId) -> Arc<CheckpointStream> {
         let _one_at_a_time = self.beginning.lock();
         let mut streams = CheckpointStreams::clone(&self.streams.load());
         if let Some((stream, _)) = streams.get(&node) {
             return Arc::clone(stream);
         }
         let stream = Arc::new(CheckpointStream::new(node));
-        let (here, shared) = (Arc::clone(here), Arc::clone(&stream));
+        let (host, shared) = (host.clone(), Arc::clone(&stream));
         let task = supervise::spawn(async move {
-            while supervise::catch_panic("checkpoints", stream::run(Arc::clone(&here), Arc::clone(&shared)))
-                .await
-                .is_none()
-            {}
+            while supervise::catch_panic("checkpoints", stream::run(host.clone(), Arc::clone(&shared))).await.is_none()
+            {
+            }
         });
         streams.insert(node, (Arc::clone(&stream), task.abort_handle()));
         self.streams.store(Arc::new(streams));

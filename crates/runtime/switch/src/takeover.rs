@@ -10,12 +10,13 @@ mod claim;
 mod conversations;
 pub(crate) mod crashed;
 mod drain;
+mod interface;
 mod invites;
 
 mod ports;
 mod postponed;
 mod probes;
-pub(crate) mod reclaim;
+mod reclaim;
 mod records;
 mod secondary_replicas;
 mod successors;
@@ -41,6 +42,7 @@ use postponed::PostponedTakeovers;
 use primitives::clock::Instant;
 pub(crate) use probes::Probes;
 use reclaim::Reclaimer;
+pub(crate) use reclaim::StoredTeardown;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -58,13 +60,13 @@ const MAX_REPORT_AGE: Duration = Duration::from_millis(100);
 #[derive(Default)]
 pub(crate) struct Takeover {
     claims: Claims,
-    pub(crate) audio: audio_watch::AudioWatch,
+    audio: audio_watch::AudioWatch,
     health: probes::NodeHealth,
-    pub(crate) postponed: PostponedTakeovers,
-    pub(crate) invites: invites::InviteFilter,
+    postponed: PostponedTakeovers,
+    invites: invites::InviteFilter,
 
     drain: Drain,
-    pub(crate) reclaim: Reclaimer,
+    reclaim: Reclaimer,
     /// When the last heartbeat of each peer arrived.
     heard: Mutex<BTreeMap<NodeId, Instant>>,
 }

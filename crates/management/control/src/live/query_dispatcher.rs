@@ -8,7 +8,7 @@ use proto::Method;
 use proto::legacy;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use switch::cluster::QueryHandler;
+use switch::QueryHandler;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 /// Maximum concurrent queries per method. Each method has its own limit, so that queries that wait for a stalled disk

@@ -333,7 +333,7 @@ impl CallSlot {
     }
 
     /// Frees the memory of a long-idle call's serialised checkpoint, which can be recreated from the call itself.
-    pub(crate) fn let_go(&self, now: Instant) {
+    pub(crate) fn drop_cached_checkpoint(&self, now: Instant) {
         // Skip a call that is processing an input, since its state may be inconsistent.
         let Some(_idle) = self.try_turn() else { return };
         let mut shared = self.shared.lock();
@@ -517,13 +517,13 @@ mod tests {
         let slot = CallSlot::default();
         let is_written = || matches!(slot.shared.lock().crash, CrashState::Checkpoint(..));
         slot.set_crash(CrashState::Checkpoint(Bytes::from_static(b"state"), at(10)));
-        slot.let_go(at(14));
+        slot.drop_cached_checkpoint(at(14));
         assert!(is_written(), "it has not been quiet for long");
         let turn = slot.turn();
-        slot.let_go(at(15));
+        slot.drop_cached_checkpoint(at(15));
         assert!(is_written(), "it may break in this turn");
         drop(turn);
-        slot.let_go(at(15));
+        slot.drop_cached_checkpoint(at(15));
         assert!(matches!(slot.shared.lock().crash, CrashState::Whole(written) if written == at(10)));
         assert!(slot.checkpoint(supervise::now()).is_none(), "there is no call any more");
         assert!(matches!(slot.shared.lock().crash, CrashState::Nothing));

@@ -216,7 +216,7 @@ impl Turn<'_> {
             && let Some(call_ids) = self.call.call_ids()
         {
             // Any input may end the call, and its former owner may query this node only afterwards.
-            self.here.takeover.reclaim.note_connected(self.id, call_ids);
+            self.here.takeover.note_connected(self.id, call_ids);
         }
         match message {
             CallMessage::Sip { bytes, flow } => {
@@ -230,7 +230,7 @@ impl Turn<'_> {
                     return self.give_up(now);
                 }
                 if let Some(bytes) = after_takeover.filter(|_| self.call.is_ended_by_party()) {
-                    self.here.takeover.reclaim.note_hangup(self.id, bytes);
+                    self.here.takeover.note_hangup(self.id, bytes);
                 }
             }
             CallMessage::Timer => self.on_timer(now),

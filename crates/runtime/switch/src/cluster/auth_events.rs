@@ -19,7 +19,7 @@ const SNAPSHOT_BATCHES: usize = 16;
 
 /// Sends this node's authentication events, such as failed passwords and bans, to the other nodes.
 #[derive(Default)]
-pub(super) struct AuthEventSender {
+pub(crate) struct AuthEventSender {
     /// The reachable nodes with their incarnations (membership periods), and the part of the authentication state's
     /// snapshot that each still needs.
     peers: BTreeMap<(NodeId, u64), VecDeque<AuthEventBatch>>,
@@ -28,7 +28,7 @@ pub(super) struct AuthEventSender {
 impl AuthEventSender {
     /// Sends the new authentication events to all reachable nodes, and a snapshot of the authentication state to those
     /// that have just become reachable. A lost message only makes its recipient more lenient.
-    pub(super) fn follow(&mut self, cluster: &Cluster, monitor: &Monitor) {
+    pub(crate) fn follow(&mut self, cluster: &Cluster, monitor: &Monitor) {
         let output = monitor.take_output();
         report(&output);
         let mut former = std::mem::take(&mut self.peers);
@@ -47,7 +47,7 @@ impl AuthEventSender {
 }
 
 /// Applies another node's authentication events; `false` if they cannot be decoded.
-pub(super) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
+pub(crate) fn receive(monitor: &Monitor, message: &[u8]) -> bool {
     AuthEventBatch::decode(message).map(|AuthEventBatch(events)| monitor.apply(supervise::now().mono, events)).is_some()
 }
 

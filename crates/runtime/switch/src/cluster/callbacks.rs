@@ -63,7 +63,7 @@ impl SharedCallbacks {
     }
 
     /// Sends the whole list if that is due.
-    pub(super) fn follow(&self, cluster: &Cluster) {
+    pub(crate) fn follow(&self, cluster: &Cluster) {
         let (now, mut next_round) = (supervise::now().mono, self.next_round.lock());
         if now >= *next_round {
             *next_round = now + SEND_INTERVAL;
@@ -72,7 +72,7 @@ impl SharedCallbacks {
     }
 
     /// Merges another node's list; `false` if it cannot be decoded.
-    pub(super) fn receive(&self, message: &[u8]) -> bool {
+    pub(crate) fn receive(&self, message: &[u8]) -> bool {
         let Some(CallbacksMessage(list)) = CallbacksMessage::decode(message) else { return false };
         let list = list.into_iter().map(|(caller, seconds)| (caller, Duration::from_secs(seconds.into())));
         count(self.list.expect(supervise::now().mono, list));

@@ -17,7 +17,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(1);
 pub(crate) fn owes(here: &Calls) -> bool {
     here.effects.credit.owes()
         || here.replication.kept.is_sharing_out(&here.cluster, supervise::now().mono)
-        || here.takeover.postponed.len() > 0
+        || here.takeover.postponed_count() > 0
         || !here.effects.records.has_booked_its_past()
 }
 

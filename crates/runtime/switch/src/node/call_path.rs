@@ -52,7 +52,7 @@ pub(super) fn plan(
         let registrations = followed.clone();
         async move {
             enter(&parts.calls).await?;
-            cluster::spawn_follower(Arc::clone(&parts.calls), registrations, up).await
+            super::cluster_watcher::spawn(Arc::clone(&parts.calls), registrations, up).await
         }
     });
     let registrations_child = Child::new("registrations", move |up| {
@@ -114,7 +114,7 @@ fn transports(parts: &Arc<Components>, inbox: Arc<Dispatcher>) -> Child {
                 }
             }
             parts.transports.discard_queued();
-            parts.calls.takeover.invites.recall(&parts.calls, &inbox);
+            parts.calls.takeover.recall_invites(&parts.calls, &inbox);
             crate::takeover::crashed::end_calls(&parts.calls);
             let inbox: Arc<dyn Inbox> = inbox;
             supervised(transport::plan(&parts.transports, &inbox), up).await

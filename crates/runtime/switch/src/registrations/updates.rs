@@ -40,7 +40,7 @@ impl Updates {
 
     /// Adds a user if it has a mailbox or a stored text.
     pub(crate) fn check(&self, tables: &raft_store::Handle, user: &str, mwi: Mwi) {
-        if crate::subscriptions::mailbox(tables, user).is_some() {
+        if tables.voicemail_counts(user).is_some() || tables.messaging().relayed(user).is_some() {
             self.add(user.into(), mwi);
         } else if tables.messaging().texts(user).next().is_some() {
             self.add(user.into(), Mwi::None);

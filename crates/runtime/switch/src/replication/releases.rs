@@ -8,9 +8,9 @@
 //!   has taken the call over or ever can.
 //! - This node's incarnation ends before that. The row then becomes an observation, which the CDR log merges.
 
+use super::host::ReplicationHost;
 use super::wire::NodeIncarnation;
-use crate::calls::Calls;
-use crate::effects::check_stored;
+use crate::counters::check_stored;
 use ::call::CallId;
 use ::call::record::CdrRow;
 use parking_lot::{Mutex, MutexGuard};
@@ -103,65 +103,71 @@ impl Releases {
     /// Locks the table of unconfirmed deletions. If this node has rejoined the cluster with a new incarnation, the
     /// waiting CDR rows are abandoned first: a deletion sent from now on would not reach the checkpoints of the earlier
     /// incarnation.
-    fn lock(&self, here: &Calls) -> MutexGuard<'_, ReleaseTable> {
+    fn lock(&self, host: &impl ReplicationHost) -> MutexGuard<'_, ReleaseTable> {
         let mut table = self.0.lock();
-        let incarnation = here.cluster.incarnation();
+        let incarnation = host.cluster().incarnation();
         if table.incarnation != incarnation {
-            table.restart(incarnation).for_each(|call| here.effects.records.abandon(call));
+            table.restart(incarnation).for_each(|call| host.records().abandon(call));
         }
         table
     }
 
     /// Records that `node` is about to be asked to delete the call's checkpoint.
-    pub(super) fn expect(&self, here: &Calls, call: CallId, node: NodeId, now: Instant) -> ReleaseTicket {
-        self.lock(here).expect(call, node, now).unwrap_or_else(|| {
+    pub(super) fn expect(
+        &self,
+        host: &impl ReplicationHost,
+        call: CallId,
+        node: NodeId,
+        now: Instant,
+    ) -> ReleaseTicket {
+        self.lock(host).expect(call, node, now).unwrap_or_else(|| {
             metrics::counter!("tandem_queue_full_total", "queue" => "releases").increment(1);
             ReleaseTicket::default()
         })
     }
 
     /// The time before which `node` has confirmed every deletion. `None` if there are too many to track.
-    pub(super) fn watermark(&self, here: &Calls, node: NodeId, now: Instant) -> Option<Instant> {
-        self.lock(here).watermark(node, now)
+    pub(super) fn watermark(&self, host: &impl ReplicationHost, node: NodeId, now: Instant) -> Option<Instant> {
+        self.lock(host).watermark(node, now)
     }
 
     /// The deletion that `node` has yet to confirm for this call, if any.
-    pub(super) fn expected(&self, here: &Calls, call: CallId, node: NodeId) -> Option<ReleaseTicket> {
-        let table = self.lock(here);
+    pub(super) fn expected(&self, host: &impl ReplicationHost, call: CallId, node: NodeId) -> Option<ReleaseTicket> {
+        let table = self.lock(host);
         table.calls.get(&call)?.holders.iter().find(|(holder, _)| *holder == node).map(|(_, ticket)| *ticket)
     }
 
     /// Records a confirmed checkpoint deletion, and finalises the call's CDR row if no other confirmation is
     /// outstanding.
-    pub(super) fn confirm(&self, here: &Calls, call: CallId, ticket: ReleaseTicket) {
-        let is_free = self.lock(here).confirm(call, ticket);
+    pub(super) fn confirm(&self, host: &impl ReplicationHost, call: CallId, ticket: ReleaseTicket) {
+        let is_free = self.lock(host).confirm(call, ticket);
         if is_free {
-            finalise(here, call);
+            finalise(host, call);
         }
     }
 
     /// Stores the final CDR row of a call that was replicated in this node's `incarnation`, after its standbys were
     /// asked to delete its checkpoint. The row is finalised once they have confirmed.
-    pub(crate) fn close(&self, here: &Calls, incarnation: u64, row: Box<CdrRow>) {
-        let (call, mut table) = (row.call, self.lock(here));
+    pub(crate) fn close(&self, host: &impl ReplicationHost, incarnation: u64, row: Box<CdrRow>) {
+        let (call, mut table) = (row.call, self.lock(host));
         // Under the lock, so that neither a confirmation nor a new incarnation can miss the row.
-        check_stored(here.effects.records.defer(row));
+        check_stored(host.records().defer(row));
         if table.incarnation != incarnation {
-            here.effects.records.abandon(call);
+            host.records().abandon(call);
         } else if let Some(unconfirmed) = table.calls.get_mut(&call) {
             unconfirmed.has_row = true;
         } else {
-            finalise(here, call);
+            finalise(host, call);
         }
     }
 
     /// Stops waiting for deletion confirmations from standbys that were fenced (excluded from the cluster) or removed,
     /// unless this node was too. Such standbys discard their checkpoints, and no node accepts one from them until they
     /// have.
-    pub(super) fn follow(&self, here: &Calls, peers: &[mesh::Peer]) {
-        let (mut table, replicated) = (self.lock(here), here.cluster.replicated());
+    pub(super) fn follow(&self, host: &impl ReplicationHost, peers: &[mesh::Peer]) {
+        let (mut table, replicated) = (self.lock(host), host.cluster().replicated());
         // If this node was fenced too, the standby may have taken its calls over before that.
-        if (NodeIncarnation { node: here.cluster.me(), incarnation: table.incarnation }).is_over(&replicated) {
+        if (NodeIncarnation { node: host.cluster().me(), incarnation: table.incarnation }).is_over(&replicated) {
             return;
         }
         let is_gone = |node: NodeId| {
@@ -173,12 +179,12 @@ impl Releases {
         };
         let free = table.excuse(is_gone);
         drop(table);
-        free.into_iter().for_each(|call| finalise(here, call));
+        free.into_iter().for_each(|call| finalise(host, call));
     }
 }
 
-fn finalise(here: &Calls, call: CallId) {
-    check_stored(here.effects.records.finalise(call));
+fn finalise(host: &impl ReplicationHost, call: CallId) {
+    check_stored(host.records().finalise(call));
 }
 
 #[cfg(test)]

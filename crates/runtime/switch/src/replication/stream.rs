@@ -5,13 +5,10 @@
 //! A slow standby costs only the memory of one checkpoint per call, because a newer checkpoint replaces a queued one.
 
 use super::MAX_KEEPALIVE_INTERVAL;
+use super::host::{ReplicationHost, SharedCall};
 use super::releases::ReleaseTicket;
 use super::wire::{KeepAnswer, Message, NodeIncarnation, ReplicaUpdate, TimedMessage, UpdateKind, millis};
-use crate::calls::Calls;
-use crate::calls::call_ref::CallRef;
-use crate::calls::message::CallMessage;
 use crate::cluster::WireFormat as _;
-use crate::transport::DispatchMode;
 use ::call::CallId;
 use ::call::effect::CheckpointKind;
 use bytes::Bytes;
@@ -91,7 +88,7 @@ struct UpdateQueue {
 /// The queued update for one call.
 pub(super) struct QueuedUpdate {
     /// The call to notify on acknowledgement, if any.
-    pub(super) waiter: Option<CallRef>,
+    pub(super) waiter: Option<SharedCall>,
     /// The update to send to the standby.
     pub(super) what: StandbyUpdate,
     /// When the update was queued.
@@ -269,7 +266,7 @@ impl UpdateQueue {
 }
 
 /// Sends queued updates for as long as the stream is needed.
-pub(super) async fn run(here: Arc<Calls>, stream: Arc<CheckpointStream>) {
+pub(super) async fn run(host: impl ReplicationHost, stream: Arc<CheckpointStream>) {
     let mut flights = JoinSet::new();
     let timer = tokio::time::sleep(Duration::ZERO);
     tokio::pin!(timer);
@@ -282,7 +279,7 @@ pub(super) async fn run(here: Arc<Calls>, stream: Arc<CheckpointStream>) {
             let (batch, watermark) = (stream.batch(now), stream.take_watermark());
             // On a slow link, watermarks must leave room for checkpoints.
             if !batch.is_empty() || watermark.is_some() && flights.len() < MAX_BATCHES_IN_FLIGHT / 2 {
-                launch(&mut flights, carry(Arc::clone(&here), Arc::clone(&stream), batch, watermark)).await;
+                launch(&mut flights, carry(host.clone(), Arc::clone(&stream), batch, watermark)).await;
             }
             continue;
         }
@@ -310,7 +307,7 @@ async fn launch(flights: &mut JoinSet<()>, flight: impl Future<Output = ()> + Se
 }
 
 async fn carry(
-    here: Arc<Calls>,
+    host: impl ReplicationHost,
     stream: Arc<CheckpointStream>,
     mut batch: Vec<(CallId, QueuedUpdate)>,
     watermark: Option<Instant>,
@@ -325,14 +322,14 @@ async fn carry(
     if batch.is_empty() && watermark.is_none() {
         return;
     }
-    let message = Message::Keep { incarnation: NodeIncarnation::of(&here.cluster), pieces };
-    let message = TimedMessage::new(&here.cluster, now, message).with_watermark(watermark);
-    let answer = here.cluster.ask(stream.node, MessageKind::Checkpoint, message, ACK_TIMEOUT).await;
+    let message = Message::Keep { incarnation: NodeIncarnation::of(host.cluster()), pieces };
+    let message = TimedMessage::new(host.cluster(), now, message).with_watermark(watermark);
+    let answer = host.cluster().ask(stream.node, MessageKind::Checkpoint, message, ACK_TIMEOUT).await;
     if batch.is_empty() {
         return;
     }
     let Some(KeepAnswer { not }) = answer.as_deref().and_then(KeepAnswer::decode) else {
-        return lose(&here, &stream, batch).await;
+        return lose(&host, &stream, batch).await;
     };
     let kept = supervise::now().mono;
     let waited = |item: &QueuedUpdate| kept.since(item.since).as_secs_f64();
@@ -349,7 +346,7 @@ async fn carry(
         if let StandbyUpdate::Forget(ticket) = item.what
             && !not.contains(&call)
         {
-            here.replication.releases.confirm(&here, call, ticket);
+            host.replication().releases.confirm(&host, call, ticket);
         }
         let Some(waiter) = item.waiter else { continue };
         match item.what {
@@ -358,8 +355,10 @@ async fn carry(
             | StandbyUpdate::Acknowledged { number, .. }
                 if !not.contains(&call) =>
             {
-                if here.replication.confirm(&here, call, &waiter.slot, stream.node, number) {
-                    go_on(&here, call, &waiter, &mut driven);
+                if host.replication().confirm(&host, call, &*waiter, stream.node, number) {
+                    // Waking an actor costs more than processing the input, but spreads the work.
+                    driven += 1;
+                    host.resume(call, driven <= MAX_INLINE_RESUMES);
                 }
             }
             // The standby has lost the call or is full. The next scan resends it.
@@ -369,7 +368,7 @@ async fn carry(
             | StandbyUpdate::Alive
                 if not.contains(&call) =>
             {
-                waiter.slot.replica(|replica| replica.lost(stream.node));
+                waiter.replica(|replica| replica.lost(stream.node));
                 stream.lost.store(true, Ordering::Relaxed);
             }
             StandbyUpdate::State { .. }
@@ -381,27 +380,14 @@ async fn carry(
     }
 }
 
-/// Resumes a call whose checkpoint the standby has acknowledged. The first few calls of a batch (counted in `driven`)
-/// run on this thread, because waking an actor costs more than processing the input. The rest go to their actors to
-/// spread the work.
-fn go_on(here: &Arc<Calls>, call: CallId, waiter: &CallRef, driven: &mut usize) {
-    *driven += 1;
-    match here.directory.find(call) {
-        Some(place) if *driven <= MAX_INLINE_RESUMES => {
-            place.hand(here, call, CallMessage::Kept, DispatchMode::Inline);
-        }
-        Some(_) | None => drop(waiter.cast(CallMessage::Kept)),
-    }
-}
-
 /// Handles a batch that the standby did not acknowledge. The next periodic scan resends its checkpoints. Deletion
 /// requests are requeued until acknowledged, or the standby could later take over a call that has ended.
-async fn lose(here: &Calls, stream: &CheckpointStream, batch: Vec<(CallId, QueuedUpdate)>) {
+async fn lose(host: &impl ReplicationHost, stream: &CheckpointStream, batch: Vec<(CallId, QueuedUpdate)>) {
     metrics::counter!("tandem_checkpoint_batches_lost_total").increment(1);
     stream.lost.store(true, Ordering::Relaxed);
     for (call, item) in batch.into_iter().filter(|(_, item)| matches!(item.what, StandbyUpdate::Forget(_))) {
         // This replaces any later release in the queue, so it must carry the latest ticket.
-        if let Some(ticket) = here.replication.releases.expected(here, call, stream.node) {
+        if let Some(ticket) = host.replication().releases.expected(host, call, stream.node) {
             stream.put(call, QueuedUpdate { what: StandbyUpdate::Forget(ticket), ..item });
         }
     }
@@ -411,7 +397,7 @@ async fn lose(here: &Calls, stream: &CheckpointStream, batch: Vec<(CallId, Queue
 /// Converts an update to its wire form. Returns `None` if the call no longer has a checkpoint, in which case another
 /// update follows.
 fn to_wire(item: &QueuedUpdate, now: Instant) -> Option<UpdateKind> {
-    let newest = || item.waiter.as_ref()?.slot.checkpoint(supervise::now());
+    let newest = || item.waiter.as_ref()?.checkpoint(supervise::now());
     // The age must be that of the bytes that are sent, because the standby adds it to the talk time.
     let state = |bytes: &Option<Bytes>, written: Instant| {
         let (bytes, written) = bytes.clone().map(|bytes| (bytes, written)).or_else(newest)?;

@@ -4,7 +4,7 @@
 use super::reclaim::{self, StoredTeardown, TakeoverStatus};
 use crate::calls::Calls;
 use crate::calls::slot::CallSlot;
-use crate::effects::check_stored;
+use crate::counters::check_stored;
 use ::call::{Call, CallId};
 use sip::peek::Peek;
 use std::sync::Arc;

@@ -10,7 +10,7 @@ use crate::calls::Calls;
 use crate::calls::message::{CallMessage, MoveStep};
 use crate::calls::slot::CallSlot;
 use crate::cluster::WireFormat as _;
-use crate::effects::check_stored;
+use crate::counters::check_stored;
 use crate::replication::wire::{
     ClaimsAnswer, LOCATE_PROTOCOL, LocalCallStatus, LocateAnswer, Message, NodeIncarnation,
 };

@@ -4,8 +4,8 @@ use super::{PERMISSION_POLL_INTERVAL, Turn};
 use crate::calls::message::{CallMessage, MoveStep};
 use crate::calls::send_permission::SendPermission;
 use crate::calls::slot::CallStage;
-use crate::effects::check_stored;
-use crate::takeover::reclaim::StoredTeardown;
+use crate::counters::check_stored;
+use crate::takeover::StoredTeardown;
 use ::call::effect::CheckpointKind;
 use ::call::{Connectivity, Effect, Input};
 use bytes::Bytes;
@@ -89,7 +89,7 @@ impl Turn<'_> {
                 }
                 let owner = self.here.cluster.replicated().shard(self.id.shard).owner;
                 self.here.effects.traces.went(&mut self.memory.trace, now, owner);
-                self.here.replication.release(self.here, self.id, self.slot);
+                self.here.replication.release(self.here, self.id, &**self.slot);
                 // A party may have ended the call here during the move.
                 self.announce_hangup();
             }
@@ -123,7 +123,7 @@ impl Turn<'_> {
         self.here.contexts.with(|cx| self.call.give_up(cx, now));
         unsent.extend(std::iter::from_fn(|| self.call.poll_effect()));
         let teardowns = unsent.into_iter().filter_map(StoredTeardown::of).collect();
-        self.here.takeover.reclaim.keep(self.id, self.call.takeovers(), teardowns);
+        self.here.takeover.keep_teardowns(self.id, self.call.takeovers(), teardowns);
     }
 
     /// Notifies the other nodes if a party has hung up here, because a node that took the call over cannot know that.
@@ -169,14 +169,14 @@ impl Turn<'_> {
     pub(super) fn note_stall(&mut self, now: Now) {
         if let Some(began) = self.here.stall.recent_start(now.mono).filter(|_| self.slot.stage() == CallStage::Live) {
             self.call.note_stall(now, began);
-            self.here.takeover.audio.wake();
+            self.here.takeover.start_audio_watch();
         }
     }
 
     pub(super) fn watch_audio(&mut self, now: Now, quiet: [Option<Duration>; 2]) {
         let permission = self.permission(now);
         let node = if permission == SendPermission::Free {
-            self.here.takeover.audio.connectivity(self.here, now.mono)
+            self.here.takeover.connectivity(self.here, now.mono)
         } else {
             Connectivity::CutOff
         };

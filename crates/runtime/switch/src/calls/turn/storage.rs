@@ -2,7 +2,7 @@
 
 use super::Turn;
 use crate::calls::crash::CrashState;
-use crate::effects::check_stored;
+use crate::counters::check_stored;
 use ::call::Effect;
 use ::call::effect::CheckpointKind;
 use ::call::record::{CdrOperation, CdrRow};
@@ -128,17 +128,17 @@ impl Turn<'_> {
         let is_alone = !has_backup && self.here.cluster.parts() == 1;
         if is_alone && !self.call.has_ended() && !self.needs_state(point) {
             self.whole = (!point.is_passing()).then_some(now.mono);
-            return replication.note(self.slot, point, now);
+            return replication.note(&**self.slot, point, now);
         }
         let Some(state) = self.call.snapshot(now) else {
             self.whole = None;
             self.slot.set_crash(CrashState::Nothing);
-            return replication.release(self.here, self.id, self.slot);
+            return replication.release(self.here, self.id, &**self.slot);
         };
         if !has_backup {
             self.whole = (!point.is_passing()).then_some(now.mono);
             self.slot.set_crash(CrashState::Snapshot(Box::new(state), now.mono));
-            return replication.note(self.slot, point, now);
+            return replication.note(&**self.slot, point, now);
         }
         self.whole = None;
         // An ACK is replicated without its state. Any other state is sent before it is replaced, so serialise it now
@@ -151,6 +151,7 @@ impl Turn<'_> {
             self.slot.set_crash(CrashState::Checkpoint(bytes.clone(), now.mono));
             Some(bytes)
         };
-        replication.write(self.here, self.id, (self.slot, self.me()), (bytes, point), now);
+        let waiter = self.actor.map(|_| self.slot.clone() as crate::replication::host::SharedCall);
+        replication.write(self.here, self.id, (&**self.slot, waiter), (bytes, point), now);
     }
 }

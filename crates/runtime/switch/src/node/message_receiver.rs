@@ -1,9 +1,9 @@
 //! Decodes messages from other nodes and dispatches them to this node's components. Undecodable messages are counted
 //! and dropped.
 
-use super::forwarded_sip::ForwardedMessage;
-use super::{WireFormat as _, auth_events};
 use crate::calls::{Calls, bridges, dependents, visits};
+use crate::cluster::forwarded_sip::ForwardedMessage;
+use crate::cluster::{WireFormat as _, auth_events};
 use crate::dispatch::Dispatcher;
 use crate::registrations::Registrations;
 use bytes::Bytes;

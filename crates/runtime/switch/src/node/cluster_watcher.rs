@@ -1,7 +1,7 @@
 //! Watches members, shards and liveness, and notifies the components that depend on them.
 
-use super::auth_events;
 use crate::calls::Calls;
+use crate::cluster::auth_events;
 use crate::error::Error;
 use crate::registrations::Registrations;
 use ractor::{Actor, ActorCell, ActorProcessingErr, ActorRef};

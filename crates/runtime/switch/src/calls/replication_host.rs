@@ -1,0 +1,69 @@
+//! The calls' side of the interface to replication.
+
+use super::Calls;
+use super::message::CallMessage;
+use super::slot::CallSlot;
+use crate::cluster::Cluster;
+use crate::replication::host::{ReplicatedCall, ReplicationHost, SharedCall};
+use crate::replication::{Replica, Replication};
+use crate::transport::DispatchMode;
+use call::CallId;
+use primitives::clock::{Instant, Now};
+use std::sync::Arc;
+
+impl ReplicationHost for Arc<Calls> {
+    fn cluster(&self) -> &Cluster {
+        &self.cluster
+    }
+
+    fn records(&self) -> &cdr_log::Handle {
+        &self.effects.records
+    }
+
+    fn replication(&self) -> &Replication {
+        &self.replication
+    }
+
+    fn partitions(&self) -> usize {
+        self.directory.parts()
+    }
+
+    fn partition(&self, index: usize) -> Vec<(CallId, SharedCall)> {
+        self.directory.part(index).into_iter().map(|(id, call)| (id, call.slot as SharedCall)).collect()
+    }
+
+    fn resume(&self, call: CallId, is_inline: bool) {
+        let Some(entry) = self.directory.find(call) else { return };
+        if is_inline {
+            entry.hand(self, call, CallMessage::Kept, DispatchMode::Inline);
+        } else if let Some(actor) = entry.actor() {
+            actor.cast(CallMessage::Kept);
+        }
+    }
+
+    fn on_new_incarnation(&self) {
+        self.takeover.drop_postponed(self);
+    }
+
+    fn on_call_in_doubt(&self) {
+        self.takeover.start_reclaim();
+    }
+}
+
+impl ReplicatedCall for CallSlot {
+    fn lock_replica(&self, work: &mut dyn FnMut(&mut Replica)) {
+        self.replica(work);
+    }
+
+    fn checkpoint(&self, now: Now) -> Option<(bytes::Bytes, Instant)> {
+        self.checkpoint(now)
+    }
+
+    fn is_of_former_incarnation(&self, incarnation: u64) -> bool {
+        self.is_of_former_incarnation(incarnation)
+    }
+
+    fn drop_cached_checkpoint(&self, now: Instant) {
+        self.drop_cached_checkpoint(now);
+    }
+}

@@ -1,0 +1,45 @@
+//! All that replication needs from this node's calls and from takeover.
+
+use super::{Replica, Replication};
+use crate::cluster::Cluster;
+use bytes::Bytes;
+use call::CallId;
+use primitives::clock::{Instant, Now};
+use std::sync::Arc;
+
+pub(crate) type SharedCall = Arc<dyn ReplicatedCall>;
+
+/// The node whose calls are replicated.
+pub(crate) trait ReplicationHost: Clone + Send + Sync + 'static {
+    fn cluster(&self) -> &Cluster;
+    fn records(&self) -> &cdr_log::Handle;
+    fn replication(&self) -> &Replication;
+    /// The number of partitions in which the calls are scanned.
+    fn partitions(&self) -> usize;
+    fn partition(&self, index: usize) -> Vec<(CallId, SharedCall)>;
+    /// Lets a call continue whose standby has stored its checkpoint, on this thread if `is_inline`.
+    fn resume(&self, call: CallId, is_inline: bool);
+    /// This node has rejoined, so the checkpoints that it held are void.
+    fn on_new_incarnation(&self);
+    /// A call is from before this node rejoined, so another node may have taken it over.
+    fn on_call_in_doubt(&self);
+}
+
+/// One call, as replication sees it.
+pub(crate) trait ReplicatedCall: Send + Sync {
+    /// Runs `work` once, under the lock of the call's replication state.
+    fn lock_replica(&self, work: &mut dyn FnMut(&mut Replica));
+    /// The latest checkpoint and its time. The caller must hold no lock.
+    fn checkpoint(&self, now: Now) -> Option<(Bytes, Instant)>;
+    fn is_of_former_incarnation(&self, incarnation: u64) -> bool;
+    /// Frees the serialised checkpoint if the call has long been idle.
+    fn drop_cached_checkpoint(&self, now: Instant);
+}
+
+impl dyn ReplicatedCall + '_ {
+    pub(super) fn replica<R>(&self, work: impl FnOnce(&mut Replica) -> R) -> R {
+        let (mut work, mut result) = (Some(work), None);
+        self.lock_replica(&mut |replica| result = work.take().map(|work| work(replica)));
+        result.expect("the work runs once")
+    }
+}
