@@ -159,6 +159,15 @@ impl Client {
         self.read(response)
     }
 
+    /// With `--json`, prints the node's response as it is, with any fields of a newer release, and returns `None`.
+    pub(crate) fn unless_json<T: serde::de::DeserializeOwned>(&self, response: &Value) -> anyhow::Result<Option<T>> {
+        if self.json {
+            crate::output::print_line(&response.to_string());
+            return Ok(None);
+        }
+        parse(response).map(Some)
+    }
+
     /// Reads a text resource and one response header, which is empty if absent.
     ///
     /// # Errors
@@ -371,6 +380,14 @@ fn query_string<'p>(parameters: impl IntoIterator<Item = (&'p str, Option<&'p st
     pairs.collect::<Vec<_>>().join("&")
 }
 
+/// The author name for the revision history.
+pub(crate) fn who() -> String {
+    // Cron and containers may set only one of these variables, or none.
+    let named =
+        ["USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok().filter(|name| !name.is_empty()));
+    named.unwrap_or_else(|| "unknown".to_owned())
+}
+
 /// The rows of a listing: the array itself, or the array under `name`.
 ///
 /// # Errors
@@ -388,12 +405,9 @@ pub fn rows(value: Value, name: &str) -> anyhow::Result<Vec<Value>> {
     }
 }
 
-/// The author name for the revision history.
-pub(crate) fn who() -> String {
-    // Cron and containers may set only one of these variables, or none.
-    let named =
-        ["USER", "LOGNAME"].into_iter().find_map(|name| std::env::var(name).ok().filter(|name| !name.is_empty()));
-    named.unwrap_or_else(|| "unknown".to_owned())
+/// Reads a response, or a row of one, as its API type.
+pub(crate) fn parse<T: serde::de::DeserializeOwned>(json: &Value) -> anyhow::Result<T> {
+    serde_json::from_value(json.clone()).context("failed to parse the node's response")
 }
 
 #[cfg(test)]

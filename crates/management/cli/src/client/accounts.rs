@@ -1,6 +1,8 @@
 //! `tandem accounts`: balances, payments and ledger entries.
 
 use super::lists::{self, RowLimit, below};
+use super::text_table::cell_of;
+use super::text_table::with_cells;
 use super::{Client, escape, rows, text_table, who};
 use crate::output::{print_line, remark};
 use anyhow::Context as _;
@@ -122,82 +124,70 @@ const PLAN_COLUMNS: [text_table::Column; 7] = [
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn list(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("accounts")?;
-    if client.json {
-        print_line(&answer.to_string());
+    let Some(api::Accounts { accounts, waits, .. }) = client.unless_json(&answer)? else {
         return Ok(ExitCode::SUCCESS);
-    }
-    let waits = answer.get("waits").and_then(Value::as_str).map(str::to_owned);
-    let notes = below(&answer);
-    let mut shown = rows(answer, "accounts")?;
-    shown.iter_mut().for_each(with_span);
-    let has_no_tax = shown.iter().all(|row| row["tax_reserve"].is_null());
+    };
+    let row = |account: &api::Account| with_cells(account, json!({ "lasts": account.lasts_hours.map(span) }));
+    let has_no_tax = accounts.iter().all(|account| account.tax_reserve.is_none());
     text_table::print(
         &ACCOUNT_COLUMNS[..ACCOUNT_COLUMNS.len() - usize::from(has_no_tax)],
-        &shown,
+        &Vec::from_iter(accounts.iter().map(row)),
         "no account; apply a tables file",
     );
-    let plans: Vec<Value> = shown.iter().flat_map(plan_rows).collect();
+    let plans: Vec<Value> = accounts.iter().flat_map(plan_rows).collect();
     if !plans.is_empty() {
         print_line("");
         text_table::print(&PLAN_COLUMNS, &plans, "");
     }
-    let vendors: Vec<Value> = shown.iter().filter_map(vendor_row).collect();
+    let vendors: Vec<Value> = accounts.iter().filter_map(vendor_row).collect();
     if !vendors.is_empty() {
         print_line("");
         text_table::print(&VENDOR_COLUMNS, &vendors, "");
     }
-    let unfunded = ("unfunded", "prepaid without a balance, so with unlimited credit");
-    for (state, words) in [("suspended", "suspended"), ("diverted", "diverted"), unfunded] {
-        let names: Vec<&str> =
-            shown.iter().filter(|row| row[state] == true).filter_map(|row| row["name"].as_str()).collect();
+    let states = ["suspended", "diverted", "prepaid without a balance, so with unlimited credit"];
+    for (index, words) in states.iter().enumerate() {
+        let affected = accounts.iter().filter(|it| [it.suspended, it.diverted, it.unfunded][index]);
+        let names: Vec<&str> = affected.map(|account| &*account.name).collect();
         if !names.is_empty() {
             print_line(&format!("{words}: {}", names.join(", ")));
         }
     }
-    waits.iter().chain(&notes).for_each(|why| print_line(why));
+    waits.iter().chain(&below(&answer)).for_each(|why| print_line(why));
     Ok(ExitCode::SUCCESS)
 }
 
 /// The rows for an account's monthly fees and bundles: one per bundle, with the fees in the first.
-fn plan_rows(account: &Value) -> Vec<Value> {
-    let mut rows = account["bundle_usage"].as_array().cloned().unwrap_or_default();
-    for row in &mut rows {
-        (row["used"], row["left"]) = (minutes(&row["used_seconds"]).into(), minutes(&row["left_seconds"]).into());
-    }
-    if let Some(fees) = account.get("monthly_fees") {
-        if rows.is_empty() {
-            rows.push(json!({}));
-        }
-        rows[0]["fees"] = fees.clone();
-    }
-    rows.iter_mut().for_each(|row| row["account"] = account["name"].clone());
+fn plan_rows(account: &api::Account) -> Vec<Value> {
+    let (name, mut fees) = (&account.name, account.monthly_fees.as_ref());
+    let mut rows = Vec::from_iter(account.bundle_usage.iter().map(|bundle| {
+        let [used, left] = [bundle.used_seconds, bundle.left_seconds].map(minutes);
+        with_cells(bundle, json!({ "account": name, "used": used, "left": left, "fees": fees.take() }))
+    }));
+    rows.extend(fees.map(|fees| json!({ "account": name, "fees": fees })));
     rows
 }
 
 /// Formats seconds as minutes and seconds.
-fn minutes(seconds: &Value) -> String {
-    let seconds = seconds.as_u64().unwrap_or(0);
+fn minutes(seconds: u64) -> String {
     format!("{}:{:02}", seconds / 60, seconds % 60)
 }
 
 /// Describes how an entry's amount comes about.
-fn with_detail(row: &mut Value) {
-    let text = |key: &str| text_table::cell(row.get(key));
-    let detail = match row["kind"].as_str() {
-        Some("fee") => format!("{} x {} per {}, to {}", text("quantity"), text("price"), text("per"), text("through")),
-        Some("bundle") => format!("{} minutes", minutes(&row["seconds"])),
-        _ => row["reason"].as_str().unwrap_or_default().to_owned(),
+fn with_detail(entry: api::LedgerEntry) -> Value {
+    let [price, per, through] = [entry.price, entry.per, entry.through].map(cell_of);
+    let detail = match entry.kind.as_str() {
+        "fee" => format!("{} x {price} per {per}, to {through}", cell_of(entry.quantity)),
+        "bundle" => format!("{} minutes", minutes(entry.seconds.unwrap_or(0))),
+        _ => entry.reason.unwrap_or_default(),
     };
-    row["detail"] = detail.into();
+    json!({ "detail": detail })
 }
 
 /// An account's row in the table of vendors, if it has a vendor balance.
-fn vendor_row(account: &Value) -> Option<Value> {
-    let mut row = account.get("vendor").filter(|vendor| vendor.is_object())?.clone();
-    row["name"] = account["name"].clone();
-    row["currency"] = account["currency"].clone();
-    row["routing"] = if row["exhausted"] == true { "skipped: no credit" } else { "in use" }.into();
-    Some(row)
+fn vendor_row(account: &api::Account) -> Option<Value> {
+    let vendor = account.vendor.as_ref()?;
+    let routing = if vendor.exhausted { "skipped: no credit" } else { "in use" };
+    Some(with_cells(vendor, json!({ "name": account.name, "currency": account.currency, "routing": routing })))
 }
 
 /// The API path of an account's payments.
@@ -205,14 +195,8 @@ fn payments_path(name: &str, vendor: bool) -> String {
     format!("accounts/{}/{}", escape(name), if vendor { "vendor-payments" } else { "payments" })
 }
 
-/// Formats how long an account's balance is expected to last, in hours or days.
-fn with_span(row: &mut Value) {
-    let Some(hours) = row.get("lasts_hours").and_then(Value::as_u64) else { return };
-    row["lasts"] = match hours {
-        0..48 => format!("{hours} h"),
-        _ => format!("{} days", hours / 24),
-    }
-    .into();
+fn span(hours: u64) -> String {
+    if hours < 48 { format!("{hours} h") } else { format!("{} days", hours / 24) }
 }
 
 /// Posts a payment, or lists payments or ledger entries.
@@ -281,7 +265,6 @@ fn describe(api::Paid { payment, known, balance, .. }: &api::Paid) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use serde_json::json;
 
     #[test]
     fn duplicate_payment_is_reported_as_already_posted() {
@@ -301,11 +284,6 @@ mod tests {
 
     #[test]
     fn long_durations_are_shown_in_days() {
-        let lasts = |hours: u64| {
-            let mut row = json!({ "lasts_hours": hours });
-            with_span(&mut row);
-            row["lasts"].as_str().map(str::to_owned)
-        };
-        assert_eq!((lasts(3).as_deref(), lasts(72).as_deref()), (Some("3 h"), Some("3 days")));
+        assert_eq!([3, 72].map(span), ["3 h", "3 days"]);
     }
 }

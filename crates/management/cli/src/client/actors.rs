@@ -18,8 +18,11 @@ pub(crate) fn run(client: &Client, node: Option<&str>) -> anyhow::Result<ExitCod
         ("QUEUED", "queued"),
     ];
     let path = node.map_or_else(|| "actors".to_owned(), |node| format!("actors?node={}", escape(node)));
-    list(client, &path, &columns, "no actors", |row| {
-        let indent = "  ".repeat(row["depth"].as_u64().unwrap_or_default().min(16) as usize);
-        row["name"] = format!("{indent}{}", row["name"].as_str().unwrap_or_default()).into();
-    })
+    list(
+        client,
+        &path,
+        &columns,
+        "no actors",
+        |actor: api::Actor| serde_json::json!({ "name": "  ".repeat(actor.depth.min(16) as usize) + &actor.name }),
+    )
 }

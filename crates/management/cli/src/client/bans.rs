@@ -1,5 +1,6 @@
 //! `tandem bans`: lists banned addresses and users, or lifts a ban.
 
+use super::lists::as_is;
 use super::lists::{RowLimit, list};
 use super::{Client, escape};
 use crate::output::print_line;
@@ -35,7 +36,7 @@ pub(crate) fn run(client: &Client, arguments: &BansArguments) -> anyhow::Result<
         let columns = [("BANNED", "subject"), ("REASON", "reason"), ("EXPIRES", "expires")];
         let after = arguments.after.as_ref().map(|after| format!("&after={}", escape(after))).unwrap_or_default();
         let path = format!("bans?limit={}{after}", arguments.most.limit());
-        return list(client, &path, &columns, "nothing is banned", |_| {});
+        return list(client, &path, &columns, "nothing is banned", as_is);
     };
     client.delete(&format!("bans/{}", escape(subject)))?;
     match client.json {

@@ -1,9 +1,9 @@
 //! `tandem cdr`: searches the CDR history, or follows the CSV files.
 
 use super::failover::Failover;
-use super::lists::below;
+use super::parse;
 use super::time_input::moment;
-use super::{Client, ResponseError, cdr_files, escape, rows, text_table};
+use super::{Client, ResponseError, cdr_files, escape, text_table};
 use crate::client::ClientArgs;
 use crate::output::{print_checked, print_line, remark};
 use anyhow::Context as _;
@@ -177,7 +177,7 @@ pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<E
     let now = Wall(u64::try_from(now.as_millis()).unwrap_or(u64::MAX));
     if let Some(number) = &arguments.erase {
         let answer = client.send("POST", "cdrs/erasures", &serde_json::json!({ "number": number }))?;
-        match answer["cdrs"].as_u64() {
+        match parse::<api::CdrsErased>(&answer).ok().map(|erased| erased.cdrs) {
             Some(0) => remark("no searchable CDR has this number; check that it is right"),
             Some(count) => print_line(&format!("erased the number from {count} CDR(s)")),
             None => {}
@@ -193,10 +193,10 @@ pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<E
     let is_table = !client.json && !arguments.csv;
     let mut failover = arguments.follow.then(|| Failover::new(client));
     let get = |place: Option<&str>| match (&arguments.files, &mut failover) {
-        (Some(folder), _) => cdr_files::answer(folder, &filter(arguments, now)?, place),
-        (None, Some(failover)) => failover.get(&path(arguments, now, place)),
+        (Some(folder), _) => parse(&cdr_files::answer(folder, &filter(arguments, now)?, place)?),
+        (None, Some(failover)) => parse(&failover.get(&path(arguments, now, place))?),
         (None, None) if is_search => first_page.take().map_or_else(|| search(client, arguments, now, place), Ok),
-        (None, None) => client.get(&path(arguments, now, place)),
+        (None, None) => parse(&client.get(&path(arguments, now, place))?),
     };
     let (payer, carrier) = (arguments.payer.clone(), arguments.carrier.clone());
     let table: &[text_table::Column] = match (&payer, &carrier) {
@@ -222,9 +222,7 @@ pub(crate) fn run(client: &Client, arguments: &CdrArguments) -> anyhow::Result<E
     })
     .map(|last| {
         rest(&last).iter().for_each(|line| if is_table { print_line(line) } else { remark(line) });
-        let is_whole = last.get("missing").and_then(Value::as_array).is_none_or(Vec::is_empty)
-            && last.get("incomplete_after").is_none()
-            && last["gap_after"].is_null();
+        let is_whole = last.omissions.missing.is_empty() && last.incomplete_after.is_none() && last.gap_after.is_none();
         if is_whole || !arguments.all { ExitCode::SUCCESS } else { ExitCode::FAILURE }
     })
 }
@@ -242,13 +240,13 @@ fn with_users(row: &Value) -> Value {
 
 /// The first page from the history; `None` if the CSV files must be read instead. The files also answer a query that
 /// they support while the history is switched off, unavailable or still being filled by an upgrade.
-fn first_of_search(client: &Client, arguments: &CdrArguments, now: Wall) -> anyhow::Result<Option<Value>> {
+fn first_of_search(client: &Client, arguments: &CdrArguments, now: Wall) -> anyhow::Result<Option<CdrListing>> {
     if arguments.follow || arguments.after.is_some() || arguments.cursor_file.is_some() || arguments.files.is_some() {
         return Ok(None);
     }
     let page = search(client, arguments, now, None);
     let is_lacking = match &page {
-        Ok(page) => page["incomplete_after"].as_str().and_then(parse_time) == Some(Wall(0)),
+        Ok(page) => page.incomplete_after.as_deref().and_then(parse_time) == Some(Wall(0)),
         Err(error) => error.downcast_ref::<ResponseError>().is_some_and(|refused| matches!(refused.status, 404 | 503)),
     };
     if !is_lacking || !history_filters(arguments).is_empty() {
@@ -261,15 +259,15 @@ fn first_of_search(client: &Client, arguments: &CdrArguments, now: Wall) -> anyh
 }
 
 /// One page from the history, with the oldest row first.
-fn search(client: &Client, arguments: &CdrArguments, now: Wall, after: Option<&str>) -> anyhow::Result<Value> {
+fn search(client: &Client, arguments: &CdrArguments, now: Wall, after: Option<&str>) -> anyhow::Result<CdrListing> {
     let oldest_first = arguments.since.is_some() || arguments.all;
     let path = path(arguments, now, None).replacen("cdrs", "cdrs/search", 1) + &history_filters(arguments);
     let mut after = after.map(str::to_owned);
     loop {
         let position = after.map(|after| format!("&after={}", escape(&after))).unwrap_or_default();
-        let mut page = client.get(&format!("{path}&oldest_first={oldest_first}{position}"))?;
-        after = page["next"].as_str().map(str::to_owned);
-        let rows = page["cdrs"].as_array_mut().context("the node's response has no CDRs")?;
+        let mut page: CdrListing = parse(&client.get(&format!("{path}&oldest_first={oldest_first}{position}"))?)?;
+        after = page.omissions.next.clone();
+        let rows = &mut page.cdrs;
         if !oldest_first {
             rows.reverse();
         }
@@ -306,34 +304,31 @@ fn history_filters(arguments: &CdrArguments) -> String {
 /// Fetches and prints as many pages as requested. Returns the last response without its rows.
 fn each(
     arguments: &CdrArguments,
-    mut get: impl FnMut(Option<&str>) -> anyhow::Result<Value>,
+    mut get: impl FnMut(Option<&str>) -> anyhow::Result<CdrListing>,
     show: impl Fn(&[Value], bool) -> anyhow::Result<()>,
-) -> anyhow::Result<Value> {
-    let (mut place, mut is_first, mut gap) = (first_cursor(arguments)?, true, Value::Null);
+) -> anyhow::Result<CdrListing> {
+    let (mut place, mut is_first, mut gap) = (first_cursor(arguments)?, true, None);
     loop {
         let mut answer = get(place.as_deref())?;
-        let shown = rows(answer.get_mut("cdrs").map(Value::take).unwrap_or_default(), "cdrs")?;
+        let shown = std::mem::take(&mut answer.cdrs);
         if !shown.is_empty() || is_first {
             show(&shown, is_first)?;
         }
         is_first = false;
-        if let Some(time) = answer["gap_after"].as_str() {
+        if let Some(time) = answer.gap_after.take() {
             remark(&format!(
                 "the cluster was restored, so CDRs after {time} may be missing here; \
                  read them from the history with --since and --all, without a cursor"
             ));
-            gap = time.into();
+            gap = Some(time);
         }
-        let next = answer.get("next").and_then(Value::as_str);
+        let next = answer.omissions.next.as_deref();
         if let Some((file, next)) = arguments.cursor_file.as_deref().zip(next).filter(|_| next != place.as_deref()) {
             save_cursor(file, next)?;
         }
-        let more = answer.get("more") == Some(&Value::Bool(true));
+        let more = answer.omissions.more;
         if !(arguments.follow || arguments.all && more) {
-            if !gap.is_null() {
-                answer["gap_after"] = gap;
-            }
-            return Ok(answer);
+            return Ok(CdrListing { gap_after: gap, ..answer });
         }
         // When listing the newest rows, `more` refers to older ones, which were not requested.
         let goes_on = (place.is_some() || arguments.since.is_some() || arguments.all) && more;
@@ -360,19 +355,19 @@ fn save_cursor(file: &Path, cursor: &str) -> anyhow::Result<()> {
 }
 
 /// Notes on what the listing omits and how to get it.
-fn rest(answer: &Value) -> Vec<String> {
-    let mut lines = below(answer);
-    if answer.get("more") == Some(&Value::Bool(true)) {
+fn rest(answer: &CdrListing) -> Vec<String> {
+    let mut lines = answer.omissions.notes();
+    if answer.omissions.more {
         lines.pop();
         lines.push("there are more; use --limit to show more or --all for all".to_owned());
-    } else if let Some(before) = answer.get("collected").and_then(Value::as_str) {
+    } else if let Some(before) = &answer.collected {
         let how = "use --files DIR to search them in their new location";
         lines.push(format!("CDR files from before {before} were removed from the nodes; {how}"));
     }
-    if let Some(time) = answer.get("searched_since").and_then(Value::as_str) {
+    if let Some(time) = &answer.searched_since {
         lines.push(format!("CDRs from before {time} were not searched; use --since and --all"));
     }
-    if let Some(time) = answer.get("incomplete_after").and_then(Value::as_str) {
+    if let Some(time) = &answer.incomplete_after {
         lines.push(format!(
             "CDRs after {time} may be missing: a node is down or has not delivered them yet, or they were lost"
         ));
@@ -440,6 +435,18 @@ fn path(arguments: &CdrArguments, now: Wall, after: Option<&str>) -> String {
     path
 }
 
+/// A page of the CSV files ([`api::Cdrs`]) or of the history ([`api::CdrPage`]).
+#[derive(serde::Deserialize)]
+struct CdrListing {
+    cdrs: Vec<Value>,
+    #[serde(flatten)]
+    omissions: super::lists::PageOmissions,
+    collected: Option<String>,
+    searched_since: Option<String>,
+    gap_after: Option<String>,
+    incomplete_after: Option<String>,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -454,12 +461,12 @@ mod tests {
     }
 
     /// Pages through three responses. Returns the rows shown, the cursor of each request, and the last response.
-    fn seen(words: &[&str]) -> (Vec<Value>, Vec<Option<String>>, Value) {
+    fn seen(words: &[&str]) -> (Vec<Value>, Vec<Option<String>>, CdrListing) {
         let (shown, asked) = (RefCell::new(Vec::new()), RefCell::new(Vec::new()));
         let get = |place: Option<&str>| {
             asked.borrow_mut().push(place.map(str::to_owned));
             let page = asked.borrow().len();
-            Ok(json!({ "cdrs": [{ "id": page }], "more": page < 3, "next": format!("p{page}"), "missing": [] }))
+            parse(&json!({ "cdrs": [{ "id": page }], "more": page < 3, "next": format!("p{page}"), "missing": [] }))
         };
         let show = |rows: &[Value], _: bool| {
             shown.borrow_mut().extend(rows.iter().map(|row| row["id"].clone()));
@@ -476,7 +483,7 @@ mod tests {
         assert_eq!(asked, [None, Some("p1".to_owned()), Some("p2".to_owned())]);
         let (shown, _, last) = seen(&["--since", "2026-12"]);
         assert_eq!(shown, [json!(1)]);
-        assert!(rest(&last)[0].contains("--all"), "{last}");
+        assert!(rest(&last)[0].contains("--all"));
     }
 
     #[test]

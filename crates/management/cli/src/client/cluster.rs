@@ -1,5 +1,6 @@
 //! `tandem cluster`: status and membership.
 
+use super::parse;
 use super::{Client, escape, text_table};
 use crate::output::print_line;
 use anyhow::bail;
@@ -32,7 +33,7 @@ const COLUMNS: [text_table::Column; 12] = [
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn status(client: &Client) -> anyhow::Result<ExitCode> {
     let answer = client.get("cluster")?;
-    let cluster: api::Cluster = serde_json::from_value(answer.clone())?;
+    let cluster: api::Cluster = parse(&answer)?;
     let code = if cluster.quorum { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     if client.json {
         print_line(&answer.to_string());

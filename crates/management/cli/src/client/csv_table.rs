@@ -5,8 +5,8 @@ use serde_json::Value;
 use std::io::Write;
 
 /// Prints a header and the rows' fields, ignoring a closed pipe.
-pub(super) fn print(columns: &[impl AsRef<str>], rows: &[Value]) -> anyhow::Result<()> {
-    match write(std::io::stdout().lock(), columns, rows) {
+pub(super) fn print(columns: &[impl AsRef<str>], rows: &[impl serde::Serialize]) -> anyhow::Result<()> {
+    match write(std::io::stdout().lock(), columns, &Vec::from_iter(rows.iter().map(|row| serde_json::json!(row)))) {
         Err(error) if !matches!(error.kind(), csv::ErrorKind::Io(io) if io.kind() == std::io::ErrorKind::BrokenPipe) => {
             Err(anyhow::Error::new(error).context("failed to write the CSV"))
         }

@@ -1,5 +1,6 @@
 //! `tandem deliveries`: the webhooks' delivery log.
 
+use super::lists::as_is;
 use super::lists::{PageArguments, list};
 use super::{Client, escape, text_table};
 use clap::Args;
@@ -36,5 +37,5 @@ const COLUMNS: [text_table::Column; 9] = [
 pub(crate) fn run(client: &Client, arguments: &DeliveriesArguments) -> anyhow::Result<ExitCode> {
     let webhook = arguments.webhook.as_ref().map(|name| format!("&webhook={}", escape(name))).unwrap_or_default();
     let path = format!("{}&failed={}{webhook}", arguments.page.path("deliveries"), arguments.failed);
-    list(client, &path, &COLUMNS, "no matching webhook request since the nodes started", |_| {})
+    list(client, &path, &COLUMNS, "no matching webhook request since the nodes started", as_is)
 }

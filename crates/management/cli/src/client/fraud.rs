@@ -74,10 +74,9 @@ pub(crate) fn run(client: &Client, arguments: &FraudArguments) -> anyhow::Result
     Ok(ExitCode::SUCCESS)
 }
 
-fn add_active(row: &mut Value) {
-    let actions = row["actions"].as_array().into_iter().flatten().filter(|action| action["undone"].is_null());
-    let active: Vec<&str> = actions.filter_map(|action| action["action"].as_str()).collect();
-    row["active"] = if active.is_empty() { "closed".to_owned() } else { active.join(",") }.into();
+fn add_active(incident: api::Incident) -> Value {
+    let active: Vec<_> = incident.actions.into_iter().filter(|it| it.undone.is_none()).map(|it| it.action).collect();
+    json!({ "active": if active.is_empty() { "closed".to_owned() } else { active.join(",") } })
 }
 
 fn describe(incident: &Incident) -> Vec<String> {

@@ -1,11 +1,15 @@
 //! `tandem invoices`, `tandem rerate`, `tandem accounts statement` and `tandem accounts charge`.
 
 use super::lists::{self, RowLimit};
-use super::text_table::{self, Column, cell};
-use super::{Client, escape, rows};
+use super::parse;
+use super::text_table::cell_of;
+use super::text_table::with_cells;
+use super::text_table::{self, Column};
+use super::{Client, escape};
 use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use invoicing::Invoice;
 use serde_json::{Value, json};
 use std::io::IsTerminal as _;
 use std::process::ExitCode;
@@ -200,7 +204,7 @@ pub(crate) fn run(
             for (key, value) in [("account", account), ("status", status), ("after", after)] {
                 path.extend(value.iter().map(|value| format!("&{key}={}", escape(value))));
             }
-            lists::list(client, &path, &INVOICE_COLUMNS, "no invoice", add_status)
+            lists::list(client, &path, &INVOICE_COLUMNS, "no invoice", |invoice: Invoice| json!(invoice.settlement))
         }
         Some(InvoicesCommand::Close { period, account: named, dry_run }) => {
             close(client, &api::ClosePeriod { period, account: named.or(account), dry_run })
@@ -234,94 +238,61 @@ fn download(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn add_status(invoice: &mut Value) {
-    for key in ["status", "outstanding"] {
-        invoice[key] = invoice["settlement"][key].clone();
-    }
-}
-
-fn items(list: &Value) -> &[Value] {
-    list.as_array().map_or(&[], Vec::as_slice)
-}
-
 fn show(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
-    let mut invoice = client.get(path)?;
-    if client.json {
-        print_line(&invoice.to_string());
-    } else {
-        // A node of an older release has no status.
-        invoice["settlement"] = client.get(&format!("{path}/status")).unwrap_or_default();
-        add_status(&mut invoice);
-        print_document(&invoice);
+    if let Some(invoice) = client.unless_json(&client.get(path)?)? {
+        let settlement = client.get(&format!("{path}/status")).and_then(|status| parse(&status)).ok();
+        print_document(&Invoice { settlement, ..invoice });
     }
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_document(invoice: &Value) {
-    let settlement = &invoice["settlement"];
-    let columns =
-        if settlement.is_null() { &INVOICE_COLUMNS[..INVOICE_COLUMNS.len() - 2] } else { &INVOICE_COLUMNS[..] };
-    text_table::print(columns, std::slice::from_ref(invoice), "");
-    let related = [
-        ("corrects", &invoice["corrects"]),
-        ("replaces", &invoice["replaces"]),
-        ("corrected by", &settlement["credit_notes"]),
-        ("replaced by", &settlement["replaced_by"]),
-    ];
-    for (relation, numbers) in related {
-        for number in items(numbers).iter().chain([numbers]).filter_map(Value::as_str) {
-            print_line(&format!("{relation} {number}"));
-        }
+fn print_document(invoice: &Invoice) {
+    let columns = &INVOICE_COLUMNS[..INVOICE_COLUMNS.len() - if invoice.settlement.is_none() { 2 } else { 0 }];
+    text_table::print(columns, &[with_cells(invoice, json!(invoice.settlement))], "");
+    let related =
+        |relation: &str, numbers: &[String]| numbers.iter().for_each(|it| print_line(&format!("{relation} {it}")));
+    related("corrects", &invoice.corrects);
+    related("replaces", invoice.replaces.as_slice());
+    if let Some(settlement) = &invoice.settlement {
+        related("corrected by", &settlement.credit_notes);
+        related("replaced by", settlement.replaced_by.as_slice());
     }
     print_lines(invoice);
 }
 
-fn print_lines(invoice: &Value) {
-    let mut lines = items(&invoice["lines"]).to_vec();
-    lines.iter_mut().zip(1..).for_each(|(line, number)| line["line"] = json!(number));
-    let sum = |description: &str, amount: &Value| json!({ "description": description, "amount": amount });
-    let tax = |of: &Value, [name, percent, amount]: [&str; 3]| {
-        sum(&format!("{} {} %", cell(of.get(name)), cell(of.get(percent))), &of[amount])
-    };
-    lines.push(sum("Net", &invoice["net"]));
-    match items(&invoice["taxes"]) {
-        [] => lines.push(tax(invoice, ["tax_name", "tax_percent", "tax"])),
-        taxes => lines.extend(taxes.iter().map(|one| tax(one, ["name", "percent", "amount"]))),
-    }
-    lines.push(sum("Total", &invoice["total"]));
+fn print_lines(invoice: &Invoice) {
+    let numbered = || invoice.lines.iter().zip(1..);
+    let mut lines: Vec<Value> = numbered().map(|(line, number)| with_cells(line, json!({ "line": number }))).collect();
+    let sum = |description: &str, amount: &str| json!({ "description": description, "amount": amount });
+    let tax =
+        |name: &str, percent: &str, amount: &str| sum(&format!("{} {} %", cell_of(name), cell_of(percent)), amount);
+    lines.push(sum("Net", &invoice.net));
+    lines.extend(invoice.taxes.is_empty().then(|| tax(&invoice.tax_name, &invoice.tax_percent, &invoice.tax)));
+    lines.extend(invoice.taxes.iter().map(|it| tax(&it.name, &it.percent, &it.amount)));
+    lines.push(sum("Total", &invoice.total));
     print_line("");
     text_table::print(&PRICED_LINE_COLUMNS, &lines, "");
-    for line in &lines {
-        if let Some(note) = line["note"].as_str() {
-            print_line(&format!("line {}: {note}", line["line"]));
-        }
+    for (line, number) in numbered() {
+        line.note.iter().for_each(|note| print_line(&format!("line {number}: {note}")));
     }
 }
 
-fn print_findings(answer: &Value) {
-    let uninvoiced = items(&answer["uninvoiced"]).iter().map(|it| &it["message"]);
-    uninvoiced.chain(items(&answer["warnings"])).filter_map(Value::as_str).for_each(remark);
-}
-
-fn amend(client: &Client, verb: &str, correction: &CorrectionArguments, mut body: Value) -> anyhow::Result<ExitCode> {
-    (body["reason"], body["dry_run"]) = (json!(correction.reason), json!(correction.dry_run));
+fn amend(client: &Client, verb: &str, correction: &CorrectionArguments, body: Value) -> anyhow::Result<ExitCode> {
+    let body = with_cells(api::CancelInvoice { reason: correction.reason.clone(), dry_run: correction.dry_run }, body);
     let answer = client.send("POST", &format!("invoices/{}/{verb}", escape(&correction.number)), &body)?;
-    if client.json {
-        print_line(&answer.to_string());
-        return Ok(ExitCode::SUCCESS);
-    }
-    for document in items(&answer["documents"]) {
+    let Some(amended) = client.unless_json::<api::AmendedInvoice>(&answer)? else { return Ok(ExitCode::SUCCESS) };
+    for document in &amended.documents {
         print_document(document);
         print_line("");
     }
-    if answer["issued"] != true {
+    if !amended.issued {
         print_line(if correction.dry_run {
             "dry run: nothing has changed"
         } else {
             "already issued: nothing has changed"
         });
     }
-    print_findings(&answer);
+    amended.warnings.iter().for_each(|warning| remark(warning));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -335,8 +306,8 @@ pub(crate) fn charge(client: &Client, arguments: &ChargeArguments) -> anyhow::Re
         "amount": amount, "description": description, "reference": reference, "quantity": quantity, "date": date,
     });
     let answer = client.send("POST", &format!("accounts/{}/charges", escape(name)), &body)?;
-    let [amount, date] = ["amount", "date"].map(|key| cell(answer["entry"].get(key)));
-    print_line(&match (client.json, answer["known"] == true) {
+    let api::Charged { entry: api::LedgerEntry { amount, date, .. }, known } = parse(&answer)?;
+    print_line(&match (client.json, known) {
         (true, _) => answer.to_string(),
         (false, true) => format!("{reference} was already posted on {date}: nothing has changed"),
         (false, false) => format!("{reference} is posted on {date}, and changes the balance of {name} by {amount}"),
@@ -346,15 +317,16 @@ pub(crate) fn charge(client: &Client, arguments: &ChargeArguments) -> anyhow::Re
 
 fn close(client: &Client, request: &api::ClosePeriod) -> anyhow::Result<ExitCode> {
     let answer = client.send("POST", "invoices", &serde_json::to_value(request)?)?;
-    let accounts = flattened(&answer, "invoice")?;
+    let api::ClosedPeriod { accounts, uninvoiced, warnings } = parse(&answer)?;
     if client.json {
         print_line(&answer.to_string());
     } else {
-        text_table::print(&CLOSING_COLUMNS, &accounts, "no account has a `seller` in its [account.invoice]");
-        accounts.iter().filter(|row| row["lines"].get(0).is_some()).for_each(print_lines);
-        print_findings(&answer);
+        let rows = Vec::from_iter(accounts.iter().map(|it| with_cells(it, json!(it.invoice))));
+        text_table::print(&CLOSING_COLUMNS, &rows, "no account has a `seller` in its [account.invoice]");
+        accounts.iter().filter_map(|it| it.invoice.as_ref()).filter(|it| !it.lines.is_empty()).for_each(print_lines);
+        uninvoiced.iter().map(|it| &it.message).chain(&warnings).for_each(|line| remark(line));
     }
-    Ok(report_failures(&accounts))
+    Ok(report_failures(accounts.into_iter().map(|it| (it.account, it.error))))
 }
 
 /// Shows or posts the difference between a period's charges and the current decks.
@@ -367,69 +339,58 @@ pub(crate) fn rerate(
 ) -> anyhow::Result<ExitCode> {
     let request = api::Rerate { period, account, deck, vendor, post: post.is_some(), reason: post.unwrap_or_default() };
     let answer = client.send("POST", "rerate", &serde_json::to_value(&request)?)?;
-    let mut accounts = flattened(&answer, "result")?;
+    let api::Rerated { accounts } = parse(&answer)?;
     if client.json {
         print_line(&answer.to_string());
-        return Ok(report_failures(&accounts));
+    } else {
+        print_rerated(&accounts, request.post);
     }
-    for row in accounts.iter_mut().filter(|row| row["credit_note"].is_string()) {
-        row["posted"] = row["credit_note"].clone();
-    }
-    text_table::print(&RERATING_COLUMNS, &accounts, "no account has calls in the period");
-    if let [only] = &accounts[..]
-        && let Some(destinations) = only["destinations"].as_array().filter(|list| !list.is_empty())
+    Ok(report_failures(accounts.into_iter().map(|it| (it.account, it.error))))
+}
+
+fn print_rerated(accounts: &[api::ReratedAccount], is_posted: bool) {
+    let row = |it: &api::ReratedAccount| {
+        let posted = it.credit_note.clone().unwrap_or_else(|| cell_of(it.posted));
+        with_cells(json!({ "account": it.account, "posted": posted }), json!(it.result))
+    };
+    text_table::print(
+        &RERATING_COLUMNS,
+        &Vec::from_iter(accounts.iter().map(row)),
+        "no account has calls in the period",
+    );
+    if let [api::ReratedAccount { result: Some(only), .. }] = accounts
+        && !only.destinations.is_empty()
     {
         print_line("");
-        text_table::print(&DESTINATION_COLUMNS, destinations, "");
+        text_table::print(&DESTINATION_COLUMNS, &only.destinations, "");
     }
-    for row in &accounts {
-        warn_unless_zero(
-            row,
-            &row["unrated"],
+    let results = || accounts.iter().filter_map(|it| Some((&it.account, it.result.as_ref()?)));
+    for (account, result) in results() {
+        let warn = |figure: String, what: &str| {
+            if figure.contains(|sign| ('1'..='9').contains(&sign)) {
+                remark(&format!("{account}: {figure} {what}"));
+            }
+        };
+        warn(
+            cell_of(result.unrated),
             "calls keep their amount: the deck has no rate, or their number is masked or erased",
         );
-        warn_unless_zero(
-            row,
-            &row["unpriced"],
-            "answered outbound calls had no price when they were made, and stay free",
-        );
-        warn_unless_zero(row, &row["in_bundles"], "of the change is within bundles and is not posted");
-        warn_unless_zero(row, &row["already_posted"], "of the change was posted earlier");
-        warn_unless_zero(
-            row,
-            &row["skipped_days"],
+        warn(cell_of(result.unpriced), "answered outbound calls had no price when they were made, and stay free");
+        warn(cell_of(&result.in_bundles), "of the change is within bundles and is not posted");
+        warn(cell_of(&result.already_posted), "of the change was posted earlier");
+        warn(
+            cell_of(&result.skipped_days),
             "is skipped, because its invoice is cancelled, or CDRs were lost, masked or erased since its last re-rating",
         );
     }
-    if !request.post && accounts.iter().any(|row| row["posts"].is_string()) {
+    if !is_posted && results().any(|(_, result)| result.posts.is_some()) {
         print_line("nothing has changed; to post the difference, add --post REASON");
     }
-    Ok(report_failures(&accounts))
 }
 
-/// The rows of `accounts`, each with the fields of its object `inner`.
-fn flattened(answer: &Value, inner: &str) -> anyhow::Result<Vec<Value>> {
-    let mut accounts = rows(answer.clone(), "accounts")?;
-    for row in &mut accounts {
-        for (key, value) in row[inner].as_object().cloned().unwrap_or_default() {
-            row[key] = value;
-        }
-    }
-    Ok(accounts)
-}
-
-fn warn_unless_zero(row: &Value, figure: &Value, what: &str) {
-    let figure = cell(Some(figure));
-    if figure.contains(|sign| ('1'..='9').contains(&sign)) {
-        remark(&format!("{}: {figure} {what}", cell(row.get("account"))));
-    }
-}
-
-fn report_failures(accounts: &[Value]) -> ExitCode {
-    let mut status = ExitCode::SUCCESS;
-    for row in accounts.iter().filter(|row| row["error"].is_string()) {
-        remark(&format!("{}: {}", cell(row.get("account")), row["error"].as_str().unwrap_or_default()));
-        status = ExitCode::FAILURE;
-    }
-    status
+fn report_failures(accounts: impl Iterator<Item = (String, Option<String>)>) -> ExitCode {
+    let failures: Vec<String> =
+        accounts.filter_map(|(account, error)| Some(format!("{account}: {}", error?))).collect();
+    failures.iter().for_each(|failure| remark(failure));
+    if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

@@ -1,10 +1,14 @@
 //! Listings with live state.
 
-use super::text_table::{self, Column, cell};
+use super::parse;
+use super::text_table::cell_of;
+use super::text_table::with_cells;
+use super::text_table::{self, Column};
 use super::{Client, escape, rows};
 use crate::output::print_line;
 use api::parse_time;
 use clap::Args;
+use serde::de::{DeserializeOwned, IgnoredAny};
 use serde_json::{Value, json};
 use std::process::ExitCode;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -61,44 +65,59 @@ impl PageArguments {
     }
 }
 
-/// Prints a listing as JSON, or as a table of rows formatted by `show`, followed by any notes.
-pub(super) fn list(
+/// Prints a listing. `cells` computes the cells of a row that are not plain fields.
+pub(super) fn list<T: DeserializeOwned>(
     client: &Client,
     path: &str,
     columns: &[Column],
     nothing: &str,
-    show: impl Fn(&mut Value),
+    cells: impl Fn(T) -> Value,
 ) -> anyhow::Result<ExitCode> {
     let answer = client.get(path)?;
-    if client.json {
-        print_line(&answer.to_string());
-        return Ok(ExitCode::SUCCESS);
-    }
-    let below = below(&answer);
+    let Some(page) = client.unless_json::<PageOmissions>(&answer)? else { return Ok(ExitCode::SUCCESS) };
     let name = path.split_once('?').map_or(path, |(name, _)| name);
     let name = name.rsplit_once('/').map_or(name, |(_, last)| last);
-    let mut shown = rows(answer, name)?;
-    shown.iter_mut().for_each(show);
-    text_table::print(columns, &shown, nothing);
-    below.iter().for_each(|line| print_line(line));
+    let shown = rows(answer, name)?.into_iter().map(|row| Ok(with_cells(&row, cells(parse(&row)?))));
+    text_table::print(columns, &shown.collect::<anyhow::Result<Vec<_>>>()?, nothing);
+    page.notes().iter().for_each(|line| print_line(line));
     Ok(ExitCode::SUCCESS)
+}
+
+/// For a [`list`] without computed cells.
+pub(super) fn as_is(_: IgnoredAny) -> Value {
+    Value::Null
+}
+
+/// The fields in which every listing of the API says what it omits.
+#[derive(Default, serde::Deserialize)]
+#[serde(default)]
+pub(super) struct PageOmissions {
+    pub(super) missing: Vec<api::Missing>,
+    pub(super) more: bool,
+    pub(super) next: Option<String>,
+}
+
+impl PageOmissions {
+    pub(super) fn notes(&self) -> Vec<String> {
+        let Self { missing, more, next } = self;
+        let named = missing.iter().map(|one| format!("{} ({})", cell_of(&one.node), cell_of(&one.why)));
+        let named = named.collect::<Vec<_>>().join(", ");
+        let mut lines = Vec::new();
+        if !missing.is_empty() {
+            let what = if missing.len() == 1 { "its data" } else { "their data" };
+            lines.push(format!("no answer from {named}: {what} is not shown"));
+        }
+        if *more {
+            let next = next.as_ref().map(|next| format!(", and --after {next} the next page"));
+            lines.push(format!("there are more; --limit shows more of them{}", next.unwrap_or_default()));
+        }
+        lines
+    }
 }
 
 /// Notes on what a listing omits, and why.
 pub(super) fn below(answer: &Value) -> Vec<String> {
-    let missing = answer.get("missing").and_then(Value::as_array).map_or(&[][..], Vec::as_slice);
-    let named = missing.iter().map(|one| format!("{} ({})", cell(one.get("node")), cell(one.get("why"))));
-    let named = named.collect::<Vec<_>>().join(", ");
-    let mut lines = Vec::new();
-    if !missing.is_empty() {
-        let what = if missing.len() == 1 { "its data" } else { "their data" };
-        lines.push(format!("no answer from {named}: {what} is not shown"));
-    }
-    if answer.get("more") == Some(&Value::Bool(true)) {
-        let next = answer.get("next").and_then(Value::as_str).map(|next| format!(", and --after {next} the next page"));
-        lines.push(format!("there are more; --limit shows more of them{}", next.unwrap_or_default()));
-    }
-    lines
+    parse::<PageOmissions>(answer).unwrap_or_default().notes()
 }
 
 /// `tandem calls`
@@ -124,18 +143,15 @@ pub(crate) fn calls(client: &Client, which: &CallFilter) -> anyhow::Result<ExitC
 }
 
 /// Shows each party as its trunk or SIP user, and the caller's account, or else the callee's.
-fn call_row(call: &mut Value) {
-    let either =
-        |names: [&str; 2]| names.into_iter().filter_map(|name| call.get(name)).find(|value| *value != "").cloned();
-    let from = either(["ingress_trunk", "ingress_user"]);
-    let (to, account) = (either(["egress_trunk", "egress_user"]), either(["ingress_account", "egress_account"]));
-    (call["from"], call["to"], call["account"]) = (json!(from), json!(to), json!(account));
-    if let Some(target) = call.get("transferred_to").cloned() {
-        call["called"] = target;
-    }
-    if let Some(seconds) = call.get("setup_seconds").cloned() {
-        call["seconds"] = seconds;
-    }
+fn call_row(call: api::Call) -> Value {
+    let either = |first: String, second| if first.is_empty() { second } else { Some(first) };
+    json!({
+        "from": either(call.ingress_trunk, call.ingress_user),
+        "to": either(call.egress_trunk, call.egress_user),
+        "account": either(call.ingress_account.unwrap_or_default(), call.egress_account),
+        "called": call.transferred_to.unwrap_or(call.called),
+        "seconds": call.setup_seconds.unwrap_or(call.seconds),
+    })
 }
 
 /// `tandem trunks`
@@ -160,23 +176,22 @@ pub(crate) fn trunks(client: &Client, account: Option<&str>) -> anyhow::Result<E
 /// `tandem trunks addresses`
 pub(super) fn customer_addresses(client: &Client) -> anyhow::Result<ExitCode> {
     let columns = [("TRUNK", "trunk"), ("ACCOUNT", "account"), ("ADDRESS", "address"), ("STATE", "state")];
-    list(client, "addresses", &columns, "no address awaits approval", |_| {})
+    list(client, "addresses", &columns, "no address awaits approval", as_is)
 }
 
 /// Condenses a trunk's lists: the nodes that use it, and each gateway with the sites that see a different state.
-fn trunk_row(trunk: &mut Value) {
-    let Ok(read) = serde_json::from_value::<api::Trunk>(trunk.clone()) else { return };
-    let using = read.nodes.iter().filter(|share| share.channels_used > 0);
+fn trunk_row(trunk: api::Trunk) -> Value {
+    let using = trunk.nodes.iter().filter(|share| share.channels_used > 0);
     let by_node: Vec<String> = using.map(|share| format!("{} {}", share.node, share.channels_used)).collect();
-    let until = read.disabled_until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default();
-    let disabled = read.disabled.then(|| format!("DISABLED{until}"));
-    let gateways: Vec<String> = disabled.into_iter().chain(read.gateways.iter().map(gateway_text)).collect();
-    trunk["nodes"] = json!(by_node.join(", "));
-    trunk["gateways"] = json!(gateways);
+    let until = trunk.disabled_until.as_ref().map(|until| format!(" until {until}")).unwrap_or_default();
+    let disabled = trunk.disabled.then(|| format!("DISABLED{until}"));
+    let gateways: Vec<String> = disabled.into_iter().chain(trunk.gateways.iter().map(gateway_text)).collect();
     // Only one node registers for the whole cluster.
-    if let Some(why) = read.nodes.iter().find_map(|share| share.why.as_ref()) {
-        trunk["registered"] = json!(format!("{} ({why})", if read.registered == Some(true) { "yes" } else { "no" }));
-    }
+    let registered = match trunk.nodes.iter().find_map(|share| share.why.as_ref()) {
+        Some(why) => format!("{} ({why})", cell_of(trunk.registered == Some(true))),
+        None => cell_of(trunk.registered),
+    };
+    json!({ "nodes": by_node.join(", "), "gateways": gateways, "registered": registered })
 }
 
 fn gateway_text(gateway: &api::Gateway) -> String {
@@ -207,17 +222,15 @@ pub(super) fn numbers(client: &Client, path: &str) -> anyhow::Result<ExitCode> {
 }
 
 /// Formats a DID's failover destinations, each with its condition if it has one, and its diversion.
-fn number_row(number: &mut Value) {
-    let reasons = [("on_busy", "busy: "), ("on_no_answer", "no answer: "), ("on_unreachable", "unreachable: ")];
-    let known = |field: &str| number.get(field).and_then(Value::as_str).map(str::to_owned);
-    let ways = reasons.into_iter().filter_map(|(field, why)| Some(format!("{why}{}", known(field)?)));
-    let ways: Vec<String> = ways.chain(known("on_failure")).collect();
-    let until = known("until").map(|until| format!(" until {until}")).unwrap_or_default();
-    let status = known("status").map(|status| status.replace('_', " ") + &until);
-    if let Some(state) = status.or_else(|| known("diverted_to").map(|to| format!("DIVERTED to {to}"))) {
-        number["state"] = json!(state);
-    }
-    number["on_failure"] = json!(ways.join(", "));
+fn number_row(number: api::Number) -> Value {
+    let api::Number { on_busy, on_no_answer, on_unreachable, on_failure, .. } = number;
+    let targets =
+        [("busy: ", on_busy), ("no answer: ", on_no_answer), ("unreachable: ", on_unreachable), ("", on_failure)];
+    let targets: Vec<String> = targets.into_iter().filter_map(|(why, to)| Some(format!("{why}{}", to?))).collect();
+    let until = number.until.map(|until| format!(" until {until}")).unwrap_or_default();
+    let status = number.status.map(|status| status.replace('_', " ") + &until);
+    let state = status.or(number.diverted_to.map(|to| format!("DIVERTED to {to}"))).or(number.state);
+    json!({ "state": state, "on_failure": targets.join(", ") })
 }
 
 /// `tandem registrations`
@@ -234,7 +247,7 @@ pub(crate) fn registrations(client: &Client, page: &PageArguments) -> anyhow::Re
         ("AGE", "age_seconds"),
         ("AGENT", "user_agent"),
     ];
-    list(client, &page.path("registrations"), &columns, "nothing is registered", |_| {})
+    list(client, &page.path("registrations"), &columns, "nothing is registered", as_is)
 }
 
 /// `tandem registrations delete`
@@ -273,12 +286,13 @@ pub(crate) fn nodes(client: &Client) -> anyhow::Result<ExitCode> {
     list(client, "nodes", &columns, "no node", |node| node_row(node, now))
 }
 
-fn node_row(node: &mut Value, now: Duration) {
-    let started = node.get("started").and_then(Value::as_str).and_then(parse_time);
-    let up = started.map(|began| span(now.saturating_sub(Duration::from_millis(began.0))));
-    node["lease"] = json!(node.get("lease_remaining_ms").and_then(Value::as_u64).map(|ms| format!("{ms} ms")));
-    node["rtt"] = json!(node.get("rtt_ms").and_then(Value::as_f64).map(|ms| format!("{ms:.1} ms")));
-    node["up_for"] = json!(up);
+fn node_row(node: api::Node, now: Duration) -> Value {
+    let started = node.started.as_deref().and_then(parse_time);
+    json!({
+        "lease": node.lease_remaining_ms.map(|ms| format!("{ms} ms")),
+        "rtt": node.rtt_ms.map(|ms| format!("{ms:.1} ms")),
+        "up_for": started.map(|began| span(now.saturating_sub(Duration::from_millis(began.0)))),
+    })
 }
 
 /// Formats a duration in its two largest units.
@@ -328,15 +342,11 @@ mod tests {
             registered: Some(true),
             ..api::Trunk::default()
         };
-        let shown = |trunk: &api::Trunk| {
-            let mut row = serde_json::to_value(trunk).expect("JSON");
-            trunk_row(&mut row);
-            row
-        };
+        let shown = |trunk: &api::Trunk| trunk_row(trunk.clone());
         let row = shown(&trunk);
         let gateways = json!(["g up (down from lon: does not answer)", "h down (answers 503)"]);
         assert_eq!((&row["nodes"], &row["gateways"]), (&json!("fra-1 3"), &gateways));
-        assert_eq!(row["registered"], true, "one node registers for all");
+        assert_eq!(row["registered"], "yes", "one node registers for all");
         let refused = api::Share { why: Some("registration refused: 403".into()), ..share("fra-1", 0, Some(false)) };
         let row = shown(&api::Trunk { nodes: vec![refused], registered: Some(false), ..trunk });
         assert_eq!(row["registered"], "no (registration refused: 403)");
@@ -353,9 +363,10 @@ mod tests {
 
     #[test]
     fn a_number_shows_where_its_calls_go_for_each_reason() {
-        let shown = |mut number: Value| {
-            number_row(&mut number);
-            number["on_failure"].as_str().map(str::to_owned)
+        let shown = |fields: Value| {
+            number_row(parse(&with_cells(json!({ "number": "+4420", "to": "" }), fields)).unwrap())["on_failure"]
+                .as_str()
+                .map(str::to_owned)
         };
         let number = json!({ "on_busy": "user:bob", "on_no_answer": "user:joe", "on_failure": "trunk:pbx" });
         assert_eq!(shown(number).as_deref(), Some("busy: user:bob, no answer: user:joe, trunk:pbx"));
@@ -364,11 +375,11 @@ mod tests {
 
     #[test]
     fn a_node_that_does_not_answer_has_dashes_and_one_that_does_its_time() {
-        let mut silent = json!({ "name": "lon-1" });
-        node_row(&mut silent, Duration::ZERO);
+        let member = json!({ "name": "lon-1", "site": "lon", "state": "up" });
+        let silent = node_row(parse(&member).unwrap(), Duration::ZERO);
         assert!(silent["lease"].is_null() && silent["up_for"].is_null());
-        let mut node = json!({ "started": "1970-01-01T00:00:10.000Z", "lease_remaining_ms": 987, "rtt_ms": 0.42 });
-        node_row(&mut node, Duration::from_secs(10 + 3723));
+        let live = json!({ "started": "1970-01-01T00:00:10.000Z", "lease_remaining_ms": 987, "rtt_ms": 0.42 });
+        let node = node_row(parse(&with_cells(member, live)).unwrap(), Duration::from_secs(10 + 3723));
         assert_eq!(
             (&node["lease"], &node["rtt"], &node["up_for"]),
             (&json!("987 ms"), &json!("0.4 ms"), &json!("1h 2m"))

@@ -1,6 +1,8 @@
 //! `tandem logins`: lists, creates, resets and deletes the logins of the console and the portal.
 
+use super::lists::as_is;
 use super::lists::{PageArguments, list};
+use super::parse;
 use super::tokens::role;
 use super::{Client, escape, text_table};
 use crate::output::{print_line, remark};
@@ -71,7 +73,7 @@ pub(crate) fn run(client: &Client, arguments: &LoginsArguments) -> anyhow::Resul
     match &arguments.action {
         None => {
             let none = "no login; create one with `tandem logins create`";
-            return list(client, &arguments.page.path("logins"), &COLUMNS, none, |_| {});
+            return list(client, &arguments.page.path("logins"), &COLUMNS, none, as_is);
         }
         Some(LoginsCommand::Create { name, role, account }) => {
             let request = api::NewLogin { name: name.clone(), role: *role, account: account.clone() };
@@ -84,7 +86,7 @@ pub(crate) fn run(client: &Client, arguments: &LoginsArguments) -> anyhow::Resul
                 false => client.send("PUT", "login-policy", &json!({ "second_factor": second_factor }))?,
             };
             let roles: Vec<&str> =
-                answer["second_factor"].as_array().into_iter().flatten().filter_map(|role| role.as_str()).collect();
+                parse::<api::LoginPolicy>(&answer)?.second_factor.iter().map(|role| role.as_str()).collect();
             print_line(&match (client.json, roles.is_empty()) {
                 (true, _) => answer.to_string(),
                 (false, true) => "a second factor is optional".to_owned(),

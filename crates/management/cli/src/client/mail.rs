@@ -1,8 +1,9 @@
 //! `tandem mail`: lists, sends, retries and cancels outgoing mail.
 
+use super::Client;
 use super::lists::{self, PageArguments};
-use super::text_table::{self, Column, cell};
-use super::{Client, rows};
+use super::text_table::cell_of;
+use super::text_table::{self, Column};
 use crate::output::{print_line, remark};
 use clap::{Args, Subcommand};
 use serde_json::json;
@@ -85,21 +86,20 @@ pub(crate) fn run(client: &Client, MailArguments { command, failed, page }: Mail
         Some(MailCommand::Retry { id }) => post("retry", json!(api::MailRetry { id })),
         Some(MailCommand::Cancel { id }) => post("cancel", json!(api::MailCancel { id })),
     }?;
-    if client.json {
-        print_line(&answer.to_string());
+    let Some(api::Mails { mail: mails, without_email, .. }) = client.unless_json(&answer)? else {
         return Ok(ExitCode::SUCCESS);
-    }
-    let (mails, mut seen) = (rows(answer.clone(), "mail")?, BTreeSet::new());
+    };
+    let mut seen = BTreeSet::new();
     text_table::print(&COLUMNS, &mails, "no mail");
     // An error is too long for a column, and an outage gives every mail the same one.
-    for mail in mails.iter().filter(|mail| mail["status"] != "cancelled") {
-        if let Some(error) = mail["error"].as_str().filter(|error| seen.insert(*error)) {
-            print_line(&format!("mail {}: {error}", mail["id"]));
+    for mail in mails.iter().filter(|mail| mail.status != "cancelled") {
+        if let Some(error) = mail.error.as_ref().filter(|error| seen.insert(*error)) {
+            print_line(&format!("mail {}: {error}", mail.id));
         }
     }
     lists::below(&answer).iter().for_each(|line| print_line(line));
-    for account in answer["without_email"].as_array().into_iter().flatten() {
-        remark(&format!("{} gets no notice: the account has no `email`", cell(Some(account))));
+    for account in without_email {
+        remark(&format!("{} gets no notice: the account has no `email`", cell_of(account)));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -1,9 +1,9 @@
 //! The operator's interventions: `tandem accounts suspend`, `tandem trunks disable`, `tandem calls hangup` and their
 //! relatives.
 
+use super::parse;
 use super::{Client, escape, test_call, who};
 use crate::output::{print_line, remark};
-use anyhow::Context as _;
 use api::{HungUp, Operation};
 use clap::builder::NonEmptyStringValueParser;
 use clap::{ArgGroup, Args, Subcommand};
@@ -155,8 +155,7 @@ fn intervene(
 ) -> anyhow::Result<ExitCode> {
     (body["who"], body["comment"]) = (json!(who()), json!(comment));
     let answer = client.send("POST", &format!("{kind}s/{}/{verb}", escape(name)), &body)?;
-    let Operation { revision, changes, warnings, hangup } =
-        serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
+    let Operation { revision, changes, warnings, hangup } = parse(&answer)?;
     if client.json {
         print_line(&answer.to_string());
     } else {
@@ -184,7 +183,7 @@ pub(crate) fn hangup(client: &Client, which: &HangupArguments) -> anyhow::Result
     }
     let body = json!({ "trunk": trunk, "account": account, "prefix": prefix, "dry_run": dry_run });
     let answer = client.send("POST", "calls/hangup", &body)?;
-    let calls: HungUp = serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
+    let calls: HungUp = parse(&answer)?;
     if client.json {
         print_line(&answer.to_string());
     } else {

@@ -2,6 +2,7 @@
 
 use super::lists::{PageArguments, list};
 use super::numbers::{RevisionArguments, future, given};
+use super::parse;
 use super::{Client, escape};
 use anyhow::{bail, ensure};
 use clap::{Args, Subcommand};
@@ -164,7 +165,7 @@ fn open(new: NewPortOrder, to: Option<String>) -> anyhow::Result<Value> {
 
 fn split(client: &Client, order: &PortOrderName, moved: &[E164], into: &str) -> anyhow::Result<[Value; 2]> {
     let old = client.get(&format!("ports/{}", escape(&order.name)))?;
-    let mut kept: Vec<E164> = serde_json::from_value(old["numbers"].clone())?;
+    let PortOrderRow { numbers: mut kept } = parse(&old)?;
     if let Some(number) = moved.iter().find(|number| !kept.contains(number)) {
         bail!("{number} is not in order {}", order.name);
     }
@@ -177,9 +178,14 @@ fn split(client: &Client, order: &PortOrderName, moved: &[E164], into: &str) -> 
     Ok([order.patch(&json!({ "numbers": kept })), create(new)])
 }
 
-fn summarise(order: &mut Value) {
-    let (first, count) =
-        (order["numbers"][0].as_str().unwrap_or_default(), order["numbers"].as_array().map_or(0, Vec::len));
-    let text = if count > 1 { format!("{first} and {} more", count - 1) } else { first.to_owned() };
-    order["numbers"] = text.into();
+fn summarise(order: PortOrderRow) -> Value {
+    match &order.numbers[..] {
+        [first, rest @ ..] if !rest.is_empty() => json!({ "numbers": format!("{first} and {} more", rest.len()) }),
+        all => json!({ "numbers": all.first() }),
+    }
+}
+
+#[derive(serde::Deserialize)]
+struct PortOrderRow {
+    numbers: Vec<E164>,
 }

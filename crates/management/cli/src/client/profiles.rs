@@ -1,7 +1,9 @@
 //! `tandem profiles`: lists and prints trunk profiles, and shows the settings that result for a trunk.
 
+use super::lists::as_is;
 use super::lists::list;
-use super::{Client, escape, rows, text_table};
+use super::parse;
+use super::{Client, escape, text_table};
 use crate::output::print_line;
 use anyhow::Context as _;
 use clap::Args;
@@ -32,15 +34,15 @@ pub(crate) fn run(client: &Client, arguments: &ProfilesArguments) -> anyhow::Res
         let lines = settings("", &row);
         (row, lines)
     } else if let Some(name) = &arguments.name {
-        let (key, what) = if arguments.shipped { ("shipped_toml", "shipped profile") } else { ("toml", "profile") };
-        let all = rows(client.get(CATALOGUE_PATH)?, "profiles")?;
-        let entry = all.into_iter().find(|entry| entry["name"] == *name && entry[key].is_string());
-        let entry = entry.with_context(|| format!("there is no {what} `{name}`; `tandem profiles` lists them"))?;
-        let lines = entry[key].as_str().unwrap_or_default().lines().map(str::to_owned).collect();
-        (entry, lines)
+        let what = if arguments.shipped { "shipped profile" } else { "profile" };
+        let catalogue: api::ProfileCatalogue = parse(&client.get(CATALOGUE_PATH)?)?;
+        let entry = catalogue.profiles.iter().find(|entry| entry.name == *name);
+        let toml = entry.and_then(|it| if arguments.shipped { it.shipped_toml.as_ref() } else { Some(&it.toml) });
+        let toml = toml.with_context(|| format!("there is no {what} `{name}`; `tandem profiles` lists them"))?;
+        (serde_json::json!(entry), toml.lines().map(str::to_owned).collect())
     } else {
         let columns = [("PROFILE", "name"), ("ORIGIN", "origin"), ("TRUNKS", "trunks"), ("PEER", "description")];
-        return list(client, CATALOGUE_PATH, &columns, "there is no profile", |_| {});
+        return list(client, CATALOGUE_PATH, &columns, "there is no profile", as_is);
     };
     match client.json {
         true => print_line(&answer.to_string()),

@@ -1,10 +1,13 @@
 //! `tandem reconcile`: compares a partner's CDR file with our CDRs.
 
+use super::parse;
+use super::text_table::cell_of;
+use super::text_table::with_cells;
 use super::{Client, ClientArgs, csv_table, query_string, text_table};
 use crate::output::{print_line, remark};
 use anyhow::Context as _;
 use clap::{ArgGroup, Args};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -105,10 +108,10 @@ pub(crate) fn run(client: &Client, arguments: &ReconcileArguments) -> anyhow::Re
     if arguments.simulate {
         return print_simulation(client, arguments.csv, serde_json::from_value(answer)?);
     }
-    let list = |name: &str| answer[name].as_array().map_or(&[][..], Vec::as_slice);
-    let (findings, differences) = (list("findings"), list("differences"));
-    let count = findings.iter().filter_map(|finding| finding["calls"].as_u64()).sum::<u64>();
-    let notes = list("notes").iter().filter_map(Value::as_str);
+    let report: api::Reconciliation = parse(&answer)?;
+    let (findings, differences) = (&report.findings, &report.differences);
+    let count: u64 = findings.iter().map(|finding| finding.calls).sum();
+    let notes = report.notes.iter().map(String::as_str);
     if client.json {
         print_line(&answer.to_string());
     } else if arguments.csv {
@@ -119,15 +122,12 @@ pub(crate) fn run(client: &Client, arguments: &ReconcileArguments) -> anyhow::Re
         }
     } else {
         notes.for_each(print_line);
-        summary(&answer).iter().for_each(|line| print_line(line));
+        summary(&report).iter().for_each(|line| print_line(line));
         if count > 0 {
-            for (columns, rows) in [
-                (&FINDING_COLUMNS[..], findings),
-                (&DIFFERENCE_COLUMNS, &differences[..differences.len().min(MAX_SHOWN_DIFFERENCES)]),
-            ] {
-                print_line("");
-                text_table::print(columns, rows, "");
-            }
+            print_line("");
+            text_table::print(&FINDING_COLUMNS, findings, "");
+            print_line("");
+            text_table::print(&DIFFERENCE_COLUMNS, &differences[..differences.len().min(MAX_SHOWN_DIFFERENCES)], "");
         }
         if count > MAX_SHOWN_DIFFERENCES as u64 {
             print_line(&format!(
@@ -162,15 +162,14 @@ fn path(arguments: &ReconcileArguments, file: &str) -> String {
     format!("{resource}{}", query_string(single.chain(columns).chain(ignored).chain([("file", Some(file))])))
 }
 
-fn summary(answer: &Value) -> [String; 5] {
-    let field = |name: &str| text_table::cell(answer.get(name));
-    let amount = |name: &str| format!("{} {}", field(name), answer["currency"].as_str().unwrap_or_default());
+fn summary(report: &api::Reconciliation) -> [String; 5] {
+    let amount = |amount: &str| format!("{} {}", cell_of(amount), report.currency);
     [
-        format!("period      {} to {}", field("since"), field("until")),
-        format!("theirs      {} calls, {}", field("their_calls"), amount("their_amount")),
-        format!("ours        {} calls, {}", field("our_calls"), amount("our_amount")),
-        format!("matched     {} calls, with rounding differences of {}", field("matched"), amount("rounding")),
-        format!("in dispute  {}", amount("disputed")),
+        format!("period      {} to {}", report.since, report.until),
+        format!("theirs      {} calls, {}", report.their_calls, amount(&report.their_amount)),
+        format!("ours        {} calls, {}", report.our_calls, amount(&report.our_amount)),
+        format!("matched     {} calls, with rounding differences of {}", report.matched, amount(&report.rounding)),
+        format!("in dispute  {}", amount(&report.disputed)),
     ]
 }
 
@@ -194,18 +193,17 @@ fn print_simulation(client: &Client, is_csv: bool, check: api::MigrationCheck) -
         all => all.join(", "),
     };
     let row = |finding: &api::MigrationFinding| {
-        let mut row = json!(finding);
-        row["parties"] = some(&finding.parties, finding.party_count).into();
-        row["prefixes"] = some(&finding.prefixes, finding.prefix_count).into();
-        row["difference"] = finding.difference.as_ref().map(|amount| format!("{amount} {}", finding.currency)).into();
-        row
+        let parties = some(&finding.parties, finding.party_count);
+        let prefixes = some(&finding.prefixes, finding.prefix_count);
+        let difference = finding.difference.as_ref().map(|amount| format!("{amount} {}", finding.currency));
+        with_cells(finding, json!({ "parties": parties, "prefixes": prefixes, "difference": difference }))
     };
     let verdict = format!("{} of {} calls match", check.matched, check.calls);
     if client.json {
         print_line(&serde_json::to_string(&check)?);
     } else if is_csv {
         let listed = check.differences.len();
-        csv_table::print(&SIMULATION_CSV_COLUMNS, &Vec::from_iter(check.differences.into_iter().map(|it| json!(it))))?;
+        csv_table::print(&SIMULATION_CSV_COLUMNS, &check.differences)?;
         check.notes.iter().for_each(|note| remark(note));
         remark(&format!("{verdict}; {listed} differences are listed"));
     } else {

@@ -42,10 +42,6 @@ pub(crate) fn run(client: &Client, arguments: &RejectionsArguments) -> anyhow::R
         &path,
         &columns,
         "no source failed authentication since the nodes started, or in the last 24 hours",
-        |row| {
-            if row["banned"] == true {
-                row["address"] = format!("{} (banned)", row["address"].as_str().unwrap_or_default()).into();
-            }
-        },
+        |it: api::RejectedSource| serde_json::json!({ "address": it.address + if it.banned { " (banned)" } else { "" } }),
     )
 }

@@ -1,5 +1,6 @@
 //! `tandem report`: traffic, spend, profit, availability, incoming calls and channels.
 
+use super::parse;
 use super::{Client, ClientArgs, csv_table, query_string, text_table};
 use crate::output::{print_line, remark};
 use clap::{Args, ValueEnum};
@@ -110,11 +111,11 @@ const COLUMNS: [text_table::Column; 40] = [
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn run(client: &Client, arguments: &ReportArguments) -> anyhow::Result<ExitCode> {
     let answer = client.get(&path(arguments))?;
-    let report: api::Report = serde_json::from_value(answer.clone())?;
+    let report: api::Report = parse(&answer)?;
     if client.json {
         print_line(&answer.to_string());
     } else if arguments.csv {
-        csv_table::print(&report.columns, answer["rows"].as_array().map_or(&[], Vec::as_slice))?;
+        csv_table::print(&report.columns, &report.rows)?;
     } else {
         lines(&report, arguments.calls, text_table::terminal())?.iter().for_each(|line| print_line(line));
     }

@@ -1,11 +1,12 @@
 //! `tandem route`: explains a routing decision.
 
-use super::{Client, escape, rows, text_table};
+use super::parse;
+use super::text_table::cell_of;
+use super::{Client, escape, text_table};
 use crate::client::ClientArgs;
 use crate::output::print_line;
 use anyhow::Context as _;
 use clap::Args;
-use serde_json::Value;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -64,70 +65,59 @@ pub(crate) fn run(client: &Client, arguments: &RouteArguments) -> anyhow::Result
         path.push_str(&format!("&sdp={}", escape(&sdp)));
     }
     let answer = client.get(&path)?;
-    let refused = answer.get("refused").is_some_and(|refused| !refused.is_null());
-    let code = if refused { ExitCode::FAILURE } else { ExitCode::SUCCESS };
+    let route: api::Route = parse(&answer)?;
+    let code = if route.refused.is_some() { ExitCode::FAILURE } else { ExitCode::SUCCESS };
     if client.json {
         print_line(&answer.to_string());
         return Ok(code);
     }
-    for step in answer.get("steps").and_then(Value::as_array).into_iter().flatten() {
-        print_line(&text_table::cell(Some(step)));
-    }
-    if let Some(lrn) = answer.get("lrn").and_then(Value::as_str) {
+    route.steps.iter().for_each(|step| print_line(&cell_of(step)));
+    if let Some(lrn) = &route.lrn {
         print_line(&format!("ported to {lrn}"));
     }
-    if refused {
-        print_line(&format!(
-            "refused with {}: {}",
-            text_table::cell(answer.get("sip_code")),
-            text_table::cell(answer.get("refused"))
-        ));
+    if let Some(reason) = &route.refused {
+        print_line(&format!("refused with {}: {}", cell_of(route.sip_code), cell_of(reason)));
     }
-    let attempts = answer.get("attempts").and_then(Value::as_array).cloned().unwrap_or_default();
     let mut shown = Vec::new();
-    for (index, attempt) in attempts.iter().enumerate() {
-        let part = |name: &str| text_table::cell(attempt.get(name));
+    for (index, attempt) in route.attempts.iter().enumerate() {
         print_line(&format!(
             "{}. {} calls {} as {}, caller {} (plan {}, prefix {})",
             index + 1,
-            part("target"),
-            part("called"),
-            part("called_out"),
-            part("caller_out"),
-            part("plan"),
-            part("prefix")
+            cell_of(&attempt.target),
+            cell_of(&attempt.called),
+            cell_of(&attempt.called_out),
+            cell_of(&attempt.caller_out),
+            cell_of(&attempt.plan),
+            cell_of(&attempt.prefix)
         ));
-        for charge in attempt.get("charges").and_then(Value::as_array).into_iter().flatten() {
+        for charge in &attempt.charges {
             if shown.contains(&charge) {
                 continue;
             }
             shown.push(charge);
             print_line(&charge_line(charge));
-            super::tables::texts(charge, "reasons").iter().for_each(|reason| print_line(&format!("      {reason}")));
+            charge.reasons.iter().for_each(|reason| print_line(&format!("      {reason}")));
         }
-        for (key, indent) in [("rules", "   "), ("invite", "      ")] {
-            super::tables::texts(attempt, key).iter().for_each(|line| print_line(&format!("{indent}{line}")));
+        for (lines, indent) in [(&attempt.rules, "   "), (&attempt.invite, "      ")] {
+            lines.iter().for_each(|line| print_line(&format!("{indent}{line}")));
         }
     }
-    let candidates = rows(answer, "candidates").unwrap_or_default();
     let columns =
         [("CANDIDATE", "what"), ("BY", "by"), ("KEPT", "kept"), ("COST", "cost"), ("PROFIT", "profit"), ("WHY", "why")];
-    text_table::print(&columns, &candidates, "no candidate");
+    text_table::print(&columns, &route.candidates, "no candidate");
     Ok(code)
 }
 
 /// Describes one charge, indented below its attempt.
-fn charge_line(charge: &Value) -> String {
-    let [role, number, deck, prefix, rate, fee, currency, initial, next] =
-        ["role", "number", "deck", "prefix", "rate", "connect_fee", "currency", "initial", "next"]
-            .map(|name| text_table::cell(charge.get(name)));
-    let account = charge.get("account").and_then(Value::as_str).map_or_else(String::new, |name| format!(" {name}"));
+fn charge_line(charge: &api::Charge) -> String {
+    let api::Charge { role, deck, rate, connect_fee: fee, currency, initial, next, .. } = charge;
+    let [number, prefix] = [&charge.number, &charge.prefix].map(cell_of);
+    let account = charge.account.as_ref().map_or_else(String::new, |name| format!(" {name}"));
     let verb = if role.ends_with("vendor") { "is paid" } else { "pays" };
     let fee = if fee == "0" { String::new() } else { format!(" and {fee} per call") };
-    let optional = |name: &str| charge.get(name).and_then(Value::as_str);
-    let first = optional("first_rate").map_or_else(String::new, |rate| format!(", first increment at {rate}"));
-    let short = optional("short_calls").map_or_else(String::new, |terms| format!(", {terms}"));
-    let rounding = optional("rounding").map_or_else(String::new, |rounding| format!(", {rounding}"));
+    let first = charge.first_rate.as_ref().map_or_else(String::new, |rate| format!(", first increment at {rate}"));
+    let short = charge.short_calls.as_ref().map_or_else(String::new, |terms| format!(", {terms}"));
+    let rounding = charge.rounding.as_ref().map_or_else(String::new, |rounding| format!(", {rounding}"));
     format!(
         "   {role}{account} {verb} {rate} {currency} per minute{fee} for {number} \
          (deck {deck}, prefix {prefix}, increments {initial}/{next}{first}{short}{rounding})"

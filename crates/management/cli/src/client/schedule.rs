@@ -1,6 +1,7 @@
 //! `tandem schedule`: lists, adds and cancels changes that take effect at a set time.
 
 use super::lists::{RowLimit, list};
+use super::parse;
 use super::{Client, escape, query_string, who};
 use crate::output::print_line;
 use anyhow::{Context as _, bail};
@@ -72,7 +73,7 @@ pub(crate) fn run(client: &Client, arguments: &ScheduleArguments) -> anyhow::Res
         Some(ScheduleCommand::Add(asked)) => {
             let query = query_string([("who", Some(&*who())), ("comment", asked.comment.as_deref())]);
             let row = client.send("POST", &format!("schedules?{query}"), &row_of(asked)?)?;
-            let text = format!("{} is scheduled for {}", asked.name, row["at"].as_str().unwrap_or_default());
+            let text = format!("{} is scheduled for {}", asked.name, parse::<ScheduleRow>(&row)?.at);
             (row, text)
         }
         Some(ScheduleCommand::Cancel { name }) => {
@@ -112,13 +113,26 @@ fn change(action: &str, path: &str, row: Option<&String>) -> anyhow::Result<Valu
     Ok(json!({ "action": action, "table": table, "parent": parent, "key": key, "row": row }))
 }
 
-fn summarise(schedule: &mut Value) {
-    let words = |change: &Value| {
-        let parts = ["action", "table", "parent", "key", "row"].into_iter().filter_map(|key| change[key].as_str());
-        parts.collect::<Vec<_>>().join(" ")
+fn summarise(schedule: ScheduleRow) -> Value {
+    let words = |it: ScheduledChangeRow| {
+        Vec::from_iter([Some(it.action), Some(it.table), it.parent, it.key, it.row].into_iter().flatten()).join(" ")
     };
-    let changes: Vec<String> = schedule["changes"].as_array().into_iter().flatten().map(words).collect();
-    schedule["changes"] = changes.join("; ").into();
-    schedule["state"] =
-        schedule["error"].as_str().map_or("pending".to_owned(), |error| format!("failed: {error}")).into();
+    let state = schedule.error.map_or("pending".to_owned(), |error| format!("failed: {error}"));
+    json!({ "changes": Vec::from_iter(schedule.changes.into_iter().map(words)).join("; "), "state": state })
+}
+
+#[derive(serde::Deserialize)]
+struct ScheduleRow {
+    at: String,
+    changes: Vec<ScheduledChangeRow>,
+    error: Option<String>,
+}
+
+#[derive(serde::Deserialize)]
+struct ScheduledChangeRow {
+    action: String,
+    table: String,
+    parent: Option<String>,
+    key: Option<String>,
+    row: Option<String>,
 }

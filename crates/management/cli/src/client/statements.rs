@@ -1,5 +1,7 @@
 //! `tandem accounts statement`, `netting` and `vendor-periods`.
 
+use super::parse;
+use super::text_table::with_cells;
 use super::text_table::{self, Column};
 use super::{Client, escape, rows};
 use crate::output::{print_line, remark};
@@ -53,10 +55,8 @@ impl AccountPeriod {
 /// Prints a resource as JSON if that is asked for, or else with `print`.
 fn show<T: DeserializeOwned>(client: &Client, path: &str, print: impl FnOnce(T)) -> anyhow::Result<ExitCode> {
     let answer = super::progress_bar::while_waiting(|| client.get(path))?;
-    if client.json {
-        print_line(&answer.to_string());
-    } else {
-        print(serde_json::from_value(answer)?);
+    if let Some(parsed) = client.unless_json(&answer)? {
+        print(parsed);
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -75,7 +75,10 @@ pub(crate) fn statement(
     }
     show(client, &subject.path("statement"), |statement| {
         print_balance(&statement);
-        if client.get(&format!("accounts/{}", escape(&subject.name))).is_ok_and(|it| it["vendor"].is_object()) {
+        if client
+            .get(&format!("accounts/{}", escape(&subject.name)))
+            .is_ok_and(|it| parse::<api::Account>(&it).is_ok_and(|it| it.vendor.is_some()))
+        {
             remark("this is the account as a customer; --vendor shows what you owe it");
         }
     })
@@ -117,11 +120,7 @@ fn is_zero(amount: &str) -> bool {
 }
 
 fn print_vendor(VendorStatement { balance, closed, late, cost, difference, destinations }: &VendorStatement) {
-    let row = |destination: &VendorDestination| {
-        let mut row = json!(destination);
-        row["minutes"] = minutes(destination.billed_seconds).into();
-        row
-    };
+    let row = |it: &VendorDestination| with_cells(it, json!({ "minutes": minutes(it.billed_seconds) }));
     text_table::print(
         &DESTINATION_COLUMNS,
         &Vec::from_iter(destinations.iter().map(row)),

@@ -4,13 +4,14 @@
 
 mod table;
 
+use super::parse;
 use super::progress_bar::grouped;
 use super::{Client, ClientArgs, confirm, escape, rows, who};
 use crate::output::{print_line, remark};
 use anyhow::{Context as _, anyhow};
 use clap::Args;
 use schema::Prefix;
-use serde_json::{Value, json};
+use serde_json::json;
 use sheets::{DetectedFile, ReadError, Workbook};
 use std::collections::BTreeMap;
 use std::io::Read as _;
@@ -66,40 +67,41 @@ pub(crate) fn run(arguments: &StatesArguments) -> anyhow::Result<ExitCode> {
     let path = |dry_run: bool| format!("tables?dry_run={dry_run}&prune={}", converted.deletes_states);
     let mut expect = String::new();
     if !arguments.dry_run && confirm::is_asked(&client, arguments.yes) {
-        let would = client.send("PUT", &path(true), &body)?;
-        let losses = super::tables::texts(&would, "losses");
+        let api::Applied { losses, revision, .. } = parse(&client.send("PUT", &path(true), &body)?)?;
         if !losses.is_empty() {
             confirm::ask(&losses)?;
             // Apply exactly what the user confirmed.
-            expect = format!("&expect={}", would["revision"]);
+            expect = format!("&expect={revision}");
         }
     }
     let answer = client.send("PUT", &(path(arguments.dry_run) + &expect), &body)?;
-    if client.json {
-        print_line(&answer.to_string());
+    let Some(api::Applied { changes, revision, .. }) = client.unless_json(&answer)? else {
         return Ok(ExitCode::SUCCESS);
-    }
-    let changes = super::tables::texts(&answer, "changes");
+    };
     let count = |sign: char| changes.iter().filter(|line| line.starts_with(sign)).count();
     print_line(&format!("prefixes: {}, states: {}", grouped(converted.prefixes), converted.states));
     print_line(&format!("states added: {}, changed: {}, deleted: {}", count('+'), count('~'), count('-')));
     print_line(&match arguments.dry_run {
         true => "dry run: nothing was changed".to_owned(),
-        false => format!("revision {}", answer.get("revision").and_then(Value::as_u64).unwrap_or_default()),
+        false => format!("revision {revision}"),
     });
     Ok(ExitCode::SUCCESS)
 }
 
 /// The state of each code in the tables.
 fn stored(client: &Client) -> anyhow::Result<BTreeMap<Prefix, String>> {
+    #[derive(serde::Deserialize)]
+    struct StateRow {
+        name: String,
+        prefixes: Vec<String>,
+    }
     let (mut codes, mut after) = (BTreeMap::new(), String::new());
     loop {
         let page = client.get(&format!("states?limit={}{after}", api::LIMIT_MAX))?;
-        let next = page["next"].as_str().map(escape);
+        let next = parse::<super::lists::PageOmissions>(&page)?.next.as_deref().map(escape);
         for state in rows(page, "states")? {
-            let name = state["name"].as_str().unwrap_or_default();
-            let prefixes = state["prefixes"].as_array().into_iter().flatten().filter_map(Value::as_str);
-            codes.extend(prefixes.map(|code| (Prefix::leading(code), name.to_owned())));
+            let StateRow { name, prefixes } = parse(&state)?;
+            codes.extend(prefixes.iter().map(|code| (Prefix::leading(code), name.clone())));
         }
         let Some(next) = next else { return Ok(codes) };
         after = format!("&after={next}");

@@ -2,8 +2,9 @@
 
 use super::ClientArgs;
 use super::export_header::{self, HeaderDigest};
+use super::parse;
 use super::progress_bar::grouped;
-use super::{Client, confirm, escape, rows, text_table, who};
+use super::{Client, confirm, escape, text_table, who};
 use crate::output::{print_line, remark};
 use crate::toml_input;
 use anyhow::{Context as _, anyhow, bail};
@@ -76,31 +77,31 @@ pub(crate) fn apply(client: &Client, arguments: &ApplyArguments) -> anyhow::Resu
     let mut expect = arguments.expect;
     let is_asked = confirm::is_asked(client, arguments.yes);
     if !arguments.dry_run && is_asked {
-        let would = client.send("PUT", &path(true, expect), &body)?;
-        let losses = texts(&would, "losses");
-        if !losses.is_empty() {
-            texts(&would, "changes").iter().for_each(|line| print_line(line));
-            confirm::ask(&losses)?;
+        let would: api::Applied = parse(&client.send("PUT", &path(true, expect), &body)?)?;
+        if !would.losses.is_empty() {
+            would.changes.iter().for_each(|line| print_line(line));
+            confirm::ask(&would.losses)?;
             // Apply exactly what the user confirmed.
-            expect = expect.or_else(|| would.get("revision").and_then(Value::as_u64));
+            expect = expect.or(Some(would.revision));
         }
     }
     let answer = client.send("PUT", &path(arguments.dry_run, expect), &body)?;
-    let code = changed(client, &answer, arguments.dry_run);
+    let applied = print_applied(client, &answer, arguments.dry_run)?;
     if !arguments.dry_run && !is_asked && !client.json {
-        warn_of_losses(&answer);
+        warn_of_losses(&applied);
     }
-    if let Some(digest) = answer.get("digest").and_then(Value::as_str).filter(|_| !arguments.dry_run) {
+    if let Some(digest) = applied.digest.as_ref().filter(|_| !arguments.dry_run) {
         marks.iter().for_each(|mark| mark.renew(digest));
     }
-    Ok(code)
+    Ok(ExitCode::SUCCESS)
 }
 
 /// Repeats on standard error what a change took away without asking, because scripts often discard the diff. A file
 /// from version control would otherwise end an account's suspension unnoticed.
-fn warn_of_losses(answer: &Value) {
-    let losses = texts(answer, "losses");
-    let Some(revision) = answer.get("revision").and_then(Value::as_u64).filter(|_| !losses.is_empty()) else { return };
+fn warn_of_losses(api::Applied { losses, revision, .. }: &api::Applied) {
+    if losses.is_empty() {
+        return;
+    }
     losses.iter().for_each(|loss| remark(&format!("warning: {loss}")));
     remark(&format!("if that was not intended, undo the change with `tandem rollback {revision} --only`"));
 }
@@ -192,37 +193,25 @@ fn is_meant(file: &Path) -> bool {
     name.ends_with(".toml") || name.ends_with(".toml.txt")
 }
 
-/// A list of strings in a response; empty if an older node omits it.
-pub(super) fn texts(answer: &Value, name: &str) -> Vec<String> {
-    let lines = answer.get(name).and_then(Value::as_array).into_iter().flatten();
-    lines.filter_map(Value::as_str).map(str::to_owned).collect()
-}
-
-fn changed(client: &Client, answer: &Value, dry_run: bool) -> ExitCode {
-    if client.json {
-        print_line(&answer.to_string());
-        return ExitCode::SUCCESS;
-    }
-    let lines = answer.get("changes").and_then(Value::as_array).cloned().unwrap_or_default();
-    for line in &lines {
-        print_line(line.as_str().unwrap_or_default());
-    }
-    texts(answer, "losses").iter().for_each(|loss| print_line(&format!("takes away: {loss}")));
-    let revision = answer.get("revision").and_then(Value::as_u64).unwrap_or(0);
+fn print_applied(client: &Client, answer: &Value, dry_run: bool) -> anyhow::Result<api::Applied> {
+    let Some(applied) = client.unless_json::<api::Applied>(answer)? else { return parse(answer) };
+    applied.changes.iter().for_each(|line| print_line(line));
+    applied.losses.iter().for_each(|loss| print_line(&format!("takes away: {loss}")));
+    let revision = applied.revision;
     // Scripts expect the revision at the end of this line.
-    print_line(&match (count(&lines), dry_run) {
+    print_line(&match (count(&applied.changes), dry_run) {
         (0, _) => format!("nothing to change; the tables are at revision {revision}"),
         (count, true) => format!("{} change(s), not made; the tables stay at revision {revision}", grouped(count)),
         (count, false) => format!("{} change(s) made; the tables are at revision {revision}", grouped(count)),
     });
-    texts(answer, "warnings").iter().for_each(|warning| print_line(&format!("warning: {warning}")));
-    texts(answer, "notes").iter().for_each(|note| print_line(&format!("note: {note}")));
-    ExitCode::SUCCESS
+    applied.warnings.iter().for_each(|warning| print_line(&format!("warning: {warning}")));
+    applied.notes.iter().for_each(|note| print_line(&format!("note: {note}")));
+    Ok(applied)
 }
 
 /// The number of changes in a diff, whose last line may count unlisted ones.
-fn count(lines: &[Value]) -> u64 {
-    let rest = lines.last().and_then(Value::as_str).and_then(|last| last.strip_prefix("and ")?.strip_suffix(" more"));
+fn count(lines: &[String]) -> u64 {
+    let rest = lines.last().and_then(|last| last.strip_prefix("and ")?.strip_suffix(" more"));
     let rest: Option<u64> = rest.and_then(|rest| rest.parse().ok());
     let listed = lines.len() - usize::from(rest.is_some());
     rest.unwrap_or(0) + u64::try_from(listed).unwrap_or(u64::MAX)
@@ -287,11 +276,9 @@ pub(crate) struct RollbackArguments {
 /// # Errors
 /// Fails if the node is unreachable or rejects the request.
 pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
-    let answer = client.get("history")?;
-    if client.json {
-        print_line(&answer.to_string());
+    let Some(api::History { mut revisions, .. }) = client.unless_json(&client.get("history")?)? else {
         return Ok(ExitCode::SUCCESS);
-    }
+    };
     let columns = [
         ("REV", "revision"),
         ("AT", "at"),
@@ -302,17 +289,15 @@ pub(crate) fn history(client: &Client) -> anyhow::Result<ExitCode> {
         ("DELETED", "deleted"),
         ("COMMENT", "comment"),
     ];
-    let mut revisions = rows(answer, "revisions")?;
     revisions.iter_mut().for_each(label_rollback);
     text_table::print(&columns, &revisions, "no revision yet");
     Ok(ExitCode::SUCCESS)
 }
 
 /// Labels a rollback that has no comment.
-fn label_rollback(revision: &mut Value) {
-    let back = revision.get("rollback_to").and_then(Value::as_u64);
-    if let Some(back) = back.filter(|_| revision.get("comment").and_then(Value::as_str).is_none_or(str::is_empty)) {
-        revision["comment"] = json!(format!("back to {back}"));
+fn label_rollback(revision: &mut api::Revision) {
+    if let Some(back) = revision.rollback_to.filter(|_| revision.comment.is_empty()) {
+        revision.comment = format!("back to {back}");
     }
 }
 
@@ -321,16 +306,14 @@ fn label_rollback(revision: &mut Value) {
 /// # Errors
 /// Fails if the node is unreachable or rejects the request, for example because the revision is no longer retained.
 pub(crate) fn revision(client: &Client, revision: u64) -> anyhow::Result<ExitCode> {
-    let mut answer = client.get(&format!("history/{revision}"))?;
-    if client.json {
-        print_line(&answer.to_string());
+    let answer = client.get(&format!("history/{revision}"))?;
+    let Some(api::RevisionDetail { revision: mut info, changes }) = client.unless_json(&answer)? else {
         return Ok(ExitCode::SUCCESS);
-    }
-    let mut info = answer.get_mut("revision").map(Value::take).unwrap_or_default();
+    };
     label_rollback(&mut info);
-    let message = |field: &str| text_table::cell(info.get(field));
-    print_line(&format!("revision {revision}, {} by {}: {}", message("at"), message("who"), message("comment")));
-    texts(&answer, "changes").iter().for_each(|line| print_line(line));
+    let [at, who, comment] = [info.at, info.author.who, info.comment].map(text_table::cell_of);
+    print_line(&format!("revision {revision}, {at} by {who}: {comment}"));
+    changes.iter().for_each(|line| print_line(line));
     Ok(ExitCode::SUCCESS)
 }
 
@@ -344,25 +327,23 @@ pub(crate) fn rollback(client: &Client, arguments: &RollbackArguments) -> anyhow
     // An older node rejects options that it does not support.
     let mut path = String::from(if *only { "rollback?only=true" } else { "rollback" });
     if !dry_run && confirm::is_asked(client, *yes) {
-        let would = client.send("POST", &path, &body(true))?;
-        let gone = texts(&would, "changes").into_iter().filter(|line| line.starts_with("- "));
+        let would: api::Applied = parse(&client.send("POST", &path, &body(true))?)?;
+        let gone = would.changes.into_iter().filter(|line| line.starts_with("- "));
         // Later changes that would be reverted too.
-        let along = texts(&would, "notes").into_iter().map(|note| note.replacen("undoes ", "", 1));
+        let along = would.notes.into_iter().map(|note| note.replacen("undoes ", "", 1));
         let losses: Vec<String> = along.chain(gone).collect();
         if !losses.is_empty() {
             confirm::ask(&losses)?;
-            path = unless_moved(&path, &would);
+            path = unless_moved(&path, would.revision);
         }
     }
     let answer = client.send("POST", &path, &body(*dry_run))?;
-    Ok(changed(client, &answer, *dry_run))
+    print_applied(client, &answer, *dry_run).map(|_| ExitCode::SUCCESS)
 }
 
 /// Adds the previewed revision as `expect`, so that exactly the confirmed change is applied.
-fn unless_moved(path: &str, would: &Value) -> String {
-    let seen = would.get("revision").and_then(Value::as_u64);
-    let joint = if path.contains('?') { '&' } else { '?' };
-    seen.map_or_else(|| path.to_owned(), |seen| format!("{path}{joint}expect={seen}"))
+fn unless_moved(path: &str, revision: u64) -> String {
+    format!("{path}{}expect={revision}", if path.contains('?') { '&' } else { '?' })
 }
 
 #[cfg(test)]
@@ -371,8 +352,8 @@ mod tests {
 
     #[test]
     fn rollback_is_conditional_on_the_previewed_tables() {
-        assert_eq!(unless_moved("rollback", &json!({ "revision": 7, "changes": [] })), "rollback?expect=7");
-        assert_eq!(unless_moved("rollback?only=true", &json!({ "revision": 7 })), "rollback?only=true&expect=7");
+        assert_eq!(unless_moved("rollback", 7), "rollback?expect=7");
+        assert_eq!(unless_moved("rollback?only=true", 7), "rollback?only=true&expect=7");
     }
 
     #[test]
@@ -399,7 +380,7 @@ mod tests {
 
     #[test]
     fn changes_that_are_not_listed_count_too() {
-        let count = |lines: &[&str]| count(&lines.iter().map(|line| Value::from(*line)).collect::<Vec<_>>());
+        let count = |lines: &[&str]| count(&lines.iter().map(|line| String::from(*line)).collect::<Vec<_>>());
         assert_eq!(count(&[]), 0);
         assert_eq!(count(&["+ trunk alpha", "- deck many with 3 rates"]), 2);
         assert_eq!(count(&["- ported +442000000000", "- ported +442000000001", "and 9999998 more"]), 10_000_000);

@@ -1,8 +1,8 @@
 //! `tandem trunks test`: places a test call and prints its report.
 
+use super::parse;
 use super::{Client, escape, ladder};
 use crate::output::{print_checks, print_line};
-use anyhow::Context as _;
 use api::{TestCall, TestCallReport, TestVerdict};
 use clap::Args;
 use serde_json::json;
@@ -45,8 +45,7 @@ pub(crate) fn run(client: &Client, arguments: &TestCallArguments) -> anyhow::Res
         body["gateway"] = json!(gateway);
     }
     let answer = client.send("POST", &format!("trunks/{}/test", escape(name)), &body)?;
-    let report: TestCallReport =
-        serde_json::from_value(answer.clone()).context("failed to parse the node's response")?;
+    let report: TestCallReport = parse(&answer)?;
     if client.json {
         print_line(&answer.to_string());
     } else {

@@ -2,7 +2,8 @@
 
 use crate::output::print_line;
 use comfy_table::{CellAlignment, ColumnConstraint, Row, Table, Width, presets};
-use serde_json::Value;
+use serde::Serialize;
+use serde_json::{Value, json};
 use std::io::IsTerminal as _;
 
 /// A column is not made narrower than this to fit a terminal.
@@ -18,11 +19,26 @@ pub(super) type Column = (&'static str, &'static str);
 /// Prints rows, or `nothing` if there are none. On a terminal, lists span several lines and the table is made to fit:
 /// empty columns are dropped and wide ones truncated, except the first, which identifies the row and gets copied. Piped
 /// output is complete, with one line per row.
-pub(super) fn print(columns: &[Column], rows: &[Value], nothing: &str) {
+pub(super) fn print(columns: &[Column], rows: &[impl Serialize], nothing: &str) {
     if rows.is_empty() {
         return print_line(nothing);
     }
-    table(columns, rows, terminal()).iter().for_each(|line| print_line(line));
+    table(columns, &Vec::from_iter(rows.iter().map(|row| json!(row))), terminal())
+        .iter()
+        .for_each(|line| print_line(line));
+}
+
+/// A row with the fields of `item`, which those of `cells` extend or replace.
+pub(super) fn with_cells(item: impl Serialize, cells: Value) -> Value {
+    match (json!(item), cells) {
+        (Value::Object(item), Value::Object(cells)) => item.into_iter().chain(cells).collect(),
+        (item, _) => item,
+    }
+}
+
+/// As [`cell`], for a typed value.
+pub(super) fn cell_of(value: impl Serialize) -> String {
+    cell(Some(&json!(value)))
 }
 
 /// The terminal width; `usize::MAX` if standard output is not a terminal.

@@ -1,5 +1,6 @@
 //! `tandem tokens`: creates, lists and revokes the cluster's API tokens.
 
+use super::lists::as_is;
 use super::lists::{PageArguments, list};
 use super::{Client, escape, text_table};
 use crate::output::{print_line, remark};
@@ -67,7 +68,7 @@ pub(crate) fn run(client: &Client, arguments: &TokensArguments) -> anyhow::Resul
     match &arguments.action {
         None => {
             let path = format!("{}&revoked={}", arguments.page.path("tokens"), arguments.revoked);
-            return list(client, &path, &COLUMNS, "no token; create one with `tandem tokens create`", |_| {});
+            return list(client, &path, &COLUMNS, "no token; create one with `tandem tokens create`", as_is);
         }
         Some(TokensCommand::Create { name, role, account, expires }) => {
             let (name, account, expires) = (name.clone(), account.clone(), expires.clone());
